@@ -174,6 +174,7 @@ fn segment(path: &str) -> v1::Segment {
         checksum: 1,
         footer_bytes: 20,
         footer_checksum: 2,
+        ..v1::Segment::default()
     }
 }
 

@@ -27,6 +27,7 @@ fuzz_target!(|input: &[u8]| {
         checksum: xxh3_64(&object),
         footer_bytes: footer as u64,
         footer_checksum: xxh3_64(&object[object.len() - footer..]),
+        ..v1::Segment::default()
     };
     let Ok(blocks) = read_raw(&segment, &object) else { return };
     assert_eq!(blocks.len(), usize::from(rows));

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::archive::ArchiveReader;
 use tidemark_history::catalog::History;
 use tidemark_history::day::DayStart;
 use tidemark_history::hand_on::{RawSegment, handed_on, mark, raw_segments};
@@ -91,6 +92,7 @@ pub struct HandOn {
     /// Damaged segments, which do not hold up the others.
     damaged: BTreeSet<BucketSegment>,
     current: Option<Current>,
+    archive: ArchiveReader,
     failures: u32,
     random: SplitMix64,
     is_closed: bool,
@@ -139,6 +141,7 @@ impl HandOn {
             backlog: Vec::new(),
             damaged: BTreeSet::new(),
             current: None,
+            archive: ArchiveReader::default(),
             failures: 0,
             random: SplitMix64::new(parts.seed),
             is_closed: false,
@@ -178,6 +181,7 @@ impl HandOn {
         }
         let next = self.backlog.iter().find(|raw| !self.damaged.contains(&raw.name)).cloned();
         let Some(raw) = next else {
+            self.archive = ArchiveReader::default();
             let some_damaged = !std::mem::take(&mut self.damaged).is_empty();
             return if some_damaged { Step::Wait(DAMAGED_RETRY) } else { Step::Idle };
         };
@@ -216,6 +220,7 @@ impl HandOn {
         let delay = delay.max(asked.unwrap_or_default().min(MAX_RETRY_AFTER));
         if let Some(current) = self.current.as_mut().filter(|_| delay > KEEP_FOR) {
             (current.events, current.batch) = (None, None);
+            self.archive = ArchiveReader::default();
         }
         Step::Wait(delay)
     }
@@ -304,7 +309,8 @@ impl HandOn {
         let mut events = match current.events.take() {
             Some(events) => events,
             None => {
-                let mut events = SegmentEvents::read(&self.parts.store, raw, self.parts.shards).await?;
+                let mut events =
+                    SegmentEvents::read(&self.parts.store, &self.archive, raw, self.parts.shards).await?;
                 events.seek(current.position);
                 events
             }

@@ -6,8 +6,10 @@
 //! A position is the number of events before it, in the order of the segment. It does not depend on filters.
 
 use crate::event::{ArchivedEvent, EventId, text};
+use std::collections::BTreeSet;
+use tidemark_history::archive::ArchiveReader;
 use tidemark_history::hand_on::RawSegment;
-use tidemark_history::segment::{SegmentError, read_raw};
+use tidemark_history::segment::{ArchivedBlocks, SegmentError};
 use tidemark_history::store::{Store, StoreError};
 use tidemark_model::data::block::{BlockError, DecodedBlock};
 use tidemark_model::data::hot_keys::url_of;
@@ -35,6 +37,8 @@ pub(crate) struct SegmentEvents {
     bucket: BucketStart,
     shards: ShardCount,
     blocks: Vec<v1::Block>,
+    /// Positions of the events that are left out.
+    forgotten: BTreeSet<u64>,
     /// Block with the next event.
     block: usize,
     /// Its events; empty until one is needed.
@@ -46,15 +50,28 @@ pub(crate) struct SegmentEvents {
 }
 
 impl SegmentEvents {
-    pub(crate) async fn read(store: &Store, raw: &RawSegment, shards: ShardCount) -> Result<Self, ReadError> {
-        let bytes = store.get(&raw.segment.path).await?;
-        let segment = raw.segment.clone();
-        let blocks = tidemark_server::work::run_on_own_thread(move || read_raw(&segment, &bytes)).await?;
-        Ok(Self::new(raw.name.bucket, shards, blocks))
+    pub(crate) async fn read(
+        store: &Store,
+        archive: &ArchiveReader,
+        raw: &RawSegment,
+        shards: ShardCount,
+    ) -> Result<Self, ReadError> {
+        let fetch = async { Ok::<_, ReadError>(store.get(&raw.segment.path).await?) };
+        let ArchivedBlocks { blocks, forgotten } = archive.read(&raw.segment, fetch).await?;
+        Ok(Self { forgotten, ..Self::new(raw.name.bucket, shards, blocks) })
     }
 
     fn new(bucket: BucketStart, shards: ShardCount, blocks: Vec<v1::Block>) -> Self {
-        Self { bucket, shards, blocks, block: 0, events: Vec::new(), next: 0, position: 0 }
+        Self {
+            bucket,
+            shards,
+            blocks,
+            forgotten: BTreeSet::new(),
+            block: 0,
+            events: Vec::new(),
+            next: 0,
+            position: 0,
+        }
     }
 
     /// Returns the position of the next event.
@@ -88,6 +105,10 @@ impl SegmentEvents {
                 let mut decoded = DecodedBlock::default();
                 decoded.read(block, self.shards)?;
                 self.events = decoded.to_events();
+            }
+            while self.next < self.events.len() && self.forgotten.contains(&self.position) {
+                self.next += 1;
+                self.position += 1;
             }
             if let Some(fields) = self.events.get(self.next) {
                 let id = EventId::of(block, self.bucket, self.next as u32);

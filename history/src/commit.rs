@@ -9,6 +9,7 @@ use crate::packed::PackedCoverage;
 use crate::paths::ObjectPath;
 use crate::record::{self, RecordError, RecordFault, RecordKind};
 use crate::retry::Retryable;
+use crate::segment::is_table;
 use crate::store::{CreateOutcome, Store, StoreError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -96,6 +97,16 @@ impl CommitRecord {
         &self.message
     }
 
+    /// Returns the number of events of its table, or of rows.
+    pub fn rows(&self) -> u64 {
+        self.message.rollup.as_ref().map_or(0, |segment| segment.rows)
+    }
+
+    /// Returns the number of blocks.
+    pub fn blocks(&self) -> u64 {
+        self.message.raw.as_ref().map_or(0, |raw| if is_table(raw) { raw.table_blocks } else { raw.rows })
+    }
+
     /// Returns the whole message.
     pub fn to_message(&self) -> v1::Commit {
         v1::Commit { coverage: self.coverage.to_wire(), ..self.message.clone() }
@@ -173,7 +184,8 @@ pub async fn commit(store: &Store, number: u64, message: &v1::Commit) -> Result<
     };
     let ours = CommitRecord::new(number, message.clone()).map_err(at)?;
     let path = ours.path().to_string();
-    match store.create(&path, record::encode(RecordKind::Commit, message)).await? {
+    let record = record::encode_with(RecordKind::Commit, message, message.rollup.iter());
+    match store.create(&path, record).await? {
         CreateOutcome::Created => Ok(CommitOutcome::Committed(Arc::new(ours))),
         CreateOutcome::Taken(bytes) => {
             let theirs = CommitRecord::decode(ours.bucket, number, &bytes).map_err(|fault| fault.at(path))?;

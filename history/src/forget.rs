@@ -1,33 +1,34 @@
-//! Forget: deletes the events of one visitor from the archive.
+//! Forget: removes one visitor from the stored events.
 //!
-//! Owns: finding the raw segments with these events, and replacing them by segments without them.
-//! Does not own: replacing commits (`compact`), deleting the old objects (`retention`), the journals of nodes.
+//! Owns: finding the segments with the visitor's events, and replacing them.
+//! Does not own: segments of earlier formats (`raw`), replacing commits (`compact`), deleting the old objects (`retention`), the memory and journals of nodes.
 //!
-//! Marks of visits have no visitor. Those of a visitor are found by their times, which are the times of the views that made them.
+//! In a table the events stay, so that they still count, but without visitor, properties, id and exact time. Marks of visits have no visitor. Those of a
+//! visitor are found by their times, which are the times of the views that made them.
 //!
 //! Invariants:
-//! * All rows stay as they are. So do the identities of blocks: a late copy of a block never counts again.
+//! * All counts, sums and distributions stay. So do the identities of blocks: a late copy of a block never counts again.
 //! * A replacement takes effect for a whole day. An interrupted run leaves finished days and unreferenced objects, and the next one does the rest.
 
-use crate::catalog::{History, RefreshScope};
+mod raw;
+
+use crate::archive::flush_name;
+use crate::catalog::{DayHistory, History, RefreshScope};
 use crate::compact::compactor::MAX_ATTEMPTS;
-use crate::compact::day::replaced_buckets;
+use crate::compact::day::{by_schema, replaced_buckets};
+use crate::compact::inputs::RollupInput;
+use crate::compact::merge_tables::{ReplacedTables, replace_tables};
 use crate::compact::replace::ReplaceAttempt;
-use crate::compact::{CompactError, Compactor, check_damage};
+use crate::compact::{CompactError, Compactor, ObjectError, check_damage};
 use crate::day::DayStart;
-use crate::hand_on::copy_markers;
-use crate::paths::{BucketSegment, ObjectPath};
-use crate::retry::retry;
-use crate::segment::{EncodedSegment, RawWriter};
+use crate::day_rows::DayRows;
+use crate::segment::{TableWriter, is_table};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use raw::RewrittenSegments;
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::pending;
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::slice::BlockPart;
-use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -41,7 +42,7 @@ pub struct ForgetRequest {
     pub site: String,
     /// Hash of the visitor, not 0.
     pub visitor: u64,
-    /// Schema for the columns of the new segments.
+    /// Schema for the columns of new raw segments. A table keeps its own.
     pub schema: Arc<Schema>,
     /// Only counts the events.
     pub dry_run: bool,
@@ -58,22 +59,11 @@ pub struct ForgetReport {
     pub events: u64,
 }
 
-/// Result for a segment that has events of the visitor.
-struct Rewritten {
-    /// Segment without these events; the old one in a dry run.
-    segment: v1::Segment,
-    /// Positions of the events in the old segment, ascending.
-    removed: Vec<u64>,
-}
-
-/// Results by path of the old segment.
-type RewrittenSegments = BTreeMap<String, Rewritten>;
-
 /// Times of the visitor's events, by path of the segment.
 type TimesBySegment = BTreeMap<String, BTreeSet<i64>>;
 
 impl Compactor {
-    /// Deletes the events of a visitor from all raw segments. Numbers stay.
+    /// Removes a visitor from all stored events.
     ///
     /// # Errors
     /// See [`CompactError`]. A damaged day is reported after all others are done. Repeat the call: it skips what is done.
@@ -96,7 +86,7 @@ impl Compactor {
     }
 
     async fn forget_on(&self, day: DayStart, request: &ForgetRequest) -> Result<ForgetReport, CompactError> {
-        // A raw segment keeps its path when its commit is replaced, so a further attempt searches only new segments.
+        // A further attempt searches only new segments.
         let mut times = TimesBySegment::new();
         for _ in 0..MAX_ATTEMPTS {
             self.catalog.refresh(RefreshScope::Days(&[day])).await?;
@@ -125,159 +115,157 @@ impl Compactor {
         times: &mut TimesBySegment,
     ) -> Result<(ForgetReport, Option<v1::ReplacedDay>), CompactError> {
         let Some(day) = history.day(day) else { return Ok((ForgetReport::default(), None)) };
-        let buckets = replaced_buckets(day);
-        let raw = buckets.iter().flat_map(|bucket| &bucket.raw);
-        let unread: Vec<v1::Segment> =
-            raw.filter(|segment| !times.contains_key(&segment.path)).cloned().collect();
-        let read = stream::iter(unread).map(|segment| async move {
-            Ok::<_, CompactError>((segment.path.clone(), self.times_in(&segment, request).await?))
-        });
-        let mut read = read.buffered(PARALLEL);
-        while let Some((path, found)) = read.try_next().await? {
-            times.insert(path, found);
+        let replaced = day.replacement().map(|replacement| &replacement.day);
+        let queried = replaced
+            .into_iter()
+            .flat_map(|day| &day.five_minutes)
+            .chain(day.commits().flat_map(|commit| &commit.message().rollup));
+        let before = event_segments(&replaced_buckets(day), queried);
+        let times = Arc::new(self.times_in_all(&before, request, times).await?);
+        if times.is_empty() {
+            return Ok((ForgetReport::default(), None));
         }
-        let segments = self.rewrite_buckets(&buckets, request, times).await?;
-        let report = ForgetReport {
-            days: u64::from(!segments.is_empty()),
-            segments: segments.len() as u64,
-            events: segments.values().map(|found| found.removed.len() as u64).sum(),
-        };
-        if request.dry_run || segments.is_empty() {
-            return Ok((report, None));
+        if request.dry_run {
+            return Ok((self.rewrite_all(day, &before, request, &times).await?.report(), None));
         }
-        let mut replaced = match day.replacement().filter(|_| day.open_buckets().next().is_none()) {
-            Some(replacement) => replacement.day.clone(),
+        let mut replaced = match replaced.filter(|_| day.open_buckets().next().is_none()) {
+            Some(replaced) => replaced.clone(),
             None => self.compacted(history, day).await?,
         };
+        let segments = event_segments(&replaced.buckets, replaced.five_minutes.iter());
+        let rewritten = self.rewrite_all(day, &segments, request, &times).await?;
         for segment in replaced.buckets.iter_mut().flat_map(|bucket| &mut bucket.raw) {
-            if let Some(rewritten) = segments.get(&segment.path) {
+            if let Some(rewritten) = rewritten.raw.get(&segment.path) {
                 *segment = rewritten.segment.clone();
             }
         }
-        self.keep_markers(&segments).await?;
-        Ok((report, Some(replaced)))
+        let changes_rows =
+            replaced.five_minutes.iter().any(|segment| rewritten.tables.contains_key(&segment.path));
+        replace_tables(&mut replaced, &rewritten.tables);
+        if changes_rows {
+            replaced.days = self.rows_of_day(day.start(), &replaced).await?;
+        }
+        self.keep_markers(&rewritten.raw).await?;
+        Ok((rewritten.report(), Some(replaced)))
     }
 
-    /// Returns the times of the visitor's events in a segment.
-    async fn times_in(
+    /// Returns the times of the visitor's events in these segments. Reads those that are not `known` yet.
+    async fn times_in_all(
         &self,
+        segments: &[v1::Segment],
+        request: &ForgetRequest,
+        known: &mut TimesBySegment,
+    ) -> Result<BTreeSet<i64>, CompactError> {
+        let unread: Vec<v1::Segment> =
+            segments.iter().filter(|segment| !known.contains_key(&segment.path)).cloned().collect();
+        let read = stream::iter(unread).map(|segment| async move {
+            let times = if is_table(&segment) {
+                let table = self.loader.segment_store.table(&segment).await?;
+                let request = request.clone();
+                work::run_on_own_thread(move || table.times_of(&request.site, request.visitor)).await
+            } else {
+                self.times_in_raw(&segment, request).await?
+            };
+            Ok::<_, CompactError>((segment.path, times))
+        });
+        let mut read = read.buffered(PARALLEL);
+        while let Some((path, times)) = read.try_next().await? {
+            known.insert(path, times);
+        }
+        Ok(segments.iter().filter_map(|segment| known.get(&segment.path)).flatten().copied().collect())
+    }
+
+    /// Rewrites the segments that have events at these times. A view and its mark can be in different segments. A dry run writes nothing.
+    async fn rewrite_all(
+        &self,
+        day: &DayHistory,
+        segments: &[v1::Segment],
+        request: &ForgetRequest,
+        times: &Arc<BTreeSet<i64>>,
+    ) -> Result<RewrittenDay, CompactError> {
+        let buckets: BTreeSet<BucketStart> =
+            times.iter().map(|&time| BucketStart::containing(EventTime::from_unix_ms(time))).collect();
+        let mut rewritten = RewrittenDay::default();
+        // A table of a day has no bucket in its name.
+        for segment in segments
+            .iter()
+            .filter(|segment| flush_name(segment).is_none_or(|name| buckets.contains(&name.bucket)))
+        {
+            if is_table(segment) {
+                let Some((table, events)) =
+                    self.rewrite_table(day.start(), segment, request, Arc::clone(times)).await?
+                else {
+                    continue;
+                };
+                rewritten.tables.insert(segment.path.clone(), table);
+                rewritten.events += events;
+            } else if let Some(raw) = self.rewrite_raw(segment.clone(), request, Arc::clone(times)).await? {
+                rewritten.events += raw.removed.len() as u64;
+                rewritten.raw.insert(segment.path.clone(), raw);
+            }
+        }
+        Ok(rewritten)
+    }
+
+    /// Makes the visitor's events in a table anonymous. Returns the new table and their number, if there are any.
+    async fn rewrite_table(
+        &self,
+        day: DayStart,
         segment: &v1::Segment,
         request: &ForgetRequest,
-    ) -> Result<BTreeSet<i64>, CompactError> {
-        let Ok(ObjectPath::Raw(name)) = segment.path.parse() else { return Ok(BTreeSet::new()) };
-        let store = &self.loader.segment_store;
-        let (blocks, shards, request) = (store.blocks(segment).await?, store.shards, request.clone());
-        let find = move || {
-            let (mut block, mut times) = (DecodedBlock::default(), BTreeSet::new());
-            for encoded in &blocks {
-                let damaged = |source| CompactError::Block { bucket: name.bucket, source };
-                block.read(encoded, shards).map_err(damaged)?;
-                times.append(&mut block.times_of(&request.site, request.visitor));
-            }
-            Ok(times)
-        };
-        work::run_on_own_thread(find).await
-    }
-
-    /// Rewrites the segments of all buckets that have events of the visitor. A view and its mark can be in different segments of a bucket.
-    async fn rewrite_buckets(
-        &self,
-        buckets: &[v1::ReplacedBucket],
-        request: &ForgetRequest,
-        times: &TimesBySegment,
-    ) -> Result<RewrittenSegments, CompactError> {
-        let with_times = buckets.iter().filter_map(|bucket| {
-            let found = bucket.raw.iter().filter_map(|segment| times.get(&segment.path)).flatten();
-            let found: BTreeSet<i64> = found.copied().collect();
-            (!found.is_empty()).then(|| (bucket, Arc::new(found)))
-        });
-        let segments: Vec<(v1::Segment, Arc<BTreeSet<i64>>)> = with_times
-            .flat_map(|(bucket, times)| bucket.raw.iter().map(move |raw| (raw.clone(), Arc::clone(&times))))
-            .collect();
-        let rewrite = |(segment, times): (v1::Segment, _)| async move {
-            let path = segment.path.clone();
-            Ok::<_, CompactError>(
-                self.rewrite(segment, request, times).await?.map(|rewritten| (path, rewritten)),
-            )
-        };
-        let rewritten: Vec<Option<(String, Rewritten)>> =
-            stream::iter(segments).map(rewrite).buffered(PARALLEL).try_collect().await?;
-        Ok(rewritten.into_iter().flatten().collect())
-    }
-
-    /// Reads a segment, and writes it again if it has events of the visitor, or marks at these times.
-    async fn rewrite(
-        &self,
-        segment: v1::Segment,
-        request: &ForgetRequest,
         times: Arc<BTreeSet<i64>>,
-    ) -> Result<Option<Rewritten>, CompactError> {
-        let Ok(ObjectPath::Raw(name)) = segment.path.parse() else { return Ok(None) };
-        let store = &self.loader.segment_store;
-        let (blocks, shards, request) = (store.blocks(&segment).await?, store.shards, request.clone());
-        let bucket = name.bucket;
-        let encode = move || encode_without(&blocks, (bucket, shards), &request, &times);
-        let (encoded, removed) = work::run_on_own_thread(encode).await?;
-        if removed.is_empty() {
-            return Ok(None);
-        }
-        let removed_events = segment.removed_events + removed.len() as u64;
-        let segment = match encoded {
-            None => segment,
-            Some(encoded) => {
-                let (writer, attempt) = (self.settings.writer.clone(), self.attempt());
-                let path = ObjectPath::Raw(BucketSegment { bucket, writer, attempt }).to_string();
-                let new = v1::Segment { removed_events, ..encoded.to_segment(&path) };
-                store.put(&path, encoded.bytes).await?;
-                new
-            }
+    ) -> Result<Option<(v1::Segment, u64)>, CompactError> {
+        let mut table = self.loader.segment_store.table(segment).await?;
+        let ForgetRequest { site, visitor, dry_run, .. } = request.clone();
+        let path = segment.path.clone();
+        let forget = move || {
+            let events = table.forget(&site, visitor, &times, &path)?;
+            Ok::<_, ObjectError>((events > 0).then(|| (TableWriter::of_table(table), events)))
         };
-        Ok(Some(Rewritten { segment, removed }))
+        let Some((writer, events)) = work::run_on_own_thread(forget).await? else { return Ok(None) };
+        let table = if dry_run { segment.clone() } else { self.put_table(day, writer).await? };
+        Ok(Some((table, events)))
     }
 
-    /// Marks for all destinations what they have of the new segments, so that they do not get these events again.
-    async fn keep_markers(&self, segments: &RewrittenSegments) -> Result<(), CompactError> {
-        let renamed =
-            segments.iter().filter_map(|(old, new)| match (old.parse(), new.segment.path.parse()) {
-                (Ok(ObjectPath::Raw(old)), Ok(ObjectPath::Raw(name))) => Some((old, (name, &*new.removed))),
-                _ => None,
-            });
-        let (renamed, store) = (renamed.collect(), &self.loader.segment_store);
-        let policy = store.retry("destinations");
-        Ok(retry(&policy, pending(), || copy_markers(&store.store, &renamed)).await?)
+    /// Makes the rows of a day again from its tables, so that their sketches lack the visitor as well.
+    async fn rows_of_day(
+        &self,
+        day: DayStart,
+        replaced: &v1::ReplacedDay,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        let mut inputs = Vec::new();
+        for segment in &replaced.five_minutes {
+            inputs.push(RollupInput::whole(self.loader.segment_store.footer(segment).await?, segment, false));
+        }
+        Ok(self.make(&DayRows::of_record(day, replaced), &by_schema(inputs), false).await?.days)
     }
 }
 
-/// Encodes the blocks without the events of the visitor. Returns the positions of these events. Encodes nothing if there are none, and in a dry run.
-fn encode_without(
-    blocks: &[v1::Block],
-    (bucket, shards): (BucketStart, ShardCount),
-    request: &ForgetRequest,
-    times: &BTreeSet<i64>,
-) -> Result<(Option<EncodedSegment>, Vec<u64>), CompactError> {
-    let damaged = |source| CompactError::Block { bucket, source };
-    let of_visitor = |block: &DecodedBlock| {
-        let mut found = block.events_of(&request.site, request.visitor);
-        found.extend(block.marks_at(&request.site, times));
-        found.sort_unstable();
-        found
-    };
-    let (mut block, mut removed, mut position) = (DecodedBlock::default(), Vec::new(), 0);
-    for encoded in blocks {
-        block.read(encoded, shards).map_err(damaged)?;
-        removed.extend(of_visitor(&block).into_iter().map(|at| position + u64::from(at)));
-        position += block.len() as u64;
+/// Segments of a day that had events of the visitor.
+#[derive(Default)]
+struct RewrittenDay {
+    tables: ReplacedTables,
+    raw: RewrittenSegments,
+    events: u64,
+}
+
+impl RewrittenDay {
+    fn report(&self) -> ForgetReport {
+        let segments = (self.tables.len() + self.raw.len()) as u64;
+        ForgetReport { days: u64::from(segments > 0), segments, events: self.events }
     }
-    if removed.is_empty() || request.dry_run {
-        return Ok((None, removed));
-    }
-    let mut writer = RawWriter::new(&request.schema, shards)?;
-    for encoded in blocks {
-        block.read(encoded, shards).map_err(damaged)?;
-        let of_visitor = of_visitor(&block);
-        let mut part = BlockPart::whole(&block);
-        part.events.retain(|at| of_visitor.binary_search(at).is_err());
-        writer.push_part(BlockId::of(encoded, shards).map_err(damaged)?, &block, part)?;
-    }
-    Ok((Some(writer.finish()?), removed))
+}
+
+/// Returns each segment with single events once. `queried` are the segments that queries read.
+fn event_segments<'a>(
+    buckets: &'a [v1::ReplacedBucket],
+    queried: impl Iterator<Item = &'a v1::Segment>,
+) -> Vec<v1::Segment> {
+    let all =
+        buckets.iter().flat_map(|bucket| &bucket.raw).chain(queried.filter(|segment| is_table(segment)));
+    let by_path: BTreeMap<&str, &v1::Segment> = all.map(|segment| (segment.path.as_str(), segment)).collect();
+    by_path
+        .into_values()
+        .map(|segment| v1::Segment { flushed_as: String::new(), ..segment.clone() })
+        .collect()
 }

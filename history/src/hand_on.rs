@@ -3,12 +3,13 @@
 //! Owns: names of destinations, the raw segments that can be handed on, and reading and writing markers.
 //! Does not own: handing on events (`tidemark-destinations`), deleting markers with their segments (`retention`).
 //!
-//! A raw segment keeps its path when its commit is replaced. So a marker belongs to a segment, not to a commit.
+//! The events of a flush keep their name when its commit is replaced. So a marker belongs to a segment, not to a commit.
 //!
 //! Invariants:
 //! * Markers are only added. Concurrent writers, and writers that repeat their work, agree.
 //! * A marker exists only if the destination has confirmed all events that it covers.
 
+use crate::archive::flush_name;
 use crate::catalog::{DayHistory, History};
 use crate::day::DayStart;
 use crate::paths::{BucketSegment, DESTINATIONS, ObjectPath};
@@ -54,12 +55,12 @@ impl fmt::Display for DestinationName {
     }
 }
 
-/// Raw segment that history references.
+/// Events of one flush that history references.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RawSegment {
-    /// Name of the segment.
+    /// Name that the flush gave them.
     pub name: BucketSegment,
-    /// Size and checksum of the object.
+    /// Object that has them. The table of a day has other flushes as well.
     pub segment: v1::Segment,
     /// Number of its commit, unique within the bucket.
     pub commit: u64,
@@ -79,9 +80,8 @@ pub fn raw_segments_of(day: &DayHistory) -> Vec<RawSegment> {
         day.commits().filter_map(|commit| Some((commit.number(), commit.message().raw.as_ref()?)));
     let segments = replaced.chain(committed).filter(|(_, segment)| segment.rows > 0);
     let mut found: Vec<RawSegment> = segments
-        .filter_map(|(commit, segment)| match segment.path.parse() {
-            Ok(ObjectPath::Raw(name)) => Some(RawSegment { name, segment: segment.clone(), commit }),
-            _ => None,
+        .filter_map(|(commit, segment)| {
+            Some(RawSegment { name: flush_name(segment)?, segment: segment.clone(), commit })
         })
         .collect();
     found.sort_by(|a, b| a.name.cmp(&b.name));

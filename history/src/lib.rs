@@ -5,6 +5,7 @@
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 
+pub mod archive;
 pub mod catalog;
 pub mod commit;
 pub mod compact;
@@ -12,6 +13,7 @@ pub mod day;
 pub mod day_rows;
 #[cfg(feature = "test-util")]
 pub mod faults;
+mod five_minute_rows;
 pub mod forget;
 pub mod hand_on;
 pub mod join;

@@ -52,10 +52,12 @@ pub enum ObjectPath {
         /// Random number.
         attempt: u64,
     },
-    /// Rows of one bucket, as a node flushed them: `rollup/5m/2026-11-22/10-05/<writer>-<attempt>.parquet`.
+    /// Rows of one bucket, as a node of format 1 or 2 flushed them: `rollup/5m/2026-11-22/10-05/<writer>-<attempt>.parquet`.
     BucketRollup(BucketSegment),
-    /// Blocks of one bucket: `raw/2026-11-22/10-05/<writer>-<attempt>.parquet`.
+    /// Table or raw segment of one bucket: `raw/2026-11-22/10-05/<writer>-<attempt>.parquet`.
     Raw(BucketSegment),
+    /// Merged tables of a day: `raw/2026-11-21/<writer>-<attempt>-<n>.parquet`.
+    DayTable(DaySegment),
     /// Five-minute rows of a day: `rollup/5m/2026-11-21/<writer>-<attempt>-<n>.parquet`.
     DayFiveMinutes(DaySegment),
     /// Rows of whole days: `rollup/1d/2026-11-21/<writer>-<attempt>-<n>.parquet`.
@@ -118,7 +120,9 @@ impl ObjectPath {
             Self::BucketRollup(segment) | Self::Raw(segment) | Self::HandedOn { segment, .. } => {
                 Some(DayStart::of(segment.bucket))
             }
-            Self::DayFiveMinutes(segment) | Self::DayRollup(segment) => Some(segment.day),
+            Self::DayTable(segment) | Self::DayFiveMinutes(segment) | Self::DayRollup(segment) => {
+                Some(segment.day)
+            }
         }
     }
 
@@ -138,6 +142,7 @@ impl ObjectPath {
             ["coverage", day, name] => Self::Coverage { day: DayStart::parse(day)?, attempt: hex(name)? },
             ["rollup", "5m", day, time, name] => Self::BucketRollup(bucket_segment(day, time, name)?),
             ["raw", day, time, name] => Self::Raw(bucket_segment(day, time, name)?),
+            ["raw", day, name] => Self::DayTable(day_segment(day, name)?),
             ["rollup", "5m", day, name] => Self::DayFiveMinutes(day_segment(day, name)?),
             ["rollup", "1d", day, name] => Self::DayRollup(day_segment(day, name)?),
             ["destinations", destination, day, time, name, events] => Self::HandedOn {
@@ -196,6 +201,7 @@ impl fmt::Display for ObjectPath {
             Self::Coverage { day, attempt } => write!(f, "coverage/{day}/{attempt:016x}"),
             Self::BucketRollup(segment) => write!(f, "rollup/5m/{segment}"),
             Self::Raw(segment) => write!(f, "raw/{segment}"),
+            Self::DayTable(segment) => write!(f, "raw/{segment}"),
             Self::DayFiveMinutes(segment) => write!(f, "rollup/5m/{segment}"),
             Self::DayRollup(segment) => write!(f, "rollup/1d/{segment}"),
             Self::HandedOn { destination, segment, events } => {

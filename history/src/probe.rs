@@ -120,6 +120,9 @@ async fn at_once(store: &Store, path: &str, unique: u64) -> Result<Option<&'stat
 struct ClusterFacts {
     #[prost(uint32, tag = "1")]
     shard_count: u32,
+    /// True if a version that writes tables has created the store.
+    #[prost(bool, tag = "2")]
+    has_tables: bool,
 }
 
 /// Store that a member must not use.
@@ -160,7 +163,7 @@ impl Retryable for ClusterError {
 /// # Errors
 /// [`ClusterError::Shards`] if the store belongs to a cluster with another shard count.
 pub async fn join_cluster(store: &Store, shards: ShardCount) -> Result<(), ClusterError> {
-    let facts = ClusterFacts { shard_count: shards.get() };
+    let facts = ClusterFacts { shard_count: shards.get(), has_tables: true };
     let path = ObjectPath::Cluster.to_string();
     match store.create(&path, record::encode(RecordKind::Cluster, &facts)).await? {
         CreateOutcome::Created => Ok(()),
@@ -181,9 +184,20 @@ pub async fn check_cluster(store: &Store, shards: ShardCount) -> Result<bool, Cl
     }
 }
 
+/// Returns whether a version that writes tables has created the store. No earlier version has data in it then.
+///
+/// # Errors
+/// If the facts of the store's cluster cannot be read.
+pub async fn is_made_for_tables(store: &Store) -> Result<bool, ClusterError> {
+    Ok(decode_facts(&store.get(&ObjectPath::Cluster.to_string()).await?)?.has_tables)
+}
+
+fn decode_facts(bytes: &[u8]) -> Result<ClusterFacts, RecordError> {
+    record::decode(RecordKind::Cluster, bytes).map_err(|fault| fault.at(ObjectPath::Cluster))
+}
+
 fn check_facts(store: &Store, shards: ShardCount, bytes: &[u8]) -> Result<(), ClusterError> {
-    let found: Result<ClusterFacts, _> = record::decode(RecordKind::Cluster, bytes);
-    let found = found.map_err(|fault| fault.at(ObjectPath::Cluster))?.shard_count;
+    let found = decode_facts(bytes)?.shard_count;
     let configured = shards.get();
     match found == configured {
         true => Ok(()),

@@ -20,7 +20,7 @@ use crate::compact::{CompactError, Compactor, check_damage};
 use crate::day::DayStart;
 use crate::day_rows::DayRows;
 use crate::replacement::ReplacementRecord;
-use crate::segment::Selection;
+use crate::segment::{Selection, is_table};
 use std::sync::Arc;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
@@ -212,7 +212,8 @@ impl Compactor {
             Some(site) => self.day_rows(day, &groups).with_site_of(site, &new),
             None => new,
         };
-        self.replaced_day(day, &rows, &groups, &coverage).await
+        let made = self.make(&rows, &groups, !is_expired(day)).await?;
+        self.replaced_day(day, &rows, &groups, made, &coverage).await
     }
 
     async fn inputs(
@@ -224,7 +225,7 @@ impl Compactor {
     ) -> Result<Vec<InputGroup>, CompactError> {
         let mut rollups = self.rollups(day, request.repairs(day.start())).await?;
         rollups.iter_mut().for_each(|rollup| request.narrow(rollup));
-        let rows = rollups.iter().map(|rollup| rollup.rows).sum();
+        let rows = rollups.iter().map(|rollup| rollup.segment.rows).sum();
         let mut groups = by_schema(rollups);
         let group = group_of(&mut groups, &request.schema);
         group.schema = Arc::clone(&request.schema);
@@ -234,7 +235,8 @@ impl Compactor {
             .map(|&bucket| {
                 let segments = raw_segments(day, bucket);
                 // Blocks of which `forget` deleted all events cannot be recounted.
-                let is_whole = segments.iter().all(|segment| segment.removed_events == 0);
+                let is_whole =
+                    segments.iter().all(|segment| is_table(segment) || segment.removed_events == 0);
                 let coverage = coverage.get(&bucket).filter(|_| is_whole).cloned().unwrap_or_default();
                 RawInput { bucket, segments, coverage, site: request.site.clone() }
             })

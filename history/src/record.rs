@@ -8,13 +8,17 @@
 //! ```
 //! Numbers are little-endian, the length is that of the message in bytes, the checksum its xxh3-64.
 
+use crate::segment::is_table;
 use bytes::Bytes;
 use prost::Message;
 use std::fmt;
+use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8; 4] = b"TMRK";
-const VERSION: u8 = 1;
+const FIRST_VERSION: u8 = 1;
+/// Version of records that name tables. Versions of Tidemark that cannot read tables refuse these records.
+const VERSION: u8 = 2;
 const HEADER_BYTES: usize = 18;
 
 /// Kind of a record.
@@ -103,10 +107,23 @@ impl RecordFault {
 
 /// Encodes a message as a record.
 pub fn encode(kind: RecordKind, message: &impl Message) -> Bytes {
+    encode_as(FIRST_VERSION, kind, message)
+}
+
+/// Encodes a message that names these segments, in the earliest version that can read them.
+pub(crate) fn encode_with<'a>(
+    kind: RecordKind,
+    message: &impl Message,
+    mut segments: impl Iterator<Item = &'a v1::Segment>,
+) -> Bytes {
+    encode_as(if segments.any(is_table) { VERSION } else { FIRST_VERSION }, kind, message)
+}
+
+fn encode_as(version: u8, kind: RecordKind, message: &impl Message) -> Bytes {
     let payload = message.encode_to_vec();
     let mut record = Vec::with_capacity(HEADER_BYTES + payload.len());
     record.extend_from_slice(MAGIC);
-    record.extend([VERSION, kind as u8]);
+    record.extend([version, kind as u8]);
     record.extend((payload.len() as u32).to_le_bytes());
     record.extend(xxh3_64(&payload).to_le_bytes());
     record.extend(payload);
@@ -135,7 +152,7 @@ fn payload(kind: RecordKind, bytes: &[u8]) -> Result<&[u8], RecordFault> {
     let &[_, _, _, _, version, found_kind, l0, l1, l2, l3, ref checksum @ ..] = header;
     match version {
         0 => return Err(RecordFault::NotARecord),
-        VERSION => {}
+        FIRST_VERSION..=VERSION => {}
         found => return Err(RecordFault::NewerVersion { found }),
     }
     if found_kind != kind as u8 {
@@ -184,10 +201,10 @@ mod tests {
         let other = encode(RecordKind::Replacement, &v1::Replacement::default());
         assert_eq!(fault(&other), RecordFault::OtherKind { expected: RecordKind::Commit, found: 2 });
         let mut newer = record.to_vec();
-        newer[4] = 2;
-        assert_eq!(fault(&newer), RecordFault::NewerVersion { found: 2 });
+        newer[4] = 3;
+        assert_eq!(fault(&newer), RecordFault::NewerVersion { found: 3 });
         let error = fault(&newer).at("commits/2026-11-22/10-05/00000001").to_string();
-        assert!(error.starts_with("commits/2026-11-22/10-05/00000001 has version 2"), "{error}");
+        assert!(error.starts_with("commits/2026-11-22/10-05/00000001 has version 3"), "{error}");
     }
 
     proptest! {

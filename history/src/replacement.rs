@@ -155,7 +155,9 @@ pub async fn replace(
     let ours = ReplacementRecord::new(number, message.clone())
         .map_err(|fault| fault.at(format_args!("replacement {number}")))?;
     let path = ours.path().to_string();
-    match store.create(&path, record::encode(RecordKind::Replacement, message)).await? {
+    let raw = message.days.iter().flat_map(|day| &day.buckets).flat_map(|bucket| &bucket.raw);
+    let segments = message.days.iter().flat_map(|day| &day.five_minutes).chain(raw);
+    match store.create(&path, record::encode_with(RecordKind::Replacement, message, segments)).await? {
         CreateOutcome::Created => Ok(ReplaceOutcome::Committed(Arc::new(ours))),
         CreateOutcome::Taken(bytes) => {
             let theirs = ReplacementRecord::decode(number, &bytes).map_err(|fault| fault.at(path))?;

@@ -5,6 +5,7 @@
 //!
 //! Invariants:
 //! * A plan is a function of the history, the time and the ages.
+//! * A table stays while its five minutes or its single events are kept.
 //! * Only replaced commits expire: compaction comes first.
 //! * Replaced commits stay replaced, however little is left of their day: a late copy of one never counts again.
 
@@ -19,6 +20,7 @@ use crate::compact::replace::ReplaceAttempt;
 use crate::compact::{CompactError, Compactor};
 use crate::day::DayStart;
 use crate::replacement::ReplacementRecord;
+use crate::segment::is_table;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
@@ -68,7 +70,8 @@ pub fn plan(history: &History, now: EventTime, retention: &Retention) -> Vec<Exp
 fn expiry(day: &DayHistory, now: EventTime, retention: &Retention) -> Option<Expiry> {
     let replacement = &day.replacement()?.day;
     let outgrew = |age: Duration| day.start().end().plus(age) <= now;
-    let has_raw = replacement.buckets.iter().any(|bucket| !bucket.raw.is_empty());
+    let has_raw = replacement.buckets.iter().any(|bucket| !bucket.raw.is_empty())
+        || replacement.five_minutes.iter().any(is_table);
     let has_rows = !replacement.five_minutes.is_empty() || !replacement.days.is_empty();
     let all = outgrew(retention.days) && (has_rows || has_raw);
     let expiry = Expiry {
@@ -83,7 +86,11 @@ fn expiry(day: &DayHistory, now: EventTime, retention: &Retention) -> Option<Exp
 }
 
 /// Returns the day without its expired data.
-fn remains(replacement: &DayReplacement, expiry: &Expiry, nothing: Option<&v1::Segment>) -> v1::ReplacedDay {
+fn without_expired(
+    replacement: &DayReplacement,
+    expiry: &Expiry,
+    nothing: Option<&v1::Segment>,
+) -> v1::ReplacedDay {
     let mut day = replacement.day.clone();
     if expiry.five_minutes {
         day.five_minutes.clear();
@@ -118,11 +125,20 @@ impl Compactor {
                 Some(expiry) => Some(self.put_coverage(expiry.day, &CoverageByBucket::new()).await?),
                 None => None,
             };
-            let remains = due.iter().filter_map(|expiry| {
-                let replacement = history.day(expiry.day)?.replacement()?;
-                Some(remains(replacement, expiry, nothing.as_ref()))
-            });
-            let remains: Vec<v1::ReplacedDay> = remains.collect();
+            let mut remains = Vec::new();
+            for expiry in &due {
+                let Some(replacement) = history.day(expiry.day).and_then(|day| day.replacement()) else {
+                    continue;
+                };
+                let mut day = without_expired(replacement, expiry, nothing.as_ref());
+                if expiry.raw {
+                    // Single events must go, and their five minutes stay.
+                    for segment in std::mem::take(&mut day.five_minutes) {
+                        day.five_minutes.extend(self.five_minute_rows(expiry.day, &segment).await?);
+                    }
+                }
+                remains.push(day);
+            }
             if remains.is_empty() {
                 return Ok(None);
             }

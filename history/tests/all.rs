@@ -10,6 +10,7 @@ mod catalog_model;
 mod cloud_settings;
 mod commits;
 mod compaction;
+mod event_tables;
 mod forget;
 mod identity;
 mod local_days;

@@ -98,7 +98,7 @@ proptest! {
             checksum: xxh3_64(&bytes),
             footer_bytes: bytes.len() as u64,
             footer_checksum: xxh3_64(&bytes),
-            removed_events: 0,
+            ..v1::Segment::default()
         };
         let error = Footer::parse(&segment, &bytes).unwrap_err();
         prop_assert_eq!(error.path(), PATH);

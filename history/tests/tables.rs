@@ -71,7 +71,11 @@ async fn check(world: &World, periods: &[&str]) {
 
 #[tokio::test]
 async fn tables_follow_commits_compaction_rebuild_and_retention() {
-    let mut world = World::new(4, 10_000).await;
+    follow_changes(World::new(4, 10_000).await).await;
+    follow_changes(World::of_tables(4, 10_000).await).await;
+}
+
+async fn follow_changes(mut world: World) {
     world.commit(&events(1, 300, day(), &[0, 7, 100])).await;
     check(&world, &["5m"]).await;
     assert_eq!(rows_of(&world, TableName::Events).await.len(), 300);
@@ -79,6 +83,7 @@ async fn tables_follow_commits_compaction_rebuild_and_retention() {
     world.compactor(1).compact(day()).await.unwrap().unwrap();
     world.commit(&events(3, 100, day(), &[8])).await;
     check(&world, &["5m"]).await;
+    assert_eq!(rows_of(&world, TableName::Events).await.len(), 600);
     let rebuilt = world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &old_schema()).await;
     rebuilt.unwrap().unwrap();
     check(&world, &["5m"]).await;

@@ -3,7 +3,7 @@
 //! * Events: [`event`], [`event_ref`], [`json`], [`timestamp`], [`sender_clock`], [`canonical`], [`enrich`], [`visitor`], [`visits`],
 //!   [`properties`], [`derived_id`], [`rejection`].
 //! * Blocks, the unit of sending, replication and storage: [`split`], [`hot_keys`], [`block`], [`slice`](mod@slice), [`time_filter`], [`site_events`],
-//!   [`coverage`], [`sharding`].
+//!   [`coverage`], [`checksum`], [`sharding`].
 //! * Counts: [`shard`], [`bucket`], [`table`], [`rows`], [`measure`], [`schema`], [`fingerprint`], [`cardinality`], [`active`].
 //! * Shared parts: [`time`], [`calendar`], [`dictionary`], [`digits`], [`similar`].
 
@@ -13,6 +13,7 @@ pub mod bucket;
 pub mod calendar;
 pub mod canonical;
 pub mod cardinality;
+pub mod checksum;
 pub(crate) mod column;
 pub mod coverage;
 pub(crate) mod cutoffs;

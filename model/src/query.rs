@@ -96,6 +96,14 @@ impl SiteSelection {
             Self::All => "*",
         }
     }
+
+    /// Returns the name of the site; `None` for all sites.
+    pub fn only(&self) -> Option<&str> {
+        match self {
+            Self::One(site) => Some(site),
+            Self::All => None,
+        }
+    }
 }
 
 /// Field to group and filter by.
@@ -279,12 +287,6 @@ impl Query {
     pub fn has_shard_local_groups(&self) -> bool {
         let one_site = self.site != SiteSelection::All || self.group_by.contains(&Field::Site);
         one_site && self.group_by.contains(&Field::Url)
-    }
-
-    /// Returns whether the query combines all rows of a site. It then groups and filters by nothing but the site.
-    pub(crate) fn reads_whole_sites(&self) -> bool {
-        let mut fields = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
-        fields.all(|field| *field == Field::Site)
     }
 
     /// Returns whether the query is a page of an export.

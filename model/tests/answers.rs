@@ -99,8 +99,11 @@ proptest! {
             let mut cluster = Cluster::new(nodes, shards, limit);
             cluster.hot_keys = hot_keys;
             fill(&mut cluster, &events, size, &order);
-            let answer = cluster.answer(&query, order.len() % 2 == 1);
-            prop_assert_eq!(&rows(&answer), &expected, "{} nodes, {} shards", nodes, shards);
+            for merges_buckets in [false, true] {
+                cluster.merges_buckets = merges_buckets;
+                let answer = cluster.answer(&query, order.len() % 2 == 1);
+                prop_assert_eq!(&rows(&answer), &expected, "{} nodes, {} shards, {}", nodes, shards, merges_buckets);
+            }
         }
     }
 

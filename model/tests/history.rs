@@ -14,7 +14,7 @@ use tidemark_model::data::event_table::EventTableBuilder;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::{RollupPart, SegmentRows};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::shard::{BlockOrigin, CommitOverlap, Shard, ShardRules};
+use tidemark_model::data::shard::{BlockOrigin, Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
@@ -163,7 +163,7 @@ proptest! {
 }
 
 #[test]
-fn a_bucket_in_memory_is_whole_a_remainder_or_mixed() {
+fn a_block_that_is_known_from_a_commit_is_a_duplicate() {
     let event = TestEvent {
         site: "site0.com".into(),
         url: "/".into(),
@@ -184,12 +184,9 @@ fn a_bucket_in_memory_is_whole_a_remainder_or_mixed() {
             .for_each(|block| assert_eq!(part.restore(block, &|of| of == start).unwrap().counted, 1));
         part.bucket(start).unwrap().coverage().clone()
     };
-    let (two, three) = (coverage(&blocks[..2]), coverage(&blocks[1..]));
-    assert_eq!(shard.commit_overlap(start, &two), CommitOverlap::Includes);
+    let two = coverage(&blocks[..2]);
     let mut late = Shard::new(shard.id(), rules(1, 100));
     blocks[2..].iter().for_each(|block| assert_eq!(late.apply(block).unwrap().counted, 1));
-    assert_eq!(late.commit_overlap(start, &two), CommitOverlap::Disjoint);
-    assert_eq!(late.commit_overlap(start, &three), CommitOverlap::Mixed);
     // The block is known from a commit, so it does not count, and its receipt says so.
     late.add_known(&two);
     let again = late.apply(&blocks[0]).unwrap();
@@ -202,7 +199,7 @@ fn a_bucket_in_memory_is_whole_a_remainder_or_mixed() {
     let receipts = late.receipts(start, BucketStart::containing(start.end()));
     assert_eq!((receipts[0].2.counted, receipts[0].2.duplicate), (2, 1));
     assert!(late.forget(start).is_some());
-    assert_eq!(late.commit_overlap(start, &two), CommitOverlap::NotInMemory);
+
     assert!(late.apply(&blocks[3]).unwrap().repeated, "a forgotten bucket's blocks stay known");
 }
 

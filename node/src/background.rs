@@ -8,9 +8,10 @@ mod context;
 mod destinations;
 mod maintenance;
 mod memory;
+mod merge;
 mod verification;
 
-use crate::flush::Flusher;
+use crate::flush::{Flusher, FormatChoice};
 use crate::read_only::ReadOnlySwitch;
 use crate::shard::ShardHandle;
 pub(crate) use context::TaskContext;
@@ -47,6 +48,7 @@ impl BackgroundTasks {
             backup_delay: config.backup_flush,
             metrics: meter.clone(),
             reader: Arc::default(),
+            format: FormatChoice::new(config.keep_rollback).into(),
         });
         let flushing = tokio::spawn({
             let (flusher, stop) = (Arc::clone(&flusher), stop.clone());
@@ -55,6 +57,7 @@ impl BackgroundTasks {
         let mut others = vec![
             tokio::spawn(recover(config.id.clone(), shards.clone(), recovered)),
             tokio::spawn(memory::MemoryMonitor::new(context).run(stop.clone())),
+            tokio::spawn(merge::TableMerger::new(context).run(stop.clone())),
             tokio::spawn({
                 let (history, clock) = (Arc::clone(history), Arc::clone(clock));
                 let dedup_window = config.times.dedup_window();

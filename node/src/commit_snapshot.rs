@@ -5,9 +5,10 @@
 //!
 //! Nothing here waits for the store. Lookups report coverage that is not loaded, and the caller loads it.
 
-use std::collections::BTreeMap;
+use crate::closed_tables::ClosedTables;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::catalog::History;
+use tidemark_history::catalog::{BucketHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::replacement::DayCoverage;
 use tidemark_model::data::coverage::Coverage;
@@ -25,10 +26,10 @@ pub struct CommitSnapshot {
     days: BTreeMap<DayStart, (u64, Arc<DayCoverage>)>,
     /// Blocks of replaced commits by shard, for all days that were loaded once.
     replaced: BTreeMap<DayStart, Arc<BTreeMap<ShardId, Coverage>>>,
+    /// Committed buckets in memory.
+    tables: ClosedTables,
     /// True once all commits that existed at the start are loaded.
     is_loaded: bool,
-    /// True if some of history is damaged.
-    is_damaged: bool,
     /// Incremented with each change.
     version: u64,
 }
@@ -49,9 +50,42 @@ impl CommitSnapshot {
         self.is_loaded
     }
 
-    /// Returns whether no damage of history is known.
-    pub fn is_undamaged(&self) -> bool {
-        !self.is_damaged
+    /// Returns the committed buckets in memory.
+    pub(crate) fn tables(&self) -> &ClosedTables {
+        &self.tables
+    }
+
+    /// Returns a copy with other tables.
+    pub(crate) fn with_tables(&self, tables: ClosedTables) -> Self {
+        Self { tables, ..self.clone() }
+    }
+
+    /// Returns a copy with the next version.
+    pub(crate) fn next_version(&self) -> Self {
+        Self { version: self.version + 1, ..self.clone() }
+    }
+
+    /// Returns the buckets that have other commits than in an earlier snapshot, or whose coverage was loaded since.
+    pub(crate) fn changed_since(&self, before: &Self) -> BTreeSet<BucketStart> {
+        let mut changed = BTreeSet::new();
+        let Some(history) = &self.history else { return changed };
+        // Compaction changes the form of commits, but not their blocks.
+        let count = |of: BucketHistory<'_>| of.through + of.commits.len() as u64;
+        for day in history.all_days() {
+            let earlier = before.history.as_ref().and_then(|history| history.day(day.start()));
+            if !earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, day)) {
+                let count_before = |bucket| earlier.map_or(0, |earlier| count(earlier.bucket(bucket)));
+                changed.extend(
+                    day.start().buckets().filter(|&bucket| count(day.bucket(bucket)) != count_before(bucket)),
+                );
+            }
+        }
+        for (&day, (replacement, _)) in &self.days {
+            if !before.has_day(day, *replacement) {
+                changed.extend(day.buckets());
+            }
+        }
+        changed
     }
 
     /// Returns a copy with newer commits.
@@ -63,21 +97,13 @@ impl CommitSnapshot {
         };
         let days = self.days.iter().filter(|(day, (number, _))| holds(day, *number));
         let days = days.map(|(day, known)| (*day, known.clone())).collect();
-        let is_damaged = !history.damaged().is_empty();
-        Self {
-            history: Some(history),
-            days,
-            replaced: self.replaced.clone(),
-            is_loaded: self.is_loaded,
-            is_damaged,
-            version: self.version + 1,
-        }
+        Self { history: Some(history), days, ..self.next_version() }
     }
 
     /// Returns a copy that is marked as completely loaded.
     #[must_use]
     pub fn loaded(&self) -> Self {
-        Self { is_loaded: true, version: self.version + 1, ..self.clone() }
+        Self { is_loaded: true, ..self.next_version() }
     }
 
     /// Returns a copy with the coverage of a day, as of this replacement.
@@ -96,7 +122,7 @@ impl CommitSnapshot {
         while days.len() > MAX_DAYS {
             days.pop_first();
         }
-        Self { days, replaced, version: self.version + 1, ..self.clone() }
+        Self { days, replaced, ..self.next_version() }
     }
 
     /// Returns a copy without the coverage of days that were compacted before `before`: their blocks cannot be repeated any more. Returns
@@ -112,7 +138,7 @@ impl CommitSnapshot {
         days.retain(|day, _| is_young(day));
         replaced.retain(|day, _| is_young(day));
         let is_less = days.len() + replaced.len() < self.days.len() + self.replaced.len();
-        is_less.then(|| Self { days, replaced, version: self.version + 1, ..self.clone() })
+        is_less.then(|| Self { days, replaced, ..self.next_version() })
     }
 
     /// Returns whether the coverage of a day is loaded, as of this replacement.

@@ -71,6 +71,8 @@ pub struct NodeConfig {
     pub keep: Duration,
     /// Time without further events after which a late bucket is flushed. At most five minutes.
     pub settle: Duration,
+    /// Time without nodes of version 0.1.0 after which a store of that version gets tables, which it cannot read.
+    pub keep_rollback: Duration,
     /// Disk cache for segments of remote stores, in bytes. Eviction is LRU.
     pub cache_disk_bytes: u64,
     /// Memory cache for the parts of segments that queries read, in bytes. Eviction is LRU.
@@ -154,6 +156,7 @@ impl NodeConfig {
             journal_limit_bytes: None,
             keep: DEFAULT_KEEP,
             settle: DEFAULT_SETTLE,
+            keep_rollback: DEFAULT_KEEP_ROLLBACK,
             cache_disk_bytes: DEFAULT_CACHE_DISK_BYTES,
             cache_memory_bytes: DEFAULT_CACHE_MEMORY_BYTES,
             compact_after: DEFAULT_COMPACT_AFTER,
@@ -182,6 +185,8 @@ pub const DEFAULT_IN_FLIGHT_BYTES: usize = 64 << 20;
 pub const DEFAULT_MEMORY_BUDGET_BYTES: u64 = 4 << 30;
 /// Default of [`NodeConfig::keep`].
 pub const DEFAULT_KEEP: Duration = Duration::from_secs(24 * 3600);
+/// Default of [`NodeConfig::keep_rollback`].
+pub const DEFAULT_KEEP_ROLLBACK: Duration = Duration::from_secs(24 * 3600);
 /// Default of [`NodeConfig::settle`].
 pub const DEFAULT_SETTLE: Duration = Duration::from_secs(10);
 /// Default of [`NodeConfig::cache_disk_bytes`]: 4 GiB.

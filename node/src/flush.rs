@@ -1,4 +1,4 @@
-//! Flushes closed buckets: writes their uncommitted blocks as segments, and commits them.
+//! Flushes closed buckets: writes their uncommitted blocks as a table, and commits it.
 //!
 //! Owns: the schedule of flushes, selecting uncommitted blocks, and writing them.
 //! Does not own: the format of segments and commits (`tidemark-history`), the journal's files (`tidemark-journal`).
@@ -12,21 +12,25 @@
 //! * No two commits of a bucket cover the same block.
 
 mod block_reader;
+mod format;
+mod rows_and_raw;
 mod schedule;
 mod uncommitted;
 mod write;
 
 pub(crate) use block_reader::BlockReader;
+pub(crate) use format::FormatChoice;
 
 use crate::anti_entropy::AntiEntropy;
 use crate::history::{HistoryError, NodeHistory};
 use crate::metrics::NodeMeter;
 use crate::planted::Bug;
 use crate::shard::{ShardHandle, ShardResources};
+use format::{CommitFormat, FormatFacts};
 use futures::StreamExt as _;
 use schedule::FlushSchedule;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tidemark_history::commit::CommitOutcome;
 use tidemark_history::day::DayStart;
@@ -71,6 +75,7 @@ pub(crate) struct Flusher {
     pub(crate) backup_delay: Duration,
     pub(crate) metrics: NodeMeter,
     pub(crate) reader: Arc<BlockReader>,
+    pub(crate) format: Mutex<FormatChoice>,
 }
 
 /// Result of a round of flushes.
@@ -96,6 +101,7 @@ impl Flusher {
         // Time since which the journal is full although the store answers.
         let mut full_since: Option<Instant> = None;
         while !shutdown.is_cancelled() {
+            self.update_format();
             let (first, others) = self.unflushed();
             let (now, instant) = (self.clock.now(), Instant::now());
             let mut ready = due.update(&first, now, instant);
@@ -167,6 +173,21 @@ impl Flusher {
         self.metrics.unflushed(&buckets);
         let routing = Arc::clone(&self.resources.routing.borrow());
         buckets.into_iter().partition(|(_, shard, _)| routing.rank(*shard) == Some(0))
+    }
+
+    /// Returns the format of the next commit. Announces tables before it writes the first one into a store of an earlier version.
+    fn update_format(&self) -> CommitFormat {
+        let mut choice = self.format.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(store_has_tables) = self.history.has_tables() else { return choice.format() };
+        let has_old_node =
+            self.resources.routing.borrow().view.nodes().any(|node| node.version.starts_with("0.1."));
+        if let Some(wait) = choice.update(FormatFacts { has_old_node, store_has_tables }, Instant::now()) {
+            tracing::warn!(
+                from = %self.clock.now().plus(wait), remedy = "go back before that time, or raise --keep-rollback",
+                "version 0.1.0 cannot read later commits"
+            );
+        }
+        choice.format()
     }
 
     /// Returns whether senders wait until commits free space.
@@ -256,11 +277,8 @@ impl Flusher {
             let (draft, duplicates) = self.write(bucket, uncommitted).await?;
             match self.history.commit(number, draft).await {
                 Ok(CommitOutcome::Committed(record)) => {
-                    self.metrics.flushed(record.message());
-                    let message = record.message();
-                    let rows = message.rollup.as_ref().map_or(0, |segment| segment.rows);
-                    let blocks = message.raw.as_ref().map_or(0, |segment| segment.rows);
-                    tracing::info!(node = %self.id, bucket = %bucket.time(), number, rows, blocks, "committed a bucket");
+                    self.metrics.flushed(&record);
+                    tracing::info!(node = %self.id, bucket = %bucket.time(), number, rows = record.rows(), blocks = record.blocks(), "committed a bucket");
                     if self.resources.planted.has(Bug::SkipCoverageCheck) {
                         coverage
                             .iter()

@@ -8,6 +8,7 @@
 //! cannot be read.
 
 use crate::commit_snapshot::CommitSnapshot;
+use crate::hand_over::HandOver;
 use crate::metrics::NodeMeter;
 use crate::peers::store_discovery::StoreDiscovery;
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ pub(crate) use tidemark_history::join::JoinError as StoreRefused;
 use tidemark_history::join::join;
 use tidemark_history::known_records::KnownRecords;
 use tidemark_history::known_store::{KnownStore, KnownStoreFile};
+use tidemark_history::probe::is_made_for_tables;
 use tidemark_history::reader::Reader;
 use tidemark_history::retry::{Backoff, RetryError, RetryPolicy, Retryable, SplitMix64, retry};
 use tidemark_history::store::{Store, StoreError, StoreIdentity};
@@ -81,12 +83,14 @@ pub(crate) struct NodeHistory {
     shards: ShardCount,
     pub(crate) reader: Reader,
     catalog: OnceLock<Arc<Catalog>>,
-    committed: watch::Sender<Arc<CommitSnapshot>>,
+    pub(crate) hand_over: HandOver,
     seed: u64,
     attempts: AtomicU64,
     outage: Mutex<Option<StoreOutage>>,
     /// True once the node has joined the store.
     joined: AtomicBool,
+    /// True if the store is known to have tables, or to be made for them.
+    has_tables: AtomicBool,
     identity: OnceLock<StoreIdentity>,
     unlisted_sites: Mutex<UnlistedSites>,
     metrics: NodeMeter,
@@ -111,7 +115,6 @@ impl NodeHistory {
         metrics: NodeMeter,
         shutdown: CancellationToken,
     ) -> Self {
-        let (committed, _) = watch::channel(Arc::default());
         let (catalog, attempts) = (OnceLock::new(), AtomicU64::new(0));
         let (outage, joined) = (Mutex::default(), AtomicBool::new(false));
         let known_store = Arc::new(known_store);
@@ -122,11 +125,12 @@ impl NodeHistory {
             shards,
             reader,
             catalog,
-            committed,
+            hand_over: HandOver::default(),
             seed,
             attempts,
             outage,
             joined,
+            has_tables: AtomicBool::new(false),
             identity: OnceLock::new(),
             unlisted_sites: Mutex::default(),
             metrics,
@@ -136,11 +140,17 @@ impl NodeHistory {
 
     /// Returns the known commits.
     pub(crate) fn committed(&self) -> Arc<CommitSnapshot> {
-        Arc::clone(&self.committed.borrow())
+        self.hand_over.current()
+    }
+
+    /// Returns the known commits, including all that shards have handed over so far.
+    pub(crate) async fn committed_after_hand_over(&self) -> Arc<CommitSnapshot> {
+        let _pause = self.hand_over.pause().await;
+        self.committed()
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<CommitSnapshot>> {
-        self.committed.subscribe()
+        self.hand_over.watch()
     }
 
     /// Returns the catalog, for changes of history; `None` until the store has answered.
@@ -218,7 +228,12 @@ impl NodeHistory {
                 None => peers.identity(self.known_store.forgotten()).await,
                 known => known,
             };
-            let joined = join(&self.store, self.shards, expected, unique).await;
+            let joining = async {
+                let identity = join(&self.store, self.shards, expected, unique).await?;
+                self.has_tables.store(is_made_for_tables(&self.store).await?, Ordering::Relaxed);
+                Ok(identity)
+            };
+            let joined: Result<StoreIdentity, StoreRefused> = joining.await;
             // The caller reports a store that must not be used.
             joined.inspect_err(|error| {
                 if error.retry_may_help() {
@@ -239,7 +254,7 @@ impl NodeHistory {
         }
         let _ = self.catalog.set(catalog);
         self.note_store_up();
-        self.publish();
+        self.publish().await;
         // Senders may repeat recently committed blocks, and these can be of any day.
         let sealed_since = now.minus(accept_late).as_unix_ms();
         for day in history.all_days() {
@@ -250,8 +265,16 @@ impl NodeHistory {
                 tracing::warn!(%error, day = %day.start(), "cannot load the coverage of a day");
             }
         }
-        self.committed.send_modify(|committed| *committed = Arc::new(committed.loaded()));
+        self.hand_over.apply_commits(|committed| Some(committed.loaded())).await;
         Ok(())
+    }
+
+    /// Returns whether the store has tables, or was made for them; `None` until the commits are known.
+    pub(crate) fn has_tables(&self) -> Option<bool> {
+        let history = self.catalog.get()?.current();
+        let has_tables = self.has_tables.load(Ordering::Relaxed) || history.has_tables();
+        self.has_tables.store(has_tables, Ordering::Relaxed);
+        Some(has_tables)
     }
 
     /// Returns the identity of the cluster's store, once the node has joined it.
@@ -328,9 +351,12 @@ impl NodeHistory {
     }
 
     /// Returns the known sites of all commits.
-    pub(crate) fn sites(&self) -> BTreeSet<String> {
-        let committed = self.committed();
+    pub(crate) async fn sites(&self) -> BTreeSet<String> {
+        let committed = self.committed_after_hand_over().await;
         let mut sites = committed.history().map(|history| history.sites().named).unwrap_or_default();
+        let in_tables: BTreeSet<&str> =
+            committed.tables().iter().flat_map(|(_, tables)| tables.sites()).collect();
+        sites.extend(in_tables.into_iter().map(str::to_owned));
         sites.extend(self.lock_unlisted_sites().names.iter().cloned());
         sites.remove("");
         sites
@@ -388,10 +414,8 @@ impl NodeHistory {
             }
             _ = self.refresh(catalog, RefreshScope::All).await;
             // Not each time: if memory keeps buckets of these days, queries load the coverage again.
-            self.committed.send_if_modified(|committed| {
-                let less = committed.without_old_days(clock.now().minus(known_for));
-                less.map(|less| *committed = Arc::new(less)).is_some()
-            });
+            let compacted_before = clock.now().minus(known_for);
+            self.hand_over.apply_commits(|committed| committed.without_old_days(compacted_before)).await;
         }
     }
 
@@ -402,7 +426,7 @@ impl NodeHistory {
             Ok(_) => self.note_store_up(),
             Err(error) => self.note_store_failure(error),
         }
-        self.publish();
+        self.publish().await;
         looked.is_ok()
     }
 
@@ -422,10 +446,9 @@ impl NodeHistory {
     }
 
     /// Publishes the current commits of the catalog.
-    pub(crate) fn publish(&self) {
+    pub(crate) async fn publish(&self) {
         let Some(catalog) = self.catalog.get() else { return };
-        let history = catalog.current();
-        self.committed.send_modify(|committed| *committed = Arc::new(committed.with_history(history)));
+        self.hand_over.apply_commits(|committed| Some(committed.with_history(catalog.current()))).await;
     }
 
     /// Returns the known commits with the coverage of this day.
@@ -437,13 +460,13 @@ impl NodeHistory {
             return Ok(self.committed());
         }
         let coverage = catalog.day_coverage(day).await?;
-        self.publish();
+        self.publish().await;
         // If the day was replaced again meanwhile, this coverage is outdated.
-        if let (Some(coverage), true) = (coverage, replacement() == Some(number)) {
-            self.committed.send_modify(|committed| {
-                *committed = Arc::new(committed.with_day(day, number, coverage));
-            });
-        }
+        let with_day = |committed: &CommitSnapshot| {
+            let coverage = coverage.filter(|_| replacement() == Some(number))?;
+            Some(committed.with_day(day, number, coverage))
+        };
+        self.hand_over.apply_commits(with_day).await;
         Ok(self.committed())
     }
 
@@ -481,7 +504,7 @@ impl NodeHistory {
             }
             CommitOutcome::Taken(record) => catalog.read_back(record).await?,
         }
-        self.publish();
+        self.publish().await;
         Ok(outcome)
     }
 

@@ -14,11 +14,11 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use std::sync::Arc;
+use tidemark_history::commit::CommitRecord;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::shard::ApplyOutcome;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use tidemark_proto::v1;
 use tidemark_proto::v1::{IgnoredWhy, Reason, RefusalReason};
 
 /// Values of the label `read` of repeated queries.
@@ -173,7 +173,11 @@ impl NodeMetrics {
         let m = self;
         registry.register("unflushed_buckets", "Buckets with uncommitted blocks", m.unflushed.clone());
         registry.register("commits", "Commits made", m.commits.clone());
-        registry.register("committed_rows", "Rollup rows committed", m.committed_rows.clone());
+        registry.register(
+            "committed_rows",
+            "Rows committed: one per event of a table",
+            m.committed_rows.clone(),
+        );
         registry.register("committed_blocks", "Blocks committed", m.committed_blocks.clone());
         registry.register("flush_failures", "Failed flushes; they are retried", m.flush_failures.clone());
         registry.register(
@@ -410,12 +414,11 @@ impl NodeMeter {
         self.metrics.replaced_days.get_or_create(&self.label()).inc_by(days as u64);
     }
 
-    pub(crate) fn flushed(&self, commit: &v1::Commit) {
-        let rows = |segment: &Option<v1::Segment>| segment.as_ref().map_or(0, |segment| segment.rows);
+    pub(crate) fn flushed(&self, commit: &CommitRecord) {
         self.flow.flushed();
         self.metrics.commits.get_or_create(&self.label()).inc();
-        self.metrics.committed_rows.get_or_create(&self.label()).inc_by(rows(&commit.rollup));
-        self.metrics.committed_blocks.get_or_create(&self.label()).inc_by(rows(&commit.raw));
+        self.metrics.committed_rows.get_or_create(&self.label()).inc_by(commit.rows());
+        self.metrics.committed_blocks.get_or_create(&self.label()).inc_by(commit.blocks());
     }
 
     pub(crate) fn unflushed(&self, buckets: &[(BucketStart, ShardId, usize)]) {

@@ -26,11 +26,15 @@ pub enum Bug {
     LeaveAtOnce,
     /// Does not report nodes that may have events which this node lacks.
     IgnoreAbsences,
+    /// Moves a bucket to the closed tables although only some of its blocks are committed.
+    HandOverUncommitted,
+    /// Keeps a block in its shard that a commit covered before it arrived.
+    CountCommittedBlocks,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::SkipOwnersCheck,
         Self::AcknowledgeBeforeJournal,
         Self::AcknowledgeAfterOne,
@@ -41,6 +45,8 @@ impl Bug {
         Self::DropRepair,
         Self::LeaveAtOnce,
         Self::IgnoreAbsences,
+        Self::HandOverUncommitted,
+        Self::CountCommittedBlocks,
     ];
 }
 

@@ -3,30 +3,27 @@
 //! Owns: reading the shards on all cores, and merging the results.
 //! Does not own: the meaning of a query (`tidemark_model`), other nodes (`tidemark-coordinator`), reading segments (`tidemark-history`).
 //!
-//! A shard is scanned between two blocks. If the query needs history as well, its closed buckets are scanned later, together with the segments of
-//! their days. If memory has all data and only the first rows are needed, this takes two passes (`two_passes`).
+//! Open buckets are scanned within their shards, between two blocks. Closed and committed ones no longer change, so they are scanned afterwards, together
+//! with the segments of their days (`read`).
 
 mod day_merger;
 pub(crate) mod live_queries;
 mod partial_cache;
-mod read_pass;
+mod passes;
+mod read;
 mod receipts;
-mod two_passes;
-mod url_sums;
-mod with_history;
 
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
-use crate::query_context::{MemoryPass, QueryContext, ScanMode};
+use crate::query_context::QueryContext;
+use crate::read_pass::ReadPass;
 use crate::segment_selection::whole_days;
 use crate::shard::{ShardError, ShardHandle, ShardResources, ShardView};
 use futures::future::join_all;
 use partial_cache::PartialCache;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
@@ -75,10 +72,6 @@ pub(crate) struct QueryExecutor {
     metrics: NodeMeter,
     history: Arc<NodeHistory>,
     resources: Arc<ShardResources>,
-    /// Time for which committed buckets stay in memory, if the budget allows it.
-    keep: Duration,
-    /// Until this time, queries with commits in their range are answered in one pass.
-    one_pass_until_ms: AtomicI64,
     partial_cache: Arc<PartialCache>,
     log_throttles: QueryLogThrottles,
 }
@@ -96,7 +89,6 @@ impl QueryExecutor {
     pub(crate) fn new(
         max_queries: usize,
         timeout: Duration,
-        keep: Duration,
         metrics: NodeMeter,
         history: Arc<NodeHistory>,
         resources: Arc<ShardResources>,
@@ -113,8 +105,6 @@ impl QueryExecutor {
             metrics,
             history,
             resources,
-            keep,
-            one_pass_until_ms: AtomicI64::new(i64::MIN),
             partial_cache: PartialCache::new(now),
             log_throttles: QueryLogThrottles::default(),
         }
@@ -132,86 +122,31 @@ impl QueryExecutor {
         now: EventTime,
     ) -> Result<NodePartial, QueryRefused> {
         let _admitted = self.admitted.try_acquire().map_err(|_| self.busy())?;
-        let part = self.part(&shards, &query, &scan_context, now).await?;
+        let ctx = Arc::new(self.query_context(&query, &scan_context, now));
+        let part = self.part(&shards, ctx).await?;
         self.metrics.query_answered();
         Ok(part)
-    }
-
-    /// Answers a query that was admitted.
-    async fn part(
-        &self,
-        shards: &[ShardHandle],
-        query: &Query,
-        scan_context: &ScanContext,
-        now: EventTime,
-    ) -> Result<NodePartial, QueryRefused> {
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            let ctx = Arc::new(self.query_context(query, scan_context, now));
-            let is_in_memory =
-                self.resources.journal_only_buckets.load(Ordering::Relaxed) == 0 && !ctx.needs_history();
-            let part = match is_in_memory {
-                false => self.answer_with_history(shards.to_vec(), Arc::clone(&ctx)).await,
-                true => self.answer_from_memory(shards, &ctx).await,
-            };
-            // `answer_with_history` has retried already.
-            if !is_in_memory || !ctx.is_outdated.load(Ordering::Relaxed) {
-                return part;
-            }
-            if tries == TRIES {
-                let mut part = part?;
-                part.partial
-                    .facts
-                    .note_unreadable("commits changed repeatedly during the query; ask again".to_owned());
-                return Ok(part);
-            }
-        }
     }
 
     fn query_context(&self, query: &Query, scan_context: &ScanContext, now: EventTime) -> QueryContext {
         let committed = self.history.committed();
         let days = committed.history().map(|history| whole_days(query, history)).unwrap_or_default();
-        let (query, scan_context) = (query.clone(), scan_context.clone());
-        let (unreadable_days, is_outdated) = (BTreeMap::new(), Arc::default());
-        QueryContext { query, scan_context, now, committed, days, unreadable_days, is_outdated }
-    }
-
-    async fn answer_from_memory(
-        &self,
-        shards: &[ShardHandle],
-        ctx: &Arc<QueryContext>,
-    ) -> Result<NodePartial, QueryRefused> {
-        if let Some(cut) = self.cut(&ctx.query, shards.len())
-            && let Some(part) = self.answer_in_two_passes(shards.to_vec(), ctx, cut).await?
-        {
-            return Ok(part);
+        QueryContext {
+            query: query.clone(),
+            scan_context: scan_context.clone(),
+            now,
+            committed,
+            days,
+            unreadable_days: BTreeMap::new(),
+            narrows_segments: false,
+            is_outdated: Arc::default(),
         }
-        self.answer_in_one_pass(shards.to_vec(), ctx).await
     }
 
-    async fn answer_in_one_pass(
-        &self,
-        shards: Vec<ShardHandle>,
-        ctx: &Arc<QueryContext>,
-    ) -> Result<NodePartial, QueryRefused> {
-        let (answered, views) = self.views_in_memory(&shards, ctx, MemoryPass::Everything).await;
-        let ScanResult { partial, distinct } = merge_scans(views, ScanResult::new(&ctx.query));
-        Ok(NodePartial { partial: partial.checked()?, distinct, answered })
-    }
-
-    /// Returns the shards that respond, with their views. Marks the query as outdated if a bucket has left memory meanwhile.
-    async fn views_in_memory(
-        &self,
-        shards: &[ShardHandle],
-        ctx: &Arc<QueryContext>,
-        pass: MemoryPass,
-    ) -> (Vec<ShardId>, Vec<ShardView>) {
-        let (answered, views) = self.views_of(shards, ctx, ScanMode::Memory(pass)).await;
-        if views.iter().any(|view| !view.journal_only.is_empty() || !view.unloaded_days.is_empty()) {
-            ctx.is_outdated.store(true, Ordering::Relaxed);
-        }
-        (answered, views)
+    /// Returns the context with the current commits.
+    fn renewed(&self, ctx: &QueryContext) -> QueryContext {
+        let current = self.query_context(&ctx.query, &ctx.scan_context, ctx.now);
+        QueryContext { narrows_segments: ctx.narrows_segments, ..current }
     }
 
     /// Returns the shards that respond, with their views.
@@ -219,11 +154,11 @@ impl QueryExecutor {
         &self,
         shards: &[ShardHandle],
         ctx: &Arc<QueryContext>,
-        pass: ScanMode,
+        pass: &ReadPass,
     ) -> (Vec<ShardId>, Vec<ShardView>) {
         let span = span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read shards", shards = shards.len()));
         let read = async {
-            let shown = self.views_now(shards, ctx, &pass).await;
+            let shown = self.views_now(shards, ctx, pass).await;
             let asked = shards.iter().zip(shown).map(|(shard, shown)| async {
                 match shown {
                     Some(view) => Ok(view),
@@ -240,7 +175,7 @@ impl QueryExecutor {
         &self,
         shards: &[ShardHandle],
         ctx: &Arc<QueryContext>,
-        pass: &ScanMode,
+        pass: &ReadPass,
     ) -> Vec<Option<ShardView>> {
         let parts = shards.chunks(shards.len().div_ceil(self.cores).max(1)).map(|part| {
             let (part, ctx, pass) = (part.to_vec(), Arc::clone(ctx), pass.clone());
@@ -268,12 +203,6 @@ fn merge_neighbours(views: &mut [Option<ShardView>]) {
     if let Some(Some(first)) = scans.next() {
         first.merge_all(&scans.filter_map(Option::take).collect::<Vec<ScanResult>>());
     }
-}
-
-/// Merges the scans of views.
-fn merge_scans(views: Vec<ShardView>, mut all: ScanResult) -> ScanResult {
-    all.merge_all(&views.into_iter().filter_map(|view| view.open).collect::<Vec<ScanResult>>());
-    all
 }
 
 impl QueryExecutor {
@@ -310,8 +239,4 @@ impl QueryExecutor {
         }
         QueryRefused::Busy(self.max_queries)
     }
-}
-
-fn refs(buckets: &[Arc<Bucket>]) -> Vec<&Bucket> {
-    buckets.iter().map(Arc::as_ref).collect()
 }

@@ -1,19 +1,20 @@
 //! Inputs of a query that a node hands to each shard.
 //!
-//! Owns: the query with the commits and days that its answer is based on, and the ways to scan open buckets.
-//! Does not own: scanning (`shard`, `tidemark_model::query::scan`), merging the results (`query`).
+//! Owns: the query with the commits and days that its answer is based on.
+//! Does not own: scanning (`read_pass`), merging the results (`query`).
 
+use crate::closed_tables::BucketTables;
 use crate::commit_snapshot::CommitSnapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use tidemark_history::day::DayStart;
+use tidemark_history::reader::{ShardFilter, ShardSet};
 use tidemark_model::data::bucket::BucketPosition;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
-use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanContext, ranges_of};
+use tidemark_model::query::scan::{ScanContext, needs_bucket, ranges_of};
 
 /// A query, and the state that all shards answer it against.
 #[derive(Clone, Debug)]
@@ -30,7 +31,9 @@ pub struct QueryContext {
     pub days: BTreeSet<DayStart>,
     /// Days whose coverage cannot be read, with the error. Answers leave out what memory has of them.
     pub unreadable_days: BTreeMap<DayStart, String>,
-    /// Set by a shard that evicted buckets under newer commits than `committed`: the node must repeat the query.
+    /// Each pass loads only the columns and URLs of segments that it needs.
+    pub narrows_segments: bool,
+    /// Set by a shard that has changed under newer commits than `committed`: the node must repeat the query.
     pub is_outdated: Arc<AtomicBool>,
 }
 
@@ -45,39 +48,34 @@ impl QueryContext {
                 .next()
                 .is_some()
         };
-        !self.committed.is_undamaged() || ranges_of(&self.query).any(|(from, to)| has_days(from, to))
+        ranges_of(&self.query).any(|(from, to)| has_days(from, to)) || !history.damaged().is_empty()
     }
-}
 
-/// Way to scan a shard.
-#[derive(Clone, Debug)]
-pub enum ScanMode {
-    /// All buckets in memory, for an answer that needs no history.
-    Memory(MemoryPass),
-    /// Open buckets, with all rows and measures, as [`scan_all`](tidemark_model::query::scan::scan_all) returns them. In this mode and the following
-    /// ones, the shard returns closed buckets unread.
-    Everything,
-    /// Open buckets, with only the measure that orders the rows, as [`scan_order_untruncated`](tidemark_model::query::scan::scan_order_untruncated)
-    /// returns them.
-    Order,
-    /// Open buckets, with all measures of these rows, as [`scan_winners`](tidemark_model::query::scan::scan_winners) returns them.
-    Winners(Arc<Partial>),
-    /// Events of open buckets after these positions, for a query that is repeated. Shards without a position return everything. Visitors of the last
-    /// five minutes are returned apart.
-    Live(Arc<BTreeMap<ShardId, Arc<OpenPositions>>>),
-}
+    /// Returns the tables of a bucket, unless daily rows answer for it.
+    pub(crate) fn tables_of(&self, start: BucketStart) -> Option<&BucketTables> {
+        self.committed.tables().of(start).filter(|_| !self.days.contains(&DayStart::of(start)))
+    }
 
-/// Pass over all buckets in memory.
-#[derive(Clone, Debug)]
-pub enum MemoryPass {
-    /// All rows and measures.
-    Everything,
-    /// All rows, with only the measure that orders them.
-    Order,
-    /// The first rows of the shard, with only the measure that orders them.
-    TopOfShard,
-    /// All measures of these rows.
-    Winners(Arc<Partial>),
+    /// Returns a filter for these shards that skips what memory has. Each comes with the partly committed buckets that it answers for.
+    pub(crate) fn shard_filter<'a>(
+        &self,
+        shards: impl Iterator<Item = (ShardId, &'a [BucketStart])>,
+    ) -> ShardFilter {
+        let mut filter = ShardFilter::default();
+        for (shard, complete) in shards {
+            filter.shards.insert(shard);
+            for &start in complete {
+                filter.in_memory.entry(start).or_default().insert(shard);
+            }
+        }
+        for (start, tables) in self.committed.tables().iter() {
+            if needs_bucket(&self.query, start) && self.tables_of(start).is_some() {
+                let in_memory: &mut ShardSet = filter.in_memory.entry(start).or_default();
+                in_memory.add_all(&tables.complete().intersection(&filter.shards));
+            }
+        }
+        filter
+    }
 }
 
 /// Position up to which each open bucket of a shard was read.

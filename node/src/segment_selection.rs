@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::day_rows::DayRows;
-use tidemark_history::reader::{ScanRequest, ShardFilter, ShardSet};
+use tidemark_history::reader::{ScanRequest, ShardFilter};
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::hot_keys::pages_of;
 use tidemark_model::data::schema::Schema;
@@ -107,24 +107,6 @@ fn days_of(history: &History, (from, to): (EventTime, EventTime)) -> impl Iterat
     history.all_days().filter(move |day| first <= day.start() && day.start().time() < to)
 }
 
-/// Returns the segments that may have rows for `query`, even if memory has the same data.
-pub(crate) fn candidate_segments<'a>(
-    query: &'a Query,
-    history: &'a History,
-    as_days: &'a BTreeSet<DayStart>,
-) -> impl Iterator<Item = &'a v1::Segment> {
-    let days = ranges_of(query).flat_map(move |range| days_of(history, range).map(move |day| (day, range)));
-    days.flat_map(move |(day, (from, to))| {
-        let replaced = day.replacement().map(|holds| match as_days.contains(&day.start()) {
-            true => &holds.day.days,
-            false => &holds.day.five_minutes,
-        });
-        let commits = day.commits().filter(move |commit| (from..to).contains(&commit.bucket().time()));
-        let commits = commits.filter(move |commit| may_have_site(query, commit.message()));
-        replaced.into_iter().flatten().chain(commits.filter_map(|commit| commit.message().rollup.as_ref()))
-    })
-}
-
 fn may_have_site(query: &Query, commit: &v1::Commit) -> bool {
     match &query.site {
         SiteSelection::One(site) => commit.sites.is_empty() || commit.sites.contains(site),
@@ -132,7 +114,7 @@ fn may_have_site(query: &Query, commit: &v1::Commit) -> bool {
     }
 }
 
-/// Selects the segments for the data that memory does not have. `filter.whole` lists the buckets that memory has.
+/// Selects the segments for the data that memory does not have. `filter.in_memory` lists the buckets that memory has.
 pub(crate) fn select_segments(
     query: &Query,
     schema: &Schema,
@@ -275,10 +257,7 @@ fn scan_request(query: &Query, schema: &Schema, from: BucketStart, to: BucketSta
     });
     let measures = query.columns.iter().filter_map(|column| schema.measure_index(&column.name));
     ScanRequest {
-        site: match &query.site {
-            SiteSelection::One(site) => Some(site.clone()),
-            SiteSelection::All => None,
-        },
+        site: query.site.only().map(str::to_owned),
         urls,
         url_prefix,
         from,
@@ -289,20 +268,6 @@ fn scan_request(query: &Query, schema: &Schema, from: BucketStart, to: BucketSta
         rows: true,
         facts: true,
     }
-}
-
-/// Creates a filter for these shards that skips the buckets that memory has.
-pub(crate) fn shard_filter(
-    shards: &[ShardId],
-    whole: impl Iterator<Item = (ShardId, Vec<BucketStart>)>,
-) -> ShardFilter {
-    let mut filter =
-        ShardFilter { shards: ShardSet::default(), in_memory: std::collections::BTreeMap::new() };
-    shards.iter().for_each(|&shard| filter.shards.insert(shard));
-    for (shard, buckets) in whole {
-        buckets.into_iter().for_each(|bucket| filter.in_memory.entry(bucket).or_default().insert(shard));
-    }
-    filter
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ pub use error::{ApplyError, ShardError};
 pub use handle::ShardHandle;
 pub use message::{BucketToFlush, Eviction, LiveView, Receipts, ShardUsage, ShardView};
 pub use resources::ShardResources;
+pub(crate) use state::commits::CommitChange;
 pub use supervisor::Supervisor;
 pub use write_targets::WriteTargets;
 

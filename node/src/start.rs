@@ -29,7 +29,7 @@ use crate::stored_events::EventFinder;
 use crate::unreadable::UnreadableBlocks;
 use prometheus_client::registry::Registry;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_history::known_store::{KnownStoreError, KnownStoreFile};
@@ -213,7 +213,7 @@ impl Node {
             quarantines: config.shards.shards().map(|_| Quarantine::default()).collect(),
             journal,
             committed: history.watch(),
-            journal_only_buckets: AtomicUsize::new(0),
+
             routing: routing.subscribe(),
             planted: parts.planted,
             rebuild_slots: Semaphore::new(threads),
@@ -227,6 +227,7 @@ impl Node {
         let all = config.shards.shards().collect();
         let (supervisor, shards) =
             Supervisor::start(all, Arc::clone(&resources), Arc::clone(&parts.clock)).await?;
+        history.hand_over.attach(shards.clone());
         let settings =
             SendSettings { shards: config.shards, timeout: config.forward_timeout, bytes: config.peer_bytes };
         let peers = Arc::new(Peers::new(
@@ -284,7 +285,6 @@ impl Node {
             queries: QueryExecutor::new(
                 config.max_queries.get(),
                 config.query_timeout,
-                config.keep,
                 meter.clone(),
                 Arc::clone(&history),
                 Arc::clone(&resources),

@@ -138,7 +138,11 @@ impl EventFinder {
         let mut searches = futures::stream::iter(searches).buffered(PARALLEL);
         while let Some(found) = searches.next().await {
             let is_next_bucket = last.is_some_and(|last| last != found.bucket);
-            if is_next_bucket && (newest.is_full() || found.is_cut || Instant::now() >= job.until) {
+            if is_next_bucket
+                && (!newest.admits(found.bucket.end().as_unix_ms() - 1)
+                    || found.is_cut
+                    || Instant::now() >= job.until)
+            {
                 searched_from = found.bucket.end().max(searched_from);
                 break;
             }
@@ -170,8 +174,8 @@ impl EventFinder {
     }
 
     async fn search_segment(&self, segment: CommittedSegment, job: Arc<SearchJob>) -> SourceEvents {
-        let mut found = SourceEvents::new(segment.raw.name.bucket, &job);
-        let bytes = match self.history.store().get(&segment.raw.segment.path).await {
+        let mut found = SourceEvents::new(segment.bucket, &job);
+        let bytes = match self.history.store().get(&segment.segment.path).await {
             Ok(bytes) => bytes,
             Err(error) => {
                 found.gap = Some(error.to_string());
@@ -182,14 +186,14 @@ impl EventFinder {
         tidemark_server::work::run(move || {
             let of = RawSearch {
                 search: &job.search,
-                bucket: found.bucket,
+                flushes: &segment.flushes,
                 shards,
                 wanted_shards: &job.wanted_shards,
             };
-            let searched = search_raw(&segment.raw.segment, &bytes, of, &mut found.newest);
+            let searched = search_raw(&segment.segment, &bytes, of, &mut found.newest);
             found.gap = searched.err().map(|error| error.to_string());
             for event in found.newest.events_mut() {
-                (event.commit, event.committed_at_ms) = (segment.raw.commit, segment.committed_at_ms);
+                event.committed_at_ms = segment.committed_at_ms;
             }
             found
         })

@@ -240,7 +240,7 @@ fn history_bytes(folder: &Path, of: &str) -> u64 {
     sizes.sum()
 }
 
-/// Measures ten million rows of 50 sites in the 2,016 buckets of a week, as flushed and as compacted.
+/// Measures ten million events of 50 sites in the 2,016 buckets of a week, as flushed and as compacted.
 async fn week() {
     let (_, mut cluster) = cluster().await;
     let mut random = SplitMix64::new(3);
@@ -251,12 +251,11 @@ async fn week() {
     });
     let events = send(cluster.url(0), batches).await;
     cluster.until_committed().await;
-    let rows = cluster.metric("tidemark_committed_rows_total");
-    let bytes = history_bytes(&cluster.folder.path().join("history"), "rollup");
+    let bytes = history_bytes(&cluster.folder.path().join("history"), "raw");
     println!(
-        "week: {events} events became {rows} rows in {:.0?}; {:.1} bytes per row as flushed",
+        "week: {events} events in {:.0?}; {:.1} bytes per event as flushed",
         started.elapsed(),
-        bytes as f64 / rows as f64
+        bytes as f64 / events as f64
     );
     let at = |ms: i64| EventTime::from_unix_ms(ms).to_string();
     let (from, to) = (at(TODAY_MS - 7 * DAY_MS), at(TODAY_MS));

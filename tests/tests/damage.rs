@@ -149,7 +149,7 @@ const ALL: [Damage; 3] = [Damage::Truncate, Damage::Flip, Damage::Delete];
 async fn a_damaged_segment_makes_answers_about_its_bucket_partial_and_no_others() {
     let mut site = Site::new().await;
     let day = site.days[1];
-    let path = site.object(&format!("rollup/5m/{day}/"));
+    let path = site.object(&format!("raw/{day}/"));
     site.go_through(&path, &ALL, &[day], None).await;
 }
 
@@ -160,17 +160,10 @@ async fn a_damaged_segment_of_a_compacted_day_makes_answers_that_read_it_partial
     // Segments of single buckets are in subfolders; those of whole days are not.
     let of_day = files(&site.folder())
         .into_iter()
-        .find(|path| path.strip_prefix(&format!("rollup/5m/{day}/")).is_some_and(|name| !name.contains('/')));
+        .find(|path| path.strip_prefix(&format!("raw/{day}/")).is_some_and(|name| !name.contains('/')));
     site.go_through(&of_day.unwrap(), &ALL, &[day], Some("5m")).await;
     let path = site.object(&format!("rollup/1d/{day}/"));
     site.go_through(&path, &ALL, &[day], Some("1d")).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_raw_segment_leaves_answers_complete_and_is_found_by_verifying() {
-    let mut site = Site::new().await;
-    let path = site.object(&format!("raw/{}/", site.days[1]));
-    site.go_through(&path, &ALL, &[], None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -222,7 +215,7 @@ async fn a_running_node_notices_damage_and_restoration() {
     let mut site = Site::new().await;
     let [_, yesterday, today] = site.days;
     site.start().await;
-    let segment = site.object(&format!("rollup/5m/{today}/"));
+    let segment = site.object(&format!("raw/{today}/"));
     let harmed = site.damage(&segment, Damage::Delete);
     site.assert_only(&[today], None, &segment).await;
     harmed.restore();
@@ -261,7 +254,6 @@ async fn the_command_verify_exits_with_one_and_names_what_is_damaged() {
     let sound = run(&arguments).await;
     assert_eq!(sound.status.code(), Some(0), "{}", String::from_utf8_lossy(&sound.stderr));
     let prefixes = [
-        format!("rollup/5m/{}/", site.days[1]),
         format!("raw/{}/", site.days[1]),
         format!("commits/{}/", site.days[1]),
         "replacements/".to_owned(),

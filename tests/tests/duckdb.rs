@@ -97,7 +97,7 @@ async fn plain_sql_over_segments_gives_tidemarks_answers() {
     let world = world.restart(&["--settle", "0s", "--compact-after", "0s"]).await;
     world.until_metric("tidemark_replaced_days_total", |replaced| replaced >= days.len() as u64).await;
     let compacted = world.find_segments("5m", "1990-01-01T00:00:00Z", "now").await;
-    assert!(compacted.len() < flushed.len() && compacted.iter().all(|file| !flushed.contains(file)));
+    assert!(compacted.len() <= days.len() && days.len() < flushed.len(), "{compacted:?}");
     assert_documented_sql(&world, &logs).await;
     assert_receipts(&world, "5m").await;
     assert_delta_encodings(&world, &["visitors", "load_ms"], &["bytes", "load_ms_sum"]);

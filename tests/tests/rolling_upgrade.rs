@@ -11,6 +11,8 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
+use tidemark_model::data::time::Clock as _;
+use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::here;
 use tidemark_tests::churn::load::Load;
@@ -227,4 +229,58 @@ async fn members_senders_and_coordinators_of_two_versions_lose_and_double_nothin
     for node in &mut cluster.nodes {
         node.terminate().await;
     }
+}
+
+/// Runs a single node, posts a late view, and waits for its commit. Returns the views of the site.
+async fn commit_a_view(program: &Path, data: &Path, settings: &[&str]) -> Value {
+    let grpc = address();
+    let address = address();
+    let node = ["node", "--single", "--listen", &grpc, "--http", &address, "--data", data.to_str().unwrap()];
+    let arguments = [&node[..], &["--settle", "100ms", "--keep", "0s"], settings].concat();
+    let node = Process::start_program(program, &[], &arguments, "the node serves").await.unwrap();
+    until_ready(std::slice::from_ref(&address)).await;
+    let http = Http::new(&address);
+    let before = count_files(&data.join("history/commits"));
+    let time = SystemClock.now().minus(Duration::from_secs(1_200)).to_string();
+    let event = json!({ "site": "example.com", "url": "/", "time": time });
+    assert_eq!(http.post("/v1/events", event.to_string()).await.1["accepted"], 1);
+    until("the view is committed", WAIT_TIMEOUT, || async {
+        (count_files(&data.join("history/commits")) == before).then(String::new)
+    })
+    .await;
+    http.until_complete().await;
+    let answer = http.query(json!({ "site": "example.com", "from": "-2h", "measures": ["views"] })).await;
+    node.terminate().await;
+    answer["rows"][0][0].clone()
+}
+
+fn count_files(folder: &Path) -> usize {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
+    // A name with `#` is an upload that has not ended.
+    entries
+        .map(|path| {
+            if path.is_dir() {
+                count_files(&path)
+            } else {
+                usize::from(!path.to_string_lossy().contains('#'))
+            }
+        })
+        .sum()
+}
+
+#[tokio::test]
+async fn a_store_of_the_released_version_gets_tables_only_after_the_time_to_go_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = released_program("going back", folder.path()) else { return };
+    let new = program();
+    let data = folder.path().join("data");
+    let rollups = || count_files(&data.join("history/rollup"));
+    assert_eq!(commit_a_view(&old, &data, &[]).await, 1);
+    assert_eq!(commit_a_view(&new, &data, &[]).await, 2);
+    assert_eq!(commit_a_view(&old, &data, &[]).await, 3);
+    assert_eq!(rollups(), 3);
+    assert_eq!(commit_a_view(&new, &data, &["--keep-rollback", "0s"]).await, 4);
+    // A store with tables gets no other format.
+    assert_eq!(commit_a_view(&new, &data, &[]).await, 5);
+    assert_eq!((rollups(), count_files(&data.join("history/raw"))), (3, 5));
 }

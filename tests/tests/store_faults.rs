@@ -204,7 +204,7 @@ async fn while_the_store_is_down_for_an_hour_events_are_accepted_and_answers_nam
     let (from, to) = everything(&clock);
     let views = ask(&cluster.http, from, to).await;
     views.assert_honest(&stream.all());
-    assert!(!views.is_complete() && views.missing().contains("rollup/5m/"), "{}", views.facts);
+    assert!(!views.is_complete() && views.missing().contains("raw/"), "{}", views.facts);
 
     faulty.set(Faults::default());
     ask_until("history is back", &cluster.http, (from, to), &stream.all(), |views| views.is_complete()).await;

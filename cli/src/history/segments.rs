@@ -9,10 +9,16 @@ use crate::settings::ConfigFileOption;
 use crate::settings::history::StoreSettings;
 use crate::settings::values;
 use clap::{Args, ValueEnum};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use tidemark_history::catalog::History;
+use tidemark_history::compact::{Compactor, CompactorSettings};
+use tidemark_history::day::DayStart;
 use tidemark_history::store::StoreLocation;
+use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
+use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 
 /// Options of `tidemark segments`.
@@ -32,7 +38,8 @@ pub(crate) struct SegmentsOptions {
 
     /// Kind of segments: five-minute rows, daily rows, or raw events
     ///
-    /// Compacted five-minute segments contain whole days: filter them by time. Only compacted days have daily rows.
+    /// Segments of compacted days contain whole days: filter them by time. Only compacted days have daily rows. Five-minute rows are computed from the events,
+    /// and written into the store, which keeps them for a day.
     #[arg(long, value_name = "KIND", value_enum, default_value_t = SegmentKind::FiveMinutes)]
     kind: SegmentKind,
 
@@ -52,7 +59,7 @@ enum SegmentKind {
     /// Daily rows.
     #[value(name = "1d")]
     Days,
-    /// Blocks of raw events.
+    /// Tables of events.
     #[value(name = "raw")]
     Raw,
 }
@@ -60,7 +67,7 @@ enum SegmentKind {
 /// Prints the segments, one path per line.
 pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
     let (from, to) = options.range.buckets()?;
-    let (_, catalog) = open(&options.store, options.shards).await?;
+    let (store, catalog) = open(&options.store, options.shards).await?;
     let history = catalog.current();
     for damage in history.damaged() {
         eprintln!("warning: {damage}");
@@ -70,16 +77,33 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
         StoreLocation::Memory => String::new(),
         location => format!("{location}/"),
     };
-    let paths: String = segments(&history, options.kind, from, to)
-        .iter()
-        .map(|segment| format!("{root}{}\n", segment.path))
-        .collect();
+    let settings = CompactorSettings::new(options.shards, u32::MAX, NodeId::new("segments")?, 0);
+    let compactor = Compactor::new(store, catalog, settings, Arc::new(SystemClock));
+    let mut paths = String::new();
+    let mut listed = BTreeSet::new();
+    // The commits of a compacted day share tables.
+    for (day, segment) in segments(&history, options.kind, from, to)
+        .into_iter()
+        .filter(|(_, segment)| listed.insert(&segment.path))
+    {
+        let segments = match options.kind {
+            SegmentKind::FiveMinutes => compactor.five_minute_rows(day, segment).await?,
+            SegmentKind::Days | SegmentKind::Raw => vec![segment.clone()],
+        };
+        paths.extend(segments.iter().map(|segment| format!("{root}{}\n", segment.path)));
+    }
     Ok(output::print(&paths)?)
 }
 
-fn segments(history: &History, kind: SegmentKind, from: BucketStart, to: BucketStart) -> Vec<&v1::Segment> {
-    let mut found: Vec<&v1::Segment> = Vec::new();
+fn segments(
+    history: &History,
+    kind: SegmentKind,
+    from: BucketStart,
+    to: BucketStart,
+) -> Vec<(DayStart, &v1::Segment)> {
+    let mut all = Vec::new();
     for day in history.all_days() {
+        let mut found: Vec<&v1::Segment> = Vec::new();
         let start = day.start();
         if start.end() <= from.time() || to.time() <= start.time() {
             continue;
@@ -103,6 +127,7 @@ fn segments(history: &History, kind: SegmentKind, from: BucketStart, to: BucketS
                 SegmentKind::Raw => found.extend(&commit.message().raw),
             }
         }
+        all.extend(found.into_iter().map(|segment| (start, segment)));
     }
-    found
+    all
 }

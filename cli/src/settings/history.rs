@@ -12,7 +12,8 @@ use tidemark_history::store::{StoreIdentity, StoreLocation};
 use tidemark_history::tables::TableName;
 use tidemark_journal::SyncPolicy;
 use tidemark_node::config::{
-    DEFAULT_CACHE_DISK_BYTES, DEFAULT_CACHE_MEMORY_BYTES, DEFAULT_COMPACT_AFTER, DEFAULT_KEEP, DEFAULT_SETTLE,
+    DEFAULT_CACHE_DISK_BYTES, DEFAULT_CACHE_MEMORY_BYTES, DEFAULT_COMPACT_AFTER, DEFAULT_KEEP,
+    DEFAULT_KEEP_ROLLBACK, DEFAULT_SETTLE,
 };
 
 /// Default folder of a node, relative to the current folder.
@@ -88,6 +89,12 @@ pub(crate) struct HistorySettings {
     /// A longer time makes fewer and larger commits during a backfill.
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(DEFAULT_SETTLE))]
     pub(crate) settle: Duration,
+
+    /// Time after an upgrade for which version 0.1.0 can still read the store
+    ///
+    /// It begins when this node starts, or when the last node of that version leaves. Until it ends, commits take twice the space.
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(DEFAULT_KEEP_ROLLBACK))]
+    pub(crate) keep_rollback: Duration,
 
     /// Disk space for cached parts of segments in a remote store (LRU)
     #[arg(long, value_name = "SIZE", value_parser = values::size, default_value = size_text(DEFAULT_CACHE_DISK_BYTES))]

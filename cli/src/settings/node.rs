@@ -322,6 +322,7 @@ impl NodeSettings {
             journal_limit_bytes: self.history.journal_limit.map(|limit| limit.0),
             keep: self.history.keep,
             settle: self.history.settle,
+            keep_rollback: self.history.keep_rollback,
             cache_disk_bytes: self.history.cache_disk.0,
             cache_memory_bytes: self.history.cache_memory.0,
             compact_after: self.history.compact_after,

@@ -47,6 +47,7 @@ const VALUES: &[(&str, &str, &str)] = &[
     ("journal_limit", r#""2GiB""#, "2GiB"),
     ("keep", r#""1h""#, "1h"),
     ("settle", r#""3s""#, "3s"),
+    ("keep_rollback", r#""3h""#, "3h"),
     ("cache_disk", r#""5GiB""#, "5GiB"),
     ("cache_memory", r#""6MiB""#, "6MiB"),
     ("compact_after", r#""2h""#, "2h"),

@@ -15,6 +15,7 @@ use crate::day::DayStart;
 use crate::known_records::KnownRecords;
 use crate::paths::ObjectPath;
 use crate::replacement::ReplacementRecord;
+use crate::segment::is_table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -221,6 +222,15 @@ impl History {
         let numbers = self.replacements.faults.keys().chain(self.replacements.known.last());
         paths.extend(numbers.map(|&number| ObjectPath::Replacement { number }.to_string()));
         paths
+    }
+
+    /// Returns whether a commit or replacement names a table.
+    pub fn has_tables(&self) -> bool {
+        self.days.values().rev().any(|day| {
+            let replaced =
+                day.replacement().into_iter().flat_map(|replacement| &replacement.day.five_minutes);
+            day.commits().flat_map(|commit| &commit.message().rollup).chain(replaced).any(is_table)
+        })
     }
 
     /// Returns the sites that have rows.

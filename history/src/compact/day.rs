@@ -126,7 +126,7 @@ impl Compactor {
         let open = |(segment, of_days): (v1::Segment, bool)| async move {
             match objects.footer(&segment).await {
                 Ok(footer) => {
-                    Ok(Some(RollupInput { optional, ..RollupInput::whole(footer, segment.rows, of_days) }))
+                    Ok(Some(RollupInput { optional, ..RollupInput::whole(footer, &segment, of_days) }))
                 }
                 Err(error) if optional && error.is_damage() => {
                     tracing::warn!(%error, "skipped a damaged segment");

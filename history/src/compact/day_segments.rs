@@ -64,7 +64,7 @@ impl<'a> ShardBatches<'a> {
     pub(crate) fn new(loader: &'a InputLoader, groups: &'a [InputGroup], rows_at_once: u64) -> Self {
         let mut batches = Vec::new();
         for (group, inputs) in groups.iter().enumerate() {
-            let rows = inputs.rollups.iter().map(|rollup| rollup.rows).sum::<u64>() + inputs.raw_rows;
+            let rows = inputs.rollups.iter().map(|rollup| rollup.segment.rows).sum::<u64>() + inputs.raw_rows;
             let ranges = ranges(rows, rows_at_once, loader.segment_store.shards);
             batches.extend(ranges.map(|shards| ShardBatch { group, shards }));
         }
@@ -155,12 +155,7 @@ impl Compactor {
         let attempt = self.attempt();
         for at in 0..batches.len() {
             let (loaded, schema, shards) = batches.get(at).await?;
-            let encoder = SegmentEncoder {
-                schema,
-                shards,
-                count: self.settings.shards,
-                rows: self.settings.group_rows,
-            };
+            let encoder = self.encoder(schema, shards);
             let name = |n| DaySegment { day, writer: self.settings.writer.clone(), attempt, n };
             if keep_five_minutes {
                 let (encoder, loaded) = (encoder.clone(), Arc::clone(&loaded));
@@ -174,6 +169,28 @@ impl Compactor {
             self.store(&mut made.days, path, written).await?;
         }
         Ok(made)
+    }
+
+    /// Makes and stores only five-minute rows. `path` returns the path of a segment by its number.
+    pub(crate) async fn make_five_minutes(
+        &self,
+        groups: &[InputGroup],
+        path: impl Fn(u32) -> ObjectPath,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        let mut batches = ShardBatches::new(&self.loader, groups, self.settings.rows_at_once);
+        let mut made = Vec::new();
+        for at in 0..batches.len() {
+            let (loaded, schema, shards) = batches.get(at).await?;
+            let encoder = self.encoder(schema, shards);
+            let written = work::run_on_own_thread(move || encoder.five_minutes(&loaded)).await?;
+            let path = path(made.len() as u32);
+            self.store(&mut made, path, written).await?;
+        }
+        Ok(made)
+    }
+
+    fn encoder(&self, schema: Arc<Schema>, shards: Vec<ShardId>) -> SegmentEncoder {
+        SegmentEncoder { schema, shards, count: self.settings.shards, rows: self.settings.group_rows }
     }
 
     async fn store(

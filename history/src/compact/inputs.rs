@@ -7,6 +7,7 @@
 use super::error::CompactError;
 use super::segment_store::SegmentStore;
 use super::site_rows::of_site;
+use crate::archive::ArchiveReader;
 use crate::segment::{Footer, Selection};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
@@ -46,11 +47,11 @@ impl InputGroup {
     }
 }
 
-/// Copied rows of a rollup segment.
+/// Copied rows of a rollup segment, or events of a table.
 #[derive(Clone, Debug)]
 pub(crate) struct RollupInput {
     pub(crate) footer: Footer,
-    pub(crate) rows: u64,
+    pub(crate) segment: v1::Segment,
     /// Selections of rows. No two of them select the same row.
     pub(crate) picks: Vec<RowPick>,
     /// True if a row covers a day.
@@ -69,11 +70,11 @@ pub(crate) struct RowPick {
 
 impl RollupInput {
     /// Selects a whole segment.
-    pub(crate) fn whole(footer: Footer, rows: u64, of_days: bool) -> Self {
+    pub(crate) fn whole(footer: Footer, segment: &v1::Segment, of_days: bool) -> Self {
         let selection = Selection::everything(footer.schema());
         Self {
             footer,
-            rows,
+            segment: segment.clone(),
             picks: vec![RowPick { selection, duplicates_only: false }],
             of_days,
             optional: false,
@@ -154,7 +155,9 @@ impl InputLoader {
         while let Some(part) = rollups.try_next().await? {
             loaded.add(part);
         }
-        let raw = stream::iter(group.raw.clone()).map(|raw| self.raw(raw, &group.schema, shards.clone()));
+        let archive = ArchiveReader::default();
+        let raw =
+            stream::iter(group.raw.clone()).map(|raw| self.raw(&archive, raw, &group.schema, shards.clone()));
         let mut raw = raw.buffered(RAW_PARALLEL);
         while let Some(part) = raw.try_next().await? {
             loaded.add(part);
@@ -193,13 +196,14 @@ impl InputLoader {
 
     async fn raw(
         &self,
+        archive: &ArchiveReader,
         raw: RawInput,
         schema: &Arc<Schema>,
         shards: Range<u32>,
     ) -> Result<LoadedPart, CompactError> {
         let mut recount = Recount::new(raw.bucket, self.rules(schema), shards);
         for segment in &raw.segments {
-            let blocks = self.segment_store.blocks(segment).await?;
+            let blocks = self.segment_store.flushed(archive, segment).await?;
             recount = work::run_on_own_thread(move || recount.add(&blocks)).await?;
         }
         work::run_on_own_thread(move || part_of_site(&raw, recount)).await

@@ -5,8 +5,10 @@
 //! (`rebuild`).
 //!
 //! ```text
-//! plan(history, now) ─> day ─> inputs by schema ─> cutoffs ─> five-minute rows, rows of the day ─> coverage ─> replacement
+//! plan(history, now) ─> day ─> inputs by schema ─> cutoffs ─> rows of the day, merged tables ─> coverage ─> replacement
 //! ```
+//!
+//! A day with five-minute rows (of format 1 or 2, or after a rebuild) keeps that form: its tables are added to these rows.
 //!
 //! Inputs with different schemas become separate segments. A row distinguishes "not set" from a dimension that its schema
 //! lacks, and a redefined measure keeps both meanings. So compaction loses nothing, and verify can compare the rows with
@@ -23,6 +25,7 @@ pub(crate) mod day_segments;
 mod error;
 pub(crate) mod inputs;
 pub(crate) mod layout;
+pub(crate) mod merge_tables;
 pub(crate) mod replace;
 pub(crate) mod segment_store;
 mod site_rows;
@@ -36,9 +39,12 @@ use crate::commit::listed_sites;
 use crate::day::DayStart;
 use crate::day_rows::DayRows;
 use crate::replacement::ReplacementRecord;
+use crate::segment::is_table;
 use compactor::MAX_ATTEMPTS;
 use day::{CoverageByBucket, by_schema, is_expired, replaced_buckets};
+use day_segments::DaySegments;
 use inputs::{InputGroup, RollupInput};
+use merge_tables::replace_tables;
 use replace::ReplaceAttempt;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -122,20 +128,29 @@ impl Compactor {
         history: &History,
         day: &DayHistory,
     ) -> Result<v1::ReplacedDay, CompactError> {
-        let groups = by_schema(self.rollups(day, false).await?);
+        let inputs = self.rollups(day, false).await?;
+        let has_only_tables = inputs.iter().all(|input| is_table(&input.segment));
+        let groups = by_schema(inputs.clone());
         let coverage = self.coverage(history, day).await?;
-        self.replaced_day(day, &self.day_rows(day, &groups), &groups, &coverage).await
+        let rows = self.day_rows(day, &groups);
+        let made = self.make(&rows, &groups, !has_only_tables && !is_expired(day)).await?;
+        let mut replaced = self.replaced_day(day, &rows, &groups, made, &coverage).await?;
+        if has_only_tables {
+            replaced.five_minutes = inputs.iter().map(|input| input.segment.clone()).collect();
+            replace_tables(&mut replaced, &self.merge_tables(day.start(), &inputs).await?);
+        }
+        Ok(replaced)
     }
 
-    /// Makes the segments of a day from these inputs. Returns their record.
+    /// Returns the record of a day with the segments that were made from these inputs. Stores its coverage.
     pub(crate) async fn replaced_day(
         &self,
         day: &DayHistory,
         rows: &DayRows,
         groups: &[InputGroup],
+        made: DaySegments,
         coverage: &CoverageByBucket,
     ) -> Result<v1::ReplacedDay, CompactError> {
-        let made = self.make(rows, groups, !is_expired(day)).await?;
         Ok(v1::ReplacedDay {
             day_start_s: day.start().as_unix_seconds(),
             buckets: replaced_buckets(day),

@@ -3,9 +3,10 @@
 //! Owns: reading rows, blocks and footers without a cache, retries, and classifying read errors.
 //! Does not own: answering queries (`reader`), choosing segments (`catalog`).
 
+use crate::archive::ArchiveReader;
 use crate::catalog::CatalogSettings;
 use crate::retry::{Backoff, RetryError, RetryPolicy, retry};
-use crate::segment::{Footer, SegmentError, Selection, read_raw};
+use crate::segment::{ArchivedBlocks, Footer, SegmentError, Selection, StoredTable, read_raw, read_table};
 use crate::store::{Store, StoreError};
 use bytes::Bytes;
 use std::future::pending;
@@ -107,11 +108,31 @@ impl SegmentStore {
         Ok(work::run_on_own_thread(move || plan.read(fetched)).await?)
     }
 
-    /// Reads all blocks of a raw segment.
+    /// Reads all blocks of a raw segment or a table, without forgotten events.
     pub(crate) async fn blocks(&self, segment: &v1::Segment) -> Result<Vec<v1::Block>, ObjectError> {
-        let path = &segment.path;
-        let bytes = retry(&self.retry(path), pending(), || self.store.get(path)).await?;
+        let bytes = self.get(&segment.path).await?;
         let segment = segment.clone();
         Ok(work::run_on_own_thread(move || read_raw(&segment, &bytes)).await?)
+    }
+
+    /// Reads the blocks that a flush has committed, with all events that count.
+    pub(crate) async fn flushed(
+        &self,
+        archive: &ArchiveReader,
+        raw: &v1::Segment,
+    ) -> Result<Vec<v1::Block>, ObjectError> {
+        let ArchivedBlocks { blocks, .. } = archive.read(raw, self.get(&raw.path)).await?;
+        Ok(blocks)
+    }
+
+    /// Reads a whole table.
+    pub(crate) async fn table(&self, segment: &v1::Segment) -> Result<StoredTable, ObjectError> {
+        let bytes = self.get(&segment.path).await?;
+        let segment = segment.clone();
+        Ok(work::run_on_own_thread(move || read_table(&segment, &bytes)).await?)
+    }
+
+    async fn get(&self, path: &str) -> Result<Bytes, ObjectError> {
+        Ok(retry(&self.retry(path), pending(), || self.store.get(path)).await?)
     }
 }

@@ -92,7 +92,12 @@ impl OpenSegment {
         let mine = |filter: &RowShardFilter| -> Vec<ShardId> {
             self.footer.shards().filter(|&shard| filter.shards().contains(shard)).collect()
         };
-        self.footer.plan(&request.selection(filter, filter.map(mine)))
+        let plan = self.footer.plan(&request.selection(filter, filter.map(mine)));
+        match filter {
+            _ if !request.reads_whole_sites() => plan,
+            None => plan.with_totals(None),
+            Some(filter) => plan.with_totals(Some(&|bucket, shard| filter.includes(bucket, shard))),
+        }
     }
 
     /// Returns the number of rows of a site, or of all sites.
@@ -162,8 +167,10 @@ fn span_of(footer: &Footer) -> Option<(BucketStart, BucketStart)> {
         BucketStart::from_unix_seconds(start.as_unix_seconds().checked_add(seconds)?)
     };
     let (first, seconds) = match footer.path().parse().ok()? {
-        ObjectPath::BucketRollup(segment) => (segment.bucket, BUCKET_SECONDS),
-        ObjectPath::DayFiveMinutes(segment) | ObjectPath::DayRollup(segment) => {
+        ObjectPath::BucketRollup(segment) | ObjectPath::Raw(segment) => (segment.bucket, BUCKET_SECONDS),
+        ObjectPath::DayTable(segment)
+        | ObjectPath::DayFiveMinutes(segment)
+        | ObjectPath::DayRollup(segment) => {
             (BucketStart::from_unix_seconds(segment.day.as_unix_seconds())?, DAY_SECONDS)
         }
         _ => return None,

@@ -41,6 +41,11 @@ impl ScanRequest {
         Self { from, to, ..self.clone() }
     }
 
+    /// Returns whether all rows of a site and bucket may be one.
+    pub(super) fn reads_whole_sites(&self) -> bool {
+        !self.with_urls && self.urls.is_none() && self.url_prefix.is_none() && self.dimensions.is_empty()
+    }
+
     /// Converts the request to a selection. With a `filter`, rows keep their URL, because it determines their shard.
     pub(super) fn selection(
         &self,

@@ -28,6 +28,14 @@ impl ShardSet {
         self.words[word] |= bit;
     }
 
+    /// Adds all shards of `other`.
+    pub fn add_all(&mut self, other: &Self) {
+        self.words.resize(self.words.len().max(other.words.len()), 0);
+        for (mine, theirs) in self.words.iter_mut().zip(&other.words) {
+            *mine |= theirs;
+        }
+    }
+
     /// Removes a shard.
     pub fn remove(&mut self, shard: ShardId) {
         let (word, bit) = place(shard);

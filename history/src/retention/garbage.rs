@@ -12,7 +12,8 @@
 
 use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope};
 use crate::compact::Compactor;
-use crate::paths::ObjectPath;
+use crate::hand_on::raw_segments;
+use crate::paths::{BucketSegment, ObjectPath};
 use crate::retry::{RetryError, retry};
 use crate::store::{ObjectInfo, Store, StoreError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -72,6 +73,7 @@ pub struct Garbage {
 /// Returns the objects of a list that may be deleted.
 pub(super) fn garbage(listed: &[ObjectInfo], history: &History, now: EventTime, grace: Duration) -> Garbage {
     let referenced = history.referenced_paths();
+    let flushes: BTreeSet<BucketSegment> = raw_segments(history).map(|raw| raw.name).collect();
     let is_old = |moment: EventTime| moment.plus(grace) <= now;
     let replaced_at: BTreeMap<_, _> = history
         .all_days()
@@ -91,9 +93,7 @@ pub(super) fn garbage(listed: &[ObjectInfo], history: &History, now: EventTime, 
         };
         // A marker of a destination stays as long as its segment. Without it, the segment would be handed on again.
         let is_referenced = match path {
-            ObjectPath::HandedOn { segment, .. } => {
-                referenced.contains(&ObjectPath::Raw(segment).to_string())
-            }
+            ObjectPath::HandedOn { segment, .. } => flushes.contains(&segment),
             _ => referenced.contains(&object.path),
         };
         !is_referenced && is_old(object.modified) && replaced_at.is_none_or(|&moment| is_old(moment))

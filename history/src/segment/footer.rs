@@ -1,4 +1,4 @@
-//! Footer of a rollup segment.
+//! Footer of a table or a rollup segment.
 //!
 //! Owns: the schema, sites, shards, columns and checksums of a segment, and their locations.
 //! Does not own: choosing the parts that a query needs (`plan`).
@@ -8,6 +8,8 @@ use super::error::{FormatError, SegmentError};
 use super::footer_shape::is_footer;
 use super::index::{self, IndexHead};
 use super::layout::{Column, ColumnKind, Layout};
+use super::raw_table::{self, RawColumn};
+use super::table::index::TableIndex;
 use bytes::Bytes;
 use parquet::file::metadata::{
     ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData,
@@ -25,7 +27,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Size of the metadata's length (4 bytes) and the magic, at the end of a Parquet file.
 const TAIL_BYTES: usize = 8;
 
-/// Footer of a rollup segment. Cheap to clone, and worth caching.
+/// Footer of a table or a rollup segment. Cheap to clone, and worth caching.
 #[derive(Clone, Debug)]
 pub struct Footer(pub(super) Arc<ParsedFooter>);
 
@@ -33,8 +35,26 @@ pub struct Footer(pub(super) Arc<ParsedFooter>);
 pub(super) struct ParsedFooter {
     pub(super) path: String,
     pub(super) head: IndexHead,
-    pub(super) layout: Layout,
+    pub(super) content: Content,
     pub(super) groups: Vec<RowGroupInfo>,
+}
+
+/// Meaning of a segment's rows.
+#[derive(Debug)]
+pub(super) enum Content {
+    /// Events that were added up.
+    Rows(Layout),
+    /// Single events.
+    Table(TableIndex),
+}
+
+/// Positions of columns in a file.
+struct ColumnPlaces {
+    /// Those of the content, in its order.
+    all: Vec<usize>,
+    time: Option<usize>,
+    /// Only if the rows are sorted by it.
+    url: Option<usize>,
 }
 
 /// Metadata of a row group.
@@ -43,7 +63,7 @@ pub(super) struct RowGroupInfo {
     /// First and last shard of each run of shards.
     pub(super) shards: Vec<u32>,
     pub(super) sites: Vec<v1::SiteRows>,
-    /// Location of each column of the layout.
+    /// Location of each column of the content.
     pub(super) columns: Vec<ChunkLocation>,
     /// First and last time in milliseconds.
     pub(super) times: Option<(i64, i64)>,
@@ -86,7 +106,9 @@ impl Footer {
     /// Returns the sites with rows or facts, ascending and distinct.
     pub fn sites(&self) -> impl Iterator<Item = &str> {
         let sites = self.0.groups.iter().flat_map(|group| &group.sites);
-        sites.map(|site| site.site.as_str()).collect::<BTreeSet<&str>>().into_iter()
+        let with_facts =
+            self.0.table().into_iter().flat_map(|table| &table.sites).map(|site| site.name.as_str());
+        sites.map(|site| site.site.as_str()).chain(with_facts).collect::<BTreeSet<&str>>().into_iter()
     }
 
     /// Returns the shards that rows may belong to, ascending and distinct.
@@ -94,7 +116,12 @@ impl Footer {
         let count = self.0.head.shards;
         let runs = self.0.groups.iter().flat_map(|group| group.shards.as_chunks::<2>().0);
         let numbers: BTreeSet<u32> = runs.flat_map(|&[first, last]| first..=last).collect();
-        numbers.into_iter().filter_map(move |number| count.shard(number))
+        let mut shards: BTreeSet<ShardId> =
+            numbers.into_iter().filter_map(|number| count.shard(number)).collect();
+        shards.extend(
+            self.0.table().into_iter().flat_map(|table| &table.origins).flat_map(|origin| &origin.shards),
+        );
+        shards.into_iter()
     }
 
     /// Returns the number of rows of a site, or of all sites.
@@ -121,8 +148,12 @@ impl Footer {
                 + group.urls.as_ref().map_or(0, |(first, last)| first.len() + last.len())
                 + sites(group)
         });
-        let columns: usize =
-            self.0.layout.columns().iter().map(|column| column.name.len() + size_of::<Column>()).sum();
+        let columns: usize = match &self.0.content {
+            Content::Rows(layout) => {
+                layout.columns().iter().map(|column| column.name.len() + size_of::<Column>()).sum()
+            }
+            Content::Table(table) => table.heap_bytes(),
+        };
         // The schema repeats the names of the columns, approximately.
         size_of::<ParsedFooter>() + self.0.path.len() + 2 * columns + groups.sum::<usize>()
     }
@@ -162,21 +193,46 @@ impl ParsedFooter {
         let pairs = metadata.file_metadata().key_value_metadata().map_or(&[][..], Vec::as_slice);
         let text = pairs.iter().find(|pair| pair.key == index::KEY).and_then(|pair| pair.value.as_ref());
         let (head, indexes) = index::from_text(text.ok_or("it has no index of Tidemark")?)?;
-        let layout = Layout::of(&head.schema);
-        let places = find_columns(&layout, metadata.file_metadata().schema_descr())?;
+        let (content, places) = if TableIndex::is_in(&metadata) {
+            let columns = raw_table::find_columns(&metadata, &head.schema)?;
+            let table = TableIndex::read(&metadata, columns, segment, head.shards)?;
+            let places = ColumnPlaces {
+                all: (0..table.columns.len()).collect(),
+                time: table.position(RawColumn::Time),
+                url: None,
+            };
+            (Content::Table(table), places)
+        } else {
+            let layout = Layout::of(&head.schema);
+            let all = find_columns(&layout, metadata.file_metadata().schema_descr())?;
+            let place = |kind| Some(all[layout.position(kind)?]);
+            let places = ColumnPlaces { time: place(ColumnKind::Time), url: place(ColumnKind::Url), all };
+            (Content::Rows(layout), places)
+        };
         let body =
             segment.size_bytes.checked_sub(segment.footer_bytes).ok_or("its footer exceeds its size")?;
-        let groups = groups(&metadata, indexes, &layout, &places, body)?;
+        let groups = groups(&metadata, indexes, &places, body)?;
         let rows: u64 = groups.iter().flat_map(|group| &group.sites).map(|site| u64::from(site.rows)).sum();
         if rows != segment.rows {
             return Err(format!("it has {rows} rows, and its commit says {}", segment.rows).into());
         }
-        Ok(Self { path: segment.path.clone(), head, layout, groups })
+        Ok(Self { path: segment.path.clone(), head, content, groups })
     }
 
-    /// Returns the position of a column.
-    pub(super) fn column(&self, kind: ColumnKind) -> Option<usize> {
-        self.layout.columns().iter().position(|column| column.kind == kind)
+    /// Returns the index, if the segment is a table.
+    pub(super) fn table(&self) -> Option<&TableIndex> {
+        match &self.content {
+            Content::Rows(_) => None,
+            Content::Table(table) => Some(table),
+        }
+    }
+
+    /// Returns the columns, if the segment has rows.
+    pub(super) fn layout(&self) -> Option<&Layout> {
+        match &self.content {
+            Content::Rows(layout) => Some(layout),
+            Content::Table(_) => None,
+        }
     }
 }
 
@@ -199,43 +255,39 @@ fn find_columns(layout: &Layout, schema: &SchemaDescriptor) -> Result<Vec<usize>
 fn groups(
     metadata: &ParquetMetaData,
     indexes: Vec<v1::RowGroupIndex>,
-    layout: &Layout,
-    places: &[usize],
+    places: &ColumnPlaces,
     body: u64,
 ) -> Result<Vec<RowGroupInfo>, FormatError> {
     if metadata.num_row_groups() != indexes.len() {
         return Err("its index has another number of row groups".into());
     }
     let pairs = metadata.row_groups().iter().zip(indexes);
-    pairs.map(|(group, index)| RowGroupInfo::of(group, index, layout, places, body)).collect()
+    pairs.map(|(group, index)| RowGroupInfo::of(group, index, places, body)).collect()
 }
 
 impl RowGroupInfo {
     fn of(
         metadata: &RowGroupMetaData,
         index: v1::RowGroupIndex,
-        layout: &Layout,
-        places: &[usize],
+        places: &ColumnPlaces,
         body: u64,
     ) -> Result<Self, FormatError> {
         let rows: u64 = index.sites.iter().map(|site| u64::from(site.facts) + u64::from(site.rows)).sum();
         if u64::try_from(metadata.num_rows()) != Ok(rows) || metadata.num_columns() != index.checksums.len() {
             return Err("its index does not fit its row groups".into());
         }
-        if places.iter().any(|&at| at >= metadata.num_columns()) {
+        if places.all.iter().any(|&at| at >= metadata.num_columns()) {
             return Err("a row group lacks a column".into());
         }
         let column = |at: usize| (metadata.column(at), index.checksums[at]);
         let columns: Result<Vec<ChunkLocation>, FormatError> = places
+            .all
             .iter()
             .map(|&at| column(at))
             .map(|(column, checksum)| ChunkLocation::column(column, checksum, rows, body))
             .collect();
-        let of = |kind: ColumnKind| {
-            let at = layout.columns().iter().position(|column| column.kind == kind)?;
-            Some(metadata.column(places[at]))
-        };
-        let bloom = match of(ColumnKind::Url).and_then(bloom_range) {
+        let of = |place: Option<usize>| place.map(|at| metadata.column(at));
+        let bloom = match of(places.url).and_then(bloom_range) {
             Some(bytes) if bytes.end <= body => {
                 Some(ChunkLocation { bytes, checksum: index.bloom_checksum, unpacked_bytes: 0 })
             }
@@ -243,8 +295,8 @@ impl RowGroupInfo {
             None => None,
         };
         Ok(Self {
-            times: of(ColumnKind::Time).and_then(time_bounds),
-            urls: of(ColumnKind::Url).and_then(url_bounds),
+            times: of(places.time).and_then(time_bounds),
+            urls: of(places.url).and_then(url_bounds),
             shards: index.shards,
             sites: index.sites,
             columns: columns?,

@@ -60,15 +60,24 @@ fn check(group: &v1::RowGroupIndex, shards: ShardCount) -> Result<(), FormatErro
     if row > u64::from(u32::MAX) {
         return Err("a row group has too many rows".into());
     }
-    let (runs, rest) = group.shards.as_chunks::<2>();
+    shards_of_runs(&group.shards, shards)
+        .map(drop)
+        .ok_or_else(|| "the shards of its index are malformed".into())
+}
+
+/// Decodes the output of [`shard_runs`]; `None` unless the runs ascend, and all shards exist.
+pub(super) fn shards_of_runs(runs: &[u32], shards: ShardCount) -> Option<Vec<ShardId>> {
+    let (runs, []) = runs.as_chunks::<2>() else { return None };
+    let mut ids = Vec::new();
     let mut next = 0;
     for &[first, last] in runs {
         if first < next || last < first || last >= shards.get() {
-            return Err("the shards of its index are malformed".into());
+            return None;
         }
+        ids.extend((first..=last).filter_map(|number| shards.shard(number)));
         next = last + 1;
     }
-    if rest.is_empty() { Ok(()) } else { Err("the shards of its index are malformed".into()) }
+    Some(ids)
 }
 
 /// Encodes shards as runs, with the first and the last shard of each.

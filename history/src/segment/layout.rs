@@ -99,6 +99,11 @@ pub(super) struct Column {
 pub(super) struct Layout(Vec<Column>);
 
 impl Layout {
+    /// Returns the position of a column.
+    pub(super) fn position(&self, kind: ColumnKind) -> Option<usize> {
+        self.columns().iter().position(|column| column.kind == kind)
+    }
+
     pub(super) fn of(schema: &Schema) -> Self {
         let mut columns = LayoutBuilder::new(schema);
         columns.named("time", ColumnKind::Time);

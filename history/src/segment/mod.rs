@@ -1,11 +1,11 @@
-//! Segments: rows and blocks as Parquet files. This module does no I/O.
+//! Segments: events and rows as Parquet files. This module does no I/O.
 //!
-//! Owns: the formats of rollup segments and raw segments, and choosing the parts that a query needs.
+//! Owns: the formats of tables, rollup segments and raw segments, and choosing the parts that a query needs.
 //! Does not own: storing and fetching bytes (`store`), choosing segments (`commit`), the meaning of rows
 //! (`tidemark_model::data::rows`).
 //!
 //! ```text
-//! write_rollup(row groups) ─> EncodedSegment ─> bytes, and the v1::Segment that a commit names
+//! TableWriter, RollupWriter ─> EncodedSegment ─> bytes, and the v1::Segment that a commit names
 //!
 //! last footer_bytes ─> Footer::parse ─> plan(Selection) ─> bloom_ranges ─> apply_blooms ─> ranges ─> read ─> SegmentRows
 //! ```
@@ -26,6 +26,7 @@ mod encode;
 mod error;
 mod facts;
 mod fetched_ranges;
+mod flat_events;
 mod footer;
 mod footer_shape;
 #[cfg(feature = "fuzzing")]
@@ -42,6 +43,7 @@ mod raw_search;
 mod raw_table;
 mod read;
 mod row_slices;
+mod table;
 pub(crate) mod table_file;
 mod thrift;
 mod verified_columns;
@@ -53,4 +55,5 @@ pub use plan::{ReadPlan, Selection};
 pub use raw::read_raw;
 pub use raw_search::{RawSearch, search_raw};
 pub use raw_table::{RawWriter, write_raw};
+pub use table::{ArchivedBlocks, FlushId, StoredTable, TableWriter, is_table, read_table};
 pub use write::{EncodedSegment, RollupWriter, RowGroup, write_rollup};

@@ -6,13 +6,16 @@
 use super::chunk_location::ChunkLocation;
 use super::error::SegmentError;
 use super::fetched_ranges::FetchedRanges;
-use super::footer::{Footer, ParsedFooter, RowGroupInfo};
+use super::footer::{Content, Footer, ParsedFooter, RowGroupInfo};
 use super::layout::{ColumnKind, FactColumn};
+use super::table::index::{IndexedOrigin, TableIndex};
+use super::table::rows::planned_columns;
 use super::thrift::after_struct;
 use bytes::Bytes;
 use parquet::bloom_filter::Sbbf;
 use std::ops::Range;
 use std::sync::Arc;
+use tidemark_model::data::rows::builder::RowFilter;
 use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -103,6 +106,10 @@ pub struct ReadPlan {
     pub(super) selection: Selection,
     pub(super) projection: Projection,
     pub(super) groups: Vec<GroupPlan>,
+    /// Sites of a table whose facts are read, by position.
+    pub(super) table_facts: Vec<usize>,
+    /// Sites of a table whose totals are read in place of their events.
+    pub(super) table_totals: Vec<usize>,
 }
 
 /// Columns to read.
@@ -155,13 +162,48 @@ impl ReadPlan {
             names.sort_unstable();
             names.dedup();
         }
+        if let Some(shards) = &mut selection.shards {
+            shards.sort_unstable();
+        }
         let groups = segment.groups.iter().enumerate();
         let groups = groups
             .map(|(at, group)| GroupPlan::of(at, group, &selection))
             .filter(|plan| !plan.is_empty())
             .collect();
         let projection = Projection::of(&segment.head.schema, &selection);
-        Self { segment, selection, projection, groups }
+        let table_facts = segment
+            .table()
+            .filter(|_| selection.facts)
+            .map_or_else(Vec::new, |table| table_sites(table, &selection));
+        Self { segment, selection, projection, groups, table_facts, table_totals: Vec::new() }
+    }
+
+    /// Reads the totals of large sites of a table in place of their events. The caller needs neither URLs nor dimensions, and reads rollups with `keep`. Changes
+    /// nothing if `keep` divides a flush: totals have no shards.
+    #[must_use]
+    pub fn with_totals(mut self, keep: Option<RowFilter<'_>>) -> Self {
+        let segment = Arc::clone(&self.segment);
+        let Some(table) = segment.table().filter(|_| self.selection.rows) else { return self };
+        let is_divided = |origin: &IndexedOrigin| {
+            let is_kept = |shard: &ShardId| keep.is_none_or(|keep| keep(origin.flush.0, *shard));
+            self.selection.includes_time(origin.flush.0)
+                && origin.shards.iter().any(is_kept)
+                && !origin.shards.iter().all(is_kept)
+        };
+        if table.origins.iter().any(is_divided) {
+            return self;
+        }
+        self.table_totals = table_sites(table, &self.selection);
+        self.table_totals.retain(|&site| table.sites[site].totals.is_some());
+        for plan in &mut self.groups {
+            let sites = &segment.groups[plan.group].sites;
+            let has_totals = |span: &RowSpan| {
+                table.site(&sites[span.site].site).is_some_and(|site| self.table_totals.contains(&site))
+            };
+            plan.rows.retain(|span| !has_totals(span));
+        }
+        self.groups.retain(|plan| !plan.is_empty());
+        self
     }
 
     /// Returns the byte ranges of bloom filters that may exclude more row groups. Fetching them pays off for few URLs.
@@ -208,6 +250,11 @@ impl ReadPlan {
             let columns = self.columns(plan).into_iter();
             ranges.extend(columns.map(|column| group.columns[column].bytes.clone()));
         }
+        if let Some(table) = self.segment.table() {
+            let facts = self.table_facts.iter().map(|&site| &table.sites[site].facts);
+            let totals = self.table_totals.iter().filter_map(|&site| table.sites[site].totals.as_ref());
+            ranges.extend(facts.chain(totals).map(|place| place.bytes.clone()));
+        }
         ranges.sort_unstable_by_key(|range| range.start);
         let mut merged: Vec<Range<u64>> = Vec::new();
         for range in ranges {
@@ -223,7 +270,7 @@ impl ReadPlan {
 
     /// Returns whether there is nothing to read.
     pub fn is_empty(&self) -> bool {
-        self.groups.is_empty()
+        self.groups.is_empty() && self.table_facts.is_empty() && self.table_totals.is_empty()
     }
 
     /// Returns the time of all rows of a row group, if they have the same. The column need not be read then.
@@ -233,6 +280,15 @@ impl ReadPlan {
 
     /// Returns the positions of the columns to read of a row group.
     fn columns(&self, plan: &GroupPlan) -> Vec<usize> {
+        let layout = match &self.segment.content {
+            Content::Rows(layout) => layout,
+            Content::Table(table) => {
+                return planned_columns(self, table)
+                    .into_iter()
+                    .filter_map(|column| table.position(column))
+                    .collect();
+            }
+        };
         let mut kinds = Vec::new();
         if self.only_time(plan.group).is_none() {
             kinds.push(ColumnKind::Time);
@@ -248,7 +304,7 @@ impl ReadPlan {
             let measures = self.projection.measures.iter().flatten();
             kinds.extend(measures.map(|&at| measure_kind(&self.segment.head.schema, at)));
         }
-        kinds.into_iter().filter_map(|kind| self.segment.column(kind)).collect()
+        kinds.into_iter().filter_map(|kind| layout.position(kind)).collect()
     }
 }
 
@@ -300,6 +356,20 @@ fn selected_sites<'a>(sites: &'a [v1::SiteRows], selection: &Selection) -> Vec<(
     let Some(names) = &selection.sites else { return sites.iter().enumerate().collect() };
     let find = |name: &String| sites.binary_search_by(|site| site.site.cmp(name)).ok();
     names.iter().filter_map(find).map(|at| (at, &sites[at])).collect()
+}
+
+/// Returns the positions of the selected sites of a table; none if the selection excludes all its flushes.
+fn table_sites(table: &TableIndex, selection: &Selection) -> Vec<usize> {
+    let has_shard =
+        |shard: &ShardId| selection.shards.as_ref().is_none_or(|shards| shards.binary_search(shard).is_ok());
+    let is_selected = |origin: &IndexedOrigin| {
+        selection.includes_time(origin.flush.0) && origin.shards.iter().any(has_shard)
+    };
+    match &selection.sites {
+        _ if !table.origins.iter().any(is_selected) => Vec::new(),
+        Some(names) => names.iter().filter_map(|name| table.site(name)).collect(),
+        None => (0..table.sites.len()).collect(),
+    }
 }
 
 fn meets_shards(group: &RowGroupInfo, selection: &Selection) -> bool {

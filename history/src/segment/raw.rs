@@ -1,7 +1,7 @@
 //! Reads raw segments.
 //!
-//! Owns: verifying a whole object, and the first version of the format.
-//! Does not own: the current version (`raw_table`).
+//! Owns: verifying a whole object, and format 1.
+//! Does not own: format 2 (`raw_table`), tables (`table`).
 //!
 //! The first release wrote one row per block:
 //!
@@ -21,6 +21,7 @@ use super::error::{FormatError, SegmentError};
 use super::footer::{check_tail, decode_metadata};
 use super::page::{Page, PageValues, Unpacker, each_binary};
 use super::raw_table;
+use super::table::{is_table, read_table};
 use bytes::Bytes;
 use parquet::basic::Type as Physical;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
@@ -40,12 +41,15 @@ const COLUMNS: [(&str, Physical); 6] = [
     ("columns", Physical::BYTE_ARRAY),
 ];
 
-/// Reads the blocks of a raw segment from all of its bytes, in the order in which they were written.
+/// Reads the blocks of a raw segment or a table from all of its bytes, without forgotten events.
 ///
 /// # Errors
 /// If the bytes differ from the committed ones, or are invalid.
 pub fn read_raw(segment: &v1::Segment, bytes: &Bytes) -> Result<Vec<v1::Block>, SegmentError> {
     let path = &segment.path;
+    if is_table(segment) {
+        return read_table(segment, bytes)?.into_visible_blocks().map_err(|error| error.unreadable(path));
+    }
     let (metadata, body) = open_raw(segment, bytes)?;
     let blocks = read_blocks(&metadata, &body).and_then(|blocks| {
         if blocks.len() as u64 != segment.rows {
@@ -76,11 +80,12 @@ pub(super) fn open_raw(
     Ok((metadata, bytes.slice(..footer)))
 }
 
-/// Reads the blocks of either version of the format.
+/// Reads the blocks of format 1 or 2.
 pub(super) fn read_blocks(metadata: &ParquetMetaData, body: &Bytes) -> Result<Vec<v1::Block>, FormatError> {
-    match raw_table::index_of(metadata) {
-        Some(index) => raw_table::read(metadata, index, body),
-        None => read_groups(metadata, body),
+    if raw_table::has_event_columns(metadata) {
+        raw_table::read(metadata, body)
+    } else {
+        read_groups(metadata, body)
     }
 }
 

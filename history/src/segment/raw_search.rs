@@ -1,4 +1,4 @@
-//! Searches raw segments for single events.
+//! Searches tables and raw segments for single events.
 //!
 //! Owns: reading only the columns and rows that a search needs.
 //! Does not own: the meaning of a search (`tidemark_model::query::event_search`), the format (`raw_table`).
@@ -8,11 +8,14 @@
 
 use super::column::{read_integers, read_texts};
 use super::error::{FormatError, SegmentError};
+use super::flat_events::{FlatEvents, parse_producer};
 use super::page::Unpacker;
 use super::raw::{chunk_of, open_raw, read_blocks};
-use super::raw_table::{self, RawColumn};
+use super::raw_table::{self, RawColumn, RawColumns};
+use super::table::index::TableIndex;
+use super::table::{FlushId, is_table};
 use bytes::Bytes;
-use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use serde_json::Value;
 use std::cell::RefCell;
@@ -29,20 +32,20 @@ use tidemark_model::query::event_search::{EventCursor, EventField, EventSearch, 
 use tidemark_model::query::{Field, Predicate, SiteSelection};
 use tidemark_proto::v1;
 
-/// Search in the segments of a bucket.
+/// Search in a raw segment or a table.
 #[derive(Clone, Copy, Debug)]
 pub struct RawSearch<'a> {
     /// Criteria of the events.
     pub search: &'a EventSearch,
-    /// Bucket of the segment.
-    pub bucket: BucketStart,
+    /// Flushes of the segment to search, each with the number of its commit. A raw segment has one.
+    pub flushes: &'a BTreeMap<FlushId, u64>,
     /// Shards of the cluster.
     pub shards: ShardCount,
     /// By shard: whether its events are searched.
     pub wanted_shards: &'a [bool],
 }
 
-/// Adds the matching events of a segment to the newest ones.
+/// Adds the matching events of a segment to the newest ones, which must not have events of others yet.
 ///
 /// # Errors
 /// If the bytes differ from the committed ones, or are invalid.
@@ -53,43 +56,85 @@ pub fn search_raw(
     newest: &mut NewestEvents<v1::StoredEvent>,
 ) -> Result<(), SegmentError> {
     let (metadata, body) = open_raw(segment, bytes)?;
-    let searched = match raw_table::index_of(&metadata) {
-        None => read_blocks(&metadata, &body).and_then(|blocks| of.search_blocks(&blocks, newest)),
-        Some(index) => raw_table::read_columns(&metadata, index).and_then(|(schema, columns)| {
-            let mut places = NewestEvents::new(of.search.limit);
-            for (at, group) in metadata.row_groups().iter().enumerate() {
-                let group =
-                    GroupSearch { of, group, columns: &columns, body: &body, unpacker: Unpacker::shared()? };
-                group.add_places(at, &mut places, newest)?;
-            }
-            let mut rows: BTreeMap<usize, BTreeMap<u32, EventCursor>> = BTreeMap::new();
-            for (place, (group, row)) in places.into_events() {
-                if newest.admits(place.time_ms) {
-                    rows.entry(group).or_default().insert(row, place);
-                }
-            }
-            for (at, rows) in rows {
-                of.read_events(metadata.row_group(at), (&schema, &columns), &body, &rows, newest)?;
-            }
-            Ok(())
-        }),
+    let searched = if raw_table::has_event_columns(&metadata) {
+        of.search_columns(segment, &metadata, &body, newest)
+    } else {
+        read_blocks(&metadata, &body).and_then(|blocks| of.search_blocks(&blocks, newest))
     };
     searched.map_err(|error| error.unreadable(&segment.path))
 }
 
+/// Bucket and commit number of a flush that is searched.
+type SearchedFlush = (BucketStart, u64);
+
+/// Matching event in a file.
+#[derive(Clone, Copy)]
+struct FoundRow {
+    group: usize,
+    row: u32,
+    flush: SearchedFlush,
+}
+
 impl RawSearch<'_> {
-    /// Searches the blocks of a segment in the first version of the format.
+    /// Searches the blocks of a segment of format 1.
     fn search_blocks(
         &self,
         blocks: &[v1::Block],
         newest: &mut NewestEvents<v1::StoredEvent>,
     ) -> Result<(), FormatError> {
+        let Some((bucket, commit)) = self.only_flush() else { return Ok(()) };
         let mut decoded = DecodedBlock::default();
         for block in blocks.iter().filter(|block| self.wants(block.shard)) {
             let id = BlockId::of(block, self.shards).map_err(|error| error.to_string())?;
             decoded.read(block, self.shards).map_err(|error| error.to_string())?;
             let events: Vec<u32> = (0..block.event_count).collect();
-            self.search.search_block((id, &decoded), self.bucket, &events, newest);
+            self.search.search_block((id, &decoded), bucket, &events, newest);
+        }
+        for event in newest.events_mut() {
+            event.commit = commit;
+        }
+        Ok(())
+    }
+
+    fn only_flush(&self) -> Option<SearchedFlush> {
+        self.flushes.first_key_value().map(|(&(bucket, _), &commit)| (bucket, commit))
+    }
+
+    fn search_columns(
+        &self,
+        segment: &v1::Segment,
+        metadata: &ParquetMetaData,
+        body: &Bytes,
+        newest: &mut NewestEvents<v1::StoredEvent>,
+    ) -> Result<(), FormatError> {
+        let (head, columns) = raw_table::read_columns(metadata)?;
+        let origins: Vec<Option<SearchedFlush>> = if is_table(segment) {
+            let index = TableIndex::read(metadata, columns.clone(), segment, head.shards)?;
+            let searched = |flush: FlushId| Some((flush.0, *self.flushes.get(&flush)?));
+            index.origins.iter().map(|origin| searched(origin.flush)).collect()
+        } else {
+            vec![self.only_flush()]
+        };
+        let mut places = NewestEvents::new(self.search.limit);
+        for (at, group) in metadata.row_groups().iter().enumerate() {
+            let group = GroupSearch {
+                of: *self,
+                group,
+                columns: &columns,
+                origins: &origins,
+                body,
+                unpacker: Unpacker::shared()?,
+            };
+            group.add_places(at, &mut places, newest)?;
+        }
+        let mut rows: BTreeMap<usize, BTreeMap<u32, (EventCursor, SearchedFlush)>> = BTreeMap::new();
+        for (place, FoundRow { group, row, flush }) in places.into_events() {
+            if newest.admits(place.time_ms) {
+                rows.entry(group).or_default().insert(row, (place, flush));
+            }
+        }
+        for (at, rows) in rows {
+            self.read_events(metadata.row_group(at), (&head.schema, &columns), body, &rows, newest)?;
         }
         Ok(())
     }
@@ -102,19 +147,23 @@ impl RawSearch<'_> {
     fn read_events(
         &self,
         group: &RowGroupMetaData,
-        (schema, columns): (&Schema, &[(String, RawColumn)]),
+        (schema, columns): (&Schema, &RawColumns),
         body: &Bytes,
-        rows: &BTreeMap<u32, EventCursor>,
+        rows: &BTreeMap<u32, (EventCursor, SearchedFlush)>,
         newest: &mut NewestEvents<v1::StoredEvent>,
     ) -> Result<(), FormatError> {
-        let wanted = ranges(rows.keys().copied());
-        let table = raw_table::read_group(group, (schema, columns), body, &wanted)?;
+        let mut flat = FlatEvents::new(schema);
+        flat.read(group, columns, body, &ranges(rows.keys().copied()))?;
+        let table = flat.into_blocks()?;
         let mut places = rows.values();
         let mut decoded = DecodedBlock::default();
         for block in table.to_blocks(schema)? {
             decoded.read(&block, self.shards).map_err(|error| error.to_string())?;
-            for (event, &place) in decoded.to_events().into_iter().zip(places.by_ref()) {
-                newest.add(place, stored_event(place, event, block.sealed_at_ms, self.bucket));
+            for (event, &(place, (bucket, commit))) in decoded.to_events().into_iter().zip(places.by_ref()) {
+                newest.add(
+                    place,
+                    v1::StoredEvent { commit, ..stored_event(place, event, block.sealed_at_ms, bucket) },
+                );
             }
         }
         Ok(())
@@ -126,6 +175,8 @@ struct GroupSearch<'a> {
     of: RawSearch<'a>,
     group: &'a RowGroupMetaData,
     columns: &'a [(String, RawColumn)],
+    /// By origin: its flush, if that is searched.
+    origins: &'a [Option<SearchedFlush>],
     body: &'a Bytes,
     unpacker: Rc<RefCell<Unpacker>>,
 }
@@ -135,7 +186,7 @@ impl GroupSearch<'_> {
     fn add_places(
         &self,
         number: usize,
-        places: &mut NewestEvents<(usize, u32)>,
+        places: &mut NewestEvents<FoundRow>,
         newest: &NewestEvents<v1::StoredEvent>,
     ) -> Result<(), FormatError> {
         if !self.may_match() {
@@ -145,44 +196,57 @@ impl GroupSearch<'_> {
         if rows.is_empty() {
             return Ok(());
         }
-        let all = 0..self.len()?;
-        let all = std::slice::from_ref(&all);
-        let (mut producers, mut seqs, mut shards) = (Dictionary::default(), Vec::new(), Vec::new());
-        let producer_ids = read_texts(&self.chunk(RawColumn::Producer)?, all, &mut producers, 0)?;
-        read_integers(&self.chunk(RawColumn::Seq)?, 8, all, |seq| seqs.extend(seq))?;
-        read_integers(&self.chunk(RawColumn::Shard)?, 4, all, |shard| shards.extend(shard))?;
-        let parse = |text| u128::from_str_radix(text, 16).map(ProducerId::from_u128);
-        let producers: Vec<ProducerId> = producers
-            .iter()
-            .map(parse)
-            .collect::<Result<_, _>>()
-            .map_err(|_| "a producer is not a hexadecimal number")?;
-        let block_of = |row: u32| {
-            let at = row as usize;
-            Some((*producer_ids.get(at)?, *shards.get(at)?, *seqs.get(at)?))
+        let mut producers = Dictionary::default();
+        let producer_ids =
+            read_texts(&self.chunk(RawColumn::Producer)?, &ranges(rows.iter().copied()), &mut producers, 0)?;
+        let producers: Vec<ProducerId> = producers.iter().map(parse_producer).collect::<Result<_, _>>()?;
+        let seqs = self.integers(RawColumn::Seq, &rows)?;
+        let shards = self.integers(RawColumn::Shard, &rows)?;
+        let (positions, origins) = if self.position(RawColumn::Origin).is_some() {
+            (self.integers(RawColumn::Position, &rows)?, self.integers(RawColumn::Origin, &rows)?)
+        } else {
+            (self.positions_in_blocks(&rows)?, vec![0; rows.len()])
         };
-        // Rows of a block follow each other, in the order of its events.
-        let (mut first, mut next, mut block) = (0, 0, None);
-        for (&row, &time_ms) in rows.iter().zip(&times) {
-            while next <= row {
-                let of = block_of(next).ok_or("its columns have different lengths")?;
-                if block != Some(of) {
-                    (first, block) = (next, Some(of));
-                }
-                next += 1;
-            }
-            let Some((producer, shard, seq)) = block else { continue };
-            if !self.of.wants(shard as u32) || !places.admits(time_ms) || !newest.admits(time_ms) {
+        for (at, (&row, &time_ms)) in rows.iter().zip(&times).enumerate() {
+            let flush = self.origins.get(origins[at] as usize).ok_or("an event has no origin")?;
+            // A forgotten event has no position.
+            let (Some(flush), Some(position)) = (*flush, positions[at].checked_sub(1)) else { continue };
+            let shard = shards[at] as u32;
+            if !self.of.wants(shard) || !places.admits(time_ms) || !newest.admits(time_ms) {
                 continue;
             }
-            let producer = producers[producer as usize];
-            let id = EventId::of((producer, shard as u32, seq), self.of.bucket, row - first);
-            let place = EventCursor { time_ms, id };
+            let producer = producer_ids
+                .get(at)
+                .and_then(|&id| producers.get(id as usize))
+                .ok_or("a column ends early")?;
+            let place = EventCursor {
+                time_ms,
+                id: EventId::of((*producer, shard, seqs[at]), flush.0, position as u32),
+            };
             if self.of.search.continues_at(place) {
-                places.add(place, (number, row));
+                places.add(place, FoundRow { group: number, row, flush });
             }
         }
         Ok(())
+    }
+
+    /// Returns the position of each of these rows in its block plus one. In format 2, the rows of a block follow each other.
+    fn positions_in_blocks(&self, rows: &[u32]) -> Result<Vec<u64>, FormatError> {
+        let all: Vec<u32> = (0..rows.last().map_or(0, |last| last + 1)).collect();
+        let producers = read_texts(
+            &self.chunk(RawColumn::Producer)?,
+            &ranges(all.iter().copied()),
+            &mut Dictionary::default(),
+            0,
+        )?;
+        let seqs = self.integers(RawColumn::Seq, &all)?;
+        let shards = self.integers(RawColumn::Shard, &all)?;
+        let block_of = |row: usize| (producers.get(row), shards[row], seqs[row]);
+        let mut positions = vec![1; all.len()];
+        for row in (1..all.len()).filter(|&row| block_of(row - 1) == block_of(row)) {
+            positions[row] = positions[row - 1] + 1;
+        }
+        Ok(rows.iter().map(|&row| positions[row as usize]).collect())
     }
 
     /// Returns whether the statistics allow a matching event.
@@ -283,7 +347,9 @@ impl GroupSearch<'_> {
         let mut values = Vec::with_capacity(rows.len());
         if !rows.is_empty() {
             let wanted = ranges(rows.iter().copied());
-            read_integers(&self.chunk(column)?, 8, &wanted, |value| values.push(value.unwrap_or(0)))?;
+            read_integers(&self.chunk(column)?, column.width(), &wanted, |value| {
+                values.push(column.in_memory(value))
+            })?;
         }
         if values.len() == rows.len() { Ok(values) } else { Err("a column ends early".into()) }
     }
@@ -401,7 +467,8 @@ mod tests {
             let search = EventSearch::parse(&wire, &schema, &Calendar::default(), now).unwrap();
             let bucket = BucketStart::containing(EventTime::from_unix_ms(START_MS));
             let wanted_shards = [true, true, false, true];
-            let of = RawSearch { search: &search, bucket, shards, wanted_shards: &wanted_shards };
+            let flushes = BTreeMap::from([((bucket, 7), 1)]);
+            let of = RawSearch { search: &search, flushes: &flushes, shards, wanted_shards: &wanted_shards };
             let (mut expected, mut found) = (NewestEvents::new(search.limit), NewestEvents::new(search.limit));
             of.search_blocks(&blocks, &mut expected).unwrap();
             let encoded = write_raw(&blocks, shards).unwrap();

@@ -1,7 +1,7 @@
-//! Raw segments: the events of a bucket as a table.
+//! Columns of events, and raw segments of format 2, which have them in the order of their blocks.
 //!
 //! Owns: the columns, and converting them to blocks and back.
-//! Does not own: the conversion of blocks to columns in memory (`tidemark_model::data::event_table`), the first version of the format (`raw`).
+//! Does not own: the conversion of blocks to columns in memory (`tidemark_model::data::event_table`), format 1 (`raw`), sorted tables (`table`).
 //!
 //! | column | type | |
 //! | --- | --- | --- |
@@ -21,11 +21,12 @@
 //! footer has blocks without events, and the rejected events of the others.
 
 use super::chunk_writer::{ChunkIndex, ChunkWriter, ColumnValues, Values};
-use super::column::{read_integers, read_texts};
+
 use super::error::{FormatError, WriteError};
-use super::index;
-use super::page::Unpacker;
-use super::raw::chunk_of;
+use super::index::{self, IndexHead};
+
+use super::flat_events::FlatEvents;
+use super::table::index::TableIndex;
 use super::write::{EncodedSegment, base_properties};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -33,15 +34,15 @@ use bytes::Bytes;
 use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{KeyValue, ParquetMetaData, RowGroupMetaData};
+use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type, TypePtr};
 use prost::Message as _;
-use std::collections::{HashMap, HashSet};
-use std::ops::Range;
+use std::collections::{BTreeSet, HashMap, HashSet};
+
 use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
-use tidemark_model::data::dictionary::Dictionary;
+
 use tidemark_model::data::event_table::{EventTable, EventTableBuilder, TableBlock};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
@@ -75,6 +76,10 @@ pub(super) enum RawColumn {
     Shard,
     Seq,
     SealedAt,
+    /// Only in tables.
+    Position,
+    /// Only in tables.
+    Origin,
 }
 
 /// Columns of a segment by name, in order.
@@ -116,9 +121,33 @@ pub(super) fn columns_of(schema: &Schema, has_properties: bool) -> RawColumns {
     columns
 }
 
+/// Returns the columns of a table.
+pub(super) fn table_columns_of(schema: &Schema, has_properties: bool) -> RawColumns {
+    let mut columns = columns_of(schema, has_properties);
+    for (name, column) in [("position", RawColumn::Position), ("origin", RawColumn::Origin)] {
+        let mut name = name.to_owned();
+        while columns.iter().any(|(taken, _)| *taken == name) {
+            name.push('_');
+        }
+        columns.push((name, column));
+    }
+    columns
+}
+
 impl RawColumn {
+    /// Returns the size of an integer of this column in bytes.
+    pub(super) fn width(self) -> usize {
+        if self.types().0 == Physical::INT32 { 4 } else { 8 }
+    }
+
+    /// Converts a stored integer. NULL becomes 0. If 0 is a valid number of the column as well, all numbers grow by one.
+    pub(super) fn in_memory(self, stored: Option<u64>) -> u64 {
+        let plus = u64::from(matches!(self, Self::Value(_) | Self::Salt | Self::Position));
+        stored.map_or(0, |value| value.wrapping_add(plus))
+    }
+
     /// Returns the physical type, the logical type, and true if NULL is allowed.
-    fn types(self) -> (Physical, Option<LogicalType>, bool) {
+    pub(super) fn types(self) -> (Physical, Option<LogicalType>, bool) {
         let time = Some(LogicalType::timestamp(true, TimeUnit::MILLIS));
         let unsigned = Some(LogicalType::integer(64, false));
         match self {
@@ -131,13 +160,13 @@ impl RawColumn {
             }
             Self::Visitor | Self::Value(_) => (Physical::INT64, unsigned, true),
             Self::Seq => (Physical::INT64, unsigned, false),
-            Self::Salt => (Physical::INT32, None, true),
-            Self::Shard => (Physical::INT32, None, false),
+            Self::Salt | Self::Position => (Physical::INT32, None, true),
+            Self::Shard | Self::Origin => (Physical::INT32, None, false),
         }
     }
 }
 
-fn parquet_schema(columns: &[(String, RawColumn)]) -> Result<TypePtr, ParquetError> {
+pub(super) fn parquet_schema(columns: &[(String, RawColumn)]) -> Result<TypePtr, ParquetError> {
     let fields = columns.iter().map(|(name, column)| {
         let (physical, logical, is_nullable) = column.types();
         let repetition = if is_nullable { Repetition::OPTIONAL } else { Repetition::REQUIRED };
@@ -280,26 +309,16 @@ impl RawWriter {
 
     fn write_group(&mut self) -> Result<(), WriteError> {
         let table = self.events.take();
-        for block in table.blocks.iter().filter(|block| block.events == 0 || !block.rejected.is_empty()) {
-            let columns = v1::Columns { rejected: block.rejected.clone(), ..v1::Columns::default() };
-            let block = v1::Block {
-                producer: block.producer.to_wire(),
-                shard: block.shard,
-                seq: block.seq,
-                sealed_at_ms: block.sealed_at_ms,
-                event_count: 0,
-                columns: columns.encode_to_vec().into(),
-            };
-            block.encode_length_delimited(&mut self.rejected).map_err(std::io::Error::other)?;
-        }
+        self.rejected.extend(encode_rejected(&table.blocks));
         if table.site.is_empty() {
             return Ok(());
         }
-        let producers = Producers::of(&table.blocks);
+        let ids = EventIds::of(&table.blocks, Vec::new(), &BTreeSet::new());
+        let rows: Vec<u32> = (0..table.site.len() as u32).collect();
         let has_properties = table.properties.iter().any(|&text| text != 0);
         let chunks = self.columns.iter().map(|&(column, ref descriptor)| {
             let is_written = has_properties || column != RawColumn::Properties;
-            let values = is_written.then(|| values_of(&table, column, &producers));
+            let values = is_written.then(|| values_of(&table, column, &ids, &rows));
             values.map(|values| self.chunks.write(values, descriptor, ChunkIndex::None)).transpose()
         });
         let chunks = chunks.collect::<Result<_, _>>()?;
@@ -318,150 +337,130 @@ pub fn write_raw(blocks: &[v1::Block], shards: ShardCount) -> Result<EncodedSegm
     writer.finish()
 }
 
-/// Names of the producers of a row group.
-pub(super) struct Producers {
-    /// Ascending.
-    names: Vec<String>,
+/// Columns that make the ids of events.
+#[derive(Default)]
+pub(super) struct EventIds {
+    /// Names of the producers, ascending.
+    producers: Vec<String>,
     /// By block: position of its producer.
-    of_blocks: Vec<u32>,
+    producer: Vec<u32>,
+    /// By block: its origin. Only for tables.
+    pub(super) origins: Vec<u32>,
+    /// By event: its block.
+    pub(super) block: Vec<u32>,
+    /// By event: its position in the block plus one, or 0 if it is forgotten.
+    position: Vec<u64>,
 }
 
-impl Producers {
-    pub(super) fn of(blocks: &[TableBlock]) -> Self {
+impl EventIds {
+    pub(super) fn of(blocks: &[TableBlock], origins: Vec<u32>, forgotten: &BTreeSet<usize>) -> Self {
         let mut distinct: Vec<ProducerId> = blocks.iter().map(|block| block.producer).collect();
         distinct.sort_unstable();
         distinct.dedup();
-        let position =
-            |block: &TableBlock| distinct.partition_point(|&producer| producer < block.producer) as u32;
-        let of_blocks = blocks.iter().map(position).collect();
-        Self { names: distinct.iter().map(ToString::to_string).collect(), of_blocks }
+        let producers = distinct.iter().map(ToString::to_string).collect();
+        let mut ids = Self { producers, origins, ..Self::default() };
+        for (at, block) in (0..).zip(blocks) {
+            ids.producer.push(distinct.partition_point(|&producer| producer < block.producer) as u32);
+            ids.block.resize(ids.block.len() + block.events as usize, at);
+            ids.position.extend(1..=u64::from(block.events));
+        }
+        for &at in forgotten {
+            ids.position[at] = 0;
+        }
+        ids
+    }
+
+    /// Returns the origin of an event.
+    pub(super) fn origin_of(&self, event: u32) -> u32 {
+        self.origins[self.block[event as usize] as usize]
     }
 }
 
+/// Returns a column of these events.
 pub(super) fn values_of<'a>(
     table: &'a EventTable,
     column: RawColumn,
-    producers: &'a Producers,
+    ids: &'a EventIds,
+    events: &[u32],
 ) -> ColumnValues<'a> {
-    let len = table.site.len();
-    let texts = |ids: &[u32], is_nullable: bool| {
+    let required = |values| ColumnValues { present: vec![true; events.len()], values };
+    let texts = |column: &[u32]| {
+        required(Values::Texts(&table.texts, events.iter().map(|&at| column[at as usize]).collect()))
+    };
+    let optional_texts = |column: &[u32]| {
         // Text 0 is the empty one.
-        let present: Vec<bool> = ids.iter().map(|&id| !is_nullable || id != 0).collect();
-        let ids = ids.iter().copied().filter(|&id| !is_nullable || id != 0).collect();
+        let (present, ids) = unless_zero(column, events);
         ColumnValues { present, values: Values::Texts(&table.texts, ids) }
     };
-    let of_blocks = |value: &dyn Fn(&TableBlock) -> u64| {
-        let values =
-            table.blocks.iter().flat_map(|block| std::iter::repeat_n(value(block), block.events as usize));
-        ColumnValues { present: vec![true; len], values: Values::Integers(values.collect()) }
-    };
-    let unless_zero = |values: &[u64], less: u64| {
-        let set = values.iter().filter(|&&value| value != 0);
-        ColumnValues {
-            present: values.iter().map(|&value| value != 0).collect(),
-            values: Values::Integers(set.map(|&value| value - less).collect()),
+    let optional_numbers = |column: &[u64], less: u64| {
+        let (present, mut values) = unless_zero(column, events);
+        for value in &mut values {
+            *value -= less;
         }
+        ColumnValues { present, values: Values::Integers(values) }
+    };
+    let blocks = || events.iter().map(|&at| ids.block[at as usize] as usize);
+    let of_blocks = |value: fn(&TableBlock) -> u64| {
+        required(Values::Integers(blocks().map(|at| value(&table.blocks[at])).collect()))
     };
     match column {
-        RawColumn::Time => ColumnValues {
-            present: vec![true; len],
-            values: Values::Integers(table.time_ms.iter().map(|&time| time as u64).collect()),
-        },
-        RawColumn::Site => texts(&table.site, false),
-        RawColumn::Url => texts(&table.url, false),
-        RawColumn::Kind => texts(&table.kind, true),
-        RawColumn::Dimension(at) => texts(&table.dimensions[at], true),
-        RawColumn::More => texts(&table.more, true),
-        RawColumn::Properties => texts(&table.properties, true),
-        RawColumn::Visitor => unless_zero(&table.visitor, 0),
-        RawColumn::Value(at) => unless_zero(&table.values[at], 1),
-        RawColumn::Salt => unless_zero(&table.salt, 1),
+        RawColumn::Time => {
+            required(Values::Integers(events.iter().map(|&at| table.time_ms[at as usize] as u64).collect()))
+        }
+        RawColumn::Site => texts(&table.site),
+        RawColumn::Url => texts(&table.url),
+        RawColumn::Kind => optional_texts(&table.kind),
+        RawColumn::Dimension(at) => optional_texts(&table.dimensions[at]),
+        RawColumn::More => optional_texts(&table.more),
+        RawColumn::Properties => optional_texts(&table.properties),
+        RawColumn::Visitor => optional_numbers(&table.visitor, 0),
+        RawColumn::Value(at) => optional_numbers(&table.values[at], 1),
+        RawColumn::Salt => optional_numbers(&table.salt, 1),
+        RawColumn::Position => optional_numbers(&ids.position, 1),
         RawColumn::Producer => {
-            let ids = producers.of_blocks.iter().zip(&table.blocks);
-            let ids = ids.flat_map(|(&id, block)| std::iter::repeat_n(id, block.events as usize));
-            ColumnValues { present: vec![true; len], values: Values::Texts(&producers.names, ids.collect()) }
+            required(Values::Texts(&ids.producers, blocks().map(|at| ids.producer[at]).collect()))
         }
-        RawColumn::Shard => of_blocks(&|block| block.shard.into()),
-        RawColumn::Seq => of_blocks(&|block| block.seq),
-        RawColumn::SealedAt => of_blocks(&|block| block.sealed_at_ms as u64),
+        RawColumn::Origin => required(Values::Integers(blocks().map(|at| ids.origins[at].into()).collect())),
+        RawColumn::Shard => of_blocks(|block| block.shard.into()),
+        RawColumn::Seq => of_blocks(|block| block.seq),
+        RawColumn::SealedAt => of_blocks(|block| block.sealed_at_ms as u64),
     }
 }
 
-/// Returns the index of a table of events; `None` for the first version of the format.
-pub(super) fn index_of(metadata: &ParquetMetaData) -> Option<&str> {
-    value_of(metadata, index::KEY)
-}
-
-fn value_of<'a>(metadata: &'a ParquetMetaData, key: &str) -> Option<&'a str> {
-    let pairs = metadata.file_metadata().key_value_metadata()?;
-    pairs.iter().find(|pair| pair.key == key)?.value.as_deref()
-}
-
-/// Returns the schema of a segment, and its columns.
-pub(super) fn read_columns(
-    metadata: &ParquetMetaData,
-    index: &str,
-) -> Result<(Arc<Schema>, RawColumns), FormatError> {
-    let (head, _) = index::from_text(index)?;
-    let found = metadata.file_metadata().schema_descr().columns();
-    let has_properties = found.len() > columns_of(&head.schema, false).len();
-    let columns = columns_of(&head.schema, has_properties);
-    let fits = columns.len() == found.len()
-        && columns.iter().zip(found).all(|((name, column), found)| {
-            let (physical, _, is_nullable) = column.types();
-            let levels = (found.max_def_level(), found.max_rep_level());
-            found.name() == name && found.physical_type() == physical && levels == (i16::from(is_nullable), 0)
-        });
-    if !fits {
-        return Err("it does not have the columns of its schema".into());
+/// Returns for each of these events whether it has a value, and these values. An empty column has none.
+fn unless_zero<T: Copy + Default + PartialEq>(column: &[T], events: &[u32]) -> (Vec<bool>, Vec<T>) {
+    if column.is_empty() {
+        return (vec![false; events.len()], Vec::new());
     }
-    Ok((head.schema, columns))
+    let mut values: Vec<T> = events.iter().map(|&at| column[at as usize]).collect();
+    let present: Vec<bool> = values.iter().map(|&value| value != T::default()).collect();
+    if present.contains(&false) {
+        values.retain(|&value| value != T::default());
+    }
+    (present, values)
 }
 
-/// Reads all blocks. Those without events come last.
-pub(super) fn read(
-    metadata: &ParquetMetaData,
-    index: &str,
-    body: &Bytes,
-) -> Result<Vec<v1::Block>, FormatError> {
-    let (schema, columns) = read_columns(metadata, index)?;
-    let mut rejected = read_rejected(value_of(metadata, REJECTED_KEY).unwrap_or_default())?;
+/// Encodes the blocks that have rejected events, or no events at all.
+pub(super) fn encode_rejected(blocks: &[TableBlock]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for block in blocks.iter().filter(|block| block.events == 0 || !block.rejected.is_empty()) {
+        let columns = v1::Columns { rejected: block.rejected.clone(), ..v1::Columns::default() };
+        let block = v1::Block {
+            producer: block.producer.to_wire(),
+            shard: block.shard,
+            seq: block.seq,
+            sealed_at_ms: block.sealed_at_ms,
+            event_count: 0,
+            columns: columns.encode_to_vec().into(),
+        };
+        bytes.extend(block.encode_length_delimited_to_vec());
+    }
+    bytes
+}
+
+/// Decodes the output of [`encode_rejected`].
+pub(super) fn decode_rejected(mut rest: Bytes) -> Result<Vec<TableBlock>, FormatError> {
     let mut blocks = Vec::new();
-    for group in metadata.row_groups() {
-        let len = u32::try_from(group.num_rows()).map_err(|_| "a row group has too many rows")?;
-        let all = 0..len;
-        let wanted = if len == 0 { &[] } else { std::slice::from_ref(&all) };
-        let mut table = read_group(group, (&schema, &columns), body, wanted)?;
-        for block in &mut table.blocks {
-            let id = (block.producer, block.shard, block.seq);
-            block.rejected = rejected.remove(&id).map(|(_, block)| block.rejected).unwrap_or_default();
-        }
-        blocks.extend(table.to_blocks(&schema)?);
-    }
-    let mut without_events: Vec<(usize, TableBlock)> = rejected.into_values().collect();
-    without_events.sort_unstable_by_key(|(at, _)| *at);
-    let mut table = empty_table(&schema);
-    table.blocks = without_events.into_iter().map(|(_, block)| block).collect();
-    blocks.extend(table.to_blocks(&schema)?);
-    Ok(blocks)
-}
-
-/// Returns a table without events, for the columns of a schema.
-fn empty_table(schema: &Schema) -> EventTable {
-    EventTable {
-        texts: vec![String::new()],
-        dimensions: vec![Vec::new(); schema.dimensions().len()],
-        values: vec![Vec::new(); schema.values().len()],
-        ..EventTable::default()
-    }
-}
-
-type RejectedBlocks = HashMap<(ProducerId, u32, u64), (usize, TableBlock)>;
-
-/// Returns the blocks with rejected events by identity, each with its position.
-fn read_rejected(text: &str) -> Result<RejectedBlocks, FormatError> {
-    let bytes = STANDARD.decode(text).map_err(|_| "its rejected events are not base64")?;
-    let (mut rest, mut found) = (Bytes::from(bytes), HashMap::new());
     while !rest.is_empty() {
         let block = v1::Block::decode_length_delimited(&mut rest);
         let columns = |block: &v1::Block| v1::Columns::decode(block.columns.clone());
@@ -469,82 +468,63 @@ fn read_rejected(text: &str) -> Result<RejectedBlocks, FormatError> {
         let (rejected, block) = block.map_err(|_| "its rejected events are malformed")?;
         let producer =
             ProducerId::from_wire(&block.producer).ok_or("its rejected events have no producer")?;
-        let (shard, seq, sealed_at_ms) = (block.shard, block.seq, block.sealed_at_ms);
-        let block = TableBlock { producer, shard, seq, sealed_at_ms, events: 0, rejected };
-        found.insert((producer, shard, seq), (found.len(), block));
+        let v1::Block { shard, seq, sealed_at_ms, .. } = block;
+        blocks.push(TableBlock { producer, shard, seq, sealed_at_ms, events: 0, rejected });
     }
-    Ok(found)
+    Ok(blocks)
 }
 
-/// Reads the wanted events of a row group.
-pub(super) fn read_group(
-    group: &RowGroupMetaData,
-    (schema, columns): (&Schema, &[(String, RawColumn)]),
-    body: &Bytes,
-    wanted: &[Range<u32>],
-) -> Result<EventTable, FormatError> {
-    let unpacker = Unpacker::shared()?;
-    let mut texts = Dictionary::default();
-    texts.intern("");
-    let mut table = empty_table(schema);
-    let (mut producers, mut shards, mut seqs, mut sealed) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for (at, &(_, column)) in columns.iter().enumerate() {
-        let chunk = chunk_of(group, at, body, &unpacker)?;
-        let (physical, _, _) = column.types();
-        if physical == Physical::BYTE_ARRAY {
-            let ids = read_texts(&chunk, wanted, &mut texts, 0)?;
-            match column {
-                RawColumn::Site => table.site = ids,
-                RawColumn::Url => table.url = ids,
-                RawColumn::Kind => table.kind = ids,
-                RawColumn::Dimension(at) => table.dimensions[at] = ids,
-                RawColumn::More => table.more = ids,
-                RawColumn::Properties => table.properties = ids,
-                _ => producers = ids,
-            }
-            continue;
+/// Returns whether a segment has columns of events. Format 1 has blocks.
+pub(super) fn has_event_columns(metadata: &ParquetMetaData) -> bool {
+    value_of(metadata, index::KEY).is_some()
+}
+
+pub(super) fn value_of<'a>(metadata: &'a ParquetMetaData, key: &str) -> Option<&'a str> {
+    let pairs = metadata.file_metadata().key_value_metadata()?;
+    pairs.iter().find(|pair| pair.key == key)?.value.as_deref()
+}
+
+/// Returns the schema of a raw segment or a table, and its columns.
+pub(super) fn read_columns(metadata: &ParquetMetaData) -> Result<(IndexHead, RawColumns), FormatError> {
+    let (head, _) = index::from_text(value_of(metadata, index::KEY).ok_or("it has no index of Tidemark")?)?;
+    let columns = find_columns(metadata, &head.schema)?;
+    Ok((head, columns))
+}
+
+/// Returns the columns of a raw segment or a table with this schema.
+pub(super) fn find_columns(metadata: &ParquetMetaData, schema: &Schema) -> Result<RawColumns, FormatError> {
+    let columns_of = if TableIndex::is_in(metadata) { table_columns_of } else { columns_of };
+    let found = metadata.file_metadata().schema_descr().columns();
+    let columns = columns_of(schema, found.len() > columns_of(schema, false).len());
+    let fits = columns.len() == found.len()
+        && columns.iter().zip(found).all(|((name, column), found)| {
+            let (physical, _, is_nullable) = column.types();
+            let levels = (found.max_def_level(), found.max_rep_level());
+            found.name() == name && found.physical_type() == physical && levels == (i16::from(is_nullable), 0)
+        });
+    if fits { Ok(columns) } else { Err("it does not have the columns of its schema".into()) }
+}
+
+/// Reads all blocks of a raw segment. Those without events come last.
+pub(super) fn read(metadata: &ParquetMetaData, body: &Bytes) -> Result<Vec<v1::Block>, FormatError> {
+    let (IndexHead { schema, .. }, columns) = read_columns(metadata)?;
+    let bytes = STANDARD.decode(value_of(metadata, REJECTED_KEY).unwrap_or_default());
+    let with_rejected = decode_rejected(bytes.map_err(|_| "its rejected events are not base64")?.into())?;
+    let id = |block: &TableBlock| (block.producer, block.shard, block.seq);
+    let mut rejected: HashMap<_, _> =
+        with_rejected.iter().map(|block| (id(block), &block.rejected)).collect();
+    let mut blocks = Vec::new();
+    for group in metadata.row_groups() {
+        let mut flat = FlatEvents::new(&schema);
+        flat.read_all(group, &columns, body)?;
+        let mut table = flat.into_blocks()?;
+        for block in &mut table.blocks {
+            block.rejected = rejected.remove(&id(block)).cloned().unwrap_or_default();
         }
-        let plus = u64::from(matches!(column, RawColumn::Value(_) | RawColumn::Salt));
-        let width = if physical == Physical::INT32 { 4 } else { 8 };
-        let mut values = Vec::new();
-        read_integers(&chunk, width, wanted, |value| {
-            values.push(value.map_or(0, |value| value.wrapping_add(plus)))
-        })?;
-        match column {
-            RawColumn::Time => table.time_ms = values.into_iter().map(|time| time as i64).collect(),
-            RawColumn::Visitor => table.visitor = values,
-            RawColumn::Value(at) => table.values[at] = values,
-            RawColumn::Salt => table.salt = values,
-            RawColumn::Shard => shards = values,
-            RawColumn::Seq => seqs = values,
-            _ => sealed = values,
-        }
+        blocks.extend(table.to_blocks(&schema)?);
     }
-    table.properties.resize(table.time_ms.len(), 0);
-    table.texts = texts.iter().map(str::to_owned).collect();
-    let mut blocks: Vec<TableBlock> = Vec::new();
-    let ids = producers.iter().zip(shards).zip(seqs.into_iter().zip(sealed));
-    let mut before = None;
-    for id in ids {
-        if before != Some(id) {
-            let ((&producer, shard), (seq, sealed_at_ms)) = id;
-            let producer = u128::from_str_radix(&table.texts[producer as usize], 16);
-            blocks.push(TableBlock {
-                producer: ProducerId::from_u128(
-                    producer.map_err(|_| "a producer is not a hexadecimal number")?,
-                ),
-                shard: shard as u32,
-                seq,
-                sealed_at_ms: sealed_at_ms as i64,
-                events: 0,
-                rejected: Vec::new(),
-            });
-            before = Some(id);
-        }
-        if let Some(block) = blocks.last_mut() {
-            block.events += 1;
-        }
-    }
-    table.blocks = blocks;
-    Ok(table)
+    let mut table = FlatEvents::new(&schema).into_table();
+    table.blocks = with_rejected.iter().filter(|block| rejected.contains_key(&id(block))).cloned().collect();
+    blocks.extend(table.to_blocks(&schema)?);
+    Ok(blocks)
 }

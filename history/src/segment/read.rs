@@ -12,6 +12,7 @@ use super::fetched_ranges::FetchedRanges;
 use super::layout::ColumnKind;
 use super::page::NULL;
 use super::plan::{GroupPlan, ReadPlan, RowSpan, measure_kind, row_count, row_ranges};
+use super::table::rows::TableReader;
 use super::verified_columns::VerifiedColumns;
 use bytes::Bytes;
 use std::ops::Range;
@@ -22,9 +23,9 @@ use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::builder::{
-    PackedTexts, RollupBuilder, RowColumns, RowFilter, TextColumn, TextList as _,
+    PackedTexts, RollupBuilder, RowColumns, RowFilter, RowMeasures, TextColumn, TextList as _,
 };
-use tidemark_model::data::rows::{FactsRow, SegmentRows};
+use tidemark_model::data::rows::{FactsRow, MeasuredEvents, SegmentRows};
 use tidemark_model::data::time::BucketStart;
 
 impl ReadPlan {
@@ -34,8 +35,8 @@ impl ReadPlan {
     /// none of the selected measures exists, the schema has the first of them, without values. If no measure was selected,
     /// it has the first measure of the segment.
     ///
-    /// Rows are ordered by row group, and keep their order within one. Keys are unique and ascend only if all dimensions
-    /// are selected and the rows are from one row group. Dictionaries and facts always ascend, and contain no unused
+    /// Rows are ordered by row group, and keep their order within one. Each event of a table is a row. Other keys are unique and ascend only if all
+    /// dimensions are selected and the rows are from one row group. Dictionaries and facts always ascend, and contain no unused
     /// entries.
     ///
     /// # Errors
@@ -72,6 +73,7 @@ fn read(plan: &ReadPlan, fetched: &FetchedRanges<'_>) -> Result<SegmentRows, Seg
             collector.append(group.group, rows);
         }
     }
+    collector.read_table_facts()?;
     Ok(collector.finish())
 }
 
@@ -89,6 +91,8 @@ fn read_rollups(
             builder.add(&rows.columns(plan, group.group));
         }
     }
+    collector.read_table_facts()?;
+    collector.add_totals(&mut builder)?;
     for facts in &collector.rows.facts {
         builder.add_facts(collector.sites.get(facts.site), facts.bucket, facts.shard, &facts.facts);
     }
@@ -105,24 +109,30 @@ struct RowCollector<'a> {
 }
 
 /// Selected rows of a row group, as columns.
-struct GroupRows {
-    spans: Vec<RowSpan>,
-    times: Vec<BucketStart>,
+pub(super) struct GroupRows {
+    pub(super) spans: Vec<RowSpan>,
+    pub(super) times: Vec<BucketStart>,
     /// Contains only the empty text if the query does not read URLs.
-    urls: TextRows,
-    dimensions: Vec<TextRows>,
-    measures: Vec<MeasureColumn>,
+    pub(super) urls: TextRows,
+    pub(super) dimensions: Vec<TextRows>,
+    pub(super) measures: GroupMeasures,
+}
+
+/// Selected measures of rows, or their input.
+pub(super) enum GroupMeasures {
+    Rows(Vec<MeasureColumn>),
+    Events(Box<MeasuredEvents>),
 }
 
 /// Texts, and the position of each row's text.
-struct TextRows {
-    texts: PackedTexts,
-    rows: Vec<u32>,
+pub(super) struct TextRows {
+    pub(super) texts: PackedTexts,
+    pub(super) rows: Vec<u32>,
 }
 
 impl TextRows {
     /// Creates rows with the empty text.
-    fn unset(rows: usize) -> Self {
+    pub(super) fn unset(rows: usize) -> Self {
         let mut texts = PackedTexts::default();
         texts.push("");
         Self { texts, rows: vec![0; rows] }
@@ -153,7 +163,10 @@ impl GroupRows {
             buckets: &self.times,
             urls: self.urls.column(),
             dimensions: self.dimensions.iter().map(TextRows::column).collect(),
-            measures: &self.measures,
+            measures: match &self.measures {
+                GroupMeasures::Rows(columns) => RowMeasures::Rows(columns),
+                GroupMeasures::Events(events) => RowMeasures::Events(events),
+            },
         }
     }
 }
@@ -190,7 +203,52 @@ impl<'a> RowCollector<'a> {
         Ok(())
     }
 
+    fn table(&self) -> Option<TableReader<'_>> {
+        Some(TableReader { columns: &self.columns, index: self.columns.plan.segment.table()? })
+    }
+
+    fn read_table_facts(&mut self) -> Result<(), SegmentError> {
+        let plan = self.columns.plan;
+        let Some(index) = plan.segment.table() else { return Ok(()) };
+        for &at in &plan.table_facts {
+            for (bucket, shard, facts) in (TableReader { columns: &self.columns, index }).facts(at)? {
+                let site = self.sites.intern(&index.sites[at].name);
+                self.rows.facts.push(FactsRow { site, bucket, shard, facts });
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the planned totals of a table, as rows without URL.
+    fn add_totals(&self, builder: &mut RollupBuilder<'_>) -> Result<(), SegmentError> {
+        let Some(table) = self.table() else { return Ok(()) };
+        let plan = self.columns.plan;
+        for &site in &plan.table_totals {
+            let (rows, mut measures) = table.totals(site)?;
+            let is_selected = |row: &u32| plan.selection.includes_time(rows[*row as usize].0);
+            let selected: Vec<u32> = (0..rows.len() as u32).filter(is_selected).collect();
+            for column in &mut measures {
+                column.resize(rows.len());
+                column.select(&selected);
+            }
+            let (buckets, shards): (Vec<_>, Vec<_>) = selected.iter().map(|&row| rows[row as usize]).unzip();
+            let urls = TextRows::unset(buckets.len());
+            let rows = RowColumns {
+                sites: vec![(&table.index.sites[site].name, buckets.len())],
+                buckets: &buckets,
+                urls: urls.column(),
+                dimensions: Vec::new(),
+                measures: RowMeasures::Rows(&measures),
+            };
+            builder.add_totals(&rows, &shards);
+        }
+        Ok(())
+    }
+
     fn read_rows(&self, group: &GroupPlan) -> Result<GroupRows, SegmentError> {
+        if let Some(table) = self.table() {
+            return table.rows(group);
+        }
         let mut rows = self.pick(group)?;
         let (group, wanted) = (group.group, row_ranges(&rows.spans));
         for &dimension in &self.columns.plan.projection.dimensions {
@@ -201,6 +259,7 @@ impl<'a> RowCollector<'a> {
             rows.dimensions.push(values);
         }
         let projection = &self.columns.plan.projection;
+        let mut measures = Vec::new();
         for (measure, at) in projection.schema.measures().iter().zip(&projection.measures) {
             let mut column = MeasureColumn::new(&measure.aggregate);
             if let &Some(at) = at {
@@ -209,10 +268,10 @@ impl<'a> RowCollector<'a> {
                 let read = read_measure(&chunk, &wanted, &mut column);
                 read.map_err(|error| self.columns.unreadable(error))?;
             }
-            rows.measures.push(column);
+            measures.push(column);
         }
-        self.check_lengths(&rows)?;
-        Ok(rows)
+        self.check_lengths(&rows, &measures)?;
+        Ok(GroupRows { measures: GroupMeasures::Rows(measures), ..rows })
     }
 
     /// Selects rows by time and URL. Their dimensions and measures are read later.
@@ -223,7 +282,8 @@ impl<'a> RowCollector<'a> {
         let kept: Vec<bool> = times.iter().map(|&start| selection.includes_time(start)).collect();
         narrow(&mut spans, &kept);
         retain(&mut times, &kept);
-        let (dimensions, measures) = (Vec::new(), Vec::new());
+        let dimensions = Vec::new();
+        let measures = GroupMeasures::Rows(Vec::new());
         if !selection.with_urls && !selection.filters_urls() {
             let urls = TextRows::unset(times.len());
             return Ok(GroupRows { spans, times, urls, dimensions, measures });
@@ -248,9 +308,9 @@ impl<'a> RowCollector<'a> {
     }
 
     /// Checks that all columns have the same length. A shorter column would shift the rows of the next row group.
-    fn check_lengths(&self, rows: &GroupRows) -> Result<(), SegmentError> {
+    fn check_lengths(&self, rows: &GroupRows, measures: &[MeasureColumn]) -> Result<(), SegmentError> {
         let len = row_count(&rows.spans);
-        let measures = rows.measures.iter().zip(&self.columns.plan.projection.measures);
+        let measures = measures.iter().zip(&self.columns.plan.projection.measures);
         let same = rows.times.len() == len
             && rows.urls.rows.len() == len
             && rows.dimensions.iter().all(|column| column.rows.len() == len)
@@ -271,7 +331,19 @@ impl<'a> RowCollector<'a> {
             column.extend(values.intern(known));
         }
         let len = self.rows.site.len();
-        for (all, of_group) in self.rows.measures.iter_mut().zip(rows.measures) {
+        let measures = match rows.measures {
+            GroupMeasures::Rows(columns) => columns,
+            GroupMeasures::Events(events) => {
+                let each: Vec<u32> = (0..rows.times.len() as u32).collect();
+                self.rows
+                    .schema
+                    .measures()
+                    .iter()
+                    .map(|measure| events.column(measure, &each, each.len()))
+                    .collect()
+            }
+        };
+        for (all, of_group) in self.rows.measures.iter_mut().zip(measures) {
             append_measure(all, of_group);
             all.resize(len);
         }
@@ -350,7 +422,7 @@ fn measure_len(column: &MeasureColumn) -> usize {
 }
 
 /// Removes the rows that are not `kept`.
-fn narrow(spans: &mut Vec<RowSpan>, kept: &[bool]) {
+pub(super) fn narrow(spans: &mut Vec<RowSpan>, kept: &[bool]) {
     if kept.iter().all(|&kept| kept) {
         return;
     }
@@ -371,7 +443,7 @@ fn narrow(spans: &mut Vec<RowSpan>, kept: &[bool]) {
     *spans = narrowed;
 }
 
-fn retain<T>(values: &mut Vec<T>, kept: &[bool]) {
+pub(super) fn retain<T>(values: &mut Vec<T>, kept: &[bool]) {
     let mut kept = kept.iter();
     values.retain(|_| kept.next().copied().unwrap_or_default());
 }

@@ -11,7 +11,7 @@ use super::error::WriteError;
 use super::facts::format_reasons;
 use super::hll;
 use super::layout::{ColumnKind, Layout};
-use super::raw_table::{Producers, RawColumn, columns_of as raw_columns, values_of};
+use super::raw_table::{EventIds, RawColumn, columns_of as raw_columns, values_of};
 use super::row_slices::slices;
 use super::write::base_properties;
 use bytes::Bytes;
@@ -333,10 +333,11 @@ fn push_events(
     if table.site.is_empty() {
         return Ok(());
     }
-    let producers = Producers::of(&[]);
+    let ids = EventIds::default();
+    let rows: Vec<u32> = (0..table.site.len() as u32).collect();
     file.push(columns.iter().map(|&(_, column)| {
         if column != RawColumn::Visitor {
-            return Ok(values_of(table, column, &producers));
+            return Ok(values_of(table, column, &ids, &rows));
         }
         // As text, like everywhere else: a hash does not fit into a signed integer.
         let hashes = table.visitor.iter().filter(|&&hash| hash != 0);

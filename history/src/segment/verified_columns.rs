@@ -4,12 +4,15 @@
 //! Does not own: choosing the columns (`plan`), rows (`read`), facts (`facts`).
 
 use super::chunk::Chunk;
+use super::chunk_location::ChunkLocation;
 use super::column::read_integers;
 use super::error::{FormatError, SegmentError};
 use super::fetched_ranges::FetchedRanges;
 use super::layout::ColumnKind;
 use super::page::Unpacker;
 use super::plan::{ReadPlan, RowSpan, row_count, row_ranges};
+use super::raw_table::RawColumn;
+use bytes::Bytes;
 use std::cell::RefCell;
 use std::rc::Rc;
 use tidemark_model::data::time::BucketStart;
@@ -29,14 +32,34 @@ impl<'a> VerifiedColumns<'a> {
 
     /// Returns a column of a row group. Verifies its checksum.
     pub(super) fn chunk(&self, group: usize, kind: ColumnKind) -> Result<Chunk, SegmentError> {
-        let segment = &self.plan.segment;
-        let found = segment
-            .column(kind)
-            .map(|at| (&segment.layout.columns()[at], &segment.groups[group].columns[at]));
-        let (column, at) = found.ok_or_else(|| self.unreadable("a column is missing".into()))?;
-        let bytes = self.fetched.verified(at, &format!("column {:?}", column.name))?;
-        let unpacker = Rc::clone(&self.unpacker);
-        Ok(Chunk { bytes, unpacked_bytes: at.unpacked_bytes, nullable: column.physical().1, unpacker })
+        let found = self.plan.segment.layout().and_then(|layout| Some((layout, layout.position(kind)?)));
+        let (layout, at) = found.ok_or_else(|| self.unreadable("a column is missing".into()))?;
+        let column = &layout.columns()[at];
+        self.chunk_at(group, at, &column.name, column.physical().1)
+    }
+
+    /// Like [`chunk`](Self::chunk), for a table.
+    pub(super) fn table_chunk(&self, group: usize, column: RawColumn) -> Result<Chunk, SegmentError> {
+        let found = self.plan.segment.table().and_then(|table| Some((table, table.position(column)?)));
+        let (table, at) = found.ok_or_else(|| self.unreadable("a column is missing".into()))?;
+        self.chunk_at(group, at, &table.columns[at].0, column.types().2)
+    }
+
+    fn chunk_at(
+        &self,
+        group: usize,
+        column: usize,
+        name: &str,
+        nullable: bool,
+    ) -> Result<Chunk, SegmentError> {
+        let at = &self.plan.segment.groups[group].columns[column];
+        let bytes = self.bytes(at, &format!("column {name:?}"))?;
+        Ok(Chunk { bytes, unpacked_bytes: at.unpacked_bytes, nullable, unpacker: Rc::clone(&self.unpacker) })
+    }
+
+    /// Returns the verified bytes at a location. `what` names them in the error.
+    pub(super) fn bytes(&self, at: &ChunkLocation, what: &str) -> Result<Bytes, SegmentError> {
+        self.fetched.verified(at, what)
     }
 
     pub(super) fn unreadable(&self, error: FormatError) -> SegmentError {

@@ -35,7 +35,7 @@ pub struct RowGroup<'a> {
 pub struct EncodedSegment {
     /// Content of the object.
     pub bytes: Bytes,
-    /// Number of rows without rows of facts, or number of blocks.
+    /// Number of events of a table, of rows without rows of facts, or of blocks.
     pub rows: u64,
     /// Size of the footer at the end.
     pub footer_bytes: u64,
@@ -43,6 +43,12 @@ pub struct EncodedSegment {
     pub checksum: u64,
     /// xxh3-64 of the footer.
     pub footer_checksum: u64,
+    /// Number of blocks of a table; 0 for other segments.
+    pub table_blocks: u64,
+    /// Checksum of a table's events.
+    pub events_checksum: u64,
+    /// Number of forgotten events in a table.
+    pub removed_events: u64,
 }
 
 impl EncodedSegment {
@@ -58,6 +64,9 @@ impl EncodedSegment {
             checksum: xxh3_64(&bytes),
             footer_checksum: xxh3_64(footer),
             bytes: bytes.into(),
+            table_blocks: 0,
+            events_checksum: 0,
+            removed_events: 0,
         }
     }
 
@@ -70,7 +79,10 @@ impl EncodedSegment {
             checksum: self.checksum,
             footer_bytes: self.footer_bytes,
             footer_checksum: self.footer_checksum,
-            removed_events: 0,
+            removed_events: self.removed_events,
+            table_blocks: self.table_blocks,
+            events_checksum: self.events_checksum,
+            flushed_as: String::new(),
         }
     }
 }
@@ -207,13 +219,13 @@ pub(super) fn base_properties() -> WriterPropertiesBuilder {
 
 /// Returns the sort order: site, URL (facts first), time.
 fn sorting_columns(layout: &Layout) -> Vec<SortingColumn> {
-    let position = |kind: ColumnKind| layout.columns().iter().position(|column| column.kind == kind);
+    let position = |kind: ColumnKind| layout.position(kind);
     let positions = [ColumnKind::Site, ColumnKind::Url, ColumnKind::Time].into_iter().filter_map(position);
     let sorted = |at| SortingColumn { column_idx: at as i32, descending: false, nulls_first: true };
     positions.map(sorted).collect()
 }
 
-fn checksums(group: &RowGroupMetaData, file: &[u8]) -> Vec<u64> {
+pub(super) fn checksums(group: &RowGroupMetaData, file: &[u8]) -> Vec<u64> {
     let checksum = |(start, len): (u64, u64)| checksum(file, start, len);
     group.columns().iter().map(|column| checksum(column.byte_range())).collect()
 }

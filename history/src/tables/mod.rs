@@ -21,7 +21,7 @@ use crate::compact::day::{by_schema, is_expired};
 use crate::compact::day_segments::ranges;
 use crate::compact::inputs::{LoadedInputs, RollupInput};
 use crate::compact::{CompactError, Compactor};
-use crate::hand_on::{RawSegment, raw_segments_of};
+use crate::hand_on::raw_segments_of;
 use crate::retry::RetryError;
 use crate::segment::WriteError;
 use crate::segment::table_file::{
@@ -146,9 +146,13 @@ struct Unit {
 /// Returns the units of a day for a table.
 fn units(day: &DayHistory, table: TableName) -> Vec<Unit> {
     if table == TableName::Events {
-        let unit =
-            |raw: RawSegment| Unit { folder: raw.name.stem(), segments: vec![raw.segment], of_days: false };
-        return raw_segments_of(day).into_iter().map(unit).collect();
+        // The flushes of a compacted day share tables.
+        let segments: BTreeMap<String, v1::Segment> =
+            raw_segments_of(day).into_iter().map(|raw| (folder_for(&raw.segment), raw.segment)).collect();
+        return segments
+            .into_iter()
+            .map(|(folder, segment)| Unit { folder, segments: vec![segment], of_days: false })
+            .collect();
     }
     let mut units = Vec::new();
     if let Some(replacement) = day.replacement() {
@@ -159,12 +163,21 @@ fn units(day: &DayHistory, table: TableName) -> Vec<Unit> {
     }
     for commit in day.commits() {
         if let Some(segment) = &commit.message().rollup {
-            let path = segment.path.trim_start_matches("rollup/5m/").trim_end_matches(".parquet");
-            units.push(Unit { folder: path.to_owned(), segments: vec![segment.clone()], of_days: false });
+            units.push(Unit { folder: folder_for(segment), segments: vec![segment.clone()], of_days: false });
         }
     }
     units.retain(|unit| !unit.segments.is_empty());
     units
+}
+
+/// Returns the folder for the files that are made of a segment.
+fn folder_for(segment: &v1::Segment) -> String {
+    segment
+        .path
+        .trim_start_matches("rollup/5m/")
+        .trim_start_matches("raw/")
+        .trim_end_matches(".parquet")
+        .to_owned()
 }
 
 /// Returns the folder of a file, and its day.
@@ -327,12 +340,12 @@ impl Compactor {
         let mut inputs = Vec::new();
         for segment in &unit.segments {
             let footer = self.loader.segment_store.footer(segment).await.map_err(CompactError::from)?;
-            inputs.push(RollupInput::whole(footer, segment.rows, unit.of_days));
+            inputs.push(RollupInput::whole(footer, segment, unit.of_days));
         }
         let period = if unit.of_days { "1d" } else { "5m" };
         let mut encoder = RowsEncoder { schema: Arc::clone(schema), period, ..RowsEncoder::default() };
         for group in by_schema(inputs) {
-            let rows = group.rollups.iter().map(|rollup| rollup.rows).sum::<u64>();
+            let rows = group.rollups.iter().map(|rollup| rollup.segment.rows).sum::<u64>();
             for shards in ranges(rows, ROWS_AT_ONCE, self.loader.segment_store.shards) {
                 let loaded = self.loader.load(&group, &shards).await?;
                 let encode = move || encoder.push(loaded).map(|()| encoder);

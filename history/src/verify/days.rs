@@ -32,7 +32,7 @@ pub(super) async fn open_segments(
     let mut rollups = Vec::new();
     for segment in segments {
         let footer = loader.segment_store.footer(segment).await?;
-        rollups.push(RollupInput::whole(footer, segment.rows, of_days));
+        rollups.push(RollupInput::whole(footer, segment, of_days));
     }
     Ok(by_schema(rollups))
 }
@@ -105,7 +105,7 @@ fn from_raw(day: &DayHistory, days: &[InputGroup], coverage: &DayCoverage) -> Ve
         return Vec::new();
     }
     let mut group = InputGroup::new(Arc::clone(&of.schema));
-    group.raw_rows = of.rollups.iter().map(|rollup| rollup.rows).sum();
+    group.raw_rows = of.rollups.iter().map(|rollup| rollup.segment.rows).sum();
     for bucket in &replacement.day.buckets {
         let Some(start) = BucketStart::from_unix_seconds(bucket.bucket_start_s) else { continue };
         let coverage = coverage.shards_of(start);

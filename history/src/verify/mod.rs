@@ -1,4 +1,4 @@
-//! Verify: compares stored rows with raw events.
+//! Verify: compares what queries read with the events that were acknowledged.
 //!
 //! Owns: choosing the parts of history to compare, and reading both sides.
 //! Does not own: comparing (`bucket`, `days`, `compare`), the report (`report`), repairs (`rebuild`).
@@ -7,12 +7,13 @@
 //! * for each unreplaced commit, and for each bucket of a compacted day: the blocks with the coverage, and the rows, facts
 //!   and visitors with a recount of the blocks. The recount uses the same code as live counting; a second algorithm counts
 //!   the visitors again;
+//! * for each flush in a table: its events with the checksum of the acknowledged ones;
 //! * the coverage of the commits of a bucket, in which no block may occur twice;
 //! * for each compacted day: its rows with its five-minute rows, or with a recount of its blocks if five-minute rows are no
 //!   longer kept.
 //!
-//! Verify does not compare the number of duplicate events, which blocks do not contain. If events of a visitor were deleted from a bucket (`forget`), it
-//! compares only the blocks.
+//! Verify does not compare the number of duplicate events, which blocks do not contain. If rows are older than a `forget` in their bucket, it
+//! compares only the blocks and the checksum.
 
 mod bucket;
 mod compare;
@@ -22,6 +23,7 @@ mod second_count;
 
 pub use report::{ComparedPart, Difference, DifferenceKind, LISTED, VerifyReport};
 
+use crate::archive::ArchiveReader;
 use crate::catalog::{
     Catalog, CatalogError, CoverageError, DamageScope, DayHistory, History, HistoryFault, RefreshScope,
 };
@@ -151,7 +153,7 @@ impl Verifier {
         let mut group = Vec::new();
         if let Some(rollup) = &commit.message().rollup {
             match self.loader.segment_store.footer(rollup).await {
-                Ok(footer) => group.push(RollupInput::whole(footer, rollup.rows, false)),
+                Ok(footer) => group.push(RollupInput::whole(footer, rollup, false)),
                 Err(error) => return damaged(ComparedPart::Bucket(bucket), error),
             }
         }
@@ -169,7 +171,8 @@ impl Verifier {
             }
         }
         let coverage = commit.shards().map(|shard| (shard, commit.coverage(shard))).collect();
-        self.unit(bucket, stored, std::slice::from_ref(raw), coverage).await
+        let bucket = (bucket, vec![raw.clone()], coverage);
+        self.unit(&ArchiveReader::default(), bucket, stored, commit.message().rollup.as_slice()).await
     }
 
     /// Loads the stored rows of a group, by bucket.
@@ -185,16 +188,17 @@ impl Verifier {
         Ok(by)
     }
 
+    /// Compares the events of a bucket with the rows that queries read from `queried`.
     async fn unit(
         &self,
-        bucket: BucketStart,
+        archive: &ArchiveReader,
+        (bucket, raw, coverage): CompactedBucket,
         stored: Vec<(Arc<Schema>, BucketRows)>,
-        raw: &[v1::Segment],
-        coverage: BTreeMap<ShardId, Coverage>,
+        queried: &[v1::Segment],
     ) -> Result<VerifyReport, VerifyError> {
         let mut blocks = Vec::new();
-        for segment in raw {
-            match self.loader.segment_store.blocks(segment).await {
+        for segment in &raw {
+            match self.loader.segment_store.flushed(archive, segment).await {
                 Ok(more) => blocks.extend(more),
                 Err(error) => return damaged(ComparedPart::Bucket(bucket), error),
             }
@@ -205,7 +209,9 @@ impl Verifier {
             .collect();
         let rules = self.loader.rules(&Arc::new(Schema::default()));
         let unit = BucketCheck { bucket, stored, blocks, coverage, rules };
-        let is_whole = raw.iter().all(|segment| segment.removed_events == 0);
+        // Rows that were made before `forget` still have the visitor.
+        let is_queried = |raw: &v1::Segment| queried.iter().any(|segment| segment.path == raw.path);
+        let is_whole = raw.iter().all(|segment| segment.removed_events == 0 || is_queried(segment));
         let verify = move || if is_whole { unit.verify() } else { unit.verify_blocks() };
         Ok(work::run_on_own_thread(verify).await)
     }
@@ -267,12 +273,16 @@ impl Verifier {
                 Err(error) => return note(at, error, report),
             }
         }
-        let checks = stream::iter(buckets).map(|(bucket, raw, coverage)| {
+        let archive = &ArchiveReader::default();
+        let queried: Vec<v1::Segment> =
+            groups.iter().flat_map(|group| &group.rollups).map(|input| input.segment.clone()).collect();
+        let queried = queried.as_slice();
+        let checks = stream::iter(buckets).map(|bucket| {
             let parts = stored
                 .iter()
-                .filter_map(|(schema, found)| Some((Arc::clone(schema), found.get(&bucket)?.clone())));
+                .filter_map(|(schema, found)| Some((Arc::clone(schema), found.get(&bucket.0)?.clone())));
             let parts = parts.collect();
-            async move { self.unit(bucket, parts, &raw, coverage).await }
+            async move { self.unit(archive, bucket, parts, queried).await }
         });
         let mut checks = checks.buffer_unordered(PARALLEL);
         while let Some(found) = checks.try_next().await? {

@@ -20,7 +20,9 @@ use tidemark_history::compact::{Compactor, CompactorSettings};
 use tidemark_history::day::DayStart;
 use tidemark_history::faults::FaultyStore;
 use tidemark_history::paths::{BucketSegment, ObjectPath};
-use tidemark_history::segment::{Footer, RowGroup, Selection, write_raw, write_rollup};
+use tidemark_history::segment::{
+    EncodedSegment, Footer, RowGroup, Selection, TableWriter, write_raw, write_rollup,
+};
 use tidemark_history::store::Store;
 use tidemark_history::verify::{Verifier, VerifyReport};
 use tidemark_model::cluster::member::NodeId;
@@ -166,7 +168,17 @@ pub fn new_schema() -> Arc<Schema> {
     schema(&["colour", "device", "country"], &measures)
 }
 
+/// Form in which a world commits its events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Format 2.
+    RowsAndRaw,
+    /// Format 3.
+    Table,
+}
+
 pub struct World {
+    pub format: Format,
     pub inner: Arc<InMemory>,
     pub faulty: FaultyStore,
     pub store: Store,
@@ -195,6 +207,7 @@ impl World {
         clock.set(day().end());
         let shards = ShardCount::new(shards).unwrap();
         Self {
+            format: Format::RowsAndRaw,
             inner,
             faulty,
             store,
@@ -207,6 +220,10 @@ impl World {
             seq: 0,
             compactors: AtomicI64::new(0),
         }
+    }
+
+    pub async fn of_tables(shards: u32, limit: u32) -> Self {
+        Self { format: Format::Table, ..Self::new(shards, limit).await }
     }
 
     pub fn settings(&self, seed: u64) -> CompactorSettings {
@@ -296,15 +313,15 @@ impl World {
     pub async fn commit_flush(&mut self, bucket: BucketStart, flush: Flush) {
         self.seq += 1;
         let number = self.catalog.current().next_number(bucket);
-        let groups = flush.groups(&self.schema);
-        let groups: Vec<RowGroup<'_>> =
-            groups.iter().map(|(shards, rows)| RowGroup { shards, rows }).collect();
-        let rollup = write_rollup(&groups, 300, self.shards).unwrap();
-        let raw = write_raw(&flush.raw, self.shards).unwrap();
         let name = BucketSegment { bucket, writer: NodeId::new("node").unwrap(), attempt: self.seq };
-        let paths = [ObjectPath::BucketRollup(name.clone()).to_string(), ObjectPath::Raw(name).to_string()];
-        self.store.put(&paths[0], rollup.bytes.clone()).await.unwrap();
-        self.store.put(&paths[1], raw.bytes.clone()).await.unwrap();
+        let (rollup, raw) = match self.format {
+            Format::RowsAndRaw => self.put_rows_and_raw(name, &flush).await,
+            Format::Table => {
+                let table = self.table(&name, &flush.raw);
+                let table = self.put(ObjectPath::Raw(name), table).await;
+                (table.clone(), table)
+            }
+        };
         let coverage = |(shard, bucket): &(ShardId, Arc<Bucket>)| v1::ShardCoverage {
             shard: shard.get(),
             coverage: Some(flush.coverage.as_ref().unwrap_or(bucket.coverage()).to_wire()),
@@ -315,8 +332,8 @@ impl World {
             writer: "node".into(),
             attempt: self.seq,
             committed_at_ms: self.clock.now().as_unix_ms(),
-            rollup: Some(rollup.to_segment(&paths[0])),
-            raw: Some(raw.to_segment(&paths[1])),
+            rollup: Some(rollup),
+            raw: Some(raw),
             coverage: flush.rollups.iter().map(coverage).collect(),
             sites: Vec::new(),
         };
@@ -324,6 +341,37 @@ impl World {
             CommitOutcome::Committed(record) => self.catalog.note_commit(record),
             CommitOutcome::Taken(_) => panic!("nobody else commits here"),
         }
+    }
+
+    async fn put_rows_and_raw(&self, name: BucketSegment, flush: &Flush) -> (v1::Segment, v1::Segment) {
+        let groups = flush.groups(&self.schema);
+        let groups: Vec<RowGroup<'_>> =
+            groups.iter().map(|(shards, rows)| RowGroup { shards, rows }).collect();
+        let rollup = write_rollup(&groups, 300, self.shards).unwrap();
+        let raw = write_raw(&flush.raw, self.shards).unwrap();
+        (
+            self.put(ObjectPath::BucketRollup(name.clone()), rollup).await,
+            self.put(ObjectPath::Raw(name), raw).await,
+        )
+    }
+
+    /// Writes the table of these blocks, with two duplicates of the first site.
+    pub fn table(&self, name: &BucketSegment, blocks: &[v1::Block]) -> EncodedSegment {
+        let duplicates = BTreeMap::from([("site0.com".to_owned(), 2)]);
+        let mut writer =
+            TableWriter::of_flush(&self.schema, self.shards, (name.bucket, name.attempt), duplicates);
+        let mut decoded = DecodedBlock::default();
+        for block in blocks {
+            decoded.read(block, self.shards).unwrap();
+            writer.push_part(BlockId::of(block, self.shards).unwrap(), &decoded, BlockPart::whole(&decoded));
+        }
+        writer.finish(40).unwrap().0
+    }
+
+    async fn put(&self, path: ObjectPath, encoded: EncodedSegment) -> v1::Segment {
+        let segment = encoded.to_segment(&path.to_string());
+        self.store.put(&segment.path, encoded.bytes).await.unwrap();
+        segment
     }
 
     /// Loads a new catalog from the store.

@@ -440,10 +440,8 @@ impl DecodedBlock {
         if dimensions.len() > MAX_BLOCK_COLUMNS || values.len() > MAX_BLOCK_COLUMNS {
             return Err(BlockError::Malformed("number of dimensions and values"));
         }
-        // Earlier versions did not limit names.
-        let fits = |column: &v1::Column| column.name.len() <= MAX_NAME_BYTES;
-        let dimensions: Vec<v1::Column> = dimensions.into_iter().filter(fits).collect();
-        let values: Vec<v1::Column> = values.into_iter().filter(fits).collect();
+        let dimensions = usable_columns(dimensions);
+        let values = usable_columns(values);
         let texts = self.ends.len() as u32;
         self.dimensions.resize_with(dimensions.len(), DimensionColumn::default);
         for (mine, wire) in self.dimensions.iter_mut().zip(dimensions) {
@@ -492,6 +490,17 @@ impl DecodedBlock {
 /// Returns true if a value is larger than events may have. It is given plus one, as in blocks.
 pub(crate) fn is_too_large(plus_one: u64) -> bool {
     plus_one > MAX_VALUE as u64 + 1
+}
+
+/// Removes columns with a name that is too long, which earlier versions allowed, or with the name of an earlier one.
+fn usable_columns(mut columns: Vec<v1::Column>) -> Vec<v1::Column> {
+    columns.retain(|column| column.name.len() <= MAX_NAME_BYTES);
+    for at in (1..columns.len()).rev() {
+        if columns[..at].iter().any(|earlier| earlier.name == columns[at].name) {
+            columns.remove(at);
+        }
+    }
+    columns
 }
 
 fn column(data: &Bytes, len: usize, what: &'static str) -> Result<UintColumn, BlockError> {

@@ -8,11 +8,14 @@
 //! * A block counts once.
 
 mod changes;
+mod closed;
 mod count;
+mod merge;
 mod site_rows;
 
 use crate::data::block::ProducerId;
 use crate::data::cardinality::{OTHER, OTHER_ID, UNSET_ID, ValueSet};
+use crate::data::checksum::EventsChecksum;
 use crate::data::column::RowSet;
 use crate::data::coverage::Coverage;
 use crate::data::cutoffs::CardinalityCutoffs;
@@ -22,7 +25,9 @@ use crate::data::schema::{MAX_DIMENSIONS, Schema};
 use crate::data::table::{SiteFacts, Table};
 use crate::data::time::BucketStart;
 pub use changes::BucketPosition;
+pub use closed::ClosedTable;
 pub(crate) use count::CountScratch;
+
 pub(crate) use site_rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,6 +41,8 @@ pub struct Bucket {
     /// Distinguishes the bucket from others with the same start. Copies share it.
     identity: Arc<()>,
     pub(crate) coverage: Coverage,
+    /// Checksum of the events of these blocks.
+    checksum: EventsChecksum,
     pub(crate) origin: BucketOrigin,
     /// One dictionary per dimension of the schema; id 0 is "not set", id 1 is `(other)`.
     pub(crate) dictionaries: Vec<Arc<Dictionary>>,
@@ -73,6 +80,8 @@ pub(crate) enum BucketOrigin {
     Memory,
     /// Events that were counted since an earlier read of the bucket.
     Changes,
+    /// Committed events of one or more shards ([`ClosedTable`]).
+    Closed,
     /// Loaded from a segment, as one of several parts that may share values of a dimension. It has no coverage.
     Segment,
     /// Loaded from rows of a whole day, whose values were cut to the limit when the rows were written.
@@ -90,13 +99,14 @@ impl Bucket {
         assert_eq!((dictionary.intern(""), dictionary.intern(OTHER)), (UNSET_ID, OTHER_ID));
         let unset = Arc::new(dictionary);
         let table = match origin {
-            BucketOrigin::Memory | BucketOrigin::Changes => Table::of_events(&schema),
+            BucketOrigin::Memory | BucketOrigin::Changes | BucketOrigin::Closed => Table::of_events(&schema),
             BucketOrigin::Segment | BucketOrigin::Day => Table::of_measures(&schema),
         };
         Self {
             start,
             identity: Arc::default(),
             coverage: Coverage::default(),
+            checksum: EventsChecksum::default(),
             origin,
             // All dimensions share one until they have values.
             dictionaries: schema.dimensions().iter().map(|_| Arc::clone(&unset)).collect(),
@@ -117,6 +127,7 @@ impl Bucket {
             schema: Arc::clone(&self.schema),
             identity: Arc::clone(&self.identity),
             coverage: Coverage::default(),
+            checksum: EventsChecksum::default(),
             origin: self.origin,
             dictionaries: self.dictionaries.clone(),
             kinds: Arc::clone(&self.kinds),
@@ -159,6 +170,11 @@ impl Bucket {
     /// Returns the blocks whose events in this bucket are counted.
     pub fn coverage(&self) -> &Coverage {
         &self.coverage
+    }
+
+    /// Returns the checksum of the counted events.
+    pub fn checksum(&self) -> EventsChecksum {
+        self.checksum
     }
 
     /// Returns the number of rows.

@@ -1,6 +1,6 @@
 //! Events of blocks as a table, as the archive stores them.
 //!
-//! Owns: converting blocks to columns of events and back.
+//! Owns: converting blocks to columns of events and back, and changing these columns.
 //! Does not own: the file format (`tidemark-history`).
 //!
 //! Invariant: blocks that are converted to a table and back have the same identities, events and rejections as before.
@@ -11,9 +11,11 @@ use crate::data::hot_keys::{salted_page, unsalted_url};
 use crate::data::schema::Schema;
 use crate::data::sharding::ShardCount;
 use crate::data::slice::{BlockPart, Slicer};
+use crate::data::time::{BucketStart, EventTime};
+use crate::data::visits::is_mark;
 use prost::Message as _;
 use serde_json::{Map, Value, json};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_proto::v1;
@@ -40,9 +42,9 @@ pub struct EventTable {
     pub kind: Vec<u32>,
     /// Hash of each event's visitor, or 0.
     pub visitor: Vec<u64>,
-    /// By dimension of the schema: the value of each event.
+    /// By dimension of the schema: the value of each event. Empty if no event has one.
     pub dimensions: Vec<Vec<u32>>,
-    /// By value of the schema: the number of each event plus one, or 0.
+    /// By value of the schema: the number of each event plus one, or 0. Empty if no event has one.
     pub values: Vec<Vec<u64>>,
     /// Dimensions and values of each event that the schema lacks, as a JSON object.
     pub more: Vec<u32>,
@@ -169,15 +171,15 @@ impl EventTableBuilder {
         }
         for (name, column) in schema.dimensions().iter().zip(&mut table.dimensions) {
             if let Some(dimension) = block.dimensions.iter().find(|dimension| dimension.name == *name) {
+                column.resize(before, 0);
                 column.extend(events.iter().map(|&at| id_of(texts, dimension.ids[at as usize])));
             }
-            column.resize(end, 0);
         }
         for (name, column) in schema.values().iter().zip(&mut table.values) {
             if let Some(value) = block.values.iter().find(|value| value.name == *name) {
+                column.resize(before, 0);
                 column.extend(events.iter().map(|&at| value.plus_one[at as usize]));
             }
-            column.resize(end, 0);
         }
         table.more.resize(end, 0);
         for (at, object) in more_of(block, &events, schema) {
@@ -201,14 +203,41 @@ impl EventTableBuilder {
         });
     }
 
+    /// Adds the events of a table with the same schema after the previous ones.
+    pub fn push_table(&mut self, mut other: EventTable) {
+        let ids: Vec<u32> = other.texts.iter().map(|text| self.texts.intern(text)).collect();
+        let before = self.len();
+        let (texts, numbers) = self.table.columns_mut();
+
+        let (their_texts, their_numbers) = other.columns_mut();
+        for (mine, theirs) in texts.into_iter().zip(their_texts).filter(|(_, theirs)| !theirs.is_empty()) {
+            mine.resize(before, 0);
+            mine.extend(theirs.iter().map(|&text| ids[text as usize]));
+        }
+        for (mine, theirs) in numbers.into_iter().zip(their_numbers).filter(|(_, theirs)| !theirs.is_empty())
+        {
+            mine.resize(before, 0);
+            mine.append(theirs);
+        }
+        self.table.time_ms.append(&mut other.time_ms);
+        self.table.blocks.append(&mut other.blocks);
+    }
+
     /// Returns the table, with ascending texts. The builder is empty afterwards.
     pub fn take(&mut self) -> EventTable {
         let (texts, ranks) = self.texts.ranked();
         let mut table = std::mem::take(&mut self.table);
         self.clear();
-        let EventTable { site, url, kind, more, properties, dimensions, .. } = &mut table;
-        for column in [site, url, kind, more, properties].into_iter().chain(dimensions) {
-            column.iter_mut().for_each(|id| *id = ranks[*id as usize]);
+        let len = table.time_ms.len();
+        let (ids, numbers) = table.columns_mut();
+        for column in ids.into_iter().filter(|column| !column.is_empty()) {
+            for id in column.iter_mut() {
+                *id = ranks[*id as usize];
+            }
+            column.resize(len, 0);
+        }
+        for column in numbers.into_iter().filter(|column| !column.is_empty()) {
+            column.resize(len, 0);
         }
         table.texts = texts;
         table
@@ -243,6 +272,65 @@ fn more_of(block: &DecodedBlock, events: &[u32], schema: &Schema) -> BTreeMap<us
 }
 
 impl EventTable {
+    /// Returns the columns of texts, and those of unsigned numbers.
+    fn columns_mut(&mut self) -> (Vec<&mut Vec<u32>>, Vec<&mut Vec<u64>>) {
+        let Self { site, url, salt, kind, visitor, dimensions, values, more, properties, .. } = self;
+        let texts = [site, url, kind, more, properties].into_iter().chain(dimensions);
+        (texts.collect(), [salt, visitor].into_iter().chain(values).collect())
+    }
+
+    /// Keeps only these events, in this order. The caller updates the blocks.
+    pub fn select(&mut self, events: &[u32]) {
+        fn select<T: Copy>(column: &mut Vec<T>, events: &[u32]) {
+            if !column.is_empty() {
+                *column = events.iter().map(|&at| column[at as usize]).collect();
+            }
+        }
+        select(&mut self.time_ms, events);
+        let (texts, numbers) = self.columns_mut();
+        for column in texts {
+            select(column, events);
+        }
+        for column in numbers {
+            select(column, events);
+        }
+    }
+
+    /// Removes the events at these positions from their blocks.
+    pub fn remove(&mut self, events: &BTreeSet<usize>) {
+        let mut first = 0;
+        for block in &mut self.blocks {
+            let end = first + block.events as usize;
+            block.events -= events.range(first..end).count() as u32;
+            first = end;
+        }
+        let kept: Vec<u32> = (0..first).filter(|at| !events.contains(at)).map(|at| at as u32).collect();
+        self.select(&kept);
+    }
+
+    /// Returns the positions of a visitor's events, and of the site's marks of visits at these times.
+    pub fn events_of(
+        &self,
+        site: &str,
+        visitor: u64,
+        marks_at: &BTreeSet<i64>,
+    ) -> impl Iterator<Item = usize> {
+        let text = |id: u32| self.texts[id as usize].as_str();
+        let is_their_mark =
+            move |at: usize| marks_at.contains(&self.time_ms[at]) && is_mark(text(self.kind[at]));
+        (0..self.visitor.len()).filter(move |&at| {
+            (self.visitor[at] == visitor || is_their_mark(at)) && text(self.site[at]) == site
+        })
+    }
+
+    /// Removes from an event what leads to a person: the visitor, the properties, and the time within its bucket.
+    pub fn make_anonymous(&mut self, at: usize) {
+        self.visitor[at] = 0;
+        self.properties[at] = 0;
+        self.time_ms[at] =
+            BucketStart::containing(EventTime::from_unix_ms(self.time_ms[at])).time().as_unix_ms();
+    }
+
     /// Converts the table to blocks. `schema` has the dimensions and values of the columns.
     ///
     /// # Errors
@@ -270,11 +358,13 @@ impl EventTable {
 
     fn check(&self, schema: &Schema) -> Result<(), &'static str> {
         let len = self.blocks.iter().map(|block| block.events as usize).sum::<usize>();
-        let texts = [&self.site, &self.url, &self.kind, &self.more, &self.properties];
-        let texts = texts.into_iter().chain(&self.dimensions);
+        let texts = [&self.site, &self.url, &self.kind, &self.more, &self.properties].into_iter();
+        let texts = texts.chain(self.dimensions.iter().filter(|column| !column.is_empty()));
         let is_text = |&id: &u32| (id as usize) < self.texts.len();
         let has_texts = texts.into_iter().all(|column| column.len() == len && column.iter().all(is_text));
-        let numbers = [&self.salt, &self.visitor].into_iter().chain(&self.values);
+        let numbers = [&self.salt, &self.visitor]
+            .into_iter()
+            .chain(self.values.iter().filter(|column| !column.is_empty()));
         let has_numbers = numbers.into_iter().all(|column| column.len() == len) && self.time_ms.len() == len;
         let widths = (self.dimensions.len(), self.values.len());
         if has_texts && has_numbers && widths == (schema.dimensions().len(), schema.values().len()) {
@@ -325,15 +415,16 @@ impl BlockEncoder<'_> {
         block.time_ms.extend(&table.time_ms[events.clone()]);
         block.visitor.extend(&table.visitor[events.clone()]);
         for (name, column) in self.schema.dimensions().iter().zip(&table.dimensions) {
-            let column = &column[events.clone()];
+            let column = column.get(events.clone()).unwrap_or_default();
             if column.iter().any(|&text| !table.texts[text as usize].is_empty()) {
                 let ids = column.iter().map(|&text| self.id_of(text, &mut block)).collect();
                 block.dimensions.push(DimensionColumn { name: name.clone(), ids });
             }
         }
         for (name, column) in self.schema.values().iter().zip(&table.values) {
-            let plus_one = column[events.clone()].to_vec();
-            block.values.push(ValueColumn { name: name.clone(), plus_one });
+            if let Some(plus_one) = column.get(events.clone()) {
+                block.values.push(ValueColumn { name: name.clone(), plus_one: plus_one.to_vec() });
+            }
         }
         for (at, &more) in table.more[events.clone()].iter().enumerate() {
             let text = &table.texts[more as usize];

@@ -8,7 +8,11 @@
 //! * Dictionaries are ascending. Rows ascend by (site, URL, bucket, dimensions), and each key occurs once.
 
 pub mod builder;
+mod events;
 mod sort;
+
+pub use events::MeasuredEvents;
+pub use sort::order_by;
 
 use crate::data::bucket::Bucket;
 use crate::data::cardinality::{OTHER, OTHER_ID, UNSET_ID};
@@ -20,7 +24,7 @@ use crate::data::schema::Schema;
 use crate::data::sharding::{ShardCount, ShardId};
 use crate::data::table::SiteFacts;
 use crate::data::time::BucketStart;
-use builder::{RollupBuilder, RowColumns, TextColumn};
+use builder::{RollupBuilder, RowColumns, RowMeasures, TextColumn};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -151,7 +155,7 @@ impl SegmentRows {
             buckets: &self.bucket,
             urls: TextColumn { texts: &self.urls, rows: &self.url },
             dimensions: dimensions.map(|(texts, rows)| TextColumn { texts, rows }).collect(),
-            measures: &self.measures,
+            measures: RowMeasures::Rows(&self.measures),
         });
         for FactsRow { site, bucket, shard, facts } in &self.facts {
             builder.add_facts(&self.sites[*site as usize], *bucket, *shard, facts);
@@ -283,7 +287,7 @@ impl<'a> RowConverter<'a> {
         keys.dimensions.iter_mut().filter(|ids| !ids.is_empty()).for_each(|ids| ids.resize(len, 0));
         let mut columns: Vec<&[u32]> = vec![&keys.site, &keys.url, &keys.start];
         columns.extend(keys.dimensions.iter().map(Vec::as_slice));
-        let order = sort::order_by(&columns, len);
+        let order = order_by(&columns, len);
         let mut is_first = vec![false; len];
         is_first.iter_mut().take(1).for_each(|is_first| *is_first = true);
         for column in columns.iter().filter(|column| !column.is_empty()) {

@@ -1,6 +1,6 @@
 //! One shard's buckets in memory.
 //!
-//! Owns: validating the events of a block, assigning them to buckets, counting a block once, and comparing memory with commits.
+//! Owns: validating the events of a block, assigning them to buckets, and counting a block once.
 //! Does not own: the journal, messages and threads (`node`), commits (`tidemark-history`), the current time (events are compared with the seal time
 //! of their block).
 //!
@@ -25,6 +25,7 @@ use crate::data::table::SiteFacts;
 use crate::data::time::{BucketStart, EventTime};
 use scratch_pool::{ApplyScratch, BlockScratch};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use tidemark_proto::v1;
 use tidemark_proto::v1::{IgnoredWhy, Reason};
@@ -43,19 +44,6 @@ pub struct ShardRules {
     pub times: TimeRules,
     /// Limit on distinct values per site, dimension and bucket.
     pub dimension_values: u32,
-}
-
-/// Overlap of a bucket in memory with its commits. It decides which of them answer queries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommitOverlap {
-    /// The bucket is not in memory. Only the commits answer.
-    NotInMemory,
-    /// The bucket includes all blocks of the commits. Only the bucket answers.
-    Includes,
-    /// The bucket and the commits share no block. Both answer.
-    Disjoint,
-    /// The bucket has some blocks of the commits, but not all. It must be rebuilt from the journal, without the blocks of the commits.
-    Mixed,
 }
 
 /// Outcome of applying a block.
@@ -139,16 +127,9 @@ impl Shard {
         self.buckets.get(&start)
     }
 
-    /// Compares a bucket with `committed`, the coverage of its commits.
-    pub fn commit_overlap(&self, start: BucketStart, committed: &Coverage) -> CommitOverlap {
-        let Some(bucket) = self.buckets.get(&start) else { return CommitOverlap::NotInMemory };
-        if bucket.coverage().is_disjoint(committed) {
-            CommitOverlap::Disjoint
-        } else if bucket.coverage().includes(committed) {
-            CommitOverlap::Includes
-        } else {
-            CommitOverlap::Mixed
-        }
+    /// Returns the starts of the buckets in a range.
+    pub fn starts_in(&self, range: RangeInclusive<BucketStart>) -> impl Iterator<Item = BucketStart> {
+        self.buckets.range(range).map(|(&start, _)| start)
     }
 
     /// Removes a bucket from memory. Its blocks stay known, so they are not counted again.

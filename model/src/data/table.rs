@@ -20,6 +20,8 @@ use tidemark_proto::v1::Reason;
 pub(crate) struct Table {
     /// By site: its rows among the grouped ones, which come first.
     groups: Vec<Range<usize>>,
+    /// By site: the first row of each URL, and the end of the last one. Empty unless the rows are sorted by URL.
+    url_starts: Vec<Vec<u32>>,
     /// Site of each row after the grouped ones.
     pub(crate) site: Column,
     /// Per row: id of its URL within the site.
@@ -90,6 +92,28 @@ impl Table {
         Self::with_cells(schema, Cells::Events(EventColumns::new(schema)))
     }
 
+    /// Makes a table of events that are sorted by site and URL. `url_starts` has by site the first row of each URL, and the end of the last one.
+    pub(crate) fn of_sorted_events(
+        url_starts: Vec<Vec<u32>>,
+        dimensions: Vec<Column>,
+        events: EventColumns,
+    ) -> Self {
+        let rows_of = |starts: &Vec<u32>| match (starts.first(), starts.last()) {
+            (Some(&first), Some(&end)) => first as usize..end as usize,
+            _ => 0..0,
+        };
+        let groups: Vec<Range<usize>> = url_starts.iter().map(rows_of).collect();
+        let mut ids = Vec::with_capacity(groups.iter().map(Range::len).sum());
+        for starts in &url_starts {
+            for (id, &end) in (0_u32..).zip(starts.iter().skip(1)) {
+                ids.resize(end as usize, id);
+            }
+        }
+        let mut url = Column::default();
+        url.extend(ids.iter().map(|&id| u64::from(id)));
+        Self { groups, url_starts, site: Column::default(), url, dimensions, cells: Cells::Events(events) }
+    }
+
     /// Makes an empty table of measures.
     pub(crate) fn of_measures(schema: &Schema) -> Self {
         let measures = schema.measures().iter().map(|measure| MeasureColumn::new(&measure.aggregate));
@@ -99,6 +123,7 @@ impl Table {
     fn with_cells(schema: &Schema, cells: Cells) -> Self {
         Self {
             groups: Vec::new(),
+            url_starts: Vec::new(),
             site: Column::default(),
             url: Column::default(),
             dimensions: vec![Column::default(); schema.dimensions().len()],
@@ -133,6 +158,32 @@ impl Table {
         let tail = self.site.ids(&self.site.all());
         (self.grouped_len() as u32..).zip(&*tail).for_each(|(at, &site)| rows[site as usize].rest.push(at));
         rows
+    }
+
+    /// Returns the first row of each URL of a site, and the end of the last one; `None` unless the rows are sorted by URL.
+    pub(crate) fn url_starts(&self, site: u32) -> Option<&[u32]> {
+        self.url_starts.get(site as usize).map(Vec::as_slice)
+    }
+
+    /// Returns the rows of some distinct URLs. `rows` are all rows of their site.
+    pub(crate) fn rows_of_urls(&self, rows: &RowSet, site: u32, urls: impl Iterator<Item = u32>) -> RowSet {
+        if let Some(starts) = self.url_starts(site) {
+            let mut ranges = urls.map(|url| starts[url as usize]..starts[url as usize + 1]);
+            let first = ranges.next().unwrap_or_default();
+            return RowSet {
+                range: first.start as usize..first.end as usize,
+                rest: ranges.flatten().collect(),
+            };
+        }
+        let mut is_wanted = Vec::new();
+        for url in urls {
+            is_wanted.resize(is_wanted.len().max(url as usize + 1), false);
+            is_wanted[url as usize] = true;
+        }
+        let ids = self.url.ids(rows);
+        let wanted =
+            rows.positions().zip(&*ids).filter(|&(_, &url)| is_wanted.get(url as usize) == Some(&true));
+        RowSet { range: 0..0, rest: wanted.map(|(row, _)| row).collect() }
     }
 
     /// Groups the rows by site, if many of them are not. Rows of a site keep their order.
@@ -170,6 +221,7 @@ impl Table {
         let all = RowSet { range: 0..0, rest: rows.iter().flat_map(RowSet::positions).collect() };
         Self {
             groups: consecutive_ranges(rows),
+            url_starts: Vec::new(),
             site: Column::default(),
             url: self.url.select(&all),
             dimensions: self.dimensions.iter().map(|column| column.select(&all)).collect(),
@@ -192,6 +244,7 @@ impl Table {
             }
         };
         self.groups.capacity() * size_of::<Range<usize>>()
+            + self.url_starts.iter().map(|starts| starts.capacity() * size_of::<u32>()).sum::<usize>()
             + self.site.heap_bytes()
             + self.url.heap_bytes()
             + self.dimensions.iter().map(Column::heap_bytes).sum::<usize>()

@@ -1,19 +1,20 @@
 //! Scans rollups into a partial.
 //!
-//! Owns: the passes over a shard's buckets.
-//! Does not own: the buckets of a shard (`shard`), their step and period (`part`), the target rows (`rows`), merging (`partial`).
+//! Owns: the passes over some buckets.
+//! Does not own: choosing the buckets (`tidemark-node`), their step and period (`part`), the target rows (`rows`), merging (`partial`).
 //!
-//! A query for the top groups takes two passes if all rows of a group are in one shard. [`scan_order`] reads the measure that
-//! orders the groups, for all rows. [`winners`] merges the results of any number of shards, and keeps the first rows.
-//! [`scan_winners`] reads the other measures for these rows alone. A caller that has all shards can answer any query in this way.
-//! All other queries take one pass, [`scan_all`].
+//! One pass reads everything: [`scan_all`]. The first rows of many take two passes, if the caller has all rows of their groups. The first one finds these
+//! rows with the measure that orders them: [`UrlSums`] for the URLs of a site, [`scan_order_untruncated`] and [`winners`] for all others.
+//! [`scan_winners`] reads the other measures.
 
 mod groups;
 mod part;
-mod rank;
 mod result;
 mod rows;
+#[cfg(test)]
+mod test_buckets;
 mod url_sums;
+mod urls;
 
 use crate::data::active::first_interval;
 use crate::data::bucket::{Bucket, SiteRows};
@@ -22,51 +23,52 @@ pub use crate::data::cutoffs::{CardinalityCutoffs, DimensionOfBucket, DistinctCo
 use crate::data::hot_keys::salted_urls;
 use crate::data::measure::unique::PendingHashes;
 use crate::data::measure::{MeasureColumn, TargetRows};
+use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::{Partial, PartialFacts};
 use crate::query::{Query, QueryColumn};
-use part::{Part, Period, note_facts, parts_of, selected_sites};
+use part::{Part, Period, SelectedRows, note_facts, parts_of, selected_sites};
 pub use result::{ScanContext, ScanResult};
-use rows::{Masks, SiteScan};
+use rows::SiteScan;
 use std::sync::Arc;
-pub use url_sums::{TooManyUrls, UrlSums};
+pub use url_sums::{TooManyUrls, UrlSums, ranks_urls_by_sums};
+use urls::wanted_urls;
 
-/// Answers `query` from the buckets of each shard, in any order, as a node does.
+/// Answers `query` from the buckets of each shard, in any order. The caller has all shards.
 pub fn scan<'a>(
-    shards: impl IntoIterator<Item = &'a [Arc<Bucket>]> + Clone,
+    shards: impl IntoIterator<Item = &'a [Arc<Bucket>]>,
     query: &Query,
     context: &ScanContext,
 ) -> ScanResult {
+    let buckets: Vec<&Bucket> = shards.into_iter().flatten().map(Arc::as_ref).collect();
     if !query.has_shard_local_groups() {
-        let mut all = ScanResult::new(query);
-        let parts = shards.into_iter().map(|buckets| scan_all(&refs(buckets), query, context));
-        all.merge_all(&parts.collect::<Vec<ScanResult>>());
-        return all;
+        return scan_all(&buckets, query, context);
     }
-    let mut order = ScanResult::new_order(query);
-    for buckets in shards.clone() {
-        order.merge(&scan_order(&refs(buckets), query, context));
-    }
-    let (mut winners, facts, distinct) = winners(order, query);
+    let (mut winners, facts, distinct) = match by_url_sums(&buckets, query, context) {
+        Some(ranked) => ranked,
+        None => winners(scan_order_untruncated(&buckets, query, context), query),
+    };
     if query.needs_only_order_measure() {
         winners.facts = facts;
         return ScanResult { partial: winners, distinct };
     }
-    let mut partial = Partial::new(query);
-    shards
-        .into_iter()
-        .for_each(|buckets| partial.merge(&scan_winners(&refs(buckets), &winners, query, context)));
+    let mut partial = scan_winners(&buckets, &winners, query, context);
     partial.facts = facts;
     ScanResult { partial, distinct }
 }
 
-/// Returns whether a query asks for the URLs of one site, ordered by a count or sum. [`UrlSums`] can rank these.
-pub fn ranks_urls_by_sums(query: &Query) -> bool {
-    rank::site_of(query).is_some()
-}
-
-fn refs(buckets: &[Arc<Bucket>]) -> Vec<&Bucket> {
-    buckets.iter().map(Arc::as_ref).collect()
+/// Returns the top URLs with the facts, if the query asks for URLs that [`UrlSums`] can rank.
+fn by_url_sums(
+    buckets: &[&Bucket],
+    query: &Query,
+    context: &ScanContext,
+) -> Option<(Partial, PartialFacts, DistinctCounts)> {
+    if !ranks_urls_by_sums(query) {
+        return None;
+    }
+    let sums = UrlSums::default();
+    let ScanResult { partial, distinct } = sums.add(buckets, query, context);
+    Some((sums.winners(query).ok()?, partial.facts, distinct))
 }
 
 /// Reads all rows and measures from some buckets of a shard.
@@ -113,37 +115,15 @@ pub fn is_near_limit(buckets: &[&Bucket], query: &Query, context: &ScanContext) 
     })
 }
 
-/// Reads all rows from some buckets of a shard, with the measure that orders them. No row is dropped, because rows that are small
-/// here may be among the first in all buckets together.
+/// Reads all rows from some buckets, with the measure that orders them. No row is dropped, because rows that are small here may be among the first in all
+/// buckets together.
 pub fn scan_order_untruncated(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> ScanResult {
-    let mut scanned = ScanResult::new_order(query);
-    order_parts(&parts_of(buckets, query), query, context, &mut scanned);
-    scanned
+    scan_all(buckets, &order_query(query), context)
 }
 
-/// Returns the first rows of each time step over all buckets of a shard, with the measure that orders them.
-pub fn scan_order(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> ScanResult {
-    if ranks_urls_by_sums(query) {
-        return rank::scan_order(buckets, query, context);
-    }
-    let ordering = ordering(query);
-    let mut scanned = ScanResult::new_order(query);
-    let mut parts = parts_of(buckets, query);
-    parts.sort_by_key(|part| part.step);
-    // Step by step, so that no more rows are held at a time than one step has.
-    for step in parts.chunk_by(|a, b| a.step == b.step) {
-        let mut found = ScanResult::new_order(query);
-        order_parts(step, query, context, &mut found);
-        found.partial.truncate_to_limit(&ordering);
-        scanned.merge(&found);
-    }
-    scanned.partial.truncate_to_limit(&ordering);
-    scanned
-}
-
-/// Returns the top rows after [`scan_order`] over all shards, and the facts of that pass.
+/// Returns the top rows after [`scan_order_untruncated`] over all buckets, and the facts of that pass.
 pub fn winners(mut order: ScanResult, query: &Query) -> (Partial, PartialFacts, DistinctCounts) {
-    order.partial.truncate_to_limit(&ordering(query));
+    order.partial.truncate_to_limit(&order_query(query));
     let facts = std::mem::take(&mut order.partial.facts);
     (order.partial, facts, order.distinct)
 }
@@ -159,22 +139,14 @@ pub fn scan_winners(buckets: &[&Bucket], winners: &Partial, query: &Query, conte
     partial
 }
 
-fn order_parts(parts: &[Part<'_>], query: &Query, context: &ScanContext, scanned: &mut ScanResult) {
-    let order = [(&query.columns[query.order_column()], 0)];
-    let mut waiting = Vec::new();
-    for part in parts {
-        // The earlier range does not affect the order, but its rows count.
-        let columns = if part.period == Period::Then { &[][..] } else { &order[..] };
-        scan_part(part, query, columns, context, &mut scanned.partial, &mut waiting);
-        note_facts(part, query, context, scanned);
-    }
-    finish(&mut scanned.partial, waiting);
-}
-
-/// Reduces the query to the measure that orders its rows.
-fn ordering(query: &Query) -> Query {
+/// Returns the query with only the measure that orders its rows, and with `active` if it has that: visitors who are active now add rows.
+pub fn order_query(query: &Query) -> Query {
     let mut measure = query.measures[query.order_by].clone();
-    let columns = vec![query.columns[measure.column].clone()];
+    let order = measure.column;
+    let is_needed =
+        |&(at, column): &(usize, &QueryColumn)| at != order && column.aggregate == Aggregate::Active;
+    let active = query.columns.iter().enumerate().filter(is_needed).map(|(_, column)| column.clone());
+    let columns = std::iter::once(query.columns[order].clone()).chain(active).collect();
     measure.column = 0;
     Query { measures: vec![measure], columns, order_by: 0, ..query.clone() }
 }
@@ -223,25 +195,25 @@ fn scan_part(
     waiting.resize_with(out.measures.len(), PendingHashes::default);
     let offset = if part.period == Period::Then { query.columns.len() } else { 0 };
     for site in part.sites(query) {
-        let scan = SiteScan::new(site, query, context);
         if query.has_shard_local_groups() {
             out.salted_urls.extend(salted_urls(site.urls()).map(str::to_owned));
         }
+        let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, Some(out)), query);
+        if !site.has_rows() {
+            continue;
+        }
+        let scan = SiteScan::new(&site, query, context);
         let each;
-        let rows = if part.is_whole(query) {
-            match site.len() {
-                0 => continue,
-                _ => TargetRows::All(scan.out_row(part.step, 0, &[], out)),
-            }
+        let rows = if mask.is_empty() && part.has_one_target(query) {
+            TargetRows::All(scan.out_row(part.step, 0, &[], out))
         } else {
-            let masks = Masks { urls: scan.url_mask(Some(out)), rows: part.mask(site, query) };
-            each = scan.rows(&masks, |url, ids| scan.out_row(part.step, url, ids, out));
+            each = scan.rows(&mask, |url, ids| scan.out_row(part.step, url, ids, out));
             TargetRows::Each(&each)
         };
         out.fit_measures();
         for &(measure, column) in columns.iter().filter(|(measure, _)| part.feeds(measure)) {
             let to = column + offset;
-            merge_column(part, site, measure, query, rows, (&mut out.measures[to], &mut waiting[to]));
+            merge_column(part, &site, measure, query, rows, (&mut out.measures[to], &mut waiting[to]));
         }
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::bucket::{Bucket, ClosedTable};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::dictionary::hash_text;
@@ -15,14 +15,14 @@ use tidemark_model::data::event::{TimeRules, visitor_hash};
 use tidemark_model::data::hot_keys::HotKeySplitting;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::split::{SplitBatch, SplitRules, split_with};
-use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::{Partial, PartialFacts};
 use tidemark_model::query::scan::{
-    CardinalityCutoffs, DistinctCounts, ScanContext, ScanResult, UrlSums, ranks_urls_by_sums, scan,
-    scan_order, scan_order_untruncated, scan_winners, take_census, winners,
+    CardinalityCutoffs, DistinctCounts, ScanContext, ScanResult, UrlSums, order_query, ranks_urls_by_sums,
+    scan, scan_order_untruncated, scan_winners, take_census, winners,
 };
 use tidemark_model::query::{Field, Query, SiteSelection};
 use tidemark_proto::v1;
@@ -86,6 +86,8 @@ pub struct Cluster {
     nodes: usize,
     rules: ShardRules,
     pub hot_keys: HotKeySplitting,
+    /// Nodes read the buckets of all shards as one table, as they do with committed ones.
+    pub merges_buckets: bool,
 }
 
 impl Cluster {
@@ -97,7 +99,7 @@ impl Cluster {
             dimension_values,
         };
         let shards = rules.shards.shards().map(|id| Shard::new(id, rules.clone())).collect();
-        Self { shards, nodes, rules, hot_keys: HotKeySplitting::default() }
+        Self { shards, nodes, rules, hot_keys: HotKeySplitting::default(), merges_buckets: false }
     }
 
     pub fn split(&self, batch: &v1::EventBatch) -> SplitBatch {
@@ -132,7 +134,23 @@ impl Cluster {
         }
         for node in nodes {
             let mine = self.shards.iter().skip(node).step_by(self.nodes);
-            let buckets: Vec<Vec<_>> = mine.map(|shard| shard.buckets().cloned().collect()).collect();
+            let buckets: Vec<Vec<_>> =
+                if self.merges_buckets {
+                    let ids: BTreeSet<ShardId> = mine.map(Shard::id).collect();
+                    let merged = self.merged_buckets();
+                    vec![
+                        merged
+                            .iter()
+                            .map(|merged| {
+                                Arc::new(merged.select(query.site.only(), self.rules.shards, |shard| {
+                                    ids.contains(&shard)
+                                }))
+                            })
+                            .collect(),
+                    ]
+                } else {
+                    mine.map(|shard| shard.buckets().cloned().collect()).collect()
+                };
             let shards = buckets.iter().map(Vec::as_slice);
             let ScanResult { mut partial, distinct: of_node } =
                 match reversed && query.has_shard_local_groups() {
@@ -147,6 +165,26 @@ impl Cluster {
             merged.merge(&Partial::from_wire(wire, query).unwrap());
         }
         (merged, distinct)
+    }
+
+    /// Closed tables of all shards, each merged from two halves.
+    fn merged_buckets(&self) -> Vec<ClosedTable> {
+        let mut parts: BTreeMap<BucketStart, Vec<ClosedTable>> = BTreeMap::new();
+        for shard in &self.shards {
+            for bucket in shard.buckets() {
+                parts
+                    .entry(bucket.start())
+                    .or_default()
+                    .push(ClosedTable::of_shard(shard.id(), Arc::clone(bucket)));
+            }
+        }
+        let merge =
+            |tables: &[ClosedTable]| ClosedTable::merge(&tables.iter().collect::<Vec<_>>(), &self.rules);
+        let merge_halves = |tables: &Vec<ClosedTable>| {
+            let (first, second) = tables.split_at(tables.len() / 2);
+            merge(&[first, second].into_iter().filter_map(merge).collect::<Vec<_>>())
+        };
+        parts.values().filter_map(merge_halves).collect()
     }
 
     /// Number of rows that are scanned for the answer.
@@ -222,10 +260,10 @@ fn scan_as_a_node_does<'a>(
     query: &Query,
     context: &ScanContext,
 ) -> ScanResult {
-    let mut order = ScanResult::new_order(query);
+    let mut order = ScanResult::new(&order_query(query));
     for buckets in shards.clone() {
         let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
-        order.merge(&scan_order(&buckets, query, context));
+        order.merge(&scan_order_untruncated(&buckets, query, context));
     }
     let (mut winners, facts, distinct) = winners(order, query);
     if ranks_urls_by_sums(query) {

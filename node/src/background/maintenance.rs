@@ -108,7 +108,7 @@ impl DayMaintainer {
             tokio::select! {
                 biased;
                 compacted = compactor.compact(day) => match compacted {
-                    Ok(compacted) => self.replaced(usize::from(compacted.is_some())),
+                    Ok(compacted) => self.replaced(usize::from(compacted.is_some())).await,
                     Err(error) => {
                         self.meter.store_failed();
                         tracing::warn!(%error, %day, "cannot compact a day; retrying later");
@@ -123,7 +123,7 @@ impl DayMaintainer {
     async fn retain(&self, compactor: &Compactor, stop: &CancellationToken) {
         let retaining = async {
             let expired = compactor.expire(&self.retention).await.map_err(|error| error.to_string())?;
-            self.replaced(expired.map_or(0, |record| record.days().count()));
+            self.replaced(expired.map_or(0, |record| record.days().count())).await;
             let garbage =
                 compactor.collect_garbage(GARBAGE_AFTER).await.map_err(|error| error.to_string())?;
             if !garbage.paths.is_empty() {
@@ -145,8 +145,8 @@ impl DayMaintainer {
         }
     }
 
-    fn replaced(&self, days: usize) {
-        self.history.publish();
+    async fn replaced(&self, days: usize) {
+        self.history.publish().await;
         self.meter.days_replaced(days);
     }
 }

@@ -62,12 +62,20 @@ impl MemoryMonitor {
             let usages = self.measure().await;
             let used_bytes = self.admission.memory_used_bytes();
             let mut sizes: BTreeMap<BucketStart, u64> = BTreeMap::new();
-            for &(bucket, bytes) in usages.iter().flat_map(|usage| &usage.buckets) {
+            let in_tables: Vec<(BucketStart, u64)> = self
+                .history
+                .committed()
+                .tables()
+                .iter()
+                .map(|(bucket, tables)| (bucket, tables.bytes()))
+                .collect();
+            for &(bucket, bytes) in usages.iter().flat_map(|usage| &usage.buckets).chain(&in_tables) {
                 *sizes.entry(bucket).or_default() += bytes;
             }
             let eviction = eviction(&sizes, used_bytes, self.budget_bytes, self.keep, self.clock.now());
             let evictions = self.shards.iter().map(|shard| shard.evict(eviction, MEASURE_EVERY));
             join_all(evictions).await;
+            self.history.hand_over.drop_tables(eviction.committed_before).await;
             self.poll_until(Instant::now() + MEASURE_EVERY).await;
         }
     }
@@ -104,13 +112,19 @@ impl MemoryMonitor {
         }
         self.quotas.measured(by_site);
         // A busy shard that does not reply is left out: an estimate that is low for a second is better than refusing events.
-        let rollup_bytes = answered.iter().map(|usage| usage.rollup_bytes).sum();
+        let mut rollup_bytes = answered.iter().map(|usage| usage.rollup_bytes).sum();
+        let mut rows = answered.iter().map(|usage| usage.rows).sum();
+        let mut buckets = answered.iter().map(|usage| usage.buckets.len()).sum();
+        for (_, tables) in self.history.committed().tables().iter() {
+            rollup_bytes += tables.bytes();
+            rows += tables.events() as u64;
+            buckets += tables.len();
+        }
         let used_bytes = self.update_used(rollup_bytes);
         let up = self.shards.iter().filter(|shard| shard.is_up()).count();
-        let rows = answered.iter().map(|usage| usage.rows).sum();
         self.meter.usage(used_bytes, self.admission.in_flight_bytes(), up);
         self.meter.rollups(rows, rollup_bytes);
-        self.meter.buckets_in_memory(answered.iter().map(|usage| usage.buckets.len()).sum());
+        self.meter.buckets_in_memory(buckets);
         self.meter.journal(&self.resources.journal.usage());
         self.meter.flow().update_gauges(&self.resources.journal, &self.history.committed());
         // The flusher updates this as well, but its flush may last as long as the store is away.

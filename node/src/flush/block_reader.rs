@@ -5,11 +5,12 @@
 //!
 //! A block of an import has events of many buckets. It is read and decoded once for all of them.
 
+use super::FlushError;
+use crate::shard::ShardResources;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use tidemark_journal::{Entry, Journal};
+use tidemark_journal::Entry;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::sharding::ShardCount;
 
 /// Maximum number of events in memory. An event takes about a hundred bytes.
 const MAX_EVENTS: usize = 1 << 19;
@@ -39,19 +40,27 @@ struct WaitingBlock {
 
 impl BlockReader {
     /// Returns a block for one of its buckets.
-    pub(super) fn read(&self, journal: &Journal, entry: &Entry, shards: ShardCount) -> ReadBlock {
+    pub(super) fn read(
+        &self,
+        resources: &ShardResources,
+        entry: &Entry,
+    ) -> Result<Arc<DecodedBlock>, FlushError> {
         let cell = {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(&waiting.blocks.entry(entry.id).or_default().read)
         };
         let read = cell.get_or_init(|| {
-            let block = journal.read(entry).map_err(|error| error.to_string())?;
+            let block = resources.journal.read(entry).map_err(|error| error.to_string())?;
             let mut decoded = DecodedBlock::default();
-            decoded.read(&block, shards).map_err(|error| error.to_string())?;
+            decoded.read(&block, resources.rules.shards).map_err(|error| error.to_string())?;
             Ok(Arc::new(decoded))
         });
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).note(entry.id, read);
-        read.clone()
+        read.clone().map_err(|error| {
+            resources.metrics.block_lost();
+            tracing::error!(block = %entry.id, %error, "cannot archive a block of the journal");
+            FlushError::Failed
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Collects a bucket's uncommitted blocks from the journal.
 
+use super::write::Duplicates;
 use super::{Flusher, HAND_OUT_WITHIN};
 use crate::commit_snapshot::CommitSnapshot;
 use crate::planted::Bug;
@@ -13,7 +14,7 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Size limit of one commit, in bytes of blocks. The rest goes into the next one.
-const COMMIT_BYTES: u64 = 256 << 20;
+const COMMIT_BYTES: u64 = 64 << 20;
 
 /// Uncommitted blocks of a bucket in one shard.
 pub(super) struct UncommittedShard {
@@ -21,8 +22,8 @@ pub(super) struct UncommittedShard {
     pub(super) entries: Vec<Entry>,
     /// The blocks of `entries`.
     pub(super) coverage: Coverage,
-    /// Their rollup, if memory has exactly these blocks.
-    pub(super) rollup: Option<Arc<Bucket>>,
+    /// The shard's bucket, if it has exactly these blocks.
+    pub(super) bucket: Option<Arc<Bucket>>,
     /// Repeated events by site.
     pub(super) duplicates: BTreeMap<String, u64>,
 }
@@ -50,7 +51,7 @@ impl Flusher {
                 shard,
                 entries: Vec::new(),
                 coverage: Coverage::default(),
-                rollup: None,
+                bucket: None,
                 duplicates: BTreeMap::new(),
             };
             for entry in self.resources.journal.blocks_of(shard, bucket) {
@@ -74,7 +75,7 @@ impl Flusher {
             )
             .await
             {
-                part.rollup = flushing.bucket.filter(|rollup| *rollup.coverage() == part.coverage);
+                part.bucket = flushing.bucket.filter(|bucket| *bucket.coverage() == part.coverage);
                 part.duplicates = flushing.duplicates;
             }
             part
@@ -83,11 +84,7 @@ impl Flusher {
     }
 
     /// Records duplicates again after a failed commit.
-    pub(super) fn return_duplicates(
-        &self,
-        bucket: BucketStart,
-        duplicates: Vec<(ShardId, BTreeMap<String, u64>)>,
-    ) {
+    pub(super) fn return_duplicates(&self, bucket: BucketStart, duplicates: Duplicates) {
         for (shard, by_site) in duplicates {
             if let Some(handle) = self.shards.get(shard.index()) {
                 handle.return_duplicates(bucket, by_site);

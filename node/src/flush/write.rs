@@ -1,31 +1,46 @@
-//! Writes and uploads the segments of a bucket.
+//! Writes and uploads the table of a bucket.
+//!
+//! The events come from the journal: only that has their properties, and their values beyond the limit.
 
 use super::block_reader::BlockReader;
+use super::format::CommitFormat;
+use super::rows_and_raw::write_rows_and_raw;
 use super::uncommitted::UncommittedShard;
 use super::{FlushError, Flusher};
 use crate::shard::ShardResources;
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::commit::listed_sites;
 use tidemark_history::paths::{BucketSegment, ObjectPath};
-use tidemark_history::segment::{EncodedSegment, RawWriter, RollupWriter, RowGroup};
-use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::bucket::Bucket;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
-use tidemark_model::data::shard::Shard;
+use tidemark_history::segment::TableWriter;
+use tidemark_model::data::checksum::EventsChecksum;
+use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::slice::BlockPart;
-use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
-use tidemark_model::query::scan::CardinalityCutoffs;
+use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
-/// Minimum size of a row group. It consists of whole shards. Smaller groups would be mostly headers.
-const ROW_GROUP_ROWS: usize = 65_536;
+/// Number of events from which a table ends, which bounds the memory of a flush. Further blocks go into the next commit.
+const TABLE_EVENTS: usize = 1 << 19;
+/// Largest number of events in a row group. A reader of one site fetches whole groups, and each group repeats dictionaries.
+const GROUP_EVENTS: usize = 1 << 17;
 
-type Duplicates = Vec<(ShardId, BTreeMap<String, u64>)>;
+/// Repeated events by shard and site.
+pub(super) type Duplicates = Vec<(ShardId, BTreeMap<String, u64>)>;
+
+/// Objects of a commit, and what the commit says about them.
+pub(super) struct WrittenBucket {
+    /// Paths with their bytes.
+    pub(super) objects: Vec<(String, Bytes)>,
+    pub(super) rollup: v1::Segment,
+    pub(super) raw: v1::Segment,
+    pub(super) coverage: Vec<(ShardId, Coverage)>,
+    pub(super) sites: BTreeSet<String>,
+}
 
 impl Flusher {
-    /// Writes the segments of these blocks, and uploads them under unique names.
+    /// Writes these blocks, or as many as one commit takes, and uploads them under a unique name.
     pub(super) async fn write(
         &self,
         bucket: BucketStart,
@@ -33,16 +48,7 @@ impl Flusher {
     ) -> Result<(v1::Commit, Duplicates), FlushError> {
         let duplicates: Duplicates =
             uncommitted.iter().map(|part| (part.shard, part.duplicates.clone())).collect();
-        let (resources, reader) = (Arc::clone(&self.resources), Arc::clone(&self.reader));
-        let written = tidemark_server::work::run_on_own_thread(move || {
-            write_segments(&resources, &reader, bucket, uncommitted)
-        })
-        .await;
-        let uploaded = match written {
-            Ok(written) => self.upload(bucket, written).await,
-            Err(error) => Err(error),
-        };
-        match uploaded {
+        match self.upload(bucket, uncommitted).await {
             Ok(commit) => Ok((commit, duplicates)),
             Err(error) => {
                 self.return_duplicates(bucket, duplicates);
@@ -51,132 +57,84 @@ impl Flusher {
         }
     }
 
-    async fn upload(&self, bucket: BucketStart, segments: Segments) -> Result<v1::Commit, FlushError> {
+    async fn upload(
+        &self,
+        bucket: BucketStart,
+        uncommitted: Vec<UncommittedShard>,
+    ) -> Result<v1::Commit, FlushError> {
         let attempt = self.history.new_attempt();
         let name = BucketSegment { bucket, writer: self.id.clone(), attempt };
-        let rollup_path = ObjectPath::BucketRollup(name.clone()).to_string();
-        let raw_path = ObjectPath::Raw(name).to_string();
-        let rollup = segments.rollup.to_segment(&rollup_path);
-        let raw = segments.raw.to_segment(&raw_path);
-        let (first, second) = futures::join!(
-            self.history.put(&rollup_path, segments.rollup.bytes),
-            self.history.put(&raw_path, segments.raw.bytes),
-        );
-        first.and(second)?;
+        let write = match self.update_format() {
+            CommitFormat::Table => write_table,
+            CommitFormat::RowsAndRaw => write_rows_and_raw,
+        };
+        let resources = Arc::clone(&self.resources);
+        let reader = Arc::clone(&self.reader);
+        let written =
+            tidemark_server::work::run_on_own_thread(move || write(&resources, &reader, name, uncommitted))
+                .await?;
+        let uploads = written.objects.iter().map(|(path, bytes)| self.history.put(path, bytes.clone()));
+        futures::future::try_join_all(uploads).await?;
+        let coverage = |(shard, blocks): &(ShardId, Coverage)| v1::ShardCoverage {
+            shard: shard.get(),
+            coverage: Some(blocks.to_wire()),
+        };
         Ok(v1::Commit {
             bucket_start_s: bucket.as_unix_seconds(),
             shard_count: self.resources.rules.shards.get(),
             writer: self.id.to_string(),
             attempt,
             committed_at_ms: self.clock.now().as_unix_ms(),
-            rollup: Some(rollup),
-            raw: Some(raw),
-            coverage: segments.coverage,
-            sites: segments.sites,
+            rollup: Some(written.rollup),
+            raw: Some(written.raw),
+            coverage: written.coverage.iter().map(coverage).collect(),
+            sites: listed_sites(written.sites),
         })
     }
 }
 
-/// Segments and coverage for a commit.
-struct Segments {
-    rollup: EncodedSegment,
-    raw: EncodedSegment,
-    coverage: Vec<v1::ShardCoverage>,
-    sites: Vec<String>,
-}
-
-fn write_segments(
+fn write_table(
     resources: &ShardResources,
     reader: &BlockReader,
-    bucket: BucketStart,
+    name: BucketSegment,
     uncommitted: Vec<UncommittedShard>,
-) -> Result<Segments, FlushError> {
+) -> Result<WrittenBucket, FlushError> {
     let rules = &resources.rules;
-    let mut raw = RawWriter::new(&rules.schema, rules.shards)?;
+    let mut duplicates: BTreeMap<String, u64> = BTreeMap::new();
+    for (site, events) in uncommitted.iter().flat_map(|part| &part.duplicates) {
+        *duplicates.entry(site.clone()).or_default() += events;
+    }
+    let mut writer =
+        TableWriter::of_flush(&rules.schema, rules.shards, (name.bucket, name.attempt), duplicates);
     let mut coverage = Vec::new();
-    let mut rollups: Vec<(ShardId, Arc<Bucket>, BTreeMap<String, u64>)> = Vec::new();
     for part in uncommitted {
-        let blocks = read_blocks(resources, reader, &part)?;
-        let rollup = part.rollup.or_else(|| count_blocks(resources, part.shard, bucket, &blocks));
-        rollups.extend(rollup.map(|rollup| (part.shard, rollup, part.duplicates)));
-        for (id, block) in blocks {
-            raw.push_part(id, &block, BlockPart::of(&block, bucket, rules))?;
+        let mut blocks = Coverage::default();
+        let mut checksum = EventsChecksum::default();
+        for entry in &part.entries {
+            if writer.event_count() >= TABLE_EVENTS {
+                break;
+            }
+            let block = reader.read(resources, entry)?;
+            checksum += writer.push_part(entry.id, &block, BlockPart::of(&block, name.bucket, rules));
+            blocks.insert(entry.id.producer, entry.id.seq);
         }
-        coverage.push(v1::ShardCoverage { shard: part.shard.get(), coverage: Some(part.coverage.to_wire()) });
+        if part.bucket.is_some_and(|counted| *counted.coverage() == blocks && counted.checksum() != checksum)
+        {
+            // The journal has what was acknowledged, so the flush goes on.
+            resources.metrics.flow().verified(name.bucket, false, std::time::Duration::ZERO);
+            tracing::error!(shard = %part.shard, bucket = %name.bucket.time(), "memory and journal have different events");
+        }
+        if !blocks.is_empty() {
+            coverage.push((part.shard, blocks));
+        }
     }
-    let raw = raw.finish()?;
-    let (rollup, sites) = write_rollups(resources, &rollups)?;
-    Ok(Segments { rollup, raw, coverage, sites: listed_sites(sites) })
-}
-
-/// Counts blocks into a rollup of the bucket, which is not in memory.
-fn count_blocks(
-    resources: &ShardResources,
-    shard: ShardId,
-    bucket: BucketStart,
-    blocks: &[(BlockId, Arc<DecodedBlock>)],
-) -> Option<Arc<Bucket>> {
-    let mut counted = Shard::new(shard, resources.rules.clone());
-    blocks.iter().for_each(|(id, block)| counted.restore_decoded(*id, block, &|of| of == bucket));
-    counted.forget(bucket)
-}
-
-fn read_blocks(
-    resources: &ShardResources,
-    reader: &BlockReader,
-    part: &UncommittedShard,
-) -> Result<Vec<(BlockId, Arc<DecodedBlock>)>, FlushError> {
-    let read = part.entries.iter().map(|entry| {
-        let read = reader.read(&resources.journal, entry, resources.rules.shards);
-        read.map(|block| (entry.id, block)).map_err(|error| {
-            resources.metrics.block_lost();
-            tracing::error!(block = %entry.id, %error, "cannot archive a block of the journal");
-            FlushError::Failed
-        })
-    });
-    read.collect()
-}
-
-/// Shards with their rollups, and duplicates by site.
-type Rollups = [(ShardId, Arc<Bucket>, BTreeMap<String, u64>)];
-
-/// Writes the segment of these rollups. Returns it with its sites. Only one row group at a time is in memory.
-fn write_rollups(
-    resources: &ShardResources,
-    rollups: &Rollups,
-) -> Result<(EncodedSegment, BTreeSet<String>), FlushError> {
-    let groups = row_groups(rollups);
-    let schema = &resources.rules.schema;
-    let mut writer = RollupWriter::new(schema, BUCKET_SECONDS, resources.rules.shards)?;
-    let mut sites = BTreeSet::new();
-    for group in groups {
-        let shards: Vec<ShardId> = group.iter().map(|(shard, ..)| *shard).collect();
-        let laid_out: Vec<RollupPart<'_>> = group
-            .iter()
-            .map(|(_, bucket, _)| RollupPart { shard: shards[0], bucket, start: bucket.start() })
-            .collect();
-        let mut rows = SegmentRows::of(schema, &laid_out, &CardinalityCutoffs::default());
-        group.iter().for_each(|(_, _, duplicates)| rows.add_duplicates(duplicates));
-        writer.push(RowGroup { shards: &shards, rows: &rows })?;
-        sites.append(&mut rows.sites.into_iter().collect());
-    }
-    Ok((writer.finish()?, sites))
-}
-
-/// Divides the rollups into row groups.
-fn row_groups(rollups: &Rollups) -> Vec<&Rollups> {
-    let mut groups = Vec::new();
-    let mut rest = rollups;
-    while !rest.is_empty() {
-        let mut rows = 0;
-        let len = rest.iter().take_while(|(_, rollup, _)| {
-            let fits = rows < ROW_GROUP_ROWS;
-            rows += rollup.row_count();
-            fits
-        });
-        let (group, others) = rest.split_at(len.count());
-        rest = others;
-        groups.push(group);
-    }
-    groups
+    let (encoded, sites) = writer.finish(GROUP_EVENTS)?;
+    let table = encoded.to_segment(&ObjectPath::Raw(name).to_string());
+    Ok(WrittenBucket {
+        objects: vec![(table.path.clone(), encoded.bytes)],
+        rollup: table.clone(),
+        raw: table,
+        coverage,
+        sites,
+    })
 }

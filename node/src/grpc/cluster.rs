@@ -135,8 +135,9 @@ impl Inner {
         let of = Arc::new(of);
         let mut merged = vec![BottomKSketch::default(); of.len()];
         let asked = shards.iter().map(|shard| shard.take_census(Arc::clone(&of), self.timeout));
-        let of_history = self.queries.census_of_history(&shards, &of);
-        let (of_shards, of_history) = futures::join!(join_all(asked), of_history);
+        // In this order, a bucket that leaves its shard meanwhile is in history.
+        let of_shards = join_all(asked).await;
+        let of_history = self.queries.census_of_history(&shards, &of).await;
         let of_history = of_history.map_err(|error| Status::unavailable(error.to_string()))?;
         for taken in of_shards.into_iter().chain([Ok(of_history)]) {
             let taken = taken.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -154,10 +155,11 @@ impl Inner {
     async fn sites(&self) -> Result<v1::SitesReply, Status> {
         let complete = self.router.routing.borrow().is_in_sync(&self.view.borrow());
         let shards = &self.router.local_shards;
-        let mut sites = self.history.sites();
+        let mut sites = BTreeSet::new();
         for found in join_all(shards.iter().map(|shard| shard.sites(self.timeout))).await {
             sites.extend(found.map_err(|error| Status::unavailable(error.to_string()))?);
         }
+        sites.extend(self.history.sites().await);
         Ok(v1::SitesReply { sites: sites.into_iter().collect(), complete })
     }
 }

@@ -1,7 +1,7 @@
 //! Merges the pieces of an answer day by day.
 //!
 //! Owns: truncating rows as soon as a day is complete, and stopping as soon as there are too many.
-//! Does not own: reading the pieces (`with_history`).
+//! Does not own: reading the pieces (`read`).
 
 use super::QueryRefused;
 use crate::query_context::QueryContext;
@@ -16,16 +16,16 @@ use tidemark_model::query::scan::{DistinctCounts, ScanResult};
 /// Result of one scan.
 pub(super) struct ScannedPiece {
     scanned: ScanResult,
-    is_segment: bool,
+    is_committed: bool,
 }
 
 impl ScannedPiece {
     pub(super) fn memory(scanned: ScanResult) -> Self {
-        Self { scanned, is_segment: false }
+        Self { scanned, is_committed: false }
     }
 
-    pub(super) fn segment(scanned: ScanResult) -> Self {
-        Self { scanned, is_segment: true }
+    pub(super) fn committed(scanned: ScanResult) -> Self {
+        Self { scanned, is_committed: true }
     }
 
     /// Creates a piece for data that cannot be read, with the reason.
@@ -43,8 +43,8 @@ pub(super) struct DayMerger {
     /// Days from here on are not truncated: repeated queries add to them later.
     uncut_from: Option<DayStart>,
     all: ScanResult,
-    /// Distinct values in segments. Several parts of one dimension are counted together.
-    in_segments: DistinctCounts,
+    /// Distinct values in committed pieces. Several parts of one dimension are counted together.
+    committed: DistinctCounts,
 }
 
 impl DayMerger {
@@ -58,7 +58,7 @@ impl DayMerger {
             days.entry(day).or_insert_with(|| (0, ScanResult::new(&ctx.query))).0 += 1;
         }
         let all = ScanResult::new(&ctx.query);
-        Self { ctx: Arc::clone(ctx), days, uncut_from, all, in_segments: Default::default() }
+        Self { ctx: Arc::clone(ctx), days, uncut_from, all, committed: Default::default() }
     }
 
     pub(super) async fn add(mut self, day: DayStart, piece: ScannedPiece) -> Self {
@@ -80,8 +80,8 @@ impl DayMerger {
     }
 
     fn merge(&mut self, day: DayStart, mut piece: ScannedPiece) {
-        if piece.is_segment {
-            self.in_segments.merge(&std::mem::take(&mut piece.scanned.distinct));
+        if piece.is_committed {
+            self.committed.merge(&std::mem::take(&mut piece.scanned.distinct));
         }
         let Some((left, scanned)) = self.days.get_mut(&day) else { return };
         scanned.merge(&piece.scanned);
@@ -108,8 +108,8 @@ impl DayMerger {
     }
 
     pub(super) fn finish(mut self, gaps: BTreeSet<String>) -> ScanResult {
-        self.in_segments.drop_within(self.ctx.scan_context.share);
-        self.all.distinct.merge(&self.in_segments);
+        self.committed.drop_within(self.ctx.scan_context.share);
+        self.all.distinct.merge(&self.committed);
         gaps.into_iter().for_each(|gap| self.all.partial.facts.note_gap(gap));
         self.all
     }

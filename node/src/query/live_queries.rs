@@ -1,17 +1,19 @@
 //! Answers repeated queries, for live views.
 //!
 //! Owns: updating a cached partial with the changes since the last time, or reading everything again.
-//! Does not own: the cache (`partial_cache`), reading everything (`with_history`), events after a position (`tidemark_model::data::bucket`).
+//! Does not own: the cache (`partial_cache`), reading everything (`read`), events after a position (`tidemark_model::data::bucket`).
 //!
 //! The cache has the node's part of the answer without truncation: all rows of closed buckets and history, and of open buckets up to a
 //! position. While the same buckets are closed and there are no new commits, the cached rows and the events after the positions are the current
 //! part. Otherwise everything is read and cached again. Visitors of the last five minutes
 //! change with time, so they are read each time.
 
-use super::partial_cache::{CacheBasis, CacheEntry, CacheKey, CachedPartial};
-use super::read_pass::ReadPass;
+use super::partial_cache::{CacheBasis, CacheEntry, CacheKey, CachedPartial, merge_active};
+use super::read::ShardViews;
+
 use super::{NodePartial, QueryExecutor, QueryRefused};
-use crate::query_context::{QueryContext, ScanMode};
+use crate::query_context::QueryContext;
+use crate::read_pass::ReadPass;
 use crate::shard::ShardHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,7 +63,8 @@ impl QueryExecutor {
             // The query has too many rows without truncation, but not with it.
             entry.is_too_large.store(true, Ordering::Relaxed);
         }
-        let part = self.part(&shards, &query, &scan_context, now).await?;
+        let ctx = Arc::new(self.query_context(&query, &scan_context, now));
+        let part = self.part(&shards, ctx).await?;
         self.metrics.query_answered();
         Ok(LivePartial { part, version: 0, is_unchanged: false })
     }
@@ -130,11 +133,14 @@ impl QueryExecutor {
         }
         let known = cached.basis.shards.iter();
         let positions = known.map(|(&shard, basis)| (shard, Arc::clone(&basis.positions))).collect();
-        let (answered, views) = self.views_of(shards, ctx, ScanMode::Live(Arc::new(positions))).await;
+        let (answered, views) = self.views_of(shards, ctx, &ReadPass::Live(Arc::new(positions))).await;
         if answered.len() != shards.len() || ctx.is_outdated.load(Ordering::Relaxed) {
             return None;
         }
-        let (changes, active) = cached.basis.advance(&answered, views)?;
+        let views = ShardViews { answered, views };
+        let filter = Arc::new(views.shard_filter(ctx));
+        let (changes, mut active) = cached.basis.advance(&views.answered, views.views)?;
+        merge_active(&mut active, self.active_in_tables(ctx, &filter).await);
         if changes.is_empty() {
             return Some((cached, active));
         }
@@ -155,8 +161,7 @@ impl QueryExecutor {
         shards: &[ShardHandle],
         ctx: Arc<QueryContext>,
     ) -> Result<FullRead, QueryRefused> {
-        let mode = ScanMode::Live(Arc::default());
-        let read = self.read(shards.to_vec(), ctx, ReadPass::Live(mode)).await?;
+        let read = self.read(shards, Arc::clone(&ctx), ReadPass::Live(Arc::default())).await?;
         let mut bases = BTreeMap::new();
         bases.extend(read.bases);
         let (result, committed) = (read.scanned, read.committed);
@@ -166,8 +171,8 @@ impl QueryExecutor {
             if let Some(active) = read.active {
                 part.partial.merge(&active.partial);
             }
-            if read.query.has_shard_local_groups() {
-                part.partial.truncate_to_limit(&read.query);
+            if ctx.query.has_shard_local_groups() {
+                part.partial.truncate_to_limit(&ctx.query);
             }
             part.partial = part.partial.checked()?;
             return Ok(FullRead::Incomplete(part));

@@ -3,18 +3,18 @@
 use super::{QueryExecutor, TRIES};
 use crate::commit_snapshot::CommitSnapshot;
 use crate::history::HistoryError;
-use crate::segment_selection::{select_segments, shard_filter};
+use crate::segment_selection::select_segments;
 use crate::shard::{ShardError, ShardHandle};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
-use tidemark_history::reader::{ReadError, ScanRequest};
+use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardId;
+
 use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
@@ -55,8 +55,7 @@ impl QueryExecutor {
                     ..v1::Query::default()
                 };
                 if let Ok(query) = Query::parse(&question, schema, EventTime::MAX) {
-                    let owned: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
-                    let keep = shard_filter(&owned, std::iter::empty());
+                    let keep = all_of(shards);
                     let found = select_segments(&query, schema, history, &BTreeSet::new(), &keep);
                     gaps.extend(found.gaps);
                     let reads = found.segments.into_iter().map(|source| {
@@ -93,16 +92,13 @@ impl QueryExecutor {
         from: BucketStart,
         to: BucketStart,
     ) -> Result<(Arc<CommitSnapshot>, Vec<(BucketStart, String, SiteFacts)>), ShardError> {
-        let mut tries = 0;
-        loop {
-            tries += 1;
+        for _ in 0..TRIES {
+            let pause = self.history.hand_over.pause().await;
             let committed = self.history.committed();
             let asked =
                 shards.iter().map(|shard| shard.receipts(from, to, Arc::clone(&committed), self.timeout));
-            let receipts: Vec<_> = match join_all(asked).await.into_iter().collect::<Result<_, _>>() {
-                Err(ShardError::Outdated) if tries < TRIES => continue,
-                receipts => receipts?,
-            };
+            let receipts: Vec<_> = join_all(asked).await.into_iter().collect::<Result<_, _>>()?;
+            drop(pause);
             let unknown: BTreeSet<DayStart> =
                 receipts.iter().filter_map(|receipts| receipts.as_ref().err()).flatten().copied().collect();
             if unknown.is_empty() {
@@ -117,6 +113,7 @@ impl QueryExecutor {
                 }
             }
         }
+        Err(ShardError::Outdated)
     }
 
     /// Returns the distinct values of dimensions in committed segments of these shards.
@@ -125,10 +122,9 @@ impl QueryExecutor {
         shards: &[ShardHandle],
         of: &Arc<Vec<DimensionOfBucket>>,
     ) -> Result<Vec<BottomKSketch>, ReadError> {
-        let committed = self.history.committed();
+        let committed = self.history.committed_after_hand_over().await;
         let Some(history) = committed.history() else { return Ok(vec![BottomKSketch::default(); of.len()]) };
-        let owned: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
-        let keep = shard_filter(&owned, std::iter::empty());
+        let keep = all_of(shards);
         let mut wants: BTreeMap<(DayStart, &str), Wanted<'_>> = BTreeMap::new();
         for of in of.iter() {
             let (buckets, dimensions) = wants.entry((DayStart::of(of.bucket), &of.site)).or_default();
@@ -172,6 +168,11 @@ impl QueryExecutor {
         }
         Ok(all)
     }
+}
+
+/// Returns a filter for everything that is committed of these shards.
+fn all_of(shards: &[ShardHandle]) -> ShardFilter {
+    ShardFilter { shards: shards.iter().map(ShardHandle::id).collect(), ..ShardFilter::default() }
 }
 
 fn add(receipts: &mut Receipts, rollup: &Bucket, from: BucketStart, to: BucketStart) {

@@ -42,9 +42,9 @@ impl Actor for ShardActor {
         match message {
             // These messages may wait for the disk, which they do without the lock.
             ShardMsg::Restore => shard.restore().await?,
-            ShardMsg::View { ctx, mode, reply } => {
+            ShardMsg::View { ctx, pass, reply } => {
                 if !reply.is_closed() {
-                    let _ = reply.send(shard.view(&ctx, &mode).await?);
+                    let _ = reply.send(shard.view(&ctx, &pass).await?);
                 }
             }
             ShardMsg::Receipts { from, to, committed, reply } => {
@@ -70,6 +70,7 @@ fn handle(message: ShardMsg, state: &mut ShardState) {
         ShardMsg::Usage { by_site_from, reply } => _ = reply.send(state.usage(by_site_from)),
         ShardMsg::BucketToFlush { bucket, reply } => _ = reply.send(state.bucket_to_flush(bucket)),
         ShardMsg::ReturnDuplicates { bucket, by_site } => state.return_duplicates(bucket, by_site),
+
         ShardMsg::Evict { eviction, reply } => {
             state.evict(eviction);
             let _ = reply.send(());

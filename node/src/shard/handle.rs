@@ -6,16 +6,21 @@ use super::ack_collector::ApplyReply;
 use super::error::ShardError;
 use super::message::{BucketToFlush, Eviction, Receipts, ShardMsg, ShardUsage, ShardView};
 use super::shared::SharedShard;
+use super::state::commits::CommitChange;
 use super::write_targets::WriteTargets;
 use crate::admission::Permit;
+use crate::closed_tables::ClosedTables;
 use crate::commit_snapshot::CommitSnapshot;
-use crate::query_context::{QueryContext, ScanMode};
+use crate::query_context::QueryContext;
+use crate::read_pass::ReadPass;
 use ractor::rpc::CallResult;
 use ractor::{ActorRef, RpcReplyPort};
 use std::collections::BTreeMap;
+
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
+
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
@@ -105,19 +110,29 @@ impl ShardHandle {
     pub async fn view(
         &self,
         ctx: Arc<QueryContext>,
-        mode: ScanMode,
+        pass: ReadPass,
         timeout: Duration,
     ) -> Result<ShardView, ShardError> {
-        self.call(timeout, |reply| ShardMsg::View { ctx, mode, reply }).await?
+        self.call(timeout, |reply| ShardMsg::View { ctx, pass, reply }).await?
     }
 
     /// Like [`view`](Self::view), but on this thread; `None` if the actor must do work first.
-    pub fn try_view(&self, ctx: &QueryContext, mode: &ScanMode) -> Option<ShardView> {
-        let shard = match &*self.actor.borrow() {
-            ActorState::Up { shard, .. } => shard.clone(),
-            ActorState::Down => return None,
-        };
-        shard.try_view(ctx, mode)
+    pub fn try_view(&self, ctx: &QueryContext, pass: &ReadPass) -> Option<ShardView> {
+        self.shared()?.try_view(ctx, pass)
+    }
+
+    /// Takes over new commits, and moves the buckets that they cover to the tables. Runs on this thread.
+    pub(crate) fn hand_over(&self, change: CommitChange<'_>, tables: &mut ClosedTables) {
+        if let Some(shard) = self.shared() {
+            shard.hand_over(change, tables);
+        }
+    }
+
+    fn shared(&self) -> Option<SharedShard> {
+        match &*self.actor.borrow() {
+            ActorState::Up { shard, .. } => Some(shard.clone()),
+            ActorState::Down => None,
+        }
     }
 
     /// Returns the distinct values of these dimensions.

@@ -5,8 +5,9 @@ use super::error::ShardError;
 use super::write_targets::WriteTargets;
 use crate::admission::Permit;
 use crate::commit_snapshot::CommitSnapshot;
-use crate::query_context::{OpenPositions, QueryContext, ScanMode};
+use crate::query_context::{OpenPositions, QueryContext};
 use crate::quotas::SiteUsage;
+use crate::read_pass::ReadPass;
 use ractor::RpcReplyPort;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub(super) enum ShardMsg {
     /// Loads the shard into memory: this node owns it again.
     Restore,
     /// Returns the shard as a query sees it. Sent if the shard could not be read directly.
-    View { ctx: Arc<QueryContext>, mode: ScanMode, reply: RpcReplyPort<Result<ShardView, ShardError>> },
+    View { ctx: Arc<QueryContext>, pass: ReadPass, reply: RpcReplyPort<Result<ShardView, ShardError>> },
     /// Returns the distinct values of some dimensions.
     TakeCensus { of: Arc<Vec<DimensionOfBucket>>, reply: RpcReplyPort<Vec<BottomKSketch>> },
     /// Returns the sites that have events.
@@ -70,7 +71,7 @@ pub struct ShardView {
     pub first_open: Option<BucketStart>,
     /// Closed buckets of the query that were not scanned, oldest first. They are immutable.
     pub closed: Vec<Arc<Bucket>>,
-    /// Partly committed buckets that memory has completely: the query does not read their commits.
+    /// Partly committed buckets that the shard and the tables together have completely: the query does not read their commits.
     pub complete: Vec<BucketStart>,
     /// Evicted buckets with uncommitted blocks: only the journal has these blocks.
     pub journal_only: Vec<BucketStart>,
@@ -116,7 +117,7 @@ pub struct BucketToFlush {
 /// Buckets that may leave memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Eviction {
-    /// Evicts fully committed buckets before this one.
+    /// Evicts the closed tables of buckets before this one.
     pub committed_before: BucketStart,
     /// Evicts buckets before this one even if only the journal has their blocks.
     pub any_before: BucketStart,

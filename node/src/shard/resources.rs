@@ -8,7 +8,7 @@ use crate::quarantine::Quarantine;
 use crate::routing::ShardRouting;
 use crate::unreadable::UnreadableBlocks;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+
 use tidemark_journal::Journal;
 use tidemark_model::data::shard::{ScratchPool, ShardRules};
 use tidemark_model::data::sharding::ShardId;
@@ -33,8 +33,6 @@ pub struct ShardResources {
     pub planted: Planted,
     /// Limits concurrent rebuilds to one per core.
     pub rebuild_slots: Semaphore,
-    /// Evicted buckets with uncommitted blocks, in all shards. After a shard failed the number may be too high, but never too low.
-    pub journal_only_buckets: AtomicUsize,
     /// Blocks that the shards lack because the journal cannot read them.
     pub(crate) unreadable: UnreadableBlocks,
     /// Limits log messages about unreadable blocks.

@@ -15,11 +15,16 @@ use super::message::{Receipts, ShardView};
 use super::read_preferring_lock::ReadPreferringLock;
 use super::resources::ShardResources;
 use super::state::ShardState;
-use super::state::view::{PartlyCommittedBucket, ViewError};
+use super::state::commits::CommitChange;
+use super::state::view::ViewError;
+use crate::closed_tables::ClosedTables;
 use crate::commit_snapshot::CommitSnapshot;
-use crate::query_context::{QueryContext, ScanMode};
+use crate::query_context::QueryContext;
+use crate::read_pass::ReadPass;
 use crate::rebuild::{RebuiltShard, UncommittedBlocks, rebuild_shard, uncommitted_blocks, wait_for_journal};
+
 use std::sync::Arc;
+
 use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -60,9 +65,15 @@ impl SharedShard {
     }
 
     /// Returns the shard as a query sees it; `None` if its actor must do work first.
-    pub(super) fn try_view(&self, ctx: &QueryContext, mode: &ScanMode) -> Option<ShardView> {
+    pub(super) fn try_view(&self, ctx: &QueryContext, pass: &ReadPass) -> Option<ShardView> {
         let held = self.0.read();
-        (!held.is_poisoned).then(|| held.state.try_view(ctx, mode))?
+        (!held.is_poisoned).then(|| held.state.try_view(ctx, pass))?
+    }
+
+    /// Takes over new commits, and moves the buckets that they cover to the tables.
+    pub(super) fn hand_over(&self, change: CommitChange<'_>, tables: &mut ClosedTables) {
+        // The successor of a poisoned shard is built from the commits.
+        let _ = self.update(|state| state.hand_over(change, tables));
     }
 
     /// Rebuilds the shard from the journal and the known commits.
@@ -101,36 +112,25 @@ impl SharedShard {
     pub(super) async fn view(
         &self,
         ctx: &QueryContext,
-        mode: &ScanMode,
+        pass: &ReadPass,
     ) -> Result<Result<ShardView, ShardError>, Poisoned> {
+        self.update(ShardState::catch_up)?;
         loop {
-            match self.update(|state| state.view(ctx, mode))? {
+            match self.update(|state| state.view(ctx, pass))? {
                 Ok(view) => return Ok(Ok(view)),
                 Err(ViewError::NotOwned) => return Ok(Err(ShardError::NotOwned)),
-                Err(ViewError::PartlyCommitted(bucket)) => {
-                    self.drop_committed(bucket, ctx.committed.version()).await?;
-                }
+                Err(ViewError::PartlyCommitted(bucket)) => self.drop_committed(bucket).await?,
             }
         }
     }
 
     /// Rebuilds a bucket from its uncommitted blocks. The actor counts nothing meanwhile; queries can read the other buckets.
-    ///
-    /// Changes nothing if there are newer commits than `version` by then: the journal may lack the blocks that they cover.
-    async fn drop_committed(
-        &self,
-        PartlyCommittedBucket { bucket, covered }: PartlyCommittedBucket,
-        version: u64,
-    ) -> Result<(), Poisoned> {
+    async fn drop_committed(&self, bucket: BucketStart) -> Result<(), Poisoned> {
         let (id, resources) = self.resources();
         wait_for_journal(&resources, id).await;
-        let of = Arc::clone(&resources);
-        let uncommitted = work::run(move || uncommitted_blocks(&of, id, bucket, &covered)).await;
-        let is_outdated = resources.committed.borrow().version() > version;
-        match is_outdated {
-            true => Ok(()),
-            false => self.update(|state| state.drop_committed(bucket, &uncommitted, version)),
-        }
+        let covered = self.0.read().state.committed_blocks_of(bucket);
+        let uncommitted = work::run(move || uncommitted_blocks(&resources, id, bucket, &covered)).await;
+        self.update(|state| state.drop_committed(bucket, &uncommitted))
     }
 
     /// Returns the receipts of uncommitted blocks in these buckets.
@@ -140,6 +140,7 @@ impl SharedShard {
         to: BucketStart,
         committed: &CommitSnapshot,
     ) -> Result<Result<Receipts, ShardError>, Poisoned> {
+        self.update(ShardState::catch_up)?;
         let in_memory = match self.update(|state| state.receipts(from, to, committed))? {
             Ok(in_memory) => in_memory,
             Err(days) => return Ok(Ok(Err(days))),
@@ -150,9 +151,6 @@ impl SharedShard {
             buckets.iter().map(|(bucket, covered)| uncommitted_blocks(&of, id, *bucket, covered)).collect()
         };
         let of_journal = if in_memory.journal_only.is_empty() { Vec::new() } else { work::run(read).await };
-        if !of_journal.is_empty() && resources.committed.borrow().version() > committed.version() {
-            return Ok(Err(ShardError::Outdated));
-        }
         if of_journal.iter().any(|of| !of.unreadable.is_empty()) {
             return Ok(Err(ShardError::Unreadable));
         }

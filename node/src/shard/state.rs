@@ -1,7 +1,7 @@
 //! State of a shard, and the changes that its actor makes.
 //!
-//! Owns: counting blocks and journaling them, the buckets in memory, and their relation to commits.
-//! Does not own: messages (`actor`), flushing (`crate::flush`).
+//! Owns: counting blocks and journaling them, and the buckets in memory.
+//! Does not own: messages (`actor`), the relation of buckets to commits (`commits`), flushing (`crate::flush`).
 //!
 //! Invariants:
 //! * A block is acknowledged only if the journal has it, or commits cover it.
@@ -10,6 +10,7 @@
 //!   soon. Until then it keeps its counts: the block was never acknowledged, and counts once if it is sent again.
 //! * A bucket that is evicted before its commit receives no further counts until commits cover it: the journal has all its blocks.
 
+pub(super) mod commits;
 mod receipts;
 pub(super) mod view;
 
@@ -19,10 +20,12 @@ use super::message::{BucketToFlush, Eviction, ShardUsage};
 use super::resources::ShardResources;
 use super::write_targets::WriteTargets;
 use crate::admission::Permit;
+use crate::commit_snapshot::CommitSnapshot;
 use crate::metrics::NodeMeter;
 use crate::planted::Bug;
 use crate::quotas::SiteUsage;
 use crate::rebuild::RebuiltShard;
+use commits::PartlyCommitted;
 use ractor::RpcReplyPort;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,7 +56,11 @@ pub(super) struct ShardState {
     bucket_sizes: BTreeMap<BucketStart, (usize, u64)>,
     /// Evicted buckets with uncommitted blocks: only the journal has these blocks.
     journal_only: BTreeSet<BucketStart>,
-    /// Version of the commits at the last eviction. A query that knows older commits would miss the evicted buckets.
+    /// Commits that the buckets were compared with, without tables.
+    commits: Arc<CommitSnapshot>,
+    /// Buckets of which these commits may cover blocks. They cover none of the others.
+    partly_committed_buckets: BTreeMap<BucketStart, PartlyCommitted>,
+    /// Version of the commits at the last change of these buckets. A query that knows older commits would miss events, or count them twice.
     min_commit_version: u64,
     /// Counted blocks that the journal failed to store.
     lost_blocks: Arc<AtomicU64>,
@@ -92,6 +99,8 @@ impl ShardState {
             is_rebuilding: true,
             bucket_sizes: BTreeMap::new(),
             journal_only: BTreeSet::new(),
+            commits: Arc::default(),
+            partly_committed_buckets: BTreeMap::new(),
             min_commit_version: 0,
             lost_blocks: Arc::default(),
             handled_lost_blocks: 0,
@@ -205,9 +214,13 @@ impl ShardState {
         quarantine.end();
         let mut applied = applied?;
         self.resources.unreadable.counted(id);
-        let is_elsewhere = |start: &&BucketStart| self.is_released || self.journal_only.contains(start);
-        for start in applied.buckets.iter().filter(is_elsewhere) {
-            self.shard.forget(*start);
+        for &start in &applied.buckets {
+            if self.is_released || self.journal_only.contains(&start) {
+                self.forget(start);
+            }
+        }
+        if applied.counted > 0 || !applied.repeated {
+            self.check_counted(id, &applied.buckets);
         }
         let is_repeated = applied.repeated && applied.counted == 0;
         if applied.repeated && self.is_committed(id, &applied.buckets)
@@ -261,10 +274,20 @@ impl ShardState {
     /// Drops all buckets from memory. Their blocks stay known, and stay in the journal until commits cover them.
     pub(super) fn release(&mut self) {
         self.is_released = true;
-        let starts: Vec<BucketStart> = self.shard.buckets().map(|bucket| bucket.start()).collect();
-        starts.into_iter().for_each(|start| _ = self.shard.forget(start));
-        self.resources.journal_only_buckets.fetch_sub(self.journal_only.len(), Ordering::Relaxed);
+        for start in self.bucket_starts() {
+            self.forget(start);
+        }
         self.journal_only.clear();
+    }
+
+    fn bucket_starts(&self) -> Vec<BucketStart> {
+        self.shard.buckets().map(|bucket| bucket.start()).collect()
+    }
+
+    /// Removes a bucket from the shard.
+    fn forget(&mut self, start: BucketStart) -> Option<Arc<Bucket>> {
+        self.partly_committed_buckets.remove(&start);
+        self.shard.forget(start)
     }
 
     /// Marks the shard as owned by this node again. Returns whether it must be rebuilt. Queries cannot read it until then.
@@ -305,7 +328,7 @@ impl ShardState {
 
     /// Replaces the shard by the rebuilt one.
     pub(super) fn finish_rebuild(&mut self, RebuiltShard { shard, unreadable }: RebuiltShard) {
-        self.resources.journal_only_buckets.fetch_sub(self.journal_only.len(), Ordering::Relaxed);
+        self.partly_committed_buckets.clear();
         self.journal_only.clear();
         self.resources.unreadable.forget(self.shard.id());
         if !unreadable.is_empty() {
@@ -314,8 +337,9 @@ impl ShardState {
         self.shard = shard;
         self.is_rebuilding = false;
         self.refresh_committed();
+        self.compare_all_with_commits();
         // The rebuilt shard lacks what commits cover, so queries must know these commits.
-        self.min_commit_version = self.resources.committed.borrow().version();
+        self.min_commit_version = self.commits.version();
         if self.is_released {
             self.release();
         }
@@ -394,31 +418,18 @@ impl ShardState {
             self.resources.rules.times.dedup_window(),
             Coverage::default,
         );
-        let committed = Arc::clone(&self.resources.committed.borrow());
-        let covered = |bucket: &Bucket| {
-            let coverage = committed.coverage(bucket.start(), id);
-            coverage
-                .is_ok_and(|coverage| coverage.is_some_and(|coverage| coverage.includes(bucket.coverage())))
-        };
-        let before = self.journal_only.len();
-        let last = eviction.committed_before.max(eviction.any_before);
-        let old: Vec<Arc<Bucket>> =
-            self.shard.buckets().take_while(|bucket| bucket.start() < last).cloned().collect();
-        for bucket in old {
-            let start = bucket.start();
-            if start < eviction.committed_before && covered(&bucket) {
-                self.shard.forget(start);
-                self.min_commit_version = committed.version();
-            } else if start < eviction.any_before {
-                self.shard.forget(start);
-                self.journal_only.insert(start);
-            }
+        for start in self.bucket_starts().into_iter().take_while(|&start| start < eviction.any_before) {
+            self.forget(start);
+            self.journal_only.insert(start);
         }
-        // Buckets without uncommitted blocks are answered by commits.
+        // Buckets without uncommitted blocks are answered by commits, which queries must know.
         let journal = &self.resources.journal;
+        let before = self.journal_only.len();
         self.journal_only.retain(|&start| !journal.blocks_of(id, start).is_empty());
-        self.resources.journal_only_buckets.fetch_add(self.journal_only.len(), Ordering::Relaxed);
-        self.resources.journal_only_buckets.fetch_sub(before, Ordering::Relaxed);
+        if self.journal_only.len() < before {
+            self.min_commit_version =
+                self.min_commit_version.max(self.resources.committed.borrow().version());
+        }
     }
 }
 

@@ -2,9 +2,9 @@
 
 mod active;
 mod owners;
+mod passes;
 mod priority;
 mod test_cluster;
-mod two_passes;
 
 use crate::quarantine::Quarantine;
 use bytes::Bytes;

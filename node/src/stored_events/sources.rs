@@ -9,10 +9,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::catalog::DayHistory;
 use tidemark_history::hand_on::{RawSegment, raw_segments_of};
+use tidemark_history::segment::FlushId;
 use tidemark_journal::{Entry, Journal};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::SiteSelection;
 use tidemark_model::query::event_search::EventSearch;
+use tidemark_proto::v1;
 
 /// Part of a bucket's events.
 pub(super) enum EventSource {
@@ -22,9 +24,13 @@ pub(super) enum EventSource {
     Segment(CommittedSegment),
 }
 
-/// Raw segment with facts of its commit.
+/// Table or raw segment, with facts of its commits.
 pub(super) struct CommittedSegment {
-    pub(super) raw: RawSegment,
+    pub(super) segment: v1::Segment,
+    /// Its flushes in the range of the search, each with the number of its commit.
+    pub(super) flushes: BTreeMap<FlushId, u64>,
+    /// Newest bucket of these flushes.
+    pub(super) bucket: BucketStart,
     /// 0 if a replacement has taken the commit's place.
     pub(super) committed_at_ms: i64,
 }
@@ -92,7 +98,7 @@ impl EventSource {
     fn bucket(&self) -> BucketStart {
         match self {
             Self::Journal { bucket, .. } => *bucket,
-            Self::Segment(segment) => segment.raw.name.bucket,
+            Self::Segment(segment) => segment.bucket,
         }
     }
 }
@@ -104,20 +110,28 @@ fn is_in_range(search: &EventSearch, bucket: BucketStart) -> bool {
 }
 
 fn segments_of(day: &DayHistory, search: &EventSearch) -> Vec<CommittedSegment> {
-    let in_range = raw_segments_of(day).into_iter().filter(|raw| is_in_range(search, raw.name.bucket));
-    let segments = in_range.filter_map(|raw| {
-        let commits = day.bucket(raw.name.bucket).commits;
-        let commit = commits.iter().find(|commit| commit.number() == raw.commit).map(|of| of.message());
+    let mut by_path: BTreeMap<String, CommittedSegment> = BTreeMap::new();
+    for RawSegment { name, segment, commit: number } in raw_segments_of(day) {
+        let commits = day.bucket(name.bucket).commits;
+        let commit = commits.iter().find(|commit| commit.number() == number).map(|commit| commit.message());
         let has_site = match (&search.site, commit) {
             (SiteSelection::One(site), Some(commit)) => {
                 commit.sites.is_empty() || commit.sites.contains(site)
             }
             _ => true,
         };
-        let committed_at_ms = commit.map_or(0, |commit| commit.committed_at_ms);
-        has_site.then_some(CommittedSegment { raw, committed_at_ms })
-    });
-    segments.collect()
+        if has_site && is_in_range(search, name.bucket) {
+            let source = by_path.entry(segment.path.clone()).or_insert_with(|| CommittedSegment {
+                segment,
+                flushes: BTreeMap::new(),
+                bucket: name.bucket,
+                committed_at_ms: commit.map_or(0, |commit| commit.committed_at_ms),
+            });
+            source.flushes.insert((name.bucket, name.attempt), number);
+            source.bucket = source.bucket.max(name.bucket);
+        }
+    }
+    by_path.into_values().collect()
 }
 
 /// Returns the last bucket of the range whose raw events have expired.

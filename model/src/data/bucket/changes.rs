@@ -58,7 +58,7 @@ impl Bucket {
     }
 
     /// Returns the id of a site, or all without a name.
-    fn ids_of(&self, site: Option<&str>) -> Vec<u32> {
+    pub(super) fn ids_of(&self, site: Option<&str>) -> Vec<u32> {
         match site {
             Some(name) => self.site_names.find(name).into_iter().collect(),
             None => (0..self.sites.len() as u32).collect(),

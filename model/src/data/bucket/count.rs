@@ -10,6 +10,7 @@ use super::{Bucket, SPECIAL_IDS};
 use crate::data::active::{MAX_DELAY, interval_of};
 use crate::data::block::{DecodedBlock, DimensionColumn};
 use crate::data::cardinality::{OTHER_ID, UNSET_ID};
+use crate::data::checksum::EventsChecksum;
 use crate::data::dictionary::prefetch;
 use crate::data::event::{MAX_DIMENSION_BYTES, OTHER_REQUEST};
 use crate::data::table::Cells;
@@ -66,6 +67,7 @@ impl Bucket {
             }
         }
         self.append(block, events, scratch);
+        self.checksum += EventsChecksum::of(block, events.iter().copied());
         self.add_event_facts(block, events, late, scratch);
         self.table.group_if_many(self.sites.len(), GROUP_FROM);
     }

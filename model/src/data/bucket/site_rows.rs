@@ -10,6 +10,7 @@ use crate::data::dictionary::mix;
 use crate::data::measure::unique::{PendingHashes, Unique};
 use crate::data::measure::{MeasureColumn, TargetRows};
 use crate::data::pages::SiteUrls;
+use crate::data::schema::Aggregate;
 use crate::data::table::{Cells, SiteFacts};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -34,9 +35,14 @@ impl<'a> SiteRows<'a> {
         self.rows.len()
     }
 
+    /// Returns true if there are rows.
+    pub(crate) fn has_rows(&self) -> bool {
+        self.rows.len() > 0
+    }
+
     /// Returns true if there are neither rows nor facts.
     pub(crate) fn is_empty(&self) -> bool {
-        self.len() == 0 && self.site.facts == SiteFacts::default()
+        !self.has_rows() && self.site.facts == SiteFacts::default()
     }
 
     pub(crate) fn facts(&self) -> &'a SiteFacts {
@@ -51,6 +57,26 @@ impl<'a> SiteRows<'a> {
     /// Returns the URLs of the site.
     pub(crate) fn urls(&self) -> SiteUrls<'a> {
         self.bucket.pages.of_site(self.id)
+    }
+
+    /// Returns whether each row is an event.
+    pub(crate) fn has_events(&self) -> bool {
+        matches!(self.bucket.table.cells, Cells::Events(_))
+    }
+
+    /// Returns the rows of some distinct URLs. Only events can be read that way: measures are read as a range.
+    pub(crate) fn of_urls(&self, urls: &[u32]) -> Self {
+        let rows = self.bucket.table.rows_of_urls(&self.rows, self.id, urls.iter().copied());
+        Self { rows, ..*self }
+    }
+
+    /// Returns for each row if it has one of these URLs.
+    pub(crate) fn url_mask(&self, urls: &[u32]) -> Vec<bool> {
+        let mut is_wanted = vec![false; self.urls().len()];
+        for &url in urls {
+            is_wanted[url as usize] = true;
+        }
+        self.url_ids().iter().map(|&url| is_wanted[url as usize]).collect()
     }
 
     /// Returns the id of each row's URL.
@@ -121,6 +147,10 @@ impl<'a> SiteRows<'a> {
 
     /// Returns the sum of a count or sum by URL, or zeros if the bucket lacks the measure.
     pub(crate) fn sums_by_url(&self, measure: &str) -> Vec<u64> {
+        if let Some(starts) = self.bucket.table.url_starts(self.id).filter(|_| self.counts_every_row(measure))
+        {
+            return starts.windows(2).map(|url| u64::from(url[1] - url[0])).collect();
+        }
         let mut sums = MeasureColumn::Integers(vec![0; self.urls().len()]);
         if let Some(measure) = self.bucket.schema.measure_index(measure) {
             let (urls, mut pending) = (self.url_ids(), PendingHashes::default());
@@ -130,6 +160,14 @@ impl<'a> SiteRows<'a> {
             MeasureColumn::Integers(sums) => sums,
             MeasureColumn::Uniques(_) | MeasureColumn::Distributions(_) => Vec::new(),
         }
+    }
+
+    /// Returns whether a measure is the number of events.
+    fn counts_every_row(&self, measure: &str) -> bool {
+        let schema = &self.bucket.schema;
+        schema.measure_index(measure).map(|at| &schema.measures()[at]).is_some_and(|measure| {
+            measure.aggregate == Aggregate::Count && self.bucket.kinds.iter().all(|kind| measure.counts(kind))
+        })
     }
 
     /// Returns for each row if it has a visitor who was active in the intervals from `first` on.

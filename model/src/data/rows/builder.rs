@@ -5,7 +5,9 @@
 //!
 //! Columns can be added in pieces, such as the row groups of a segment. Only one piece is needed at a time.
 
+use super::MeasuredEvents;
 use crate::data::bucket::{Bucket, BucketOrigin};
+use crate::data::column::RowSet;
 use crate::data::dictionary::mix;
 use crate::data::measure::MeasureColumn;
 use crate::data::schema::Schema;
@@ -90,8 +92,17 @@ pub struct RowColumns<'a> {
     pub urls: TextColumn<'a>,
     /// One column per dimension of the schema. The text at position 0 is empty, which means "not set".
     pub dimensions: Vec<TextColumn<'a>>,
+    /// Measures of the rows.
+    pub measures: RowMeasures<'a>,
+}
+
+/// Measures of rows, or their input.
+#[derive(Clone, Copy)]
+pub enum RowMeasures<'a> {
     /// One column per measure of the schema. Rows beyond the end of a column are empty.
-    pub measures: &'a [MeasureColumn],
+    Rows(&'a [MeasureColumn]),
+    /// Each row is an event.
+    Events(&'a MeasuredEvents),
 }
 
 /// Predicate on the bucket and shard of a row.
@@ -121,11 +132,22 @@ impl<'a> RollupBuilder<'a> {
     /// Adds rows.
     pub fn add(&mut self, rows: &RowColumns<'_>) {
         let hashes = page_hashes(rows);
+        let by_bucket = self.by_bucket(rows.buckets, |row| self.shards.shard_of(hashes[row as usize]));
+        self.load(rows, &hashes, by_bucket);
+    }
+
+    /// Adds rows without URLs, for which the filter gets these shards.
+    pub fn add_totals(&mut self, rows: &RowColumns<'_>, shards: &[ShardId]) {
+        let by_bucket = self.by_bucket(rows.buckets, |row| shards[row as usize]);
+        self.load(rows, &page_hashes(rows), by_bucket);
+    }
+
+    fn load(&mut self, rows: &RowColumns<'_>, hashes: &[u64], by_bucket: BTreeMap<BucketStart, Vec<u32>>) {
         let mut value_ids: Vec<ValueIds> =
             rows.dimensions.iter().map(|column| ValueIds::new(column.texts.text_count())).collect();
-        for (start, positions) in self.by_bucket(rows.buckets, &hashes) {
+        for (start, positions) in by_bucket {
             value_ids.iter_mut().for_each(ValueIds::clear);
-            let (hashes, value_ids) = (&hashes, &mut value_ids);
+            let value_ids = &mut value_ids;
             BucketLoader { rows, hashes, value_ids, bucket: self.bucket(start) }.add(&positions);
         }
     }
@@ -155,14 +177,18 @@ impl<'a> RollupBuilder<'a> {
     }
 
     /// Returns the positions of the included rows by bucket, ascending.
-    fn by_bucket(&self, buckets: &[BucketStart], hashes: &[u64]) -> BTreeMap<BucketStart, Vec<u32>> {
+    fn by_bucket(
+        &self,
+        buckets: &[BucketStart],
+        shard_of: impl Fn(u32) -> ShardId,
+    ) -> BTreeMap<BucketStart, Vec<u32>> {
         let mut by_bucket: BTreeMap<BucketStart, Vec<u32>> = BTreeMap::new();
         let mut row = 0;
         for run in buckets.chunk_by(|a, b| a == b) {
             let rows = row..row + run.len() as u32;
             row = rows.end;
             let counts = |&row: &u32| match self.keep {
-                Some(keep) => keep(run[0], self.shards.shard_of(hashes[row as usize])),
+                Some(keep) => keep(run[0], shard_of(row)),
                 None => true,
             };
             let mut rows = rows.filter(counts).peekable();
@@ -240,7 +266,7 @@ impl BucketLoader<'_, '_> {
     fn add_site(&mut self, name: &str, from: &[u32]) {
         let Self { rows, hashes, bucket, .. } = self;
         let site = bucket.site(name);
-        let Bucket { dictionaries, pages, table, .. } = &mut **bucket;
+        let Bucket { schema, dictionaries, pages, table, .. } = &mut **bucket;
         let pages = Arc::make_mut(pages);
         // Keys of the new rows: the URL, and the values of the dimensions that some row has.
         let used =
@@ -293,24 +319,22 @@ impl BucketLoader<'_, '_> {
             column.extend_zeros(len - before);
         }
         to.iter_mut().for_each(|row| *row += before as u32);
-        if let Cells::Measures(measures) = &mut table.cells {
-            for (mine, theirs) in measures.iter_mut().zip(rows.measures) {
-                mine.resize(len);
-                mine.merge_entries(theirs, from, &to);
+        let Cells::Measures(measures) = &mut table.cells else { return };
+        for column in measures.iter_mut() {
+            column.resize(len);
+        }
+        match rows.measures {
+            RowMeasures::Rows(theirs) => {
+                for (mine, theirs) in measures.iter_mut().zip(theirs) {
+                    mine.merge_entries(theirs, from, &to);
+                }
+            }
+            RowMeasures::Events(events) => {
+                let from = RowSet { range: 0..0, rest: from.to_vec() };
+                for (column, measure) in measures.iter_mut().zip(schema.measures()) {
+                    events.add_to(column, measure, &from, &to);
+                }
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn packed_texts_have_the_positions_at_which_they_came() {
-        let mut texts = PackedTexts::default();
-        assert_eq!(["", "a", "ä", "a"].map(|text| texts.push(text)), [0, 1, 2, 3]);
-        assert_eq!(texts.iter().collect::<Vec<_>>(), ["", "a", "ä", "a"]);
-        assert_eq!((texts.text(2), texts.text_count()), ("ä", 4));
     }
 }

@@ -4,7 +4,7 @@
 ///
 /// This is a counting sort by each column, from the last to the first. It needs no comparisons, and skips columns with a single value. An empty column
 /// stands for zeros.
-pub(super) fn order_by(columns: &[&[u32]], len: usize) -> Vec<u32> {
+pub fn order_by(columns: &[&[u32]], len: usize) -> Vec<u32> {
     let mut order: Vec<u32> = (0..len as u32).collect();
     let mut next = vec![0; len];
     for column in columns.iter().rev() {

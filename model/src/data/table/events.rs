@@ -4,7 +4,7 @@
 //! Does not own: sites, URLs and dimensions of the events (`table`).
 //!
 //! Nearly all events of five minutes differ in their URL or a dimension. Rows that add them up would save nothing, and finding a row costs more than
-//! storing an event. So events stay as they are until their bucket is written to a segment.
+//! storing an event. So events stay as they are, and queries add them up.
 
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;

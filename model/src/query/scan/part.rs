@@ -10,6 +10,7 @@ use crate::data::cardinality::ValueSet;
 use crate::data::cutoffs::DimensionOfBucket;
 use crate::data::schema::Aggregate;
 use crate::query::{Field, Filter, Query, QueryColumn, SiteSelection};
+use std::borrow::Cow;
 use std::cell::OnceCell;
 
 /// Contribution of a bucket to one step and period of the answer.
@@ -21,6 +22,13 @@ pub(super) struct Part<'a> {
     /// An earlier part of the same bucket has added its facts already.
     pub(super) has_noted_facts: bool,
     sites: OnceCell<Vec<SiteRows<'a>>>,
+}
+
+/// Rows of a site that a part includes.
+pub(super) struct SelectedRows<'s, 'a> {
+    pub(super) site: Cow<'s, SiteRows<'a>>,
+    /// By row of `site`. An empty mask includes all.
+    pub(super) mask: Vec<bool>,
 }
 
 /// Columns of the answer that a part adds to.
@@ -49,18 +57,30 @@ impl<'a> Part<'a> {
         (self.period == Period::Active) == (column.aggregate == Aggregate::Active)
     }
 
-    /// Returns whether the part includes all rows of a site, and they go to one row of the answer.
-    pub(super) fn is_whole(&self, query: &Query) -> bool {
-        self.period != Period::Active && query.reads_whole_sites()
+    /// Returns whether all selected rows of a site go to one row of the answer.
+    pub(super) fn has_one_target(&self, query: &Query) -> bool {
+        self.period != Period::Active
+            && query.group_by.iter().all(|field| *field == Field::Site)
+            && query.filters.iter().all(|filter| matches!(filter.field, Field::Site | Field::Url))
     }
 
-    /// Returns which rows of a site the part includes; empty if it includes all. Visitors who are no longer active add no row to the
-    /// answer.
-    pub(super) fn mask(&self, site: &SiteRows<'_>, query: &Query) -> Vec<bool> {
-        match self.period {
-            Period::Now | Period::Then => Vec::new(),
+    /// Returns the rows of a site that the part includes: those of `urls`, or all. Visitors who are no longer active add no row to the answer.
+    pub(super) fn select<'s, 'b>(
+        &self,
+        site: &'s SiteRows<'b>,
+        urls: Option<Vec<u32>>,
+        query: &Query,
+    ) -> SelectedRows<'s, 'b> {
+        let (site, mask) = match urls {
+            None => (Cow::Borrowed(site), Vec::new()),
+            Some(urls) if site.has_events() => (Cow::Owned(site.of_urls(&urls)), Vec::new()),
+            Some(urls) => (Cow::Borrowed(site), site.url_mask(&urls)),
+        };
+        let mask = match self.period {
+            Period::Now | Period::Then => mask,
             Period::Active => site.active(first_interval(self.bucket.start(), query.as_of)),
-        }
+        };
+        SelectedRows { site, mask }
     }
 }
 
@@ -107,7 +127,9 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
     let sites = part.sites(query);
     let facts = &mut scanned.partial.facts;
     match bucket.origin {
-        BucketOrigin::Memory => facts.rollups_from_memory += u64::from(!sites.is_empty()),
+        BucketOrigin::Memory | BucketOrigin::Closed => {
+            facts.rollups_from_memory += u64::from(!sites.is_empty());
+        }
         BucketOrigin::Segment | BucketOrigin::Day => {
             facts.rollups_from_history += u64::from(!sites.is_empty())
         }
@@ -128,9 +150,15 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
                 BucketOrigin::Memory if values.len() > u64::from(context.share) => {
                     scanned.distinct.add(of(), values.len(), true);
                 }
-                // Several segments may hold values of one dimension, so only their sum can be compared with the limit.
-                BucketOrigin::Segment if values.len() > 0 => scanned.distinct.add(of(), values.len(), false),
-                BucketOrigin::Memory | BucketOrigin::Changes | BucketOrigin::Segment | BucketOrigin::Day => {}
+                // Several parts of history may hold values of one dimension, so only their sum can be compared with the limit.
+                BucketOrigin::Closed | BucketOrigin::Segment if values.len() > 0 => {
+                    scanned.distinct.add(of(), values.len(), false);
+                }
+                BucketOrigin::Memory
+                | BucketOrigin::Changes
+                | BucketOrigin::Closed
+                | BucketOrigin::Segment
+                | BucketOrigin::Day => {}
             }
             if values.max_kept_hash().is_some()
                 || was_cut(&values, bucket.origin, query, context)
@@ -155,7 +183,7 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
 fn was_cut(values: &ValueSet, origin: BucketOrigin, query: &Query, context: &ScanContext) -> bool {
     match origin {
         // These buckets know their cutoffs.
-        BucketOrigin::Memory | BucketOrigin::Changes => false,
+        BucketOrigin::Memory | BucketOrigin::Changes | BucketOrigin::Closed => false,
         // All shards together have as many values as the limit, so some have more than their share. Filters may leave out most values.
         BucketOrigin::Segment | BucketOrigin::Day => {
             values.has_other() && (values.len() >= u64::from(context.share) || !query.filters.is_empty())
@@ -165,7 +193,7 @@ fn was_cut(values: &ValueSet, origin: BucketOrigin, query: &Query, context: &Sca
 
 #[cfg(test)]
 mod tests {
-    use super::super::rank::tests::{bucket, query};
+    use super::super::test_buckets::{bucket, query};
     use super::*;
     use crate::data::cardinality::OTHER_ID;
     use crate::data::column::Column;

@@ -1,7 +1,6 @@
 //! Context and result of scans.
 
 use crate::data::cutoffs::{CardinalityCutoffs, DistinctCounts};
-use crate::data::measure::MeasureColumn;
 use crate::query::Query;
 use crate::query::partial::Partial;
 
@@ -28,13 +27,6 @@ impl ScanResult {
     /// Empty result for `query`.
     pub fn new(query: &Query) -> Self {
         Self { partial: Partial::new(query), distinct: DistinctCounts::default() }
-    }
-
-    /// Empty result for [`scan_order`](super::scan_order).
-    pub fn new_order(query: &Query) -> Self {
-        let aggregate = &query.columns[query.order_column()].aggregate;
-        let partial = Partial::with_columns(query, vec![MeasureColumn::new(aggregate)]);
-        Self { partial, distinct: DistinctCounts::default() }
     }
 
     /// Adds the result of another scan of the same kind.

@@ -1,20 +1,20 @@
 //! Maps the rows of a site to rows of the answer.
 //!
-//! Owns: the filters and groups of a query over these rows.
-//! Does not own: the measures of the rows (`bucket`), the combinations of groups (`groups`).
+//! Owns: the filters of dimensions, and the groups of a query over these rows.
+//! Does not own: the measures of the rows (`bucket`), the combinations of groups (`groups`), filters of URLs (`urls`).
 //!
-//! A filter evaluates each distinct URL and value once. A row only looks up the results for its ids.
+//! A filter evaluates each distinct value once. A row only looks up the results for its ids.
 
 use super::groups::Groups;
 use super::result::ScanContext;
 use crate::data::bucket::SiteRows;
 use crate::data::cardinality::{OTHER_ID, UNSET_ID};
 use crate::data::dictionary::hash_text;
-use crate::data::hot_keys::{pages_of, url_of};
+use crate::data::hot_keys::url_of;
 use crate::data::measure::NO_ROW;
-use crate::data::sharding::page_hash;
+
 use crate::query::partial::Partial;
-use crate::query::{Field, Predicate, Query};
+use crate::query::{Field, Query};
 use std::borrow::Cow;
 
 /// One pass over the rows of a site.
@@ -23,15 +23,6 @@ pub(super) struct SiteScan<'a> {
     query: &'a Query,
     /// Largest hash that keeps its name, for each dimension of the bucket that the query uses.
     max_kept: Vec<Option<u64>>,
-}
-
-/// Filters on the rows of a site. An empty mask lets everything pass.
-#[derive(Debug, Default)]
-pub(super) struct Masks {
-    /// By URL.
-    pub(super) urls: Vec<bool>,
-    /// By row.
-    pub(super) rows: Vec<bool>,
 }
 
 impl<'a> SiteScan<'a> {
@@ -47,16 +38,12 @@ impl<'a> SiteScan<'a> {
         Self { site, query, max_kept }
     }
 
-    /// Returns the result of `resolve` for each row, or [`NO_ROW`] if a filter or mask excludes it. `resolve` gets the URL, if the
-    /// query groups by it, and the grouped values. It is called once for each combination of them.
-    pub(super) fn rows(&self, masks: &Masks, mut resolve: impl FnMut(u32, &[u32]) -> u32) -> Vec<u32> {
+    /// Returns the result of `resolve` for each row, or [`NO_ROW`] if a filter of dimensions or `mask` excludes it. An empty mask excludes none.
+    /// `resolve` gets the URL, if the query groups by it, and the grouped values. It is called once for each combination of them.
+    pub(super) fn rows(&self, mask: &[bool], mut resolve: impl FnMut(u32, &[u32]) -> u32) -> Vec<u32> {
         let groups_url = self.query.group_by.contains(&Field::Url);
-        let urls = if groups_url || !masks.urls.is_empty() { self.site.url_ids() } else { Cow::default() };
         let mut groups = Groups::new(self.site.len());
-        groups.filter(&masks.rows);
-        if !masks.urls.is_empty() {
-            groups.filter_by(&urls, &masks.urls);
-        }
+        groups.filter(mask);
         for filter in &self.query.filters {
             let Field::Dimension(name) = &filter.field else { continue };
             match self.site.bucket.schema.dimension_index(name) {
@@ -71,7 +58,7 @@ impl<'a> SiteScan<'a> {
             }
         }
         if groups_url {
-            groups.split(&urls, self.site.urls().len());
+            groups.split(&self.site.url_ids(), self.site.urls().len());
         }
         for field in &self.query.group_by {
             let Field::Dimension(name) = field else { continue };
@@ -95,34 +82,6 @@ impl<'a> SiteScan<'a> {
             None => ids,
             Some(_) => ids.iter().map(|&id| self.folded(dimension, id)).collect(),
         }
-    }
-
-    /// Returns whether each URL passes the filters and can have a row in `out`; empty if every URL can.
-    pub(super) fn url_mask(&self, out: Option<&Partial>) -> Vec<bool> {
-        let url_group = self.query.group_by.iter().position(|field| *field == Field::Url);
-        let wanted = url_group.and_then(|group| out?.only_values(group));
-        if let Some(wanted) = wanted.filter(|wanted| wanted.len() < self.site.urls().len()) {
-            // Looks up the few wanted names among those of the site, instead of the reverse.
-            let mut mask = vec![false; self.site.urls().len()];
-            let find = |page: &str| self.site.urls().find(page, page_hash(self.site.name, page));
-            match self.site.urls().may_have_salts() {
-                false => wanted.iter().filter_map(find).for_each(|id| mask[id as usize] = true),
-                true => {
-                    let pages = wanted.iter().flat_map(pages_of);
-                    pages.filter_map(|page| find(&page)).for_each(|id| mask[id as usize] = true);
-                }
-            }
-            return mask;
-        }
-        let filters: Vec<&Predicate> = self.predicates_of(&Field::Url).collect();
-        if filters.is_empty() {
-            return Vec::new();
-        }
-        self.site.urls().iter().map(|page| filters.iter().all(|test| test.passes(url_of(page)))).collect()
-    }
-
-    fn predicates_of<'b>(&'b self, field: &'b Field) -> impl Iterator<Item = &'b Predicate> {
-        self.query.filters.iter().filter(move |filter| filter.field == *field).map(|filter| &filter.predicate)
     }
 
     /// Returns the id under which a value counts: its own, or that of `(other)`.

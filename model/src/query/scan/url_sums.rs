@@ -1,26 +1,26 @@
 //! Top URLs of one site over rollups that are read one after another.
 //!
 //! Owns: the sum of each URL and time step so far, and the limit on their number.
-//! Does not own: the same over rollups that are all in memory (`rank`), the other measures of the top URLs
-//! ([`scan_winners`](super::scan_winners)).
+//! Does not own: the other measures of the top URLs ([`scan_winners`](super::scan_winners)).
 //!
-//! `rank` keeps the tables that it reads, and so needs to read no names. This module copies each name once, so that the tables
-//! can be dropped. Its memory grows with the URLs, not with the rows. URLs are partitioned by hash, so that several threads can
-//! add at once, and each of them works on data that fits into its caches.
+//! Each name is copied once, so that the tables can be dropped. The memory grows with the URLs, not with the rows. URLs are partitioned by hash, so that
+//! several threads can add at once, and each of them works on data that fits into its caches.
 
-use super::part::{Part, Period, note_facts, parts_of};
-use super::rank;
+use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
-use super::rows::{Masks, SiteScan};
+use super::rows::SiteScan;
+use super::urls::wanted_urls;
 use crate::data::bucket::{Bucket, SiteRows};
 use crate::data::dictionary::id_index::IdIndex;
 use crate::data::dictionary::mix;
 use crate::data::hot_keys::{salted_urls, unsalted_url};
 use crate::data::measure::unique::PendingHashes;
 use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
+use crate::data::schema::Aggregate;
 use crate::data::sharding::page_hash;
-use crate::query::Query;
 use crate::query::partial::{ASK_FOR_LESS, Partial, select_top};
+use crate::query::scan::order_query;
+use crate::query::{Field, Query, SiteSelection};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -101,7 +101,7 @@ impl UrlSums {
 
     /// Adds the result of [`scan_order_untruncated`](super::scan_order_untruncated). Returns its facts.
     pub fn add_scanned(&self, found: &ScanResult, query: &Query) -> ScanResult {
-        let site = rank::site_of(query).unwrap_or_default();
+        let site = site_of(query).unwrap_or_default();
         lock(&self.salted).extend(found.partial.salted_urls.iter().cloned());
         for (step, url, sum) in found.partial.integers() {
             let hash = hash_of(page_hash(site, url), step);
@@ -134,7 +134,7 @@ impl UrlSums {
         for part in &parts {
             part.first(query.limit, &salted, &mut steps);
         }
-        let mut winners = ScanResult::new_order(query).partial;
+        let mut winners = Partial::new(&order_query(query));
         for (step, candidates) in steps {
             let (kept, mut rest): (Vec<u32>, Vec<u32>) = (0..candidates.len() as u32)
                 .partition(|&at| !salted.is_empty() && salted.contains(candidates[at as usize].1));
@@ -223,6 +223,21 @@ impl HashPart {
     }
 }
 
+/// Returns whether a query asks for the URLs of one site, ordered by a count or sum. [`UrlSums`] can rank these.
+pub fn ranks_urls_by_sums(query: &Query) -> bool {
+    site_of(query).is_some()
+}
+
+/// Returns the site if the query asks for its URLs, ordered by a count or sum.
+fn site_of(query: &Query) -> Option<&str> {
+    let is_sum =
+        matches!(query.columns[query.order_column()].aggregate, Aggregate::Count | Aggregate::Sum(_));
+    match &query.site {
+        SiteSelection::One(site) if is_sum && query.group_by == [Field::Url] => Some(site),
+        SiteSelection::One(_) | SiteSelection::All => None,
+    }
+}
+
 fn name<'a>(urls: &[UrlSum], names: &'a str, id: u32) -> &'a str {
     let id = id as usize;
     let start = if id == 0 { 0 } else { urls[id - 1].end };
@@ -252,9 +267,8 @@ fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, context: &Scan
         let sums = if orders { site.sums_by_url(&order.name) } else { vec![0; site.urls().len()] };
         return (0..).zip(sums).map(|(page, sum)| PageSum { page, sum }).collect();
     }
-    let scan = SiteScan::new(site, query, context);
-    let masks = Masks { urls: scan.url_mask(None), rows: part.mask(site, query) };
-    let rows = scan.rows(&masks, |page, _| page);
+    let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, None), query);
+    let rows = SiteScan::new(&site, query, context).rows(&mask, |page, _| page);
     let mut is_there = vec![false; site.urls().len()];
     rows.iter().filter(|&&page| page != NO_ROW).for_each(|&page| is_there[page as usize] = true);
     let mut sums = MeasureColumn::Integers(vec![0; site.urls().len()]);
@@ -268,8 +282,10 @@ fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, context: &Scan
 
 #[cfg(test)]
 mod tests {
-    use super::super::rank::tests::{bucket, query};
+    use super::super::test_buckets::{bucket, now, query};
     use super::*;
+    use crate::data::schema::Schema;
+    use tidemark_proto::v1;
 
     fn names(sums: &UrlSums, limit: u32) -> Vec<(String, u64)> {
         let winners = sums.winners(&query(limit)).unwrap();
@@ -314,5 +330,21 @@ mod tests {
         assert_eq!(add(&[("/b", 8, 1), ("/a", 7, 1)]), Ok(()));
         assert_eq!(add(&[("/c", 9, 1)]), Err(TooManyUrls));
         assert!(sums.winners(&query(2)).is_err());
+    }
+
+    #[test]
+    fn a_url_that_is_salted_in_one_step_is_kept_in_all() {
+        let wire = v1::Query { granularity: "5m".to_owned(), ..query(1).to_wire() };
+        let query = Query::parse(&wire, &Schema::default(), now()).unwrap();
+        let (earlier, mut later) = (bucket(&[("/a", 7, 1), ("/b", 8, 5)]), bucket(&[("/a#3", 9, 2)]));
+        later.start = later.start.next();
+        let sums = UrlSums::default();
+        sums.add(&[&earlier, &later], &query, &ScanContext::default());
+        let winners = sums.winners(&query).unwrap();
+        let first = earlier.start.as_unix_seconds();
+        let of_first = winners.integers().filter(|(step, ..)| *step == first);
+        let mut urls: Vec<&str> = of_first.map(|(_, url, _)| url).collect();
+        urls.sort_unstable();
+        assert_eq!(urls, ["/a", "/b"], "other shards may have more views of it");
     }
 }

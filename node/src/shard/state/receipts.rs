@@ -10,7 +10,7 @@ use crate::shard::message::Receipts;
 use std::collections::BTreeMap;
 use tidemark_history::day::DayStart;
 use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::shard::{CommitOverlap, Shard};
+use tidemark_model::data::shard::Shard;
 use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 
@@ -26,7 +26,7 @@ pub(in crate::shard) struct ReceiptsInMemory {
 }
 
 impl ShardState {
-    /// Returns the receipts of these buckets.
+    /// Returns the receipts of these buckets. The caller must pause hand-overs.
     ///
     /// # Errors
     /// The days whose coverage must be loaded first.
@@ -48,8 +48,8 @@ impl ShardState {
                     continue;
                 }
             };
-            let remainder = self.shard.commit_overlap(start, &coverage) == CommitOverlap::Disjoint;
-            match self.shard.bucket(start).filter(|_| remainder) {
+            let is_uncommitted = !self.partly_committed_buckets.contains_key(&start);
+            match self.shard.bucket(start).filter(|_| is_uncommitted) {
                 Some(bucket) => {
                     for site in bucket.sites() {
                         let facts = bucket.facts(site).cloned().unwrap_or_default();

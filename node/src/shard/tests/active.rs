@@ -3,6 +3,7 @@
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tidemark_history::store::StoreLocation;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
@@ -49,7 +50,12 @@ async fn ask(cluster: &TestCluster, measure: &str, after: Duration) -> (u64, BTr
 #[tokio::test]
 async fn a_gap_is_reported_while_a_part_of_the_window_is_only_in_commits() {
     // The time is 22:13:20. Events of 250 seconds ago are in a bucket that has ended and is committed soon.
-    let cluster = TestCluster::of(&["a"], |config| config.settle = Duration::from_millis(100)).await;
+    let store = tempfile::tempdir().unwrap();
+    let change = |config: &mut crate::NodeConfig| {
+        config.settle = Duration::from_millis(100);
+        config.store = Some(StoreLocation::Folder(store.path().into()));
+    };
+    let cluster = TestCluster::of(&["a"], change).await;
     cluster.rows(0, vec![batch(1, visits(100, Duration::from_secs(250)))]).await;
     cluster.rows(0, vec![batch(2, visits(40, Duration::from_secs(5)))]).await;
     let now = Duration::ZERO;
@@ -79,8 +85,10 @@ async fn a_gap_is_reported_while_a_part_of_the_window_is_only_in_commits() {
     assert_eq!(ask(&cluster, "active", Duration::from_secs(55)).await, (40, BTreeSet::new()), "by itself");
     assert_eq!(ask(&cluster, "active", Duration::from_secs(310)).await, (0, BTreeSet::new()));
 
-    // After a rebuild from the journal, the shards know the previous bucket only by its commits.
-    cluster.nodes[0].shards.iter().for_each(|shard| shard.panic());
+    // A new node knows the previous bucket only by its commits.
+    drop(cluster);
+    let cluster = TestCluster::of(&["a"], change).await;
+    cluster.rows(0, vec![batch(3, visits(40, Duration::from_secs(5)))]).await;
     let gap = |minutes: u32| {
         let text = "active: some visitors of the last five minutes are only in history; complete again in";
         BTreeSet::from([format!("{text} {minutes}m")])

@@ -2,8 +2,10 @@
 
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
 use crate::admission::Admission;
+
 use crate::commit_snapshot::CommitSnapshot;
-use crate::query_context::{QueryContext, ScanMode};
+use crate::query_context::QueryContext;
+use crate::read_pass::ReadPass;
 use crate::shard::{AckCollector, ShardHandle};
 use futures::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,21 +41,23 @@ fn block(seq: u64) -> v1::Block {
 /// Returns the views that a shard has.
 async fn views(shard: &ShardHandle) -> u64 {
     let wire = v1::Query { site: "example.com".into(), from: "-2h".into(), ..v1::Query::default() };
-    let ctx = QueryContext {
+    let context = |version: u64| QueryContext {
         query: Query::parse(&wire, &Schema::default(), now()).unwrap(),
         scan_context: ScanContext::default(),
         now: now(),
-        // No commits, but a newer version than the shard has seen.
-        committed: Arc::new((0..10).fold(CommitSnapshot::default(), |committed, _| committed.loaded())),
+        committed: Arc::new((0..version).fold(CommitSnapshot::default(), |committed, _| committed.loaded())),
         days: BTreeSet::new(),
         unreadable_days: BTreeMap::new(),
+        narrows_segments: false,
         is_outdated: Arc::default(),
     };
-    let query = ctx.query.clone();
-    let view = match shard.try_view(&ctx, &ScanMode::Everything) {
-        Some(view) => view,
-        None => shard.view(Arc::new(ctx), ScanMode::Everything, PATIENCE).await.unwrap(),
-    };
+    let query = context(0).query;
+    // There are no commits. A shard answers at once for the newest version of them that it knows.
+    let view =
+        match (0..10).rev().find_map(|version| shard.try_view(&context(version), &ReadPass::Everything)) {
+            Some(view) => view,
+            None => shard.view(Arc::new(context(10)), ReadPass::Everything, PATIENCE).await.unwrap(),
+        };
     let Some(open) = view.open else { return 0 };
     let answer = answer(open.partial, &query, now());
     answer.rows.first().map_or(0, |row| match row.values[0].kind {

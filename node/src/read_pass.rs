@@ -1,76 +1,77 @@
-//! Kinds of passes over memory, journal and history.
+//! Passes of a query over its data.
 //!
-//! Owns: the scan of each rollup, and the columns and URLs of segments that it needs.
-//! Does not own: selecting the rollups (`with_history`), scanning itself (`tidemark_model::query::scan`).
+//! Owns: the scan of each kind of data, and the columns and URLs of segments that it needs.
+//! Does not own: choosing the passes (`query::passes`), selecting the data (`query::read`), scanning itself (`tidemark_model::query::scan`).
 
-use super::QueryRefused;
-use crate::query_context::{QueryContext, ScanMode};
+use crate::query_context::{OpenPositions, QueryContext};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::reader::ScanRequest;
 use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::sharding::ShardId;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{
-    DistinctCounts, ScanResult, UrlSums, scan_all, scan_winners, scan_without_active,
+    DistinctCounts, ScanResult, TooManyUrls, UrlSums, scan_all, scan_order_untruncated, scan_winners,
+    scan_without_active,
 };
 
-/// Kind of a pass.
+/// Pass over memory, journal and history.
 #[derive(Clone, Debug)]
-pub(super) enum ReadPass {
+pub enum ReadPass {
     /// All rows with all measures.
     Everything,
-    /// Everything but `active`, without truncation of days that open buckets may still add to: [`ScanMode::Live`].
-    Live(ScanMode),
     /// Sums that rank URLs.
     UrlSums(Arc<UrlSums>),
     /// All measures of these rows.
     Winners(Arc<Partial>),
+    /// Everything but `active`, for a query that is repeated while open buckets grow. Shards with a position return only the events of open buckets
+    /// after it, and the visitors of the last five minutes apart.
+    Live(Arc<BTreeMap<ShardId, Arc<OpenPositions>>>),
 }
 
 impl ReadPass {
     /// Returns the pass without results.
-    pub(super) fn without_results(&self) -> Self {
+    pub(crate) fn without_results(&self) -> Self {
         match self {
             Self::UrlSums(_) => Self::UrlSums(Arc::default()),
             Self::Everything | Self::Live(_) | Self::Winners(_) => self.clone(),
         }
     }
 
-    /// Returns the way to scan open buckets.
-    pub(super) fn open(&self) -> ScanMode {
-        match self {
-            Self::Everything => ScanMode::Everything,
-            Self::Live(pass) => pass.clone(),
-            Self::UrlSums(_) => ScanMode::Order,
-            Self::Winners(winners) => ScanMode::Winners(Arc::clone(winners)),
-        }
-    }
-
     /// Returns whether the query is repeated while open buckets grow.
-    pub(super) fn goes_on(&self) -> bool {
+    pub(crate) fn goes_on(&self) -> bool {
         matches!(self, Self::Live(_))
     }
 
-    /// Scans immutable rollups.
-    pub(super) fn scan(
+    /// Scans buckets that no longer change.
+    pub(crate) fn scan(&self, buckets: &[&Bucket], ctx: &QueryContext) -> ScanResult {
+        match self {
+            Self::UrlSums(sums) => sums.add(buckets, &ctx.query, &ctx.scan_context),
+            Self::Everything | Self::Winners(_) | Self::Live(_) => self.scan_open(buckets, ctx),
+        }
+    }
+
+    /// Scans open buckets. The view of a shard may be repeated, so the result contains everything that was found.
+    pub(crate) fn scan_open(
         &self,
         buckets: &[&Bucket],
         QueryContext { query, scan_context, .. }: &QueryContext,
     ) -> ScanResult {
         match self {
             Self::Everything => scan_all(buckets, query, scan_context),
-            // Repeated queries read active visitors apart.
-            Self::Live(_) => scan_without_active(buckets, query, scan_context),
-            Self::UrlSums(sums) => sums.add(buckets, query, scan_context),
+            Self::UrlSums(_) => scan_order_untruncated(buckets, query, scan_context),
             Self::Winners(winners) => ScanResult {
                 partial: scan_winners(buckets, winners, query, scan_context),
                 distinct: DistinctCounts::default(),
             },
+            // Repeated queries read active visitors apart.
+            Self::Live(_) => scan_without_active(buckets, query, scan_context),
         }
     }
 
     /// Merges the scans of open buckets.
-    pub(super) fn merge_open(
+    pub(crate) fn merge_open(
         &self,
         open: &[ScanResult],
         QueryContext { query, .. }: &QueryContext,
@@ -84,7 +85,7 @@ impl ReadPass {
     }
 
     /// Restricts a read of segments to the data that the pass needs.
-    pub(super) fn narrow(&self, want: &mut ScanRequest, query: &Query) {
+    pub(crate) fn narrow(&self, want: &mut ScanRequest, query: &Query) {
         match self {
             Self::Everything | Self::Live(_) => {}
             Self::UrlSums(_) => {
@@ -102,9 +103,9 @@ impl ReadPass {
     ///
     /// # Errors
     /// If the rows already exceed the limit of a node.
-    pub(super) fn check(&self) -> Result<(), QueryRefused> {
+    pub(crate) fn check(&self) -> Result<(), TooManyUrls> {
         match self {
-            Self::UrlSums(sums) => Ok(sums.check()?),
+            Self::UrlSums(sums) => sums.check(),
             Self::Everything | Self::Live(_) | Self::Winners(_) => Ok(()),
         }
     }

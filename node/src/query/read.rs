@@ -1,18 +1,18 @@
-//! Reads that need history.
+//! Reads memory, journal and history.
 //!
-//! Owns: dividing the data between memory, journal and segments, so that each block counts once; and restarting when commits change.
+//! Owns: dividing the data between them, so that each block counts once; and restarting when commits change.
 //! Does not own: selecting segments (`crate::segment_selection`), reading them (`tidemark-history`), merging pieces (`day_merger`), the
-//! kind of the read (`read_pass`).
+//! scan of each piece (`crate::read_pass`), the number of passes (`passes`).
 
 use super::day_merger::{DayMerger, ScannedPiece};
 use super::partial_cache::{ShardBasis, merge_active};
-use super::read_pass::ReadPass;
-use super::{NodePartial, QueryExecutor, QueryRefused, TRIES, refs};
+use super::{QueryExecutor, QueryRefused, TRIES};
 use crate::commit_snapshot::CommitSnapshot;
 use crate::history::HistoryError;
-use crate::query_context::{QueryContext, ScanMode};
+use crate::query_context::QueryContext;
+use crate::read_pass::ReadPass;
 use crate::rebuild::{UncommittedBlocks, build_rollup, uncommitted_blocks};
-use crate::segment_selection::{SelectedSegment, SelectedSegments, select_segments, shard_filter};
+use crate::segment_selection::{SelectedSegment, SelectedSegments, select_segments};
 use crate::shard::{ShardHandle, ShardView};
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _};
@@ -25,17 +25,17 @@ use tidemark_history::reader::{ReadError, ShardFilter};
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::Query;
-use tidemark_model::query::scan::{ScanResult, ranks_urls_by_sums};
+
+use tidemark_model::query::scan::{ScanResult, scan_active};
 use tidemark_server::telemetry::trace::{SPAN_TARGET, span_if_sampled};
 use tracing::{Instrument as _, debug_span};
 
 /// Concurrent reads of one query.
 const PARTS: usize = 16;
-/// Buckets of memory in one scan.
-const BUCKETS_AT_A_TIME: usize = 256;
+/// Maximum number of buckets of memory in one scan.
+const MOST_BUCKETS_AT_A_TIME: usize = 256;
 
-/// Attempts to read the shards. They are quick, and repeated if commits change meanwhile.
+/// Attempts to read the shards. Each further one knows newer commits, or the coverage of further days.
 const VIEWS: usize = 20;
 
 /// Views of the shards that responded.
@@ -46,9 +46,9 @@ pub(super) struct ShardViews {
 
 impl ShardViews {
     /// Returns the shards and buckets that have to be read from segments.
-    pub(super) fn shard_filter(&self) -> ShardFilter {
-        let whole = self.views.iter().map(|view| view.complete.clone());
-        shard_filter(&self.answered, self.answered.iter().copied().zip(whole))
+    pub(super) fn shard_filter(&self, ctx: &QueryContext) -> ShardFilter {
+        let complete = self.views.iter().map(|view| view.complete.as_slice());
+        ctx.shard_filter(self.answered.iter().copied().zip(complete))
     }
 }
 
@@ -61,41 +61,13 @@ enum ReadStopped {
 }
 
 impl QueryExecutor {
-    pub(super) async fn answer_with_history(
-        &self,
-        shards: Vec<ShardHandle>,
-        mut ctx: Arc<QueryContext>,
-    ) -> Result<NodePartial, QueryRefused> {
-        if let Some(cut) = self.cut(&ctx.query, shards.len())
-            && let Some(part) = self.answer_committed_in_two_passes(shards.clone(), &mut ctx, cut).await
-        {
-            return Ok(part);
-        }
-        if self.should_rank_urls_first(&ctx).await {
-            return self.answer_by_url_sums(shards, ctx).await;
-        }
-        match self.read(shards.clone(), Arc::clone(&ctx), ReadPass::Everything).await {
-            Ok(ReadResult { mut scanned, answered, query, .. }) => {
-                if query.has_shard_local_groups() {
-                    scanned.partial.truncate_to_limit(&query);
-                }
-                Ok(NodePartial { partial: scanned.partial.checked()?, distinct: scanned.distinct, answered })
-            }
-            // Memory may have many rows as well.
-            Err(QueryRefused::TooManyRows(_)) if ranks_urls_by_sums(&ctx.query) => {
-                self.answer_by_url_sums(shards, ctx).await
-            }
-            Err(refused) => Err(refused),
-        }
-    }
-
-    /// Reads memory, journal and history of these shards.
+    /// Reads these shards.
     ///
     /// # Errors
     /// If the result exceeds the limit of a node.
     pub(super) async fn read(
         &self,
-        shards: Vec<ShardHandle>,
+        shards: &[ShardHandle],
         mut ctx: Arc<QueryContext>,
         pass: ReadPass,
     ) -> Result<ReadResult, QueryRefused> {
@@ -103,15 +75,17 @@ impl QueryExecutor {
         loop {
             tries += 1;
             let pass = pass.without_results();
-            let views = self.views(&shards, &mut ctx, &pass.open()).await;
-            let keep = Arc::new(views.shard_filter());
+            let views = self.views(shards, &mut ctx, &pass).await;
+            let keep = Arc::new(views.shard_filter(&ctx));
             let schema = &self.resources.rules.schema;
             let history = ctx.committed.history();
             let mut found = match history {
                 Some(history) => select_segments(&ctx.query, schema, history, &ctx.days, &keep),
                 None => SelectedSegments::default(),
             };
-            found.narrow(|want| pass.narrow(want, &ctx.query));
+            if ctx.narrows_segments {
+                found.narrow(|want| pass.narrow(want, &ctx.query));
+            }
             let not_loaded = history.is_none().then(|| HistoryError::NotLoaded.to_string());
             let unreadable: Vec<String> = ctx.unreadable_days.values().cloned().chain(not_loaded).collect();
             let reading = ReadAttempt { ctx: &ctx, pass: &pass, is_last_try: tries == TRIES };
@@ -129,20 +103,28 @@ impl QueryExecutor {
     }
 
     /// Returns the views of the shards, after loading the coverage that they need.
-    pub(super) async fn views(
+    async fn views(
         &self,
         shards: &[ShardHandle],
         ctx: &mut Arc<QueryContext>,
-        pass: &ScanMode,
+        pass: &ReadPass,
     ) -> ShardViews {
-        for _ in 0..VIEWS {
-            let (answered, views) = self.views_of(shards, ctx, pass.clone()).await;
+        let mut unreadable_days = BTreeMap::new();
+        for attempt in 0..VIEWS {
+            // The first attempt delays no commit. The others cannot be overtaken by one.
+            let pause = if attempt == 0 { None } else { Some(self.history.hand_over.pause().await) };
+            if pause.is_some() {
+                *ctx =
+                    Arc::new(QueryContext { unreadable_days: unreadable_days.clone(), ..self.renewed(ctx) });
+            }
+            let (answered, views) = self.views_of(shards, ctx, pass).await;
+            drop(pause);
             let unknown: BTreeSet<DayStart> =
                 views.iter().flat_map(|view| view.unloaded_days.iter().copied()).collect();
             if unknown.is_empty() && !ctx.is_outdated.load(Ordering::Relaxed) {
                 return ShardViews { answered, views };
             }
-            let mut unreadable_days = ctx.unreadable_days.clone();
+
             for day in unknown {
                 let loaded = tokio::time::timeout(self.timeout / 2, self.history.load_day(day)).await;
                 let error = match loaded {
@@ -155,8 +137,6 @@ impl QueryExecutor {
                 }
                 unreadable_days.insert(day, format!("events of {day} in memory: {error}"));
             }
-            let renewed = self.query_context(&ctx.query, &ctx.scan_context, ctx.now);
-            *ctx = Arc::new(QueryContext { unreadable_days, ..renewed });
         }
         ShardViews { answered: Vec::new(), views: Vec::new() }
     }
@@ -164,7 +144,7 @@ impl QueryExecutor {
     async fn with_new_commits(&self, ctx: &QueryContext) -> Arc<QueryContext> {
         // If this fails, the next attempt finds the same commits, and the last one reports the gap.
         self.history.refresh_all().await;
-        Arc::new(self.query_context(&ctx.query, &ctx.scan_context, ctx.now))
+        Arc::new(self.renewed(ctx))
     }
 
     async fn merge(
@@ -181,11 +161,15 @@ impl QueryExecutor {
             bases.extend(view.live.as_ref().map(|live| (shard, ShardBasis::of(view, live))));
             merge_active(&mut active, view.active.take());
         }
+        if pass.goes_on() {
+            merge_active(&mut active, self.active_in_tables(ctx, &keep).await);
+        }
         // From the day of the first open bucket on, no day is complete before everything is read.
         let first_open = views.iter().filter_map(|view| view.first_open).min().map(DayStart::of);
         let unit = |day: DayStart| first_open.map_or(day, |open| day.min(open));
         let mut pieces: Vec<(DayStart, BoxFuture<'_, ReadPiece>)> = Vec::new();
         let mut closed: BTreeMap<DayStart, Vec<Arc<Bucket>>> = BTreeMap::new();
+
         let mut open = Vec::new();
         for (&shard, view) in answered.iter().zip(views) {
             open.extend(view.open);
@@ -202,10 +186,19 @@ impl QueryExecutor {
             pieces.push((day, at(day, async { Ok(ScannedPiece::memory(scan.await)) })));
         }
         for (day, buckets) in closed {
-            for part in buckets.chunks(BUCKETS_AT_A_TIME) {
+            for part in buckets.chunks(self.buckets_at_a_time(buckets.len())) {
                 let part = part.to_vec();
                 let scan = self.scan(reading, move |ctx, pass| pass.scan(&refs(&part), ctx));
                 pieces.push((day, at(day, async { Ok(ScannedPiece::memory(scan.await)) })));
+            }
+        }
+        let in_tables: Vec<BucketStart> = keep.in_memory.keys().copied().collect();
+        for of_day in in_tables.chunk_by(|a, b| unit(DayStart::of(*a)) == unit(DayStart::of(*b))) {
+            let day = unit(DayStart::of(of_day[0]));
+            for starts in of_day.chunks(self.buckets_at_a_time(of_day.len())) {
+                let tables = self.tables(starts.to_vec(), &keep);
+                let scan = self.scan(reading, move |ctx, pass| pass.scan(&refs(&tables(ctx)), ctx));
+                pieces.push((day, at(day, async { Ok(ScannedPiece::committed(scan.await)) })));
             }
         }
         for source in found.segments {
@@ -219,15 +212,56 @@ impl QueryExecutor {
         let mut read = futures::stream::iter(pieces).buffer_unordered(PARTS);
         while let Some((day, piece)) = read.next().await {
             merging = merging.add(day, piece?).await;
-            merging.check().and_then(|()| pass.check()).map_err(ReadStopped::Refused)?;
+            merging.check().map_err(ReadStopped::Refused)?;
+            pass.check().map_err(|refused| ReadStopped::Refused(refused.into()))?;
         }
         let mut scanned = merging.finish(found.gaps);
         for (timezone, end_s) in &found.other_days {
             scanned.partial.facts.note_other_day(timezone, *end_s);
         }
         let committed = ctx.committed.history().cloned();
-        let (query, pass) = (ctx.query.clone(), pass.clone());
-        Ok(ReadResult { query, pass, scanned, answered, committed, bases, active })
+        Ok(ReadResult { pass: pass.clone(), scanned, answered, committed, bases, active })
+    }
+
+    /// Returns a function that selects the events of these buckets from their tables. It may copy events, so it runs within a scan.
+    fn tables(
+        &self,
+        starts: Vec<BucketStart>,
+        filter: &Arc<ShardFilter>,
+    ) -> impl FnOnce(&QueryContext) -> Vec<Arc<Bucket>> + Send + use<> {
+        let filter = Arc::clone(filter);
+        let shards = self.resources.rules.shards;
+        move |ctx| {
+            let rows_of = |start: &BucketStart| {
+                Some(ctx.tables_of(*start)?.rows_of(
+                    filter.in_memory.get(start)?,
+                    ctx.query.site.only(),
+                    shards,
+                ))
+            };
+            starts.iter().filter_map(rows_of).flatten().collect()
+        }
+    }
+
+    /// Reads `active` from the tables, for a query that is repeated.
+    pub(super) async fn active_in_tables(
+        &self,
+        ctx: &Arc<QueryContext>,
+        filter: &Arc<ShardFilter>,
+    ) -> Option<ScanResult> {
+        let starts: Vec<BucketStart> =
+            filter.in_memory.range(ctx.query.active_from()?..).map(|(&start, _)| start).collect();
+        if starts.is_empty() {
+            return None;
+        }
+        let tables = self.tables(starts, filter);
+        let ctx = Arc::clone(ctx);
+        Some(self.compute(move || scan_active(&refs(&tables(&ctx)), &ctx.query, &ctx.scan_context)).await)
+    }
+
+    /// Returns the number of buckets in one scan, so that each core has some.
+    fn buckets_at_a_time(&self, buckets: usize) -> usize {
+        buckets.div_ceil(self.cores).clamp(1, MOST_BUCKETS_AT_A_TIME)
     }
 
     /// Runs a scan outside of the threads that serve connections.
@@ -296,8 +330,12 @@ impl QueryExecutor {
             }
         };
         let scan = move |ctx: &QueryContext, pass: &ReadPass| pass.scan(&refs(&rollups), ctx);
-        Ok(ScannedPiece::segment(self.scan(reading, scan).await))
+        Ok(ScannedPiece::committed(self.scan(reading, scan).await))
     }
+}
+
+fn refs(buckets: &[Arc<Bucket>]) -> Vec<&Bucket> {
+    buckets.iter().map(Arc::as_ref).collect()
 }
 
 /// One attempt to read everything.
@@ -311,7 +349,6 @@ struct ReadAttempt<'a> {
 
 /// Result of a read.
 pub(super) struct ReadResult {
-    pub(super) query: Query,
     /// The pass, with its results.
     pub(super) pass: ReadPass,
     pub(super) scanned: ScanResult,

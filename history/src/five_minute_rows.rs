@@ -1,0 +1,43 @@
+//! Five-minute rows of tables, for other programs and for days whose events expire first.
+//!
+//! Owns: making these rows.
+//! Does not own: listing segments (`tidemark segments`), retention periods (`retention`).
+
+use crate::compact::day::by_schema;
+use crate::compact::inputs::RollupInput;
+use crate::compact::{CompactError, Compactor};
+use crate::day::DayStart;
+use crate::paths::{DaySegment, ObjectPath};
+use crate::segment::is_table;
+use tidemark_model::cluster::member::NodeId;
+use tidemark_proto::v1;
+
+impl Compactor {
+    /// Returns segments with the five-minute rows of a day's segment. For a table it writes them. Unless a replacement names them, garbage collection deletes
+    /// them a day later.
+    ///
+    /// # Errors
+    /// See [`CompactError`]. Retries are idempotent.
+    pub async fn five_minute_rows(
+        &self,
+        day: DayStart,
+        segment: &v1::Segment,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        if !is_table(segment) {
+            return Ok(vec![segment.clone()]);
+        }
+        let footer = self.loader.segment_store.footer(segment).await?;
+        let groups = by_schema(vec![RollupInput::whole(footer, segment, false)]);
+        // The rows are a function of the table and the name, so repeated calls write the same objects.
+        let writer: &NodeId = &self.settings.writer;
+        let path = |n| {
+            ObjectPath::DayFiveMinutes(DaySegment {
+                day,
+                writer: writer.clone(),
+                attempt: segment.checksum,
+                n,
+            })
+        };
+        self.make_five_minutes(&groups, path).await
+    }
+}

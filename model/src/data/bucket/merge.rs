@@ -1,0 +1,196 @@
+//! Merges the events of several buckets, sorted by site and page.
+//!
+//! Owns: the place of each event in the new table, and moving the columns there.
+//! Does not own: facts and shards (`closed`), the columns (`table`).
+//!
+//! Only pages are sorted. The place of each event is computed once, and each column is then moved in one loop.
+
+use super::{Bucket, BucketOrigin};
+use crate::data::column::{Column, RowSet};
+use crate::data::dictionary::Dictionary;
+use crate::data::pages::SiteUrls;
+use crate::data::table::events::EventColumns;
+use crate::data::table::{Cells, Table};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Site of a bucket that is merged.
+struct SourceSite<'a> {
+    /// Position of its bucket.
+    bucket: usize,
+    /// Its id in the new table.
+    id: u32,
+    urls: SiteUrls<'a>,
+    rows: RowSet,
+    /// Id of each row's URL.
+    url_ids: Cow<'a, [u32]>,
+    /// By URL: first the number of its rows, and then the place of the next one in the new table.
+    places: Vec<u32>,
+}
+
+/// URL of a [`SourceSite`].
+#[derive(Clone, Copy)]
+struct SourcePage {
+    /// Id of the site in the new table.
+    site: u32,
+    hash: u64,
+    /// Position of the [`SourceSite`].
+    source: u32,
+    url: u32,
+}
+
+/// Rows of all buckets, and their places in the new table.
+struct MovedRows<'a> {
+    buckets: &'a [&'a Bucket],
+    /// By bucket and row.
+    places: Vec<Vec<u32>>,
+}
+
+/// Merges the events of buckets with the same start and schema, without their facts. Returns `None` if there are no buckets.
+pub(super) fn merge_rows(buckets: &[&Bucket]) -> Option<Bucket> {
+    let first = buckets.first()?;
+    let mut merged = Bucket::with_origin(first.start, Arc::clone(&first.schema), BucketOrigin::Closed);
+    let names: BTreeSet<&str> = buckets.iter().flat_map(|bucket| bucket.sites()).collect();
+    for name in names {
+        merged.site(name);
+    }
+    let mut sources = source_sites(buckets, &mut merged);
+    let url_starts = add_pages(&mut sources, &mut merged);
+    let moved = MovedRows::new(buckets, sources);
+    let mut dimensions = Vec::with_capacity(merged.dictionaries.len());
+    for (at, dictionary) in merged.dictionaries.iter_mut().enumerate() {
+        dimensions
+            .push(moved.ids(|bucket| (&bucket.table.dimensions[at], &bucket.dictionaries[at]), dictionary));
+    }
+    let values = (0..first.schema.values().len()).map(|at| moved.numbers(|events| &events.values[at]));
+    let events = EventColumns {
+        kind: moved.ids(|bucket| (&events_of(bucket).kind, &bucket.kinds), &mut merged.kinds),
+        interval: moved.numbers(|events| &events.interval),
+        visitor: moved.numbers(|events| &events.visitor),
+        values: values.collect(),
+    };
+    merged.table = Table::of_sorted_events(url_starts, dimensions, events);
+    Some(merged)
+}
+
+fn events_of(bucket: &Bucket) -> &EventColumns {
+    match &bucket.table.cells {
+        Cells::Events(events) => events,
+        Cells::Measures(_) => unreachable!("only buckets with events are merged"),
+    }
+}
+
+fn source_sites<'a>(buckets: &[&'a Bucket], merged: &mut Bucket) -> Vec<SourceSite<'a>> {
+    let mut sources = Vec::new();
+    for (at, bucket) in buckets.iter().enumerate() {
+        for (site, rows) in (0..).zip(bucket.table.rows_by_site(bucket.sites.len())) {
+            let name = bucket.site_names.get(site);
+            for missed in &bucket.sites[site as usize].missed_names {
+                merged.miss_name(name, missed);
+            }
+            let urls = bucket.pages.of_site(site);
+            let url_ids = bucket.table.url.ids(&rows);
+            let mut places = vec![0; urls.len()];
+            for &url in &*url_ids {
+                places[url as usize] += 1;
+            }
+            sources.push(SourceSite { bucket: at, id: merged.site(name), urls, rows, url_ids, places });
+        }
+    }
+    sources
+}
+
+/// Adds the URLs of all sources, and determines the places of their rows. Returns by site the first row of each URL, and the end of the last one.
+fn add_pages(sources: &mut [SourceSite<'_>], merged: &mut Bucket) -> Vec<Vec<u32>> {
+    let mut pages: Vec<SourcePage> = Vec::with_capacity(sources.iter().map(|source| source.urls.len()).sum());
+    for (at, SourceSite { id, urls, .. }) in (0..).zip(&*sources) {
+        let page = |url: u32| SourcePage { site: *id, hash: urls.hash_of(url), source: at, url };
+        pages.extend((0..urls.len() as u32).map(page));
+    }
+    let urls: Vec<SiteUrls<'_>> = sources.iter().map(|source| source.urls).collect();
+    let name_of = |page: &SourcePage| urls[page.source as usize].get(page.url);
+    let key_of = |page: &SourcePage| (page.site, page.hash);
+    // Names are compared only if two pages share a hash.
+    pages.sort_unstable_by(|a, b| key_of(a).cmp(&key_of(b)).then_with(|| name_of(a).cmp(name_of(b))));
+    let mut url_starts = vec![Vec::new(); merged.sites.len()];
+    let merged_pages = Arc::make_mut(&mut merged.pages);
+    let mut end = 0;
+    for same in pages.chunk_by(|a, b| key_of(a) == key_of(b) && name_of(a) == name_of(b)) {
+        let SourcePage { site, hash, .. } = same[0];
+        merged_pages.add(site, name_of(&same[0]), hash);
+        let starts: &mut Vec<u32> = &mut url_starts[site as usize];
+        if starts.is_empty() {
+            starts.push(end);
+        }
+        for page in same {
+            end += std::mem::replace(&mut sources[page.source as usize].places[page.url as usize], end);
+        }
+        starts.push(end);
+    }
+    url_starts
+}
+
+impl<'a> MovedRows<'a> {
+    fn new(buckets: &'a [&'a Bucket], sources: Vec<SourceSite<'_>>) -> Self {
+        let mut all: Vec<Vec<u32>> = buckets.iter().map(|bucket| vec![0; bucket.table.len()]).collect();
+        for SourceSite { bucket, rows, url_ids, mut places, .. } in sources {
+            for (row, &url) in rows.positions().zip(&*url_ids) {
+                let place = &mut places[url as usize];
+                all[bucket][row as usize] = *place;
+                *place += 1;
+            }
+        }
+        Self { buckets, places: all }
+    }
+
+    /// Merges a column of numbers.
+    fn numbers(&self, column_of: impl Fn(&EventColumns) -> &Column) -> Column {
+        let columns: Vec<&Column> = self.buckets.iter().map(|bucket| column_of(events_of(bucket))).collect();
+        if columns.iter().all(|column| column.is_zero()) {
+            return Column::Zeros(self.len());
+        }
+        self.column(&columns, |_, number| number)
+    }
+
+    /// Merges a column of ids, and adds their names to `names`.
+    fn ids(
+        &self,
+        column_of: impl Fn(&Bucket) -> (&Column, &Arc<Dictionary>),
+        names: &mut Arc<Dictionary>,
+    ) -> Column {
+        let mut columns = Vec::with_capacity(self.buckets.len());
+        let mut new_ids: Vec<Vec<u32>> = Vec::with_capacity(self.buckets.len());
+        for (column, old) in self.buckets.iter().map(|bucket| column_of(bucket)) {
+            let new_id = |id: u32| {
+                let known = names.find_hashed(old.get(id), old.hash_of(id));
+                known.unwrap_or_else(|| Arc::make_mut(names).intern_hashed(old.get(id), old.hash_of(id)))
+            };
+            new_ids.push((0..old.len() as u32).map(new_id).collect());
+            columns.push(column);
+        }
+        let stays_zero =
+            |(column, ids): (&&Column, &Vec<u32>)| column.is_zero() && ids.first().is_none_or(|&id| id == 0);
+        if columns.iter().zip(&new_ids).all(stays_zero) {
+            return Column::Zeros(self.len());
+        }
+        self.column(&columns, |bucket, id| new_ids[bucket][id as usize].into())
+    }
+
+    /// Moves the values of a column to their places. `convert` gets the position of the bucket and a value.
+    fn column(&self, columns: &[&Column], convert: impl Fn(usize, u64) -> u64) -> Column {
+        let mut values = vec![0; self.len()];
+        for (bucket, (column, places)) in columns.iter().zip(&self.places).enumerate() {
+            for (&place, &value) in places.iter().zip(&*column.values(&column.all())) {
+                values[place as usize] = convert(bucket, value);
+            }
+        }
+        let mut merged = Column::default();
+        merged.extend(values.iter().copied());
+        merged
+    }
+
+    fn len(&self) -> usize {
+        self.places.iter().map(Vec::len).sum()
+    }
+}

@@ -1,0 +1,45 @@
+//! Buckets with given URLs, for the tests of scans.
+
+use crate::data::bucket::{Bucket, BucketOrigin};
+use crate::data::measure::MeasureColumn;
+use crate::data::schema::Schema;
+use crate::data::table::Cells;
+use crate::data::time::{BucketStart, EventTime};
+use crate::query::Query;
+use std::sync::Arc;
+use tidemark_proto::v1;
+
+pub(super) fn now() -> EventTime {
+    EventTime::from_unix_ms(1_700_000_000_000)
+}
+
+pub(super) fn query(limit: u32) -> Query {
+    let wire = v1::Query {
+        site: "s".to_owned(),
+        from: "-1h".to_owned(),
+        to: "now".to_owned(),
+        measures: vec!["views".to_owned()],
+        group_by: vec!["url".to_owned()],
+        limit,
+        ..v1::Query::default()
+    };
+    Query::parse(&wire, &Schema::default(), now()).unwrap()
+}
+
+/// Bucket with these URLs, their hashes and views.
+pub(super) fn bucket(urls: &[(&str, u64, u64)]) -> Bucket {
+    let start = BucketStart::containing(now().minus(std::time::Duration::from_secs(1_200)));
+    let mut bucket = Bucket::with_origin(start, Arc::new(Schema::default()), BucketOrigin::Segment);
+    let (site, measure) = (bucket.site("s"), bucket.schema.measure_index("views").unwrap());
+    let pages = Arc::make_mut(&mut bucket.pages);
+    let ids: Vec<u64> = urls.iter().map(|&(url, hash, _)| pages.intern(site, url, hash).into()).collect();
+    let table = &mut bucket.table;
+    table.site.extend_zeros(urls.len());
+    table.url.extend(ids.into_iter());
+    table.dimensions.iter_mut().for_each(|column| column.extend_zeros(urls.len()));
+    if let Cells::Measures(measures) = &mut table.cells {
+        measures[measure] = MeasureColumn::Integers(urls.iter().map(|&(_, _, views)| views).collect());
+    }
+    bucket.group_all_rows();
+    bucket
+}

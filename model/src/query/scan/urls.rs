@@ -1,0 +1,46 @@
+//! Selects the URLs of a site that a scan reads.
+//!
+//! Owns: filters of URLs, and the URLs that a first pass has left.
+//! Does not own: the rows of these URLs (`bucket`).
+//!
+//! A few wanted names are looked up among those of the site. Other filters test each distinct URL once.
+
+use crate::data::bucket::SiteRows;
+use crate::data::hot_keys::{pages_of, url_of};
+use crate::data::sharding::page_hash;
+use crate::query::partial::Partial;
+use crate::query::{Field, Predicate, Query};
+
+/// Returns the ids of the URLs that pass the filters and can have a row in `out`, ascending; `None` if every URL can.
+pub(super) fn wanted_urls(site: &SiteRows<'_>, query: &Query, out: Option<&Partial>) -> Option<Vec<u32>> {
+    let urls = site.urls();
+    let url_group = query.group_by.iter().position(|field| *field == Field::Url);
+    let winners = url_group.and_then(|group| out?.only_values(group));
+    if let Some(winners) = winners.filter(|winners| winners.len() < urls.len()) {
+        return Some(find_pages(site, winners.iter()));
+    }
+    let filters = query.filters.iter().filter(|filter| filter.field == Field::Url);
+    let predicates: Vec<&Predicate> = filters.map(|filter| &filter.predicate).collect();
+    let passes = |url: &str| predicates.iter().all(|predicate| predicate.passes(url));
+    Some(match predicates.first()? {
+        Predicate::In(names) if names.len() < urls.len() => {
+            find_pages(site, names.iter().map(String::as_str).filter(|url| passes(url)))
+        }
+        _ => (0..urls.len() as u32).filter(|&id| passes(url_of(urls.get(id)))).collect(),
+    })
+}
+
+/// Returns the ids of all pages of these distinct URLs, ascending.
+fn find_pages<'a>(site: &SiteRows<'_>, names: impl Iterator<Item = &'a str>) -> Vec<u32> {
+    let urls = site.urls();
+    let find = |page: &str| urls.find(page, page_hash(site.name, page));
+    let mut ids: Vec<u32> = if urls.may_have_salts() {
+        // A name with a salt is a page of another URL.
+        let names = names.filter(|&name| url_of(name) == name);
+        names.flat_map(pages_of).filter_map(|page| find(&page)).collect()
+    } else {
+        names.filter_map(find).collect()
+    };
+    ids.sort_unstable();
+    ids
+}

@@ -1,0 +1,111 @@
+//! Writes a bucket in format 2, which version 0.1.0 can read: a segment of rows, and one of raw events.
+
+use super::FlushError;
+use super::block_reader::BlockReader;
+use super::uncommitted::UncommittedShard;
+use super::write::WrittenBucket;
+use crate::shard::ShardResources;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_history::paths::{BucketSegment, ObjectPath};
+use tidemark_history::segment::{EncodedSegment, RawWriter, RollupWriter, RowGroup};
+use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::shard::Shard;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::slice::BlockPart;
+use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
+use tidemark_model::query::scan::CardinalityCutoffs;
+
+/// Minimum size of a row group. It consists of whole shards. Smaller groups would be mostly headers.
+const ROW_GROUP_ROWS: usize = 65_536;
+
+pub(super) fn write_rows_and_raw(
+    resources: &ShardResources,
+    reader: &BlockReader,
+    name: BucketSegment,
+    uncommitted: Vec<UncommittedShard>,
+) -> Result<WrittenBucket, FlushError> {
+    let rules = &resources.rules;
+    let mut raw = RawWriter::new(&rules.schema, rules.shards)?;
+    let mut coverage = Vec::new();
+    let mut rollups: Vec<(ShardId, Arc<Bucket>, BTreeMap<String, u64>)> = Vec::new();
+    for part in uncommitted {
+        let blocks = part.entries.iter().map(|entry| Ok((entry.id, reader.read(resources, entry)?)));
+        let blocks = blocks.collect::<Result<Vec<_>, FlushError>>()?;
+        let rollup = part.bucket.or_else(|| count_blocks(resources, part.shard, name.bucket, &blocks));
+        rollups.extend(rollup.map(|rollup| (part.shard, rollup, part.duplicates)));
+        for (id, block) in blocks {
+            raw.push_part(id, &block, BlockPart::of(&block, name.bucket, rules))?;
+        }
+        coverage.push((part.shard, part.coverage));
+    }
+    let raw = raw.finish()?;
+    let (rollup, sites) = write_rollups(resources, &rollups)?;
+    let rollup_path = ObjectPath::BucketRollup(name.clone()).to_string();
+    let raw_path = ObjectPath::Raw(name).to_string();
+    Ok(WrittenBucket {
+        rollup: rollup.to_segment(&rollup_path),
+        raw: raw.to_segment(&raw_path),
+        objects: vec![(rollup_path, rollup.bytes), (raw_path, raw.bytes)],
+        coverage,
+        sites,
+    })
+}
+
+/// Counts blocks into a rollup of the bucket, which is not in memory.
+fn count_blocks(
+    resources: &ShardResources,
+    shard: ShardId,
+    bucket: BucketStart,
+    blocks: &[(BlockId, Arc<DecodedBlock>)],
+) -> Option<Arc<Bucket>> {
+    let mut counted = Shard::new(shard, resources.rules.clone());
+    blocks.iter().for_each(|(id, block)| counted.restore_decoded(*id, block, &|of| of == bucket));
+    counted.forget(bucket)
+}
+
+/// Shards with their rollups, and duplicates by site.
+type Rollups = [(ShardId, Arc<Bucket>, BTreeMap<String, u64>)];
+
+/// Writes the segment of these rollups. Returns it with its sites. Only one row group at a time is in memory.
+fn write_rollups(
+    resources: &ShardResources,
+    rollups: &Rollups,
+) -> Result<(EncodedSegment, BTreeSet<String>), FlushError> {
+    let groups = row_groups(rollups);
+    let schema = &resources.rules.schema;
+    let mut writer = RollupWriter::new(schema, BUCKET_SECONDS, resources.rules.shards)?;
+    let mut sites = BTreeSet::new();
+    for group in groups {
+        let shards: Vec<ShardId> = group.iter().map(|(shard, ..)| *shard).collect();
+        let laid_out: Vec<RollupPart<'_>> = group
+            .iter()
+            .map(|(_, bucket, _)| RollupPart { shard: shards[0], bucket, start: bucket.start() })
+            .collect();
+        let mut rows = SegmentRows::of(schema, &laid_out, &CardinalityCutoffs::default());
+        group.iter().for_each(|(_, _, duplicates)| rows.add_duplicates(duplicates));
+        writer.push(RowGroup { shards: &shards, rows: &rows })?;
+        sites.append(&mut rows.sites.into_iter().collect());
+    }
+    Ok((writer.finish()?, sites))
+}
+
+/// Divides the rollups into row groups.
+fn row_groups(rollups: &Rollups) -> Vec<&Rollups> {
+    let mut groups = Vec::new();
+    let mut rest = rollups;
+    while !rest.is_empty() {
+        let mut rows = 0;
+        let len = rest.iter().take_while(|(_, rollup, _)| {
+            let fits = rows < ROW_GROUP_ROWS;
+            rows += rollup.row_count();
+            fits
+        });
+        let (group, others) = rest.split_at(len.count());
+        rest = others;
+        groups.push(group);
+    }
+    groups
+}

@@ -1,0 +1,153 @@
+//! Passes of a query.
+//!
+//! Owns: choosing between one pass and two, and the truncation between them.
+//! Does not own: a pass (`read`), ranking rows (`tidemark_model::query::scan`).
+//!
+//! The first of two passes ranks the rows by one measure. The second one reads the other measures of the rows that stay.
+
+use super::read::ReadResult;
+use super::{NodePartial, QueryExecutor, QueryRefused};
+use crate::query_context::QueryContext;
+use crate::read_pass::ReadPass;
+use crate::segment_selection::{SelectedSegment, select_segments};
+use crate::shard::ShardHandle;
+use std::sync::Arc;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::query::Query;
+use tidemark_model::query::scan::{ScanResult, UrlSums, order_query, ranks_urls_by_sums};
+
+/// Stored rows from which a pass loads only the columns and URLs that it needs. With fewer, both passes share what the first one has loaded.
+const MANY_ROWS: u64 = 250_000;
+/// Smaller segments are not counted for that: each adds few URLs.
+const LARGE_SEGMENT_ROWS: u64 = 16_384;
+/// Segments up to which a query takes two passes even if they have few rows. Many small ones are faster to read once.
+const FEW_SEGMENTS: usize = 16;
+
+impl QueryExecutor {
+    /// Answers a query that was admitted.
+    pub(super) async fn part(
+        &self,
+        shards: &[ShardHandle],
+        ctx: Arc<QueryContext>,
+    ) -> Result<NodePartial, QueryRefused> {
+        let ranks_urls = ranks_urls_by_sums(&ctx.query);
+        if ranks_urls || self.can_drop_rows(&ctx.query, shards.len()) {
+            let segments = self.expected_segments(shards, &ctx);
+            let is_large = self.has_many_rows(&segments, &ctx.query).await;
+            if (segments.len() <= FEW_SEGMENTS || ranks_urls && is_large)
+                && let Some(part) = self.answer_in_two_passes(shards, &ctx, is_large).await?
+            {
+                return Ok(part);
+            }
+        }
+        match self.answer_in_one_pass(shards, &ctx).await {
+            // Sums of URLs take less memory than rows.
+            Err(refused @ QueryRefused::TooManyRows(_)) if ranks_urls => {
+                self.answer_in_two_passes(shards, &ctx, true).await?.ok_or(refused)
+            }
+            answered => answered,
+        }
+    }
+
+    /// Returns whether rows can be dropped before their other measures are read: if no other node has rows of these groups.
+    fn can_drop_rows(&self, query: &Query, shards: usize) -> bool {
+        let has_all_shards = shards == self.resources.rules.shards.get() as usize;
+        let has_all_rows =
+            query.has_shard_local_groups() || has_all_shards && query.benefits_from_two_passes();
+        has_all_rows && !query.needs_only_order_measure()
+    }
+
+    /// Returns the segments for which no tables are in memory.
+    fn expected_segments(&self, shards: &[ShardHandle], ctx: &QueryContext) -> Vec<SelectedSegment> {
+        let Some(history) = ctx.committed.history() else { return Vec::new() };
+        let filter = ctx.shard_filter(shards.iter().map(|shard| (shard.id(), &[][..])));
+        select_segments(&ctx.query, &self.resources.rules.schema, history, &ctx.days, &filter).segments
+    }
+
+    async fn has_many_rows(&self, segments: &[SelectedSegment], query: &Query) -> bool {
+        let large = segments
+            .iter()
+            .map(|source| &source.segment)
+            .filter(|segment| segment.rows >= LARGE_SEGMENT_ROWS);
+        if large.clone().map(|segment| segment.rows).sum::<u64>() < MANY_ROWS {
+            return false;
+        }
+        // Other sites may have most of these rows. The footers of the segments tell.
+        let rows: Vec<_> =
+            large.map(|segment| self.history.reader.count_rows(segment, query.site.only())).collect();
+        futures::future::join_all(rows).await.into_iter().sum::<u64>() >= MANY_ROWS
+    }
+
+    async fn answer_in_one_pass(
+        &self,
+        shards: &[ShardHandle],
+        ctx: &Arc<QueryContext>,
+    ) -> Result<NodePartial, QueryRefused> {
+        let ReadResult { mut scanned, answered, .. } =
+            self.read(shards, Arc::clone(ctx), ReadPass::Everything).await?;
+        if ctx.query.has_shard_local_groups() {
+            scanned.partial.truncate_to_limit(&ctx.query);
+        }
+        Ok(NodePartial { partial: scanned.partial.checked()?, distinct: scanned.distinct, answered })
+    }
+
+    /// Answers a query in two passes. Returns `None` if a shard does not respond whose rows would be merged with the remaining ones.
+    async fn answer_in_two_passes(
+        &self,
+        shards: &[ShardHandle],
+        ctx: &QueryContext,
+        is_large: bool,
+    ) -> Result<Option<NodePartial>, QueryRefused> {
+        // One large read at a time: each may use hundreds of megabytes. The semaphore is never closed.
+        let _turn = if is_large { self.ordering.acquire().await.ok() } else { None };
+        let ctx = Arc::new(QueryContext { narrows_segments: is_large, ..ctx.clone() });
+        let is_valid =
+            |answered: &[ShardId]| answered.len() == shards.len() || ctx.query.has_shard_local_groups();
+        let mut ranked = self.rank_rows(shards, &ctx).await?;
+        if !is_valid(&ranked.answered) {
+            return Ok(None);
+        }
+        if ctx.query.needs_only_order_measure() {
+            return Ok(Some(ranked));
+        }
+        let facts = std::mem::take(&mut ranked.partial.facts);
+        let shards: Vec<ShardHandle> =
+            shards.iter().filter(|shard| ranked.answered.contains(&shard.id())).cloned().collect();
+        // Open buckets may have grown since. The rows show current numbers, in the order of the first pass.
+        let pass = ReadPass::Winners(Arc::new(ranked.partial));
+        let ReadResult { scanned, answered, .. } = self.read(&shards, Arc::clone(&ctx), pass).await?;
+        if !is_valid(&answered) {
+            return Ok(None);
+        }
+        let mut partial = scanned.partial;
+        let last_facts = std::mem::replace(&mut partial.facts, facts);
+        partial.facts.merge_gaps(last_facts);
+        Ok(Some(NodePartial { partial: partial.checked()?, distinct: ranked.distinct, answered }))
+    }
+
+    /// Returns the first rows with the measure that orders them.
+    async fn rank_rows(
+        &self,
+        shards: &[ShardHandle],
+        ctx: &Arc<QueryContext>,
+    ) -> Result<NodePartial, QueryRefused> {
+        if !ranks_urls_by_sums(&ctx.query) {
+            let ctx = Arc::new(QueryContext { query: order_query(&ctx.query), ..QueryContext::clone(ctx) });
+            let ReadResult { scanned, answered, .. } =
+                self.read(shards, Arc::clone(&ctx), ReadPass::Everything).await?;
+            let ScanResult { partial, distinct } = scanned;
+            let partial = partial.checked()?;
+            let partial = self.compute(move || partial.truncated(&ctx.query)).await;
+            return Ok(NodePartial { partial, distinct, answered });
+        }
+        let pass = ReadPass::UrlSums(Arc::<UrlSums>::default());
+        let ReadResult { pass, scanned, answered, .. } = self.read(shards, Arc::clone(ctx), pass).await?;
+        let ReadPass::UrlSums(sums) = pass else {
+            unreachable!("a read ends with the pass that it began with")
+        };
+        let ctx = Arc::clone(ctx);
+        let mut partial = self.compute(move || sums.winners(&ctx.query)).await?.checked()?;
+        partial.facts = scanned.partial.facts;
+        Ok(NodePartial { partial, distinct: scanned.distinct, answered })
+    }
+}

@@ -1,0 +1,152 @@
+//! Relation of a shard's buckets to commits.
+//!
+//! Owns: comparing a bucket with its commits when either changes, and the result until the next change.
+//! Does not own: the order of hand-overs (`crate::hand_over`), the tables (`crate::closed_tables`).
+//!
+//! An owner may have more or fewer blocks than a commit, which any owner may have made:
+//!
+//! | blocks of the shard's bucket | the bucket | committed events are read from |
+//! | --- | --- | --- |
+//! | none is committed | stays | tables if they have all, otherwise the store |
+//! | all are committed | moves to the tables | the same |
+//! | some are committed, and the tables have all other committed ones | stays until the next commit | the bucket and the tables |
+//! | some are committed, and other committed ones are missing | is rebuilt from its uncommitted blocks | the store |
+
+use super::ShardState;
+use crate::closed_tables::ClosedTables;
+use crate::commit_snapshot::CommitSnapshot;
+use crate::planted::Bug;
+use crate::rebuild::UncommittedBlocks;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidemark_model::data::block::BlockId;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::time::BucketStart;
+
+/// Step from one snapshot of the commits to the next.
+#[derive(Clone, Copy)]
+pub(crate) struct CommitChange<'a> {
+    /// Version of the previous snapshot.
+    pub(crate) since: u64,
+    pub(crate) commits: &'a Arc<CommitSnapshot>,
+    /// Buckets whose commits or tables differ.
+    pub(crate) buckets: &'a BTreeSet<BucketStart>,
+}
+
+/// State of a bucket that stays in its shard although commits may cover some of its blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PartlyCommitted {
+    /// The bucket and the tables together have all committed blocks, and count in place of the store.
+    HasAllCommits,
+    /// The bucket must be rebuilt without the committed blocks before it counts.
+    LacksCommits,
+    /// The coverage of its compacted day is not loaded.
+    Unknown,
+}
+
+impl ShardState {
+    /// Takes over new commits, and moves the buckets that they cover to the tables.
+    pub(in crate::shard) fn hand_over(&mut self, change: CommitChange<'_>, tables: &mut ClosedTables) {
+        let has_missed_changes = self.commits.version() != change.since;
+        self.commits = Arc::clone(change.commits);
+        let starts: Vec<BucketStart> = match (change.buckets.first(), change.buckets.last()) {
+            _ if has_missed_changes => self.bucket_starts(),
+            (Some(&first), Some(&last)) => {
+                self.shard.starts_in(first..=last).filter(|start| change.buckets.contains(start)).collect()
+            }
+            _ => Vec::new(),
+        };
+        for start in starts {
+            self.compare_with_commits(start, Some(tables));
+        }
+    }
+
+    /// Takes over the published commits without a hand-over, which the shard has missed while it started.
+    pub(in crate::shard) fn catch_up(&mut self) {
+        if self.commits.version() < self.resources.committed.borrow().version() {
+            self.compare_all_with_commits();
+        }
+    }
+
+    /// Compares all buckets with the newest commits.
+    pub(super) fn compare_all_with_commits(&mut self) {
+        let published = Arc::clone(&self.resources.committed.borrow());
+        if published.version() > self.commits.version() {
+            self.commits = Arc::new(published.with_tables(ClosedTables::default()));
+        }
+        for start in self.bucket_starts() {
+            self.compare_with_commits(start, None);
+        }
+    }
+
+    /// Checks the buckets of a block that was just counted: another owner may have committed it before it arrived here.
+    pub(super) fn check_counted(&mut self, id: BlockId, buckets: &[BucketStart]) {
+        if self.resources.planted.has(Bug::CountCommittedBlocks) {
+            return;
+        }
+        for &start in buckets {
+            let covered = self.commits.coverage(start, id.shard);
+            if covered
+                .map_or(true, |covered| covered.is_some_and(|covered| covered.contains(id.producer, id.seq)))
+            {
+                self.compare_with_commits(start, None);
+            }
+        }
+    }
+
+    /// Decides where the events of a bucket count. Without `tables`, its committed events are left to the store.
+    fn compare_with_commits(&mut self, start: BucketStart, tables: Option<&mut ClosedTables>) {
+        let id = self.shard.id();
+        let Some(blocks) = self.shard.bucket(start).map(|bucket| bucket.coverage()) else { return };
+        let nothing = Coverage::default();
+        let in_tables = tables.as_ref().map(|tables| tables.blocks_of(start, id).unwrap_or(&nothing));
+        // A rebuilt shard may have counted blocks again that tables have.
+        let in_tables = in_tables.filter(|in_tables| in_tables.is_disjoint(blocks));
+        let state = match self.commits.coverage(start, id).map(Option::unwrap_or_default) {
+            Err(_) => PartlyCommitted::Unknown,
+            Ok(covered) if covered.is_disjoint(blocks) => {
+                self.partly_committed_buckets.remove(&start);
+                return;
+            }
+            Ok(covered)
+                if covered.includes(blocks) || self.resources.planted.has(Bug::HandOverUncommitted) =>
+            {
+                let can_move = in_tables.is_some();
+                if let (Some(bucket), Some(tables)) = (self.forget(start), tables.filter(|_| can_move)) {
+                    tables.add(id, bucket);
+                }
+                self.min_commit_version = self.commits.version();
+                return;
+            }
+            Ok(covered)
+                if in_tables.is_some_and(|in_tables| blocks.includes(&covered.without(in_tables))) =>
+            {
+                PartlyCommitted::HasAllCommits
+            }
+            Ok(_) => PartlyCommitted::LacksCommits,
+        };
+        self.partly_committed_buckets.insert(start, state);
+        self.min_commit_version = self.commits.version();
+    }
+
+    /// Returns the committed blocks of a bucket, as far as they are loaded.
+    pub(in crate::shard) fn committed_blocks_of(&self, start: BucketStart) -> Coverage {
+        self.commits.coverage(start, self.shard.id()).ok().flatten().unwrap_or_default()
+    }
+
+    /// Replaces a bucket by the blocks that were uncommitted when they were read.
+    pub(in crate::shard) fn drop_committed(&mut self, bucket: BucketStart, uncommitted: &UncommittedBlocks) {
+        self.forget(bucket);
+        for block in &uncommitted.blocks {
+            if let Err(error) = self.shard.restore(block, &|of| of == bucket) {
+                tracing::error!(shard = %self.shard.id(), %error, "cannot count a block of the journal");
+            }
+        }
+        if !uncommitted.unreadable.is_empty() {
+            self.resources.unreadable.note(uncommitted.unreadable.iter().map(|&id| (bucket, id)));
+        }
+        self.catch_up();
+        self.compare_with_commits(bucket, None);
+        self.min_commit_version = self.commits.version();
+    }
+}
