@@ -49,6 +49,15 @@ impl MeasureColumn {
         }
     }
 
+    /// Returns the count, sum or distinct visitors of a row; 0 for a distribution.
+    pub(crate) fn number(&self, row: usize) -> u64 {
+        match self {
+            Self::Integers(integers) => integers.get(row).copied().unwrap_or(0),
+            Self::Uniques(sets) => sets.get(row).map_or(0, Unique::count),
+            Self::Distributions(_) => 0,
+        }
+    }
+
     /// Merges rows of `other` into rows of this column: row `i` into row `rows[i]`. Rows with [`NO_ROW`] are skipped.
     pub fn merge_rows(&mut self, other: &Self, rows: &[u32]) {
         let mut pending = PendingHashes::default();

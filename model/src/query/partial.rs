@@ -191,24 +191,24 @@ impl Partial {
         if self.is_over_limit() { Err(TooManyRows) } else { Ok(self) }
     }
 
-    /// All rows as (step, group, integer). The partial has one group and one integer measure.
-    pub(crate) fn integers(&self) -> impl Iterator<Item = (u32, &str, u64)> {
-        let integers = match &self.measures[0] {
-            MeasureColumn::Integers(integers) => integers.as_slice(),
-            MeasureColumn::Uniques(_) | MeasureColumn::Distributions(_) => &[],
-        };
-        let group = &self.groups[0];
-        let rows = self.time.iter().zip(&group.ids).zip(integers);
-        rows.map(|((&time, &id), &integer)| (time, group.values.get(id), integer))
+    /// All rows as (step, site, URL, number of the first measure). The groups are the URL, or the site and the URL. Without that group the site is empty.
+    pub(crate) fn url_numbers(&self) -> impl Iterator<Item = (u32, &str, &str, u64)> {
+        (0..self.len()).map(|row| {
+            let mut names = self.groups.iter().rev().map(|group| group.values.get(group.ids[row]));
+            let url = names.next().unwrap_or_default();
+            (self.time[row], names.next().unwrap_or_default(), url, self.measures[0].number(row))
+        })
     }
 
-    /// Adds an integer to the row of a step and group. The partial has one group and one integer measure.
-    pub(crate) fn add_integer(&mut self, step: u32, group: &str, integer: u64) {
-        let Some(id) = self.intern(0, group, hash_text(group)) else { return };
-        let row = self.row(step, &[id]);
+    /// Adds a row as [`url_numbers`](Self::url_numbers) returns it. The number is dropped unless the first measure is an integer.
+    pub(crate) fn add_url(&mut self, step: u32, site: &str, url: &str, number: u64) {
+        let names = [site, url].into_iter().skip(2 - self.groups.len()).enumerate();
+        let ids: Vec<u32> =
+            names.filter_map(|(group, name)| self.intern(group, name, hash_text(name))).collect();
+        let row = self.row(step, &ids);
         self.fit_measures();
         if let (MeasureColumn::Integers(integers), true) = (&mut self.measures[0], row != NO_ROW) {
-            integers[row as usize] = integers[row as usize].saturating_add(integer);
+            integers[row as usize] = number;
         }
     }
 
@@ -223,9 +223,29 @@ impl Partial {
         Some(names)
     }
 
-    /// Possible values of a group if no rows can be added.
-    pub(crate) fn only_values(&self, group: usize) -> Option<&Dictionary> {
-        self.has_fixed_rows.then(|| &self.groups[group].values)
+    /// Returns the distinct URLs of a site's rows, if no rows can be added.
+    pub(crate) fn only_urls(&self, site: &str, query: &Query) -> Option<Vec<&str>> {
+        let group_of =
+            |field: Field| query.group_by.iter().position(|of| *of == field).map(|at| &self.groups[at]);
+        let urls = group_of(Field::Url).filter(|_| self.has_fixed_rows)?;
+        let Some(sites) = group_of(Field::Site) else { return Some(urls.values.iter().collect()) };
+        let site = sites.values.find(site);
+        let rows = sites.ids.iter().zip(&urls.ids).filter(|&(&of, _)| Some(of) == site);
+        let ids: BTreeSet<u32> = rows.map(|(_, &url)| url).collect();
+        Some(ids.into_iter().map(|url| urls.values.get(url)).collect())
+    }
+
+    /// Returns whether each of these time steps has its first rows above a number. Rows of salted URLs do not count, because they are incomplete.
+    pub(crate) fn has_first_rows_above(&self, numbers: &BTreeMap<u32, u64>, query: &Query) -> bool {
+        let column = &self.measures[query.order_column()];
+        let mut above: BTreeMap<u32, usize> = numbers.keys().map(|&step| (step, 0)).collect();
+        for row in self.rows_by_salted(query).1 {
+            let step = self.time[row as usize];
+            if numbers.get(&step).is_some_and(|&number| column.number(row as usize) > number) {
+                *above.entry(step).or_default() += 1;
+            }
+        }
+        above.values().all(|&rows| rows >= query.limit)
     }
 
     /// Id of a group's value, or `None` if no row can have it.

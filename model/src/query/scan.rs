@@ -4,7 +4,7 @@
 //! Does not own: choosing the buckets (`tidemark-node`), their step and period (`part`), the target rows (`rows`), merging (`partial`).
 //!
 //! One pass reads everything: [`scan_all`]. The first rows of many take two passes, if the caller has all rows of their groups. The first one finds these
-//! rows with the measure that orders them: [`UrlSums`] for the URLs of a site, [`scan_order_untruncated`] and [`winners`] for all others.
+//! rows with the measure that orders them: [`UrlSums`] for pages, [`scan_order_untruncated`] and [`winners`] for all others.
 //! [`scan_winners`] reads the other measures.
 
 mod groups;
@@ -31,7 +31,7 @@ use part::{Part, Period, SelectedRows, note_facts, parts_of, selected_sites};
 pub use result::{ScanContext, ScanResult};
 use rows::SiteScan;
 use std::sync::Arc;
-pub use url_sums::{TooManyUrls, UrlSums, ranks_urls_by_sums};
+pub use url_sums::{OtherUrls, RankedUrls, TooManyUrls, UrlSums, ranks_urls_by_bounds, ranks_urls_by_sums};
 use urls::wanted_urls;
 
 /// Answers `query` from the buckets of each shard, in any order. The caller has all shards.
@@ -44,31 +44,28 @@ pub fn scan<'a>(
     if !query.has_shard_local_groups() {
         return scan_all(&buckets, query, context);
     }
-    let (mut winners, facts, distinct) = match by_url_sums(&buckets, query, context) {
-        Some(ranked) => ranked,
-        None => winners(scan_order_untruncated(&buckets, query, context), query),
-    };
-    if query.needs_only_order_measure() {
-        winners.facts = facts;
-        return ScanResult { partial: winners, distinct };
-    }
-    let mut partial = scan_winners(&buckets, &winners, query, context);
-    partial.facts = facts;
-    ScanResult { partial, distinct }
+    by_url_sums(&buckets, query, context).unwrap_or_else(|| {
+        let (winners, facts, distinct) = winners(scan_order_untruncated(&buckets, query, context), query);
+        let mut partial = scan_winners(&buckets, &winners, query, context);
+        partial.facts = facts;
+        ScanResult { partial, distinct }
+    })
 }
 
-/// Returns the top URLs with the facts, if the query asks for URLs that [`UrlSums`] can rank.
-fn by_url_sums(
-    buckets: &[&Bucket],
-    query: &Query,
-    context: &ScanContext,
-) -> Option<(Partial, PartialFacts, DistinctCounts)> {
+/// Answers a query whose URLs [`UrlSums`] can rank. Returns `None` for others.
+fn by_url_sums(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> Option<ScanResult> {
     if !ranks_urls_by_sums(query) {
         return None;
     }
     let sums = UrlSums::default();
-    let ScanResult { partial, distinct } = sums.add(buckets, query, context);
-    Some((sums.winners(query).ok()?, partial.facts, distinct))
+    let first_pass = sums.add(buckets, query, context);
+    let RankedUrls { mut rows, others } = sums.winners(query).ok()?;
+    if ranks_urls_by_bounds(query) || !query.needs_only_order_measure() {
+        rows = scan_winners(buckets, &rows, query, context);
+        rows.truncate_to_limit(query);
+    }
+    rows.facts = first_pass.partial.facts;
+    others.are_below(&rows, query).then_some(ScanResult { partial: rows, distinct: first_pass.distinct })
 }
 
 /// Reads all rows and measures from some buckets of a shard.

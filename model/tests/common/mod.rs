@@ -21,8 +21,9 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::{Partial, PartialFacts};
 use tidemark_model::query::scan::{
-    CardinalityCutoffs, DistinctCounts, ScanContext, ScanResult, UrlSums, order_query, ranks_urls_by_sums,
-    scan, scan_order_untruncated, scan_winners, take_census, winners,
+    CardinalityCutoffs, DistinctCounts, RankedUrls, ScanContext, ScanResult, UrlSums, order_query,
+    ranks_urls_by_bounds, ranks_urls_by_sums, scan, scan_order_untruncated, scan_winners, take_census,
+    winners,
 };
 use tidemark_model::query::{Field, Query, SiteSelection};
 use tidemark_proto::v1;
@@ -242,7 +243,7 @@ fn winners_by_url_sums<'a>(
     shards: impl Iterator<Item = &'a [Arc<Bucket>]>,
     query: &Query,
     context: &ScanContext,
-) -> (Partial, PartialFacts) {
+) -> (RankedUrls, PartialFacts) {
     let (sums, mut known) = (UrlSums::default(), ScanResult::new(query));
     for buckets in shards {
         let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
@@ -265,23 +266,27 @@ fn scan_as_a_node_does<'a>(
         let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
         order.merge(&scan_order_untruncated(&buckets, query, context));
     }
+    let second_pass = |winners: &Partial| {
+        let mut partial = Partial::new(query);
+        for buckets in shards.clone() {
+            let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
+            let (closed, open) = buckets.split_at(buckets.len().saturating_sub(1));
+            partial.merge(&scan_winners(open, winners, query, context));
+            partial.merge(&scan_winners(closed, winners, query, context));
+        }
+        partial
+    };
     let (mut winners, facts, distinct) = winners(order, query);
     if ranks_urls_by_sums(query) {
-        let (by_sums, known) = winners_by_url_sums(shards.clone(), query, context);
+        let (RankedUrls { rows, others }, known) = winners_by_url_sums(shards.clone(), query, context);
         assert_eq!(known, facts);
-        winners = by_sums;
+        if !ranks_urls_by_bounds(query) {
+            winners = rows;
+        } else if others.are_below(&second_pass(&rows), query) {
+            winners = second_pass(&rows);
+        }
     }
-    if query.needs_only_order_measure() {
-        winners.facts = facts;
-        return ScanResult { partial: winners, distinct };
-    }
-    let mut partial = Partial::new(query);
-    for buckets in shards {
-        let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
-        let (closed, open) = buckets.split_at(buckets.len().saturating_sub(1));
-        partial.merge(&scan_winners(open, &winners, query, context));
-        partial.merge(&scan_winners(closed, &winners, query, context));
-    }
+    let mut partial = if query.needs_only_order_measure() { winners } else { second_pass(&winners) };
     partial.facts = facts;
     ScanResult { partial, distinct }
 }

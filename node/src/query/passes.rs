@@ -14,7 +14,9 @@ use crate::shard::ShardHandle;
 use std::sync::Arc;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::query::Query;
-use tidemark_model::query::scan::{ScanResult, UrlSums, order_query, ranks_urls_by_sums};
+use tidemark_model::query::scan::{
+    OtherUrls, RankedUrls, ScanResult, UrlSums, order_query, ranks_urls_by_bounds, ranks_urls_by_sums,
+};
 
 /// Stored rows from which a pass loads only the columns and URLs that it needs. With fewer, both passes share what the first one has loaded.
 const MANY_ROWS: u64 = 250_000;
@@ -22,6 +24,15 @@ const MANY_ROWS: u64 = 250_000;
 const LARGE_SEGMENT_ROWS: u64 = 16_384;
 /// Segments up to which a query takes two passes even if they have few rows. Many small ones are faster to read once.
 const FEW_SEGMENTS: usize = 16;
+
+/// First of two passes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ranking {
+    /// Adds up a number for each page, which takes less memory and time than a row.
+    UrlSums,
+    /// Reads all rows, with the measure that orders them.
+    Rows,
+}
 
 impl QueryExecutor {
     /// Answers a query that was admitted.
@@ -31,22 +42,52 @@ impl QueryExecutor {
         ctx: Arc<QueryContext>,
     ) -> Result<NodePartial, QueryRefused> {
         let ranks_urls = ranks_urls_by_sums(&ctx.query);
-        if ranks_urls || self.can_drop_rows(&ctx.query, shards.len()) {
+        let can_drop_rows = self.can_drop_rows(&ctx.query, shards.len());
+        if ranks_urls || can_drop_rows {
             let segments = self.expected_segments(shards, &ctx);
+            let has_few_segments = segments.len() <= FEW_SEGMENTS;
             let is_large = self.has_many_rows(&segments, &ctx.query).await;
-            if (segments.len() <= FEW_SEGMENTS || ranks_urls && is_large)
-                && let Some(part) = self.answer_in_two_passes(shards, &ctx, is_large).await?
+            if ranks_urls && (has_few_segments || is_large) {
+                match self.answer_in_two_passes(shards, &ctx, Ranking::UrlSums, is_large).await {
+                    Ok(Some(part)) => return Ok(part),
+                    Err(refused) if !ranks_urls_by_bounds(&ctx.query) => return Err(refused),
+                    Ok(None) | Err(_) => {}
+                }
+            }
+            if can_drop_rows
+                && has_few_segments
+                && let Ok(Some(part)) = self.answer_in_two_passes(shards, &ctx, Ranking::Rows, is_large).await
             {
                 return Ok(part);
             }
         }
         match self.answer_in_one_pass(shards, &ctx).await {
-            // Sums of URLs take less memory than rows.
-            Err(refused @ QueryRefused::TooManyRows(_)) if ranks_urls => {
-                self.answer_in_two_passes(shards, &ctx, true).await?.ok_or(refused)
+            Err(refused @ QueryRefused::TooManyRows(_))
+                if ranks_urls && !ranks_urls_by_bounds(&ctx.query) =>
+            {
+                self.answer_in_two_passes(shards, &ctx, Ranking::UrlSums, true).await?.ok_or(refused)
+            }
+            Err(QueryRefused::TooManyRows(_)) if ctx.query.has_shard_local_groups() && shards.len() > 1 => {
+                Box::pin(self.answer_in_halves(shards, ctx)).await
             }
             answered => answered,
         }
+    }
+
+    /// Answers for half of the shards at a time, so that fewer rows are in memory.
+    async fn answer_in_halves(
+        &self,
+        shards: &[ShardHandle],
+        ctx: Arc<QueryContext>,
+    ) -> Result<NodePartial, QueryRefused> {
+        let (first, second) = shards.split_at(shards.len() / 2);
+        let mut all = self.part(first, Arc::clone(&ctx)).await?;
+        let second = self.part(second, Arc::clone(&ctx)).await?;
+        all.partial.merge(&second.partial);
+        all.partial.truncate_to_limit(&ctx.query);
+        all.distinct.merge(&second.distinct);
+        all.answered.extend(second.answered);
+        Ok(NodePartial { partial: all.partial.checked()?, ..all })
     }
 
     /// Returns whether rows can be dropped before their other measures are read: if no other node has rows of these groups.
@@ -91,11 +132,13 @@ impl QueryExecutor {
         Ok(NodePartial { partial: scanned.partial.checked()?, distinct: scanned.distinct, answered })
     }
 
-    /// Answers a query in two passes. Returns `None` if a shard does not respond whose rows would be merged with the remaining ones.
+    /// Answers a query in two passes. Returns `None` if a shard does not respond whose rows would be merged with the remaining ones, or if the first pass
+    /// may have dropped one of the first rows.
     async fn answer_in_two_passes(
         &self,
         shards: &[ShardHandle],
         ctx: &QueryContext,
+        ranking: Ranking,
         is_large: bool,
     ) -> Result<Option<NodePartial>, QueryRefused> {
         // One large read at a time: each may use hundreds of megabytes. The semaphore is never closed.
@@ -103,11 +146,15 @@ impl QueryExecutor {
         let ctx = Arc::new(QueryContext { narrows_segments: is_large, ..ctx.clone() });
         let is_valid =
             |answered: &[ShardId]| answered.len() == shards.len() || ctx.query.has_shard_local_groups();
-        let mut ranked = self.rank_rows(shards, &ctx).await?;
+        let (mut ranked, others) = match ranking {
+            Ranking::UrlSums => self.rank_urls(shards, &ctx).await?,
+            Ranking::Rows => (self.rank_rows(shards, &ctx).await?, OtherUrls::default()),
+        };
+        let has_bounds = ranking == Ranking::UrlSums && ranks_urls_by_bounds(&ctx.query);
         if !is_valid(&ranked.answered) {
             return Ok(None);
         }
-        if ctx.query.needs_only_order_measure() {
+        if ctx.query.needs_only_order_measure() && !has_bounds {
             return Ok(Some(ranked));
         }
         let facts = std::mem::take(&mut ranked.partial.facts);
@@ -116,10 +163,13 @@ impl QueryExecutor {
         // Open buckets may have grown since. The rows show current numbers, in the order of the first pass.
         let pass = ReadPass::Winners(Arc::new(ranked.partial));
         let ReadResult { scanned, answered, .. } = self.read(&shards, Arc::clone(&ctx), pass).await?;
-        if !is_valid(&answered) {
+        if !is_valid(&answered) || !others.are_below(&scanned.partial, &ctx.query) {
             return Ok(None);
         }
         let mut partial = scanned.partial;
+        if has_bounds {
+            partial.truncate_to_limit(&ctx.query);
+        }
         let last_facts = std::mem::replace(&mut partial.facts, facts);
         partial.facts.merge_gaps(last_facts);
         Ok(Some(NodePartial { partial: partial.checked()?, distinct: ranked.distinct, answered }))
@@ -131,23 +181,29 @@ impl QueryExecutor {
         shards: &[ShardHandle],
         ctx: &Arc<QueryContext>,
     ) -> Result<NodePartial, QueryRefused> {
-        if !ranks_urls_by_sums(&ctx.query) {
-            let ctx = Arc::new(QueryContext { query: order_query(&ctx.query), ..QueryContext::clone(ctx) });
-            let ReadResult { scanned, answered, .. } =
-                self.read(shards, Arc::clone(&ctx), ReadPass::Everything).await?;
-            let ScanResult { partial, distinct } = scanned;
-            let partial = partial.checked()?;
-            let partial = self.compute(move || partial.truncated(&ctx.query)).await;
-            return Ok(NodePartial { partial, distinct, answered });
-        }
+        let ctx = Arc::new(QueryContext { query: order_query(&ctx.query), ..QueryContext::clone(ctx) });
+        let ReadResult { scanned, answered, .. } =
+            self.read(shards, Arc::clone(&ctx), ReadPass::Everything).await?;
+        let ScanResult { partial, distinct } = scanned;
+        let partial = partial.checked()?;
+        let partial = self.compute(move || partial.truncated(&ctx.query)).await;
+        Ok(NodePartial { partial, distinct, answered })
+    }
+
+    /// Returns the first pages by their sums.
+    async fn rank_urls(
+        &self,
+        shards: &[ShardHandle],
+        ctx: &Arc<QueryContext>,
+    ) -> Result<(NodePartial, OtherUrls), QueryRefused> {
         let pass = ReadPass::UrlSums(Arc::<UrlSums>::default());
         let ReadResult { pass, scanned, answered, .. } = self.read(shards, Arc::clone(ctx), pass).await?;
         let ReadPass::UrlSums(sums) = pass else {
             unreachable!("a read ends with the pass that it began with")
         };
         let ctx = Arc::clone(ctx);
-        let mut partial = self.compute(move || sums.winners(&ctx.query)).await?.checked()?;
-        partial.facts = scanned.partial.facts;
-        Ok(NodePartial { partial, distinct: scanned.distinct, answered })
+        let RankedUrls { mut rows, others } = self.compute(move || sums.winners(&ctx.query)).await?;
+        rows.facts = scanned.partial.facts;
+        Ok((NodePartial { partial: rows.checked()?, distinct: scanned.distinct, answered }, others))
     }
 }

@@ -3,14 +3,14 @@
 //! Owns: reading the columns of these rows, and adding them to measures.
 //! Does not own: the columns (`table`), the meaning of a query (`scan`).
 
-use super::{Bucket, Site};
+use super::{Bucket, BucketOrigin, Site};
 use crate::data::cardinality::ValueSet;
 use crate::data::column::RowSet;
 use crate::data::dictionary::mix;
 use crate::data::measure::unique::{PendingHashes, Unique};
-use crate::data::measure::{MeasureColumn, TargetRows};
+use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::pages::SiteUrls;
-use crate::data::schema::Aggregate;
+use crate::data::schema::{Aggregate, Measure};
 use crate::data::table::{Cells, SiteFacts};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -57,6 +57,11 @@ impl<'a> SiteRows<'a> {
     /// Returns the URLs of the site.
     pub(crate) fn urls(&self) -> SiteUrls<'a> {
         self.bucket.pages.of_site(self.id)
+    }
+
+    /// Returns whether each URL of the site has rows. A selection from a closed table shares the names of other shards.
+    pub(crate) fn has_all_urls(&self) -> bool {
+        self.bucket.origin != BucketOrigin::Closed || self.bucket.table.url_starts(self.id).is_some()
     }
 
     /// Returns whether each row is an event.
@@ -145,29 +150,43 @@ impl<'a> SiteRows<'a> {
         }
     }
 
-    /// Returns the sum of a count or sum by URL, or zeros if the bucket lacks the measure.
-    pub(crate) fn sums_by_url(&self, measure: &str) -> Vec<u64> {
-        if let Some(starts) = self.bucket.table.url_starts(self.id).filter(|_| self.counts_every_row(measure))
-        {
+    /// Returns a count or sum by URL, or zeros if the bucket lacks the measure. For distinct visitors it returns an upper bound: those of all rows added
+    /// up. `urls` has the URL of each row or [`NO_ROW`]; without it all rows count.
+    pub(crate) fn sums_by_url(&self, name: &str, urls: Option<&[u32]>) -> Vec<u64> {
+        let mut sums = vec![0_u64; self.urls().len()];
+        let Some(at) = self.bucket.schema.measure_index(name) else { return sums };
+        let measure = &self.bucket.schema.measures()[at];
+        let counts_every_row = self.counts_every_row(measure);
+        if let (None, true, Some(starts)) = (urls, counts_every_row, self.bucket.table.url_starts(self.id)) {
             return starts.windows(2).map(|url| u64::from(url[1] - url[0])).collect();
         }
-        let mut sums = MeasureColumn::Integers(vec![0; self.urls().len()]);
-        if let Some(measure) = self.bucket.schema.measure_index(measure) {
-            let (urls, mut pending) = (self.url_ids(), PendingHashes::default());
-            self.merge_measure(measure, TargetRows::Each(&urls), (&mut sums, &mut pending));
+        let urls = urls.map_or_else(|| self.url_ids(), Cow::Borrowed);
+        let rows = self.rows.positions().zip(&*urls).filter(|&(_, &url)| url != NO_ROW);
+        if counts_every_row {
+            for (_, &url) in rows {
+                sums[url as usize] += 1;
+            }
+        } else if let Cells::Measures(measures) = &self.bucket.table.cells {
+            for (row, &url) in rows {
+                sums[url as usize] = sums[url as usize].saturating_add(measures[at].number(row as usize));
+            }
+        } else {
+            let mut column = MeasureColumn::Integers(sums);
+            self.merge_measure(at, TargetRows::Each(&urls), (&mut column, &mut PendingHashes::default()));
+            sums = (0..self.urls().len()).map(|url| column.number(url)).collect();
         }
-        match sums {
-            MeasureColumn::Integers(sums) => sums,
-            MeasureColumn::Uniques(_) | MeasureColumn::Distributions(_) => Vec::new(),
-        }
+        sums
     }
 
-    /// Returns whether a measure is the number of events.
-    fn counts_every_row(&self, measure: &str) -> bool {
-        let schema = &self.bucket.schema;
-        schema.measure_index(measure).map(|at| &schema.measures()[at]).is_some_and(|measure| {
-            measure.aggregate == Aggregate::Count && self.bucket.kinds.iter().all(|kind| measure.counts(kind))
-        })
+    /// Returns whether each row adds one to [`sums_by_url`](Self::sums_by_url).
+    fn counts_every_row(&self, measure: &Measure) -> bool {
+        match measure.aggregate {
+            Aggregate::Count => {
+                self.has_events() && self.bucket.kinds.iter().all(|kind| measure.counts(kind))
+            }
+            Aggregate::Unique => self.has_events(),
+            Aggregate::Sum(_) | Aggregate::Distribution(_) | Aggregate::Active => false,
+        }
     }
 
     /// Returns for each row if it has a visitor who was active in the intervals from `first` on.

@@ -1,10 +1,12 @@
-//! Top URLs of one site over rollups that are read one after another.
+//! Top URLs over rollups that are read one after another.
 //!
 //! Owns: the sum of each URL and time step so far, and the limit on their number.
 //! Does not own: the other measures of the top URLs ([`scan_winners`](super::scan_winners)).
 //!
 //! Each name is copied once, so that the tables can be dropped. The memory grows with the URLs, not with the rows. URLs are partitioned by hash, so that
 //! several threads can add at once, and each of them works on data that fits into its caches.
+//!
+//! Distinct visitors cannot be added up, but their sum is an upper bound. So it selects more URLs than the limit, and the next pass shows if that was enough.
 
 use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
@@ -12,15 +14,14 @@ use super::rows::SiteScan;
 use super::urls::wanted_urls;
 use crate::data::bucket::{Bucket, SiteRows};
 use crate::data::dictionary::id_index::IdIndex;
-use crate::data::dictionary::mix;
+use crate::data::dictionary::{Dictionary, mix};
 use crate::data::hot_keys::{salted_urls, unsalted_url};
-use crate::data::measure::unique::PendingHashes;
-use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
+use crate::data::measure::NO_ROW;
 use crate::data::schema::Aggregate;
 use crate::data::sharding::page_hash;
 use crate::query::partial::{ASK_FOR_LESS, Partial, select_top};
 use crate::query::scan::order_query;
-use crate::query::{Field, Query, SiteSelection};
+use crate::query::{Field, Query};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,6 +29,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Most URLs, each counted once per time step. An entry takes about 40 bytes and the name.
 const MAX_URL_SUMS: usize = 5_000_000;
 
+/// URLs that upper bounds select for each row of the answer. This is enough unless a visitor has several events of a page, or many pages are alike.
+const CANDIDATES_PER_ROW: usize = 8;
 /// Number of partitions by hash.
 const PARTS: usize = 64;
 
@@ -45,6 +48,45 @@ pub struct UrlSums {
     limit: usize,
     /// URLs that also have rows in other shards.
     salted: Mutex<BTreeSet<String>>,
+    sites: Mutex<Dictionary>,
+}
+
+/// URLs that a first pass leaves.
+#[derive(Debug)]
+pub struct RankedUrls {
+    /// The URLs of each time step, in the form of [`winners`](super::winners).
+    pub rows: Partial,
+    /// Limits of the other URLs, if upper bounds have ranked them.
+    pub others: OtherUrls,
+}
+
+/// By time step: the most visitors that a URL can have which is not among the ranked ones.
+#[derive(Debug, Default)]
+pub struct OtherUrls(BTreeMap<u32, u64>);
+
+impl OtherUrls {
+    /// Returns whether none of them can be among the first rows, given the measures of the ranked URLs.
+    pub fn are_below(&self, ranked: &Partial, query: &Query) -> bool {
+        self.0.is_empty() || ranked.has_first_rows_above(&self.0, query)
+    }
+}
+
+/// Key of a sum.
+#[derive(Clone, Copy)]
+struct UrlKey<'a> {
+    /// Hash of the page and the time step.
+    hash: u64,
+    step: u32,
+    site: u32,
+    url: &'a str,
+}
+
+/// URL that may be among the first ones.
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    site: &'a str,
+    url: &'a str,
+    sum: u64,
 }
 
 /// Partition of the URLs by hash.
@@ -62,6 +104,8 @@ struct UrlSum {
     hash: u64,
     sum: u64,
     step: u32,
+    /// Id in `sites`.
+    site: u32,
     /// End of the name in `names`.
     end: u32,
 }
@@ -81,7 +125,7 @@ impl Default for UrlSums {
 impl UrlSums {
     fn with_limit(limit: usize) -> Self {
         let parts = (0..PARTS).map(|_| Mutex::default()).collect();
-        Self { parts, len: AtomicUsize::new(0), limit, salted: Mutex::default() }
+        Self { parts, len: AtomicUsize::new(0), limit, salted: Mutex::default(), sites: Mutex::default() }
     }
 
     /// Adds some buckets of a shard. Returns their facts.
@@ -101,11 +145,16 @@ impl UrlSums {
 
     /// Adds the result of [`scan_order_untruncated`](super::scan_order_untruncated). Returns its facts.
     pub fn add_scanned(&self, found: &ScanResult, query: &Query) -> ScanResult {
-        let site = site_of(query).unwrap_or_default();
         lock(&self.salted).extend(found.partial.salted_urls.iter().cloned());
-        for (step, url, sum) in found.partial.integers() {
-            let hash = hash_of(page_hash(site, url), step);
-            self.insert(&mut lock(&self.parts[part_of(hash)]), hash, step, url, sum);
+        for (step, site, url, sum) in found.partial.url_numbers() {
+            let site = query.site.only().unwrap_or(site);
+            let key = UrlKey {
+                hash: hash_of(page_hash(site, url), step),
+                step,
+                site: lock(&self.sites).intern(site),
+                url,
+            };
+            self.insert(&mut lock(&self.parts[part_of(key.hash)]), key, sum);
         }
         let mut scanned = ScanResult::new(query);
         scanned.partial.facts = found.partial.facts.clone();
@@ -121,32 +170,40 @@ impl UrlSums {
         if self.len.load(Ordering::Relaxed) > self.limit { Err(TooManyUrls) } else { Ok(()) }
     }
 
-    /// Returns the top URLs of each time step, and all salted URLs, in the form of [`winners`](super::winners).
+    /// Returns the top URLs of each time step, and all salted URLs.
     ///
     /// # Errors
     /// If there were too many URLs to order.
-    pub fn winners(&self, query: &Query) -> Result<Partial, TooManyUrls> {
+    pub fn winners(&self, query: &Query) -> Result<RankedUrls, TooManyUrls> {
         self.check()?;
         let parts: Vec<MutexGuard<'_, HashPart>> = self.parts.iter().map(lock).collect();
         let salted = lock(&self.salted);
-        // Candidates of each time step: the top URLs of each partition.
-        let mut steps: BTreeMap<u32, Vec<(&UrlSum, &str)>> = BTreeMap::new();
+        let sites = lock(&self.sites);
+        let has_bounds = ranks_urls_by_bounds(query);
+        let limit = if has_bounds { query.limit.saturating_mul(CANDIDATES_PER_ROW) } else { query.limit };
+        // The top URLs of each partition, by time step.
+        let mut steps: BTreeMap<u32, Vec<Candidate<'_>>> = BTreeMap::new();
         for part in &parts {
-            part.first(query.limit, &salted, &mut steps);
-        }
-        let mut winners = Partial::new(&order_query(query));
-        for (step, candidates) in steps {
-            let (kept, mut rest): (Vec<u32>, Vec<u32>) = (0..candidates.len() as u32)
-                .partition(|&at| !salted.is_empty() && salted.contains(candidates[at as usize].1));
-            let sums: Vec<u64> = candidates.iter().map(|(url, _)| url.sum).collect();
-            let name = |at: u32| candidates[at as usize].1;
-            let first = select_top(&mut rest, query.limit, &sums, |a, b| name(a).cmp(name(b)));
-            for &at in first.iter().chain(&kept) {
-                winners.add_integer(step, name(at), sums[at as usize]);
+            for (step, urls) in part.by_step(&sites) {
+                let (first, kept) = first_and_salted(&urls, limit, &salted);
+                steps.entry(step).or_default().extend(first.into_iter().chain(kept));
             }
         }
-        winners.salted_urls.clone_from(&salted);
-        Ok(winners)
+        let mut ranked = RankedUrls { rows: Partial::new(&order_query(query)), others: OtherUrls::default() };
+        for (step, urls) in steps {
+            let (first, kept) = first_and_salted(&urls, limit, &salted);
+            if let Some(least) =
+                first.iter().map(|url| url.sum).min().filter(|_| has_bounds && first.len() == limit)
+            {
+                // An estimate may exceed the true number. An eighth is fifteen standard errors.
+                ranked.others.0.insert(step, least.saturating_add(least / 8));
+            }
+            for Candidate { site, url, sum } in first.into_iter().chain(kept) {
+                ranked.rows.add_url(step, site, url, sum);
+            }
+        }
+        ranked.rows.salted_urls.clone_from(&salted);
+        Ok(ranked)
     }
 
     /// Adds URLs of a site, partition by partition.
@@ -159,83 +216,92 @@ impl UrlSums {
                 None => (urls.hash_of(page), name),
             }
         };
-        let hashes: Vec<u64> = match has_salts {
-            true => sums.iter().map(|of| hash_of(url_of(of.page).0, step)).collect(),
-            false => sums.iter().map(|of| hash_of(urls.hash_of(of.page), step)).collect(),
-        };
-        let mut by_part: Vec<Vec<u32>> = vec![Vec::new(); PARTS];
-        hashes.iter().zip(0..).for_each(|(&hash, at)| by_part[part_of(hash)].push(at));
-        // Concurrent threads start at different partitions.
-        let first = hashes.first().map_or(0, |&hash| part_of(hash));
-        for at in (first..PARTS).chain(0..first).filter(|&at| !by_part[at].is_empty()) {
-            let mut part = lock(&self.parts[at]);
-            for &at in &by_part[at] {
+        let page_hash_of = |page: u32| if has_salts { url_of(page).0 } else { urls.hash_of(page) };
+        let hashes: Vec<u64> = sums.iter().map(|of| hash_of(page_hash_of(of.page), step)).collect();
+        let mut by_part: Vec<u32> = (0..sums.len() as u32).collect();
+        by_part.sort_unstable_by_key(|&at| part_of(hashes[at as usize]));
+        let site = lock(&self.sites).intern(site.name);
+        for same in by_part.chunk_by(|&a, &b| part_of(hashes[a as usize]) == part_of(hashes[b as usize])) {
+            let mut part = lock(&self.parts[part_of(hashes[same[0] as usize])]);
+            for &at in same {
                 let PageSum { page, sum } = sums[at as usize];
-                self.insert(&mut part, hashes[at as usize], step, url_of(page).1, sum);
+                self.insert(
+                    &mut part,
+                    UrlKey { hash: hashes[at as usize], step, site, url: url_of(page).1 },
+                    sum,
+                );
             }
         }
     }
 
-    fn insert(&self, part: &mut HashPart, hash: u64, step: u32, url: &str, sum: u64) {
-        if let Some(known) = part.find(hash, step, url) {
+    fn insert(&self, part: &mut HashPart, key: UrlKey<'_>, sum: u64) {
+        if let Some(known) = part.find(key) {
             known.sum = known.sum.saturating_add(sum);
         } else if self.len.fetch_add(1, Ordering::Relaxed) < self.limit {
-            part.push(hash, step, url, sum);
+            part.push(key, sum);
         }
     }
 }
 
 impl HashPart {
-    fn find(&mut self, hash: u64, step: u32, url: &str) -> Option<&mut UrlSum> {
+    fn find(&mut self, UrlKey { hash, step, site, url }: UrlKey<'_>) -> Option<&mut UrlSum> {
         let Self { index, urls, names } = self;
         let is_it = |id: u32| {
             let known = urls[id as usize];
-            (known.hash, known.step) == (hash, step) && name(urls, names, id) == url
+            (known.hash, known.step, known.site) == (hash, step, site) && name(urls, names, id) == url
         };
         index.find(hash, is_it).map(|id| &mut urls[id as usize])
     }
 
-    fn push(&mut self, hash: u64, step: u32, url: &str, sum: u64) {
+    fn push(&mut self, UrlKey { hash, step, site, url }: UrlKey<'_>, sum: u64) {
         let Self { index, urls, names } = self;
         index.insert(urls.len() as u32, hash, |id| urls[id as usize].hash);
         names.push_str(url);
-        urls.push(UrlSum { hash, sum, step, end: names.len() as u32 });
+        urls.push(UrlSum { hash, sum, step, site, end: names.len() as u32 });
     }
 
-    /// Adds the top URLs of each time step, and all salted ones, to `steps`.
-    fn first<'a>(
-        &'a self,
-        limit: usize,
-        salted: &BTreeSet<String>,
-        steps: &mut BTreeMap<u32, Vec<(&'a UrlSum, &'a str)>>,
-    ) {
-        let mut by_step: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-        self.urls.iter().zip(0..).for_each(|(url, id)| by_step.entry(url.step).or_default().push(id));
-        let name = |id: u32| name(&self.urls, &self.names, id);
-        let sums: Vec<u64> = self.urls.iter().map(|url| url.sum).collect();
-        for (step, ids) in by_step {
-            let (kept, mut rest): (Vec<u32>, Vec<u32>) =
-                ids.into_iter().partition(|&id| !salted.is_empty() && salted.contains(name(id)));
-            let first = select_top(&mut rest, limit, &sums, |a, b| name(a).cmp(name(b)));
-            let first = first.iter().chain(&kept).map(|&id| (&self.urls[id as usize], name(id)));
-            steps.entry(step).or_default().extend(first);
+    fn by_step<'a>(&'a self, sites: &'a Dictionary) -> BTreeMap<u32, Vec<Candidate<'a>>> {
+        let mut steps: BTreeMap<u32, Vec<Candidate<'_>>> = BTreeMap::new();
+        for (id, &UrlSum { sum, step, site, .. }) in (0..).zip(&self.urls) {
+            let url = name(&self.urls, &self.names, id);
+            steps.entry(step).or_default().push(Candidate { site: sites.get(site), url, sum });
         }
+        steps
     }
 }
 
-/// Returns whether a query asks for the URLs of one site, ordered by a count or sum. [`UrlSums`] can rank these.
+/// Returns whether [`UrlSums`] can rank the rows of a query: pages, ordered by a count, a sum or distinct visitors.
 pub fn ranks_urls_by_sums(query: &Query) -> bool {
-    site_of(query).is_some()
+    let has_pages = match query.group_by.as_slice() {
+        [Field::Url] => query.site.only().is_some(),
+        groups => groups == [Field::Site, Field::Url],
+    };
+    match query.columns[query.order_column()].aggregate {
+        Aggregate::Count | Aggregate::Sum(_) => has_pages,
+        // A page of an export has all of its rows.
+        Aggregate::Unique => has_pages && !query.is_part(),
+        Aggregate::Distribution(_) | Aggregate::Active => false,
+    }
 }
 
-/// Returns the site if the query asks for its URLs, ordered by a count or sum.
-fn site_of(query: &Query) -> Option<&str> {
-    let is_sum =
-        matches!(query.columns[query.order_column()].aggregate, Aggregate::Count | Aggregate::Sum(_));
-    match &query.site {
-        SiteSelection::One(site) if is_sum && query.group_by == [Field::Url] => Some(site),
-        SiteSelection::One(_) | SiteSelection::All => None,
-    }
+/// Returns whether [`UrlSums`] has only upper bounds of the measure that orders the URLs.
+pub fn ranks_urls_by_bounds(query: &Query) -> bool {
+    query.columns[query.order_column()].aggregate == Aggregate::Unique
+}
+
+/// Returns the first ones of the URLs without salts, and all others.
+fn first_and_salted<'a>(
+    urls: &[Candidate<'a>],
+    limit: usize,
+    salted: &BTreeSet<String>,
+) -> (Vec<Candidate<'a>>, Vec<Candidate<'a>>) {
+    let (kept, mut rest): (Vec<u32>, Vec<u32>) =
+        (0..urls.len() as u32).partition(|&at| salted.contains(urls[at as usize].url));
+    let sums: Vec<u64> = urls.iter().map(|url| url.sum).collect();
+    let names = |at: u32| (urls[at as usize].site, urls[at as usize].url);
+    let first = select_top(&mut rest, limit, &sums, |a, b| names(a).cmp(&names(b)));
+    let pick = |positions: &[u32]| positions.iter().map(|&at| urls[at as usize]).collect();
+    (pick(first), pick(&kept))
 }
 
 fn name<'a>(urls: &[UrlSum], names: &'a str, id: u32) -> &'a str {
@@ -259,24 +325,21 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Returns the URLs of a site that have rows in the answer, each with the sum that orders it.
 fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, context: &ScanContext) -> Vec<PageSum> {
-    let order = &query.columns[query.order_column()];
-    // The earlier range and `active` do not affect the order, but their URLs count.
-    let orders = part.period == Period::Now;
-    let measure = part.bucket.schema.measure_index(&order.name).filter(|_| orders);
-    if query.filters.is_empty() && part.period != Period::Active {
-        let sums = if orders { site.sums_by_url(&order.name) } else { vec![0; site.urls().len()] };
-        return (0..).zip(sums).map(|(page, sum)| PageSum { page, sum }).collect();
+    let sums_of = |site: &SiteRows<'_>, urls: Option<&[u32]>| match part.period {
+        Period::Now => site.sums_by_url(&query.columns[query.order_column()].name, urls),
+        // These do not affect the order, but their URLs count.
+        Period::Then | Period::Active => vec![0; site.urls().len()],
+    };
+    if query.filters.is_empty() && part.period != Period::Active && site.has_all_urls() {
+        return (0..).zip(sums_of(site, None)).map(|(page, sum)| PageSum { page, sum }).collect();
     }
     let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, None), query);
     let rows = SiteScan::new(&site, query, context).rows(&mask, |page, _| page);
     let mut is_there = vec![false; site.urls().len()];
-    rows.iter().filter(|&&page| page != NO_ROW).for_each(|&page| is_there[page as usize] = true);
-    let mut sums = MeasureColumn::Integers(vec![0; site.urls().len()]);
-    if let Some(measure) = measure {
-        site.merge_measure(measure, TargetRows::Each(&rows), (&mut sums, &mut PendingHashes::default()));
+    for &page in rows.iter().filter(|&&page| page != NO_ROW) {
+        is_there[page as usize] = true;
     }
-    let MeasureColumn::Integers(sums) = sums else { return Vec::new() };
-    let pages = (0..).zip(sums).zip(is_there).filter(|(_, is_there)| *is_there);
+    let pages = (0..).zip(sums_of(&site, Some(&rows))).zip(is_there).filter(|(_, is_there)| *is_there);
     pages.map(|((page, sum), _)| PageSum { page, sum }).collect()
 }
 
@@ -290,7 +353,7 @@ mod tests {
     fn names(sums: &UrlSums, limit: u32) -> Vec<(String, u64)> {
         let winners = sums.winners(&query(limit)).unwrap();
         let mut names: Vec<(String, u64)> =
-            winners.integers().map(|(_, url, sum)| (url.to_owned(), sum)).collect();
+            winners.rows.url_numbers().map(|(_, _, url, sum)| (url.to_owned(), sum)).collect();
         names.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
         names
     }
@@ -342,8 +405,8 @@ mod tests {
         sums.add(&[&earlier, &later], &query, &ScanContext::default());
         let winners = sums.winners(&query).unwrap();
         let first = earlier.start.as_unix_seconds();
-        let of_first = winners.integers().filter(|(step, ..)| *step == first);
-        let mut urls: Vec<&str> = of_first.map(|(_, url, _)| url).collect();
+        let of_first = winners.rows.url_numbers().filter(|(step, ..)| *step == first);
+        let mut urls: Vec<&str> = of_first.map(|(_, _, url, _)| url).collect();
         urls.sort_unstable();
         assert_eq!(urls, ["/a", "/b"], "other shards may have more views of it");
     }

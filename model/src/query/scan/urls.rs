@@ -14,10 +14,9 @@ use crate::query::{Field, Predicate, Query};
 /// Returns the ids of the URLs that pass the filters and can have a row in `out`, ascending; `None` if every URL can.
 pub(super) fn wanted_urls(site: &SiteRows<'_>, query: &Query, out: Option<&Partial>) -> Option<Vec<u32>> {
     let urls = site.urls();
-    let url_group = query.group_by.iter().position(|field| *field == Field::Url);
-    let winners = url_group.and_then(|group| out?.only_values(group));
+    let winners = out.and_then(|out| out.only_urls(site.name, query));
     if let Some(winners) = winners.filter(|winners| winners.len() < urls.len()) {
-        return Some(find_pages(site, winners.iter()));
+        return Some(find_pages(site, winners.into_iter()));
     }
     let filters = query.filters.iter().filter(|filter| filter.field == Field::Url);
     let predicates: Vec<&Predicate> = filters.map(|filter| &filter.predicate).collect();

@@ -228,3 +228,42 @@ async fn nothing_is_truncated_if_a_shard_does_not_respond() {
         assert!(left.len() > 5, "the missing shard may have more of any group");
     }
 }
+
+#[tokio::test]
+async fn a_page_with_few_views_is_first_if_it_has_the_most_visitors() {
+    // One visitor reloads each of 60 pages 100 times. Five other pages have ten views, each by another visitor.
+    let view = |url: String, visitor: u64| v1::Event {
+        time_ms: NOW_MS - 1_800_000,
+        visitor_hash: visitor << 40,
+        ..event(&url)
+    };
+    let reloaded = (0..6_000).map(|at| view(format!("/reloaded/{}", at % 60), 1));
+    let read = (0..50).map(|at| view(format!("/read/{}", at % 5), at + 2));
+    let cluster = TestCluster::of(&["a"], |config| config.settle = Duration::from_millis(100)).await;
+    cluster.rows(0, vec![batch(1, reloaded.chain(read).collect())]).await;
+    let expected: Vec<_> =
+        (0..5).map(|page| [Kind::Text(format!("/read/{page}")), Kind::Integer(10)]).collect();
+    for _ in ["before the commit", "after it"] {
+        let found = rows(top(&cluster, &["visitors"]).await, &["visitors"]);
+        let found: Vec<_> =
+            found.iter().map(|row| [0, 1].map(|at| row.values[at].kind.clone().unwrap())).collect();
+        assert_eq!(found, expected);
+        until_committed(&cluster).await;
+    }
+}
+
+#[tokio::test]
+async fn shards_of_a_merged_table_answer_with_their_own_pages_only() {
+    let cluster = filled(Duration::from_secs(86_400)).await;
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    // Two merged tables, and the open bucket of each shard.
+    while top(&cluster, &["views"]).await.facts.rollups_from_memory > 2 + 8 {
+        assert!(tokio::time::Instant::now() < deadline, "tables are not merged");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let mut all_pages = query(&["views"]);
+    all_pages.limit = 100;
+    let (first, _) = part(&cluster, &all_pages, 0..4).await;
+    let (second, _) = part(&cluster, &all_pages, 4..8).await;
+    assert_eq!(first.len() + second.len(), 60);
+}
