@@ -238,7 +238,12 @@ test("a click on the chart shows that hour, and buttons lead to the hours beside
   await page.goto(cluster.url(`/?site=${site}`));
   await expect(dashboard.total()).toHaveText("4");
   const plot = page.getByTestId("chart").locator(".u-over");
-  const { width } = (await plot.boundingBox()) ?? { width: 0 };
+  // The plot has no width until its data has arrived.
+  let width = 0;
+  await expect(async () => {
+    width = (await plot.boundingBox())?.width ?? 0;
+    expect(width).toBeGreaterThan(100);
+  }).toPass({ timeout: 15_000 });
   await plot.click({ position: { x: width * (1 - (now - peak) / (24 * hour)), y: 50 } });
   await expect(dashboard.total()).toHaveText("3");
   await expect(dashboard.rows()).toHaveCount(1);
