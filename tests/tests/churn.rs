@@ -19,7 +19,7 @@ use tidemark_tests::processes::{free_port, run};
 
 /// Default number of events per second. It is low enough for two slow cores and a debug build, because the test is about availability and
 /// not throughput.
-const RATE: u64 = 2_000;
+const RATE: u64 = 1_000;
 const PRODUCERS: u64 = 3;
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// Time after a kill within which other nodes own the shards of the killed one.
