@@ -19,10 +19,13 @@ REQUIREMENTS = pathlib.Path(__file__).resolve().with_name("requirements.txt")
 
 def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python3 bench/peers", description="Compares Tidemark with ClickHouse and DuckDB (Linux).")
-    parser.add_argument("--events", type=int, default=2_000_000, metavar="N", help="events of the hour (default: 2000000)")
+    parser.add_argument("--events", type=int, metavar="N", help="events of the hour (default: 2000000) or of the year (12000000)")
+    parser.add_argument("--year", action="store_true", help="ask about 30 days and a year of one site, not about an hour of 50 sites")
     program = ROOT / "target" / "release" / "tidemark"
     parser.add_argument("--program", type=pathlib.Path, default=program, metavar="PATH", help="default: target/release/tidemark")
     arguments = parser.parse_args()
+    if arguments.events is None:
+        arguments.events = 12_000_000 if arguments.year else 2_000_000
     if arguments.events < 1:
         parser.error("--events must be at least 1")
     if not os.access(arguments.program, os.X_OK):
@@ -58,8 +61,9 @@ def main() -> None:
     # Imports begin at the root of the repository, not in this folder.
     sys.path[0] = str(ROOT)
     generate_protocol()
-    from bench.peers.comparison import compare
+    from bench.peers import comparison, year
 
+    compare = year.compare if arguments.year else comparison.compare
     compare(arguments.events, arguments.program.resolve(), FOLDER)
 
 

@@ -23,8 +23,14 @@ ROLLUPS = {
     "referrers": ("site, country, step, referrer", VIEWS),
 }
 
-STEP = f"intDiv(toUnixTimestamp(time), {STEP_SECONDS}) * {STEP_SECONDS}"
-OF_EVENTS = {"time": STEP, "views": "count()", "visitors": "uniq(visitor)", "load_ms.p95": "quantileTDigest(0.95)(load_ms)"}
+STEP = "intDiv(toUnixTimestamp(time), {seconds}) * {seconds}"
+OF_EVENTS = {
+    "time": STEP,
+    "since": "time >= toDateTime({seconds})",
+    "views": "count()",
+    "visitors": "uniq(visitor)",
+    "load_ms.p95": "quantileTDigest(0.95)(load_ms)",
+}
 OF_ROLLUPS = {
     "time": "step",
     "views": "sum(views)",
@@ -61,7 +67,7 @@ class ClickHouse:
         self.database.query("USE peers")
         self.database.query(f"CREATE TABLE events ({COLUMNS}) ENGINE = MergeTree ORDER BY (site, toStartOfHour(time), url)")
         for name, (keys, measures) in ROLLUPS.items() if with_rollups else ():
-            columns = keys.replace("step", f"{STEP} AS step")
+            columns = keys.replace("step", f"{STEP.format(seconds=STEP_SECONDS)} AS step")
             self.database.query(
                 f"CREATE MATERIALIZED VIEW {name} ENGINE = AggregatingMergeTree ORDER BY ({keys}) "
                 f"AS SELECT {columns}, {measures} FROM events GROUP BY {keys}"

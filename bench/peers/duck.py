@@ -7,11 +7,12 @@ import duckdb
 import pyarrow as pa
 
 from bench.peers import events
-from bench.peers.questions import STEP_SECONDS, Answer, Question, row_of, sql
+from bench.peers.questions import Answer, Question, row_of, sql
 
 # Visitors are counted exactly: `approx_count_distinct` has errors of several percent.
 EXPRESSIONS = {
-    "time": f"epoch_ms(time) // {STEP_SECONDS * 1000} * {STEP_SECONDS}",
+    "time": "epoch_ms(time) // ({seconds} * 1000) * {seconds}",
+    "since": "time >= epoch_ms({seconds}000)",
     "views": "count(*)",
     "visitors": "count(DISTINCT visitor)",
     "load_ms.p95": "quantile_disc(load_ms, 0.95)",

@@ -8,7 +8,7 @@ import pathlib
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 
 import grpc
@@ -24,22 +24,27 @@ from bench.versions import free_port
 # Unacknowledged blocks at a time: four batches for 64 shards.
 BLOCKS_IN_FLIGHT = 256
 TIMEOUT_SECONDS = 600
+GRANULARITIES = {STEP_SECONDS: "5m", 86_400: "1d"}
 
 
 def rfc3339(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat()
 
 
-class Node:
-    def __init__(self, program: pathlib.Path, events: pa.Table, folder: pathlib.Path) -> None:
+class NodeProcess:
+    """Running node. Its data and its log are in a folder."""
+
+    def __init__(
+        self, program: pathlib.Path, folder: pathlib.Path, settings: Sequence[str] = (), variables: Mapping[str, str] | None = None
+    ) -> None:
         self.folder = folder
         grpc_port, http_port = free_port(), free_port()
         arguments = ["--listen", f"127.0.0.1:{grpc_port}", "--http", f"127.0.0.1:{http_port}", "--data", str(folder / "data")]
         # Settings in the environment would replace the defaults.
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("TIDEMARK_")}
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("TIDEMARK_", "AWS_"))}
         with open(folder / "log", "w") as log:
-            command = [str(program), "node", "--single", *arguments]
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+            command = [str(program), "node", "--single", *arguments, *settings]
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**environment, **(variables or {})})
         # Stops the node if the comparison fails before it calls `close`.
         atexit.register(self.process.kill)
         self.pid = self.process.pid
@@ -47,14 +52,7 @@ class Node:
         self.admin = services_pb2_grpc.AdminStub(self.channel)
         self.coordinator = http.client.HTTPConnection("127.0.0.1", http_port, timeout=TIMEOUT_SECONDS)
         self.wait(lambda status: 0 < status.shards_owned == status.shards_ready)
-        self.make_blocks(events)
-
-    def make_blocks(self, events: pa.Table) -> None:
-        """Moves the events to the latest hour whose steps have all ended, because a node rejects old events."""
-        now = int(time.time())
-        self.shift = now - now % STEP_SECONDS - HOUR_MS // 1000 - HOUR_START
-        shard_count = self.admin.Placement(services_pb2.PlacementRequest()).shard_count
-        self.blocks = list(BlockMaker(events, shard_count, self.shift * 1000, now * 1000).blocks())
+        self.shard_count = self.admin.Placement(services_pb2.PlacementRequest()).shard_count
 
     def status(self) -> services_pb2.StatusReply:
         request = services_pb2.MembersRequest(with_status=True)
@@ -75,11 +73,11 @@ class Node:
                 raise RuntimeError(f"the node is not ready: see {self.folder / 'log'}")
             time.sleep(0.2)
 
-    def receive(self) -> None:
+    def send(self, blocks: list[events_pb2.Block]) -> None:
         window = threading.Semaphore(BLOCKS_IN_FLIGHT)
 
         def requests() -> Iterator[events_pb2.Block]:
-            for block in self.blocks:
+            for block in blocks:
                 window.acquire()
                 yield block
 
@@ -89,15 +87,25 @@ class Node:
             accepted += ack.accepted
             if ack.HasField("refused"):
                 raise RuntimeError(f"the node refused a block: {ack.refused.message}")
-        if accepted != sum(block.event_count for block in self.blocks):
+        if accepted != sum(block.event_count for block in blocks):
             raise RuntimeError(f"the node accepted only {accepted} events")
-        self.blocks.clear()
 
     def settle(self) -> None:
         self.wait(lambda status: status.journal_blocks == 0)
 
-    def ask(self, question: Question) -> Answer:
-        body = json.dumps(self.query(question))
+    def ask_between(self, question: Question, start: int, end: int, shift: int = 0) -> Answer:
+        """Asks about a range of seconds since the Unix epoch. The times of the events were moved by `shift` seconds."""
+        query = {
+            "site": question.filters.get("site", "*"),
+            "from": rfc3339(start + shift),
+            "to": rfc3339(end + shift),
+            "granularity": GRANULARITIES[question.step_seconds] if question.by_time else "all",
+            "measures": question.measures,
+            "groupBy": [name for name in question.groups if name != "time"],
+            "filters": [{"dimension": name, "in": [value]} for name, value in question.filters.items() if name != "site"],
+            "limit": question.limit,
+        }
+        body = json.dumps(query)
         begin = time.perf_counter()
         self.coordinator.request("POST", "/v1/query", body)
         reply = self.coordinator.getresponse().read()
@@ -105,33 +113,38 @@ class Node:
         answer = json.loads(reply)
         if not answer.get("facts", {}).get("complete"):
             raise RuntimeError(f"the answer is not complete: {reply.decode()}")
-        return Answer([self.row_of(question, row) for row in answer["rows"]], answer["facts"]["errors"], seconds)
-
-    def query(self, question: Question) -> dict:
-        start = HOUR_START + self.shift
-        return {
-            "site": question.filters.get("site", "*"),
-            "from": rfc3339(start),
-            "to": rfc3339(start + HOUR_MS // 1000),
-            "granularity": "5m" if question.by_time else "all",
-            "measures": question.measures,
-            "groupBy": [name for name in question.groups if name != "time"],
-            "filters": [{"dimension": name, "in": [value]} for name, value in question.filters.items() if name != "site"],
-            "limit": question.limit,
-        }
-
-    def row_of(self, question: Question, columns: list) -> Row:
-        groups = len(question.groups)
-        key = columns[:groups]
-        if question.by_time:
-            key = [int(datetime.fromisoformat(key[0]).timestamp()) - self.shift]
-        return Row(tuple(key), tuple(float(value) for value in columns[groups:]))
-
-    def disk_bytes(self) -> int:
-        return folder_bytes(self.folder / "data")
+        return Answer([row_of(question, row, shift) for row in answer["rows"]], answer["facts"]["errors"], seconds)
 
     def close(self) -> None:
         self.coordinator.close()
         self.channel.close()
         self.process.terminate()
         self.process.wait(TIMEOUT_SECONDS)
+
+
+def row_of(question: Question, columns: list, shift: int) -> Row:
+    groups = len(question.groups)
+    key = columns[:groups]
+    if question.by_time:
+        key = [int(datetime.fromisoformat(key[0]).timestamp()) - shift]
+    return Row(tuple(key), tuple(float(value) for value in columns[groups:]))
+
+
+class Node(NodeProcess):
+    """Node for the events of the hour. They are moved to the latest hour whose steps have all ended, because a node rejects old events."""
+
+    def __init__(self, program: pathlib.Path, events: pa.Table, folder: pathlib.Path) -> None:
+        super().__init__(program, folder)
+        now = int(time.time())
+        self.shift = now - now % STEP_SECONDS - HOUR_MS // 1000 - HOUR_START
+        self.blocks = list(BlockMaker(events, self.shard_count, self.shift * 1000, now * 1000).blocks())
+
+    def receive(self) -> None:
+        self.send(self.blocks)
+        self.blocks.clear()
+
+    def ask(self, question: Question) -> Answer:
+        return self.ask_between(question, HOUR_START, HOUR_START + HOUR_MS // 1000, self.shift)
+
+    def disk_bytes(self) -> int:
+        return folder_bytes(self.folder / "data")

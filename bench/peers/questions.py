@@ -1,4 +1,4 @@
-"""The five questions, and their answers in a form that all systems share."""
+"""The five questions about an hour, and the form of questions and answers that all systems share."""
 
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -12,7 +12,7 @@ STEP_SECONDS = 300
 class Question:
     """Measures of page views by group.
 
-    Groups and filters are columns of the events. The group `time` is the start of a step of five minutes.
+    Groups and filters are columns of the events. The group `time` is the start of a step.
     """
 
     name: str
@@ -20,9 +20,12 @@ class Question:
     # The first one orders the rows, unless the first group is `time`.
     measures: tuple[str, ...]
     # ClickHouse's rollup that answers the question.
-    rollup: str
+    rollup: str = ""
     filters: dict[str, str] = field(default_factory=dict)
     limit: int = 1_000
+    step_seconds: int = STEP_SECONDS
+    # Start of the range in seconds since the Unix epoch; all events if it is 0.
+    since: int = 0
 
     @property
     def by_time(self) -> bool:
@@ -62,10 +65,12 @@ def row_of(question: Question, columns: list) -> Row:
 
 
 def sql(question: Question, table: str, expressions: dict[str, str]) -> str:
-    """Writes the question in SQL. `expressions` has the expression of each measure, and that of `time`."""
-    groups = ", ".join(f"{expressions['time']} AS step" if name == "time" else name for name in question.groups)
+    """Writes the question in SQL. `expressions` has the expression of each measure, of a `time` step, and of the condition `since`."""
+    step = expressions["time"].format(seconds=question.step_seconds)
+    groups = ", ".join(f"{step} AS step" if name == "time" else name for name in question.groups)
     measures = ", ".join(f"{expressions[name]} AS m{at}" for at, name in enumerate(question.measures))
-    conditions = " AND ".join(f"{name} = '{value}'" for name, value in question.filters.items()) or "true"
+    since = [expressions["since"].format(seconds=question.since)] if question.since else []
+    conditions = " AND ".join([*(f"{name} = '{value}'" for name, value in question.filters.items()), *since]) or "true"
     names = ", ".join("step" if name == "time" else name for name in question.groups)
     order = names if question.by_time else f"m0 DESC, {names}"
     return f"SELECT {groups}, {measures} FROM {table} WHERE {conditions} GROUP BY {names} ORDER BY {order} LIMIT {question.limit}"

@@ -152,6 +152,8 @@ struct FactsJson {
     similar_sites: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ignored: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    from_tables: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -185,6 +187,7 @@ impl FactsJson {
             freshness_ms: facts.freshness_ms,
             from_memory: facts.from_memory,
             from_history: facts.from_history,
+            from_tables: facts.from_tables.clone(),
             late: facts.late,
             rejected: facts.rejected,
             errors: facts.errors.iter().map(|(name, &error)| (name.clone(), error)).collect(),

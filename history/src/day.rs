@@ -4,7 +4,8 @@
 //! Does not own: buckets and moments (`tidemark_model::data::time`).
 
 use std::fmt;
-use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime};
+use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
 
 /// Length of a UTC day in seconds.
 pub const DAY_SECONDS: u32 = 86_400;
@@ -56,6 +57,12 @@ impl DayStart {
     /// Returns the previous day, unless this is the first.
     pub fn previous(self) -> Option<Self> {
         self.0.checked_sub(DAY_SECONDS).map(Self)
+    }
+
+    /// Returns the last day of its month in UTC.
+    pub fn last_of_month(self) -> Self {
+        let end = Calendar::default().step_end(Granularity::Month, BucketStart::containing(self.time()));
+        Self::containing(EventTime::from_unix_ms(end.as_unix_ms() - 1))
     }
 
     /// Returns the buckets of the day, ascending.

@@ -10,8 +10,9 @@
 //! * A division covers each bucket of the UTC day once, whatever the time zones are.
 //! * The record of a day has the division of its rows, so a later change of settings does not affect their meaning.
 
+use crate::cold::Span;
 use crate::day::DayStart;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::calendar::{ALL_SITES, Calendar, SiteCalendars, WeekStart};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
@@ -123,6 +124,14 @@ impl DayRows {
     /// Returns the first bucket of the row that counts a site's events of `bucket`.
     pub(crate) fn start_of(&self, site: &str, bucket: BucketStart) -> BucketStart {
         self.of_site(site).start_of(bucket)
+    }
+
+    /// Returns parts of the day that no row of any site divides.
+    pub(crate) fn spans(&self) -> Vec<Span> {
+        let starts: BTreeSet<BucketStart> =
+            self.all().flat_map(|rows| &rows.spans).map(|(start, _)| *start).collect();
+        let ends = starts.iter().skip(1).map(|start| start.time()).chain([self.day.end()]);
+        starts.iter().zip(ends).map(|(&start, end)| Span::until(start, end)).collect()
     }
 
     /// Returns the first bucket of the UTC day.

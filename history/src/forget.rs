@@ -1,7 +1,7 @@
 //! Forget: removes one visitor from the stored events.
 //!
 //! Owns: finding the segments with the visitor's events, and replacing them.
-//! Does not own: segments of earlier formats (`raw`), replacing commits (`compact`), deleting the old objects (`retention`), the memory and journals of nodes.
+//! Does not own: segments of earlier formats (`raw`), cold tables (`cold`), replacing commits (`compact`), deleting the old objects (`retention`), the memory and journals of nodes.
 //!
 //! In a table the events stay, so that they still count, but without visitor, properties, id and exact time. Marks of visits have no visitor. Those of a
 //! visitor are found by their times, which are the times of the views that made them.
@@ -10,6 +10,7 @@
 //! * All counts, sums and distributions stay. So do the identities of blocks: a late copy of a block never counts again.
 //! * A replacement takes effect for a whole day. An interrupted run leaves finished days and unreferenced objects, and the next one does the rest.
 
+mod cold;
 mod raw;
 
 use crate::archive::flush_name;
@@ -59,6 +60,14 @@ pub struct ForgetReport {
     pub events: u64,
 }
 
+impl ForgetReport {
+    const fn add(&mut self, other: Self) {
+        self.days += other.days;
+        self.segments += other.segments;
+        self.events += other.events;
+    }
+}
+
 /// Times of the visitor's events, by path of the segment.
 type TimesBySegment = BTreeMap<String, BTreeSet<i64>>;
 
@@ -73,15 +82,12 @@ impl Compactor {
         let (mut report, mut damaged) = (ForgetReport::default(), None);
         for day in days {
             match self.forget_on(day, request).await {
-                Ok(found) => {
-                    report.days += found.days;
-                    report.segments += found.segments;
-                    report.events += found.events;
-                }
+                Ok(of_day) => report.add(of_day),
                 Err(error @ CompactError::Damaged { .. }) => _ = damaged.get_or_insert(error),
                 Err(error) => return Err(error),
             }
         }
+        report.add(self.forget_in_cold(request).await?);
         damaged.map_or(Ok(report), Err)
     }
 
@@ -142,8 +148,8 @@ impl Compactor {
         let changes_rows =
             replaced.five_minutes.iter().any(|segment| rewritten.tables.contains_key(&segment.path));
         replace_tables(&mut replaced, &rewritten.tables);
-        if changes_rows {
-            replaced.days = self.rows_of_day(day.start(), &replaced).await?;
+        if changes_rows && replaced.cold.is_empty() {
+            replaced.days = self.recounted_rows(day.start(), &replaced).await?;
         }
         self.keep_markers(&rewritten.raw).await?;
         Ok((rewritten.report(), Some(replaced)))
@@ -228,7 +234,7 @@ impl Compactor {
     }
 
     /// Makes the rows of a day again from its tables, so that their sketches lack the visitor as well.
-    async fn rows_of_day(
+    async fn recounted_rows(
         &self,
         day: DayStart,
         replaced: &v1::ReplacedDay,

@@ -1,24 +1,27 @@
 //! History: closed rollups and raw events in object storage.
 //!
-//! Owns: segments (Parquet), commits and their combined effect, cached reads, compaction, retention, deletion of
+//! Owns: segments (Parquet), cold tables, commits and their combined effect, cached reads, compaction, retention, deletion of
 //! visitors, rebuild, verify, receipts, tables for other engines, and the cursors of destinations.
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 
 pub mod archive;
 pub mod catalog;
+pub mod cold;
 pub mod commit;
 pub mod compact;
 pub mod day;
 pub mod day_rows;
+mod exported_rows;
 #[cfg(feature = "test-util")]
 pub mod faults;
-mod five_minute_rows;
+
 pub mod forget;
 pub mod hand_on;
 pub mod join;
 pub mod known_records;
 pub mod known_store;
+mod months;
 pub mod packed;
 pub mod paths;
 pub mod probe;

@@ -62,6 +62,10 @@ pub enum ObjectPath {
     DayFiveMinutes(DaySegment),
     /// Rows of whole days: `rollup/1d/2026-11-21/<writer>-<attempt>-<n>.parquet`.
     DayRollup(DaySegment),
+    /// Cold table of a day: `days/2026-11-21/<writer>-<attempt>-<n>.cold`.
+    ColdDay(DaySegment),
+    /// Cold table of a month, by its last day: `months/2026-11-30/<writer>-<attempt>-<n>.cold`.
+    ColdMonth(DaySegment),
     /// Marker that a destination has events of a raw segment:
     /// `destinations/<name>/2026-11-22/10-05/<writer>-<attempt>/all`, or the number of events instead of `all`.
     HandedOn {
@@ -105,6 +109,12 @@ pub struct DaySegment {
     pub n: u32,
 }
 
+impl DaySegment {
+    fn stem(&self) -> String {
+        format!("{}/{}-{:016x}-{}", self.day, self.writer, self.attempt, self.n)
+    }
+}
+
 /// Returns the folder of a day's commits.
 pub fn commits_of(day: DayStart) -> String {
     format!("{COMMITS}/{day}")
@@ -120,9 +130,11 @@ impl ObjectPath {
             Self::BucketRollup(segment) | Self::Raw(segment) | Self::HandedOn { segment, .. } => {
                 Some(DayStart::of(segment.bucket))
             }
-            Self::DayTable(segment) | Self::DayFiveMinutes(segment) | Self::DayRollup(segment) => {
-                Some(segment.day)
-            }
+            Self::DayTable(segment)
+            | Self::DayFiveMinutes(segment)
+            | Self::DayRollup(segment)
+            | Self::ColdDay(segment)
+            | Self::ColdMonth(segment) => Some(segment.day),
         }
     }
 
@@ -145,6 +157,8 @@ impl ObjectPath {
             ["raw", day, name] => Self::DayTable(day_segment(day, name)?),
             ["rollup", "5m", day, name] => Self::DayFiveMinutes(day_segment(day, name)?),
             ["rollup", "1d", day, name] => Self::DayRollup(day_segment(day, name)?),
+            ["days", day, name] => Self::ColdDay(day_name(day, name.strip_suffix(".cold")?)?),
+            ["months", day, name] => Self::ColdMonth(day_name(day, name.strip_suffix(".cold")?)?),
             ["destinations", destination, day, time, name, events] => Self::HandedOn {
                 destination: destination.parse().ok()?,
                 segment: bucket_name(day, time, name)?,
@@ -169,7 +183,11 @@ fn bucket_name(day: &str, time: &str, name: &str) -> Option<BucketSegment> {
 }
 
 fn day_segment(day: &str, name: &str) -> Option<DaySegment> {
-    let (name, n) = name.strip_suffix(".parquet")?.rsplit_once('-')?;
+    day_name(day, name.strip_suffix(".parquet")?)
+}
+
+fn day_name(day: &str, name: &str) -> Option<DaySegment> {
+    let (name, n) = name.rsplit_once('-')?;
     let (writer, attempt) = name.rsplit_once('-')?;
     Some(DaySegment {
         day: DayStart::parse(day)?,
@@ -204,6 +222,8 @@ impl fmt::Display for ObjectPath {
             Self::DayTable(segment) => write!(f, "raw/{segment}"),
             Self::DayFiveMinutes(segment) => write!(f, "rollup/5m/{segment}"),
             Self::DayRollup(segment) => write!(f, "rollup/1d/{segment}"),
+            Self::ColdDay(segment) => write!(f, "days/{}.cold", segment.stem()),
+            Self::ColdMonth(segment) => write!(f, "months/{}.cold", segment.stem()),
             Self::HandedOn { destination, segment, events } => {
                 write!(f, "{DESTINATIONS}/{destination}/{}/", segment.stem())?;
                 match events {
@@ -223,7 +243,7 @@ impl fmt::Display for BucketSegment {
 
 impl fmt::Display for DaySegment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}-{:016x}-{}.parquet", self.day, self.writer, self.attempt, self.n)
+        write!(f, "{}.parquet", self.stem())
     }
 }
 

@@ -3,7 +3,8 @@
 //! Owns: reading them from facts of segments.
 //! Does not own: facts of open buckets (`tidemark_model::data::shard`).
 
-use crate::catalog::{Catalog, DayHistory};
+use crate::catalog::{Catalog, DayHistory, History};
+use crate::cold::ColdRequest;
 use crate::compact::day::is_expired;
 use crate::compact::segment_store::SegmentStore;
 use crate::compact::{CompactError, ObjectError};
@@ -34,7 +35,7 @@ pub struct Receipt {
 pub type Receipts = BTreeMap<(BucketStart, String), Receipt>;
 
 /// Reads the receipts of a site, or of all sites if none is given, for committed buckets from `from` up to but not
-/// including `to`. A day whose five-minute rows are no longer kept has one receipt per site, under its first bucket. The
+/// including `to`. A day with only rows of days has one receipt per site, under its first bucket. The
 /// result includes it if the range touches the day.
 ///
 /// # Errors
@@ -67,7 +68,31 @@ pub async fn receipts(
     while let Some((rows, of_day)) = read.try_next().await? {
         add(&mut receipts, &rows, of_day);
     }
+    for (segment, days) in cold_tables(&history) {
+        let buckets = days.iter().flat_map(|day| day.buckets()).filter(|bucket| (from..to).contains(bucket));
+        let request = ColdRequest::of_facts(site, buckets);
+        if request.spans.is_empty() {
+            continue;
+        }
+        let footer = segment_store.cold_footer(segment).await?;
+        for rollup in segment_store.cold_rows(&footer, request).await?.rollups {
+            for (site, facts) in rollup.sites().filter_map(|site| Some((site, rollup.facts(site)?))) {
+                receipts.entry((rollup.start(), site.to_owned())).or_default().facts.merge(facts);
+            }
+        }
+    }
     Ok(receipts)
+}
+
+/// Returns the cold tables of days without other segments, each with these days.
+fn cold_tables(history: &History) -> impl Iterator<Item = (&v1::Segment, Vec<DayStart>)> {
+    let mut tables: BTreeMap<&str, (&v1::Segment, Vec<DayStart>)> = BTreeMap::new();
+    for day in history.all_days().filter(|day| is_expired(day)) {
+        for segment in day.replacement().into_iter().flat_map(|replacement| &replacement.day.cold) {
+            tables.entry(&segment.path).or_insert((segment, Vec::new())).1.push(day.start());
+        }
+    }
+    tables.into_values()
 }
 
 /// Returns the segments with facts of these buckets, and whether the facts are those of whole days.

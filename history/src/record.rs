@@ -116,7 +116,12 @@ pub(crate) fn encode_with<'a>(
     message: &impl Message,
     mut segments: impl Iterator<Item = &'a v1::Segment>,
 ) -> Bytes {
-    encode_as(if segments.any(is_table) { VERSION } else { FIRST_VERSION }, kind, message)
+    let is_cold = |segment: &v1::Segment| segment.path.ends_with(".cold");
+    encode_as(
+        if segments.any(|segment| is_table(segment) || is_cold(segment)) { VERSION } else { FIRST_VERSION },
+        kind,
+        message,
+    )
 }
 
 fn encode_as(version: u8, kind: RecordKind, message: &impl Message) -> Bytes {

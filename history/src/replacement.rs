@@ -105,7 +105,7 @@ fn check_day(start: DayStart, day: &mut v1::ReplacedDay) -> Result<(), String> {
     }
     day.buckets.sort_unstable_by_key(|bucket| bucket.bucket_start_s);
     let raw = day.buckets.iter().flat_map(|bucket| &bucket.raw);
-    for segment in raw.chain(&day.five_minutes).chain(&day.days).chain(&day.coverage) {
+    for segment in raw.chain(&day.five_minutes).chain(&day.days).chain(&day.cold).chain(&day.coverage) {
         segment.path.parse::<ObjectPath>().map_err(|error| error.to_string())?;
     }
     Ok(())
@@ -156,7 +156,7 @@ pub async fn replace(
         .map_err(|fault| fault.at(format_args!("replacement {number}")))?;
     let path = ours.path().to_string();
     let raw = message.days.iter().flat_map(|day| &day.buckets).flat_map(|bucket| &bucket.raw);
-    let segments = message.days.iter().flat_map(|day| &day.five_minutes).chain(raw);
+    let segments = message.days.iter().flat_map(|day| day.five_minutes.iter().chain(&day.cold)).chain(raw);
     match store.create(&path, record::encode_with(RecordKind::Replacement, message, segments)).await? {
         CreateOutcome::Created => Ok(ReplaceOutcome::Committed(Arc::new(ours))),
         CreateOutcome::Taken(bytes) => {

@@ -5,11 +5,12 @@
 //!
 //! Invariants:
 //! * A plan is a function of the history, the time and the ages.
-//! * A table stays while its five minutes or its single events are kept.
+//! * A day with cold tables loses its other tables with its raw events, and keeps steps of five minutes as long as anything.
 //! * Only replaced commits expire: compaction comes first.
 //! * Replaced commits stay replaced, however little is left of their day: a late copy of one never counts again.
 
 mod garbage;
+mod migration;
 
 pub use garbage::{DamageSummary, Garbage, GarbageError};
 
@@ -34,11 +35,11 @@ pub const GARBAGE_AFTER: Duration = DAY;
 /// Retention periods of committed data, from the end of its day. Longer periods answer more, shorter ones cost less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Period for five-minute rows. At least eight days keep "a week ago" at full resolution.
+    /// Period for five-minute rows, which only days without cold tables have.
     pub five_minutes: Duration,
-    /// Period for raw events. Rebuild and verify need them.
+    /// Period for raw events, and for the hashes of visitors in cold tables. Searches and rebuilds need them.
     pub raw: Duration,
-    /// Period for rows of days, and everything else about a day.
+    /// Period for cold tables, rows of days, and everything else about a day.
     pub days: Duration,
 }
 
@@ -72,7 +73,8 @@ fn expiry(day: &DayHistory, now: EventTime, retention: &Retention) -> Option<Exp
     let outgrew = |age: Duration| day.start().end().plus(age) <= now;
     let has_raw = replacement.buckets.iter().any(|bucket| !bucket.raw.is_empty())
         || replacement.five_minutes.iter().any(is_table);
-    let has_rows = !replacement.five_minutes.is_empty() || !replacement.days.is_empty();
+    let has_rows =
+        !replacement.five_minutes.is_empty() || !replacement.days.is_empty() || !replacement.cold.is_empty();
     let all = outgrew(retention.days) && (has_rows || has_raw);
     let expiry = Expiry {
         day: day.start(),
@@ -92,7 +94,7 @@ fn without_expired(
     nothing: Option<&v1::Segment>,
 ) -> v1::ReplacedDay {
     let mut day = replacement.day.clone();
-    if expiry.five_minutes {
+    if expiry.five_minutes || expiry.raw && !day.cold.is_empty() {
         day.five_minutes.clear();
     }
     if expiry.raw {
@@ -100,6 +102,7 @@ fn without_expired(
     }
     if let Some(nothing) = nothing.filter(|_| expiry.all) {
         day.days.clear();
+        day.cold.clear();
         day.sites.clear();
         day.coverage = Some(nothing.clone());
     }
@@ -107,8 +110,25 @@ fn without_expired(
 }
 
 impl Compactor {
+    /// Gives cold tables to the days of rows whose raw events expire. Version 0.1.0 cannot read them, so a store gets them only after its first table.
+    async fn migrate_expired(&self, retention: &Retention) -> Result<(), CompactError> {
+        self.catalog.refresh(RefreshScope::All).await?;
+        let history = self.catalog.current();
+        if !history.has_tables() {
+            return Ok(());
+        }
+        for expiry in
+            plan(&history, self.clock.now(), retention).iter().filter(|expiry| expiry.raw && !expiry.all)
+        {
+            if !self.migrate(&history, expiry.day).await? {
+                return Err(CompactError::Busy);
+            }
+        }
+        Ok(())
+    }
+
     /// Removes the references to expired data, in one replacement for all days. Returns `None` if nothing is expired.
-    /// Garbage collection deletes the objects later.
+    /// Garbage collection deletes the objects later. Call [`merge_months`](Self::merge_months) next: it drops the hashes of visitors.
     ///
     /// # Errors
     /// See [`CompactError`]. Retries are idempotent.
@@ -116,6 +136,7 @@ impl Compactor {
         &self,
         retention: &Retention,
     ) -> Result<Option<Arc<ReplacementRecord>>, CompactError> {
+        self.migrate_expired(retention).await?;
         for _ in 0..MAX_ATTEMPTS {
             self.catalog.refresh(RefreshScope::All).await?;
             let history = self.catalog.current();

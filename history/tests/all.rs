@@ -8,6 +8,7 @@ mod world;
 mod catalog;
 mod catalog_model;
 mod cloud_settings;
+mod cold;
 mod commits;
 mod compaction;
 mod event_tables;

@@ -191,23 +191,13 @@ async fn a_table_stays_as_long_as_its_events_are_kept() {
     world.commit(&events(1, 80, day(), &[0, 3])).await;
     world.compactor(1).compact(day()).await.unwrap().unwrap();
     let flushes = archive(&world).await;
-    expire(&world, &Retention::default(), 9).await;
-    assert_eq!((day_tables(&world).len(), count_files(&world, "raw/").await), (0, 1));
+    world.clock.set(day().end().plus(days(29)));
+    assert!(world.compactor(1).expire(&Retention::default()).await.unwrap().is_none());
     assert_eq!(archive(&world).await, flushes);
     assert!(world.verify(day()).await.is_equal());
     expire(&world, &Retention::default(), 30).await;
-    assert_eq!(count_files(&world, "raw/").await, 0);
+    assert_eq!((day_tables(&world).len(), count_files(&world, "raw/").await), (0, 0));
     assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, 100, true));
-}
-
-#[tokio::test]
-async fn five_minutes_become_rows_if_events_expire_first() {
-    let mut world = World::of_tables(2, 5).await;
-    world.commit(&events(1, 80, day(), &[0, 3])).await;
-    world.compactor(1).compact(day()).await.unwrap().unwrap();
-    expire(&world, &Retention { raw: days(1), ..Retention::default() }, 1).await;
-    assert_eq!(count_files(&world, "raw/").await, 0);
-    assert_same(&world.five_minutes(&world.schema).await, &naive(&world.events, &world.schema, 5, false));
 }
 
 #[tokio::test]

@@ -107,7 +107,7 @@ impl SiteSelection {
 }
 
 /// Field to group and filter by.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Field {
     /// The site.
     Site,
@@ -164,7 +164,7 @@ pub struct QueryColumn {
 }
 
 /// Condition on a field.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Filter {
     /// Field to test.
     pub field: Field,
@@ -173,7 +173,7 @@ pub struct Filter {
 }
 
 /// Condition on the value of a field.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Predicate {
     /// One of these values.
     In(BTreeSet<String>),
@@ -196,7 +196,7 @@ pub enum Predicate {
 }
 
 /// One of several disjoint parts of all values, by the hash of the value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ValuePart {
     /// Position of the part, less than `count`.
     pub index: u32,

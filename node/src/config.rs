@@ -1,13 +1,14 @@
 //! Settings of a node.
 
 use crate::quotas::SiteQuotas;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_destinations::DestinationConfig;
+use tidemark_history::cold::OldEvents;
 use tidemark_history::retention::Retention;
 use tidemark_history::store::{StoreIdentity, StoreLocation};
 use tidemark_history::tables::TableName;
@@ -113,6 +114,8 @@ pub struct NodeConfig {
     pub site_quotas: SiteQuotas,
     /// Time zones of sites, which divide new rows of days.
     pub calendars: SiteCalendars,
+    /// Form of events after their retention as raw events, by site; `*` stands for all other sites.
+    pub old_events: BTreeMap<String, OldEvents>,
     /// Services that get committed events. The same on all nodes.
     pub destinations: Vec<DestinationConfig>,
     /// Copies of refused events.
@@ -173,6 +176,7 @@ impl NodeConfig {
             max_connections: DEFAULT_MAX_CONNECTIONS,
             site_quotas: SiteQuotas::default(),
             calendars: SiteCalendars::default(),
+            old_events: BTreeMap::new(),
             destinations: Vec::new(),
             refused_events: RefusedEventsConfig::default(),
         }

@@ -383,10 +383,15 @@ impl NodeHistory {
                 continue;
             }
             let read = holds.day.days.iter().map(|segment| self.reader.sites(segment));
-            match futures::future::try_join_all(read).await {
-                Ok(names) => {
+            let footers = holds.day.cold.iter().map(|segment| self.reader.cold_footer(segment));
+            match tokio::try_join!(
+                futures::future::try_join_all(read),
+                futures::future::try_join_all(footers)
+            ) {
+                Ok((names, footers)) => {
                     let mut sites = self.lock_unlisted_sites();
                     sites.names.extend(names.into_iter().flatten());
+                    sites.names.extend(footers.iter().flat_map(|footer| footer.sites()).map(str::to_owned));
                     sites.days.insert(key);
                 }
                 // The next round reads them again.

@@ -6,6 +6,7 @@
 //! Open buckets are scanned within their shards, between two blocks. Closed and committed ones no longer change, so they are scanned afterwards, together
 //! with the segments of their days (`read`).
 
+mod cold;
 mod day_merger;
 pub(crate) mod live_queries;
 mod partial_cache;

@@ -6,6 +6,7 @@
 use crate::query_context::{OpenPositions, QueryContext};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidemark_history::cold::{ColdRequest, Purpose};
 use tidemark_history::reader::ScanRequest;
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::sharding::ShardId;
@@ -96,6 +97,20 @@ impl ReadPass {
                 want.urls = winners.page_names(query).or(want.urls.take());
                 want.facts = false;
             }
+        }
+    }
+
+    /// Restricts a read of a cold table to the data that the pass needs.
+    pub(crate) fn narrow_cold(&self, request: &mut ColdRequest, query: &Query) {
+        match self {
+            Self::Everything | Self::Live(_) => {}
+            Self::UrlSums(_) => {
+                request.purpose = Purpose::Rank;
+                request.measures.retain(|measure| {
+                    measure.name == query.columns[query.measures[query.order_by].column].name
+                });
+            }
+            Self::Winners(winners) => request.pages = winners.page_names(query),
         }
     }
 

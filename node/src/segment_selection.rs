@@ -1,6 +1,6 @@
 //! Selects the segments that a query reads.
 //!
-//! Owns: the choice between commits, five-minute rows and daily rows, and reporting missing data. Pure.
+//! Owns: the choice between commits, tables, cold tables and rows, and reporting missing data. Pure.
 //! Does not own: whether daily rows fit the steps of a query (`day_fit`), reading segments (`tidemark-history`), scanning them (`query`).
 
 mod day_fit;
@@ -40,21 +40,35 @@ impl SelectedSegment {
     }
 }
 
+/// A cold table, and the days that a query reads from it.
+#[derive(Clone, Debug)]
+pub(crate) struct SelectedCold {
+    pub(crate) segment: v1::Segment,
+    /// Ascending.
+    pub(crate) days: Vec<DayStart>,
+}
+
 /// Segments that a query reads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SelectedSegments {
     pub(crate) segments: Vec<SelectedSegment>,
+    pub(crate) cold: Vec<SelectedCold>,
     /// Descriptions of missing data.
     pub(crate) gaps: BTreeSet<String>,
     /// Days with rows of another time zone, by the end of the day in seconds since the Unix epoch.
     pub(crate) other_days: BTreeSet<(String, u32)>,
 }
 
-/// Returns the days that a query can read from daily rows: those whose rows fit its steps. If five-minute rows are gone, rows of another time
-/// zone's days have to do.
+/// Returns the days that a query reads from cold tables or daily rows: those that fit its steps, and those without other segments. If five-minute rows
+/// are gone, rows of another time zone's days have to do.
 pub(crate) fn whole_days(query: &Query, history: &History) -> BTreeSet<DayStart> {
     let days = ranges_of(query).flat_map(|range| days_of(history, range));
     let is_readable = |day: &&Arc<DayHistory>| {
+        if let Some(holds) = day.replacement().filter(|holds| !holds.day.cold.is_empty()) {
+            // Memory may still have the tables of a day that the query divides.
+            return is_without_five_minutes(day)
+                || day_fit(query, &DayRows::of_record(day.start(), &holds.day)) == DayFit::Exact;
+        }
         let Some(rows) = day_rows(day) else { return false };
         match day_fit(query, &rows) {
             DayFit::Exact => true,
@@ -130,6 +144,15 @@ pub(crate) fn select_segments(
         for damage in history.damage_of(day.start()) {
             found.gaps.insert(damage.to_string());
         }
+        let as_day = as_days.contains(&day.start());
+        let cold = day.replacement().map_or(&[][..], |holds| &holds.day.cold);
+        let is_cold = !cold.is_empty() && (as_day || is_without_five_minutes(day));
+        if is_cold {
+            found.add_cold(day.start(), cold);
+            if day.open_buckets().next().is_none() {
+                continue;
+            }
+        }
         let needed: Vec<BucketStart> = day
             .start()
             .buckets()
@@ -140,7 +163,10 @@ pub(crate) fn select_segments(
         let first = needed.first().copied().unwrap_or(day_start);
         let end = needed.last().map_or(BucketStart::containing(day.start().end()), |last| last.next());
         let request = Arc::new(scan_request(query, schema, first, end));
-        found.add_day(query, day, &needed, &request, as_days.contains(&day.start()), filter);
+        if !is_cold {
+            found.add_replacement(query, day, &needed, &request, as_day, filter);
+        }
+        found.add_commits(query, day, &needed, &request, filter);
     }
     found
 }
@@ -163,7 +189,16 @@ impl SelectedSegments {
         }
     }
 
-    fn add_day(
+    fn add_cold(&mut self, day: DayStart, tables: &[v1::Segment]) {
+        for segment in tables {
+            match self.cold.iter_mut().rfind(|cold| cold.segment.path == segment.path) {
+                Some(cold) => cold.days.push(day),
+                None => self.cold.push(SelectedCold { segment: segment.clone(), days: vec![day] }),
+            }
+        }
+    }
+
+    fn add_replacement(
         &mut self,
         query: &Query,
         day: &DayHistory,
@@ -179,13 +214,11 @@ impl SelectedSegments {
             let end_s = u32::try_from(start.end().as_unix_ms() / 1000).unwrap_or(u32::MAX);
             self.other_days.extend(other.timezones().map(|timezone| (timezone.clone(), end_s)));
         }
-        let mut add_rows = |segment: &v1::Segment, other_days: Option<Arc<OtherDays>>| {
-            self.segments.push(SelectedSegment {
-                segment: segment.clone(),
-                day: start,
-                request: Arc::clone(request),
-                other_days,
-            });
+        let selected = |segment: &v1::Segment| SelectedSegment {
+            segment: segment.clone(),
+            day: start,
+            request: Arc::clone(request),
+            other_days: other_days.clone(),
         };
         if let Some(holds) = day.replacement() {
             let replaced = |bucket: &&BucketStart| holds.through(**bucket) > 0;
@@ -200,9 +233,25 @@ impl SelectedSegments {
                     false => format!("{start} is kept in days only: {}", remedy(query, start)),
                 });
             } else if as_day || !asked.all(|&bucket| is_in_memory(bucket, None, filter)) {
-                segments.iter().for_each(|segment| add_rows(segment, other_days.clone()));
+                self.segments.extend(segments.iter().map(selected));
             }
         }
+    }
+
+    fn add_commits(
+        &mut self,
+        query: &Query,
+        day: &DayHistory,
+        needed: &[BucketStart],
+        request: &Arc<ScanRequest>,
+        filter: &ShardFilter,
+    ) {
+        let selected = |segment: &v1::Segment| SelectedSegment {
+            segment: segment.clone(),
+            day: day.start(),
+            request: Arc::clone(request),
+            other_days: None,
+        };
         for &bucket in needed {
             for commit in day.bucket(bucket).commits {
                 let message = commit.message();
@@ -212,7 +261,7 @@ impl SelectedSegments {
                     && !shards.is_empty()
                     && !is_in_memory(bucket, Some(&shards), filter)
                 {
-                    message.rollup.iter().for_each(|segment| add_rows(segment, None));
+                    self.segments.extend(message.rollup.iter().map(selected));
                 }
             }
         }

@@ -1,8 +1,8 @@
 """Compares visits by days, weeks and months in five time zones with a count in Python.
 
 local_days.py PROGRAM [LINES] starts a node, and imports a log of last year with 800 lines or more into a site of each zone. It compares
-views, visits, bounces, entry and exit pages from memory, after a restart, from segments, after compaction, and without five-minute rows.
-Then it changes the zones of the sites, and rebuilds their days from raw events. Exits with 1 if a number differs.
+views, visits, bounces, entry and exit pages from memory, after a restart, from segments, and after compaction. Then it changes the zones of
+the sites, rebuilds their days as rows, and lets these become months of the first zones. Exits with 1 if a number differs.
 
 200,000 lines take about ten minutes with a release build.
 """
@@ -217,29 +217,32 @@ def main() -> None:
         compare(node, log, "compacted", ZONES)
         node.stop()
 
-        node = Node(program, folder, ZONES, *at_once, "--keep-five-minutes", "1day", "--keep-raw", "20years", "--keep", "1s")
-        node.wait(lambda: expired(folder), "five-minute rows are gone")
-        compare(node, log, "rows of days alone", ZONES)
-        node.stop()
-
-        # The new zones do not fit the rows. Each event still counts once, and the answer names the old zone.
         others = ZONES[1:] + ZONES[:1]
-        node = Node(program, folder, others, *at_once, "--keep-five-minutes", "1day", "--keep-raw", "20years", "--keep", "1s")
-        for zone, other in zip(ZONES, others, strict=True):
-            span = {"from": f"{year - 1}-12-01", "to": f"{year + 1}-02-01"}
-            answer = node.query(site=site_of(zone), granularity="1d", **span)
-            found = sum(views for _, views in answer["rows"])
-            if found != log.views or [entry["timezone"] for entry in answer["facts"]["otherDays"]] != [zone]:
-                sys.exit(f"after a change from {zone} to {other}: {found} instead of {log.views}, {answer['facts']}")
-        print("after a change of all zones: each event counts once", flush=True)
-        node.stop()
-
+        Node(program, folder, others, *never, *long).stop()
         for site in map(site_of, ZONES):
             rebuilt = ["--from", f"{year - 1}-12-31", "--to", f"{year + 1}-01-02"]
             tool = [program, "rebuild", "--config", f"{folder}/sites.toml", "--data", f"{folder}/data", "--shards", "2"]
             subprocess.run([*tool, "--site", site, *rebuilt], check=True, stdout=subprocess.DEVNULL)
-        node = Node(program, folder, others, *never, "--keep-five-minutes", "1day", "--keep-raw", "20years", "--keep", "1s")
-        compare(node, log, "rebuilt in the new zones", others)
+        days_alone = [*never, "--keep-five-minutes", "1day", "--keep", "1s"]
+        node = Node(program, folder, others, *days_alone, "--keep-raw", "20years")
+        node.wait(lambda: expired(folder), "five-minute rows are gone")
+        compare(node, log, "rows of days in new zones", others)
+        node.stop()
+
+        # The first zones do not fit these rows. Each event still counts once, and the answer names the zone of the rows.
+        node = Node(program, folder, ZONES, *days_alone, "--keep-raw", "20years")
+        for zone, other in zip(ZONES, others, strict=True):
+            span = {"from": f"{year - 1}-12-01", "to": f"{year + 1}-02-01"}
+            answer = node.query(site=site_of(zone), granularity="1d", **span)
+            found = sum(views for _, views in answer["rows"])
+            if found != log.views or [entry["timezone"] for entry in answer["facts"]["otherDays"]] != [other]:
+                sys.exit(f"after a change from {other} to {zone}: {found} instead of {log.views}, {answer['facts']}")
+        print("after a change of all zones: each event counts once", flush=True)
+        node.stop()
+
+        node = Node(program, folder, ZONES, *days_alone, "--keep-raw", "1day")
+        node.wait(lambda: any(f"/{year}-12-" in path for path in objects(folder, "months")), "the last month is merged")
+        compare(node, log, "months", ZONES)
         node.stop()
 
 

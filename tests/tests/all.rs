@@ -17,6 +17,7 @@ mod left_out;
 mod load;
 mod log_lines;
 mod metrics;
+mod months;
 mod one_process;
 mod readiness;
 mod real_processes;

@@ -69,6 +69,18 @@ async fn top_lists_over_more_urls_than_groups_fit_into_an_answer_are_exact_after
     };
     assert_eq!(rows, (0..BUCKETS).flat_map(of_bucket).collect::<Vec<_>>());
 
+    // Sums cannot rank the rows of a URL and a dimension, and a node cannot hold them all: it answers for half of its shards at a time.
+    let rows =
+        cluster.http.rows(question(&json!({"groupBy": ["url", "campaign"], "measures": ["views"]}))).await;
+    let first = hour.top(0..BUCKETS, 10, |numbers| numbers.views);
+    assert_eq!(
+        rows,
+        first
+            .iter()
+            .map(|(url, numbers)| vec![json!(url), json!(""), json!(numbers.views)])
+            .collect::<Vec<_>>()
+    );
+
     // In a query over all sites, a URL may be in several shards, so lists cannot be cut before they are merged.
     let (status, refused) = cluster.http.post("/v1/query", question(&json!({"site": "*"})).to_string()).await;
     assert_eq!((status, &refused["code"]), (400, &json!("invalid_argument")), "{refused}");

@@ -90,7 +90,8 @@ impl MaintenanceOptions {
         let writer = NodeId::new(writer)?;
         let (shards, limit) = (self.cluster.shards, self.cluster.dimension_values);
         let settings = CompactorSettings::new(shards, limit, writer, random::seed()?);
-        Ok(CompactorSettings { calendars: self.cluster.calendars(), ..settings })
+        let old_events = self.cluster.site_old_events.iter().cloned().collect();
+        Ok(CompactorSettings { calendars: self.cluster.calendars(), old_events, ..settings })
     }
 }
 

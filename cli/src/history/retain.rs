@@ -36,6 +36,7 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
     let garbage = match options.delete {
         true => {
             compactor.expire(&retention).await?;
+            compactor.merge_months(&retention).await?;
             compactor.collect_garbage(GARBAGE_AFTER).await?
         }
         false => compactor.garbage(GARBAGE_AFTER).await?,

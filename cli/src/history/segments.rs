@@ -9,6 +9,7 @@ use crate::settings::ConfigFileOption;
 use crate::settings::history::StoreSettings;
 use crate::settings::values;
 use clap::{Args, ValueEnum};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::History;
@@ -20,6 +21,9 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
+
+/// Tables that are converted to rows at once. Each may take some hundred megabytes.
+const CONVERSIONS: usize = 3;
 
 /// Options of `tidemark segments`.
 #[derive(Clone, Debug, Args)]
@@ -38,7 +42,7 @@ pub(crate) struct SegmentsOptions {
 
     /// Kind of segments: five-minute rows, daily rows, or raw events
     ///
-    /// Segments of compacted days contain whole days: filter them by time. Only compacted days have daily rows. Five-minute rows are computed from the events,
+    /// Segments of compacted days contain whole days: filter them by time. Only compacted days have daily rows. Rows are computed from the events,
     /// and written into the store, which keeps them for a day.
     #[arg(long, value_name = "KIND", value_enum, default_value_t = SegmentKind::FiveMinutes)]
     kind: SegmentKind,
@@ -79,22 +83,32 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
     };
     let settings = CompactorSettings::new(options.shards, u32::MAX, NodeId::new("segments")?, 0);
     let compactor = Compactor::new(store, catalog, settings, Arc::new(SystemClock));
-    let mut paths = String::new();
     let mut listed = BTreeSet::new();
+    let mut stored = segments(&history, options.kind, from, to);
     // The commits of a compacted day share tables.
-    for (day, segment) in segments(&history, options.kind, from, to)
-        .into_iter()
-        .filter(|(_, segment)| listed.insert(&segment.path))
-    {
-        let segments = match options.kind {
-            SegmentKind::FiveMinutes => compactor.five_minute_rows(day, segment).await?,
-            SegmentKind::Days | SegmentKind::Raw => vec![segment.clone()],
-        };
-        paths.extend(segments.iter().map(|segment| format!("{root}{}\n", segment.path)));
-    }
+    stored.retain(|(_, segment)| listed.insert(&segment.path));
+    let compactor = &compactor;
+    let segments: Vec<Vec<v1::Segment>> = match options.kind {
+        SegmentKind::FiveMinutes => {
+            let rows = stored.into_iter().map(|(day, segment)| compactor.five_minute_rows(day, segment));
+            stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
+        }
+        SegmentKind::Days => {
+            let days = history
+                .all_days()
+                .filter(|day| from.time() < day.start().end() && day.start().time() < to.time());
+            let rows =
+                days.filter_map(|day| Some(compactor.rows_of_day(day.start(), &day.replacement()?.day)));
+            stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
+        }
+        SegmentKind::Raw => vec![stored.into_iter().map(|(_, segment)| segment.clone()).collect()],
+    };
+    let paths: String =
+        segments.iter().flatten().map(|segment| format!("{root}{}\n", segment.path)).collect();
     Ok(output::print(&paths)?)
 }
 
+/// Returns the stored segments of five minutes or raw events.
 fn segments(
     history: &History,
     kind: SegmentKind,
@@ -114,7 +128,7 @@ fn segments(
             };
             match kind {
                 SegmentKind::FiveMinutes => found.extend(&holds.day.five_minutes),
-                SegmentKind::Days => found.extend(&holds.day.days),
+                SegmentKind::Days => {}
                 SegmentKind::Raw => {
                     found.extend(holds.day.buckets.iter().filter(asked).flat_map(|bucket| &bucket.raw))
                 }

@@ -32,7 +32,7 @@ pub(crate) async fn run(options: &VerifyOptions) -> anyhow::Result<()> {
     if !report.is_equal() {
         anyhow::bail!("{} differences", report.different);
     }
-    if report.buckets == 0 {
+    if report.buckets + report.cold_events == 0 {
         anyhow::bail!(
             "nothing was compared: the range has no committed bucket with raw events. \
              A bucket is committed half a minute after its end"
@@ -71,6 +71,12 @@ fn to_text(report: &VerifyReport, max_width: Option<usize>) -> String {
         report.events,
         report.blocks,
     );
+    if report.cold_events > 0 {
+        text += &format!(
+            "{} events of cold tables were compared with their receipts and totals\n",
+            report.cold_events
+        );
+    }
     if report.without_raw > 0 {
         text +=
             &format!("{} buckets could not be verified: their raw events are expired\n", report.without_raw);
@@ -91,7 +97,7 @@ fn to_text(report: &VerifyReport, max_width: Option<usize>) -> String {
 }
 
 fn verdict(report: &VerifyReport) -> &'static str {
-    match (report.is_equal(), report.buckets) {
+    match (report.is_equal(), report.buckets + report.cold_events) {
         (false, _) => "DIFFERENT",
         (true, 0) => "NOTHING COMPARED",
         (true, _) => "EQUAL",
@@ -122,13 +128,14 @@ fn to_json(report: &VerifyReport) -> String {
         })
         .collect();
     let all = json!({
-        "equal": report.is_equal() && report.buckets > 0,
+        "equal": report.is_equal() && report.buckets + report.cold_events > 0,
         "buckets": report.buckets,
         "days": report.days,
         "rows": report.rows,
         "values": report.cells,
         "events": report.events,
         "blocks": report.blocks,
+        "coldEvents": report.cold_events,
         "withoutRaw": report.without_raw,
         "withoutRows": report.without_rows,
         "withoutVisitors": report.without_visitors,

@@ -124,17 +124,17 @@ pub(crate) struct HistorySettings {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Storage")]
 pub(crate) struct RetentionSettings {
-    /// Retention of five-minute rows
+    /// Retention of five-minute rows, which only version 0.1.0 and rebuilds write
     ///
-    /// 8 days or more keep "a week ago" at full resolution. Older data has only daily rows.
+    /// Such days have only daily rows from then until --keep-raw. All other days have steps of five minutes for --keep-days.
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(Retention::default().five_minutes))]
     pub(crate) keep_five_minutes: Duration,
 
-    /// Retention of raw events, which rebuild and verify need
+    /// Retention of raw events with their ids, properties and exact times, which searches and rebuilds need
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(Retention::default().raw))]
     pub(crate) keep_raw: Duration,
 
-    /// Retention of daily rows, and of everything else about a day
+    /// Retention of everything that queries read about a day
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(Retention::default().days))]
     pub(crate) keep_days: Duration,
 }

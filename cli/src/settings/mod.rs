@@ -26,6 +26,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
+use tidemark_history::cold::OldEvents;
 use tidemark_model::data::calendar::{SiteCalendars, Timezone, WeekStart};
 use tidemark_model::data::cardinality;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, Schema};
@@ -116,6 +117,19 @@ pub(crate) struct ClusterSettings {
         help_heading = "Sites (the same on all members)"
     )]
     pub(crate) site_week_start: Vec<(String, WeekStart)>,
+
+    /// Form of events after --keep-raw, as site=form; * stands for all other sites [default: auto]
+    ///
+    /// anonymous: visitors are numbers within a day. returning: the hashes of visitors stay. auto: returning if a visitor's hash comes back
+    /// after more than 28 hours, otherwise anonymous. totals: only totals by day, by URL and by each dimension.
+    #[arg(
+        long,
+        value_name = "SITE=FORM",
+        value_parser = values::site_old_events,
+        value_delimiter = ',',
+        help_heading = "Sites (the same on all members)"
+    )]
+    pub(crate) site_old_events: Vec<(String, OldEvents)>,
 }
 
 impl ClusterSettings {

@@ -339,6 +339,7 @@ impl NodeSettings {
             max_connections: self.max_connections.unwrap_or(DEFAULT_MAX_CONNECTIONS),
             site_quotas: self.quotas.quotas(&self.site_times),
             calendars: self.cluster.calendars(),
+            old_events: self.cluster.site_old_events.iter().cloned().collect(),
             destinations: destinations.map_err(|error| UsageError::new(error.to_string()))?,
             refused_events: RefusedEventsConfig {
                 space_bytes: self.refused_space.0,

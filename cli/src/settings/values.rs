@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tidemark_edge::Sites;
+use tidemark_history::cold::OldEvents;
 use tidemark_history::store::{IdentityError, StoreIdentity, StoreLocation};
 use tidemark_journal::{SyncPolicy, SyncPolicyError};
 use tidemark_model::cluster::member::{NodeId, Zone, ZoneError};
@@ -124,6 +125,12 @@ pub(crate) fn site_timezone(text: &str) -> Result<(String, Timezone), String> {
 pub(crate) fn site_week_start(text: &str) -> Result<(String, WeekStart), String> {
     let (site, day) = text.split_once('=').ok_or("write site=day, like example.com=sunday")?;
     Ok((site_or_all(site)?, day.parse().map_err(|error: WeekStartError| error.to_string())?))
+}
+
+/// Parses `site=form`.
+pub(crate) fn site_old_events(text: &str) -> Result<(String, OldEvents), String> {
+    let (site, form) = text.split_once('=').ok_or("write site=form, like example.com=returning")?;
+    Ok((site_or_all(site)?, form.parse()?))
 }
 
 /// Parses the start of a range until now, given as its length (`7d`) or as a time (`2026-12-21`, `yesterday`). Returns a time in the

@@ -27,6 +27,9 @@ pub(crate) fn line(facts: &v1::Facts) -> String {
         let date = other.until.split('T').next().unwrap_or_default();
         parts.push(format!("days until {date} are those of {}", other.timezone));
     }
+    if !facts.from_tables.is_empty() {
+        parts.push(format!("from {}", facts.from_tables.join(", ")));
+    }
     parts.push(freshness(facts));
     parts.push(format!("{} late, {} rejected", thousands(facts.late), thousands(facts.rejected)));
     parts.extend(exactness(facts));

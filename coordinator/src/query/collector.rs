@@ -9,6 +9,9 @@
 //!    smallest hashes of the values (a census).
 //! 3. If there are more values, the nodes are asked for partials again, with the cutoffs that follow from the census.
 //!
+//! In the first round, the node with the first shard adds totals of old days for all shards. If nodes see different states of these days, the round
+//! is repeated, and each node reads the events of its own shards.
+//!
 //! All rounds share one deadline. Another owner may answer for a shard in a later round, because the cutoffs are the same. A shard
 //! without a reply in a later round is missing from the answer: its earlier partial has other cutoffs, so some values would
 //! show only a part of their numbers.
@@ -59,6 +62,12 @@ impl PartialCollector<'_> {
             first.latencies.iter().for_each(|&latency| self.latencies.record(latency));
         }
         let mut collected = collected(first)?;
+        if self.shares_totals() && !collected.agree_on_history() {
+            let CollectedPartials { replies, missing } =
+                self.last_round(&[], &readers_of(&collected.replies)).await?;
+            collected.replies = replies;
+            collected.missing.extend(missing);
+        }
         let contested = self.contested(collected.replies.iter());
         if contested.is_empty() {
             return Ok(collected);
@@ -82,12 +91,17 @@ impl PartialCollector<'_> {
         Ok(collected)
     }
 
+    /// Nodes keep the partials of a repeated query, so these must not depend on what other nodes have read.
+    fn shares_totals(&self) -> bool {
+        self.cache.is_none()
+    }
+
     /// Asks for partials of all shards. Waits until the deadline, but only for half of the time if the shards that answered must be
     /// asked again anyway. Otherwise one shard without a reply would use up the time of all others.
     async fn first_round(&self) -> RoundResult<NodePartial> {
         let scheduler = |plan: &ReadPlan| FanoutScheduler::for_all_shards(plan, self.timing(self.deadline));
         let half = self.deadline.half();
-        let send = |request: &ShardRequest| self.request_partial(request, &[]);
+        let send = |request: &ShardRequest| self.request_partial(request, &[], self.shares_totals());
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
         round.run_until(half.at()).await;
         if !round.is_over() && !self.contested(round.replies()).is_empty() {
@@ -146,7 +160,7 @@ impl PartialCollector<'_> {
     ) -> Result<CollectedPartials, AnswerError> {
         let timing = self.timing(self.deadline);
         let scheduler = |plan: &ReadPlan| FanoutScheduler::for_shards(plan, participants, timing);
-        let send = |request: &ShardRequest| self.request_partial(request, cutoffs);
+        let send = |request: &ShardRequest| self.request_partial(request, cutoffs, false);
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
         round.run_until(self.deadline.at()).await;
         collected(round.finish(self.deadline))
@@ -163,6 +177,7 @@ impl PartialCollector<'_> {
         &self,
         request: &ShardRequest,
         cutoffs: &[v1::Fold],
+        shares_totals: bool,
     ) -> BoxFuture<'static, Result<NodeReply<NodePartial>, NodeFailure>> {
         let client = self.peers.cluster(&request.peer.address);
         let cached = self.cache.map(|cache| cache.find(request, cutoffs)).unwrap_or_default();
@@ -176,6 +191,7 @@ impl PartialCollector<'_> {
             known_version: cached.as_ref().map_or(0, |cached| cached.reply.version),
             measures: self.measures.to_vec(),
             nodes: self.peers.plan().settled_nodes().to_vec(),
+            shares_totals,
         });
         let (ShardRequest { peer, shards, .. }, query) = (request.clone(), Arc::clone(self.query));
         async move {

@@ -33,11 +33,17 @@ pub(super) fn answer(
     query: &Query,
     clock: &dyn Clock,
 ) -> Result<v1::Answer, TooManyRows> {
+    let agree_on_history = collected.agree_on_history();
     let CollectedPartials { replies, missing: missing_shards } = collected;
     let mut merged = Partial::new(query);
     let mut answered = 0;
     let mut missing_nodes = BTreeSet::new();
     merged.merge_all(replies.iter().map(|reply| reply.content.partial.as_ref()));
+    if !agree_on_history && merged.facts.gaps.is_empty() {
+        merged.facts.note_gap(
+            "an old day is being merged into its month, and nodes disagree about it; ask again".to_owned(),
+        );
+    }
     for reply in &replies {
         answered += reply.answered.len();
         missing_nodes.extend(reply.content.reply.missing_nodes.iter().cloned());

@@ -26,6 +26,13 @@ pub(super) struct CollectedPartials {
 }
 
 impl CollectedPartials {
+    /// Returns whether all nodes have seen old days in the same form.
+    pub(super) fn agree_on_history(&self) -> bool {
+        let digest = |reply: &NodeReply<NodePartial>| reply.content.partial.facts.history_digest;
+        let mut digests = self.replies.iter().filter(|reply| !reply.answered.is_empty()).map(digest);
+        digests.next().is_none_or(|first| digests.all(|other| other == first))
+    }
+
     /// Returns the encoded size of all partials.
     pub(super) fn bytes(&self) -> usize {
         self.replies.iter().map(|reply| reply.content.bytes).sum()

@@ -182,7 +182,7 @@ impl FakeNodeState {
         for fold in &request.folds {
             folds.insert(read_dimension(fold.of.as_ref().unwrap()), fold.max_kept_hash);
         }
-        let context = ScanContext { cutoffs: folds, share };
+        let context = ScanContext { cutoffs: folds, share, ..ScanContext::default() };
         let answered: Vec<u32> =
             request.shards.iter().copied().filter(|shard| !lacks.contains(shard)).collect();
         let buckets: Vec<Vec<Arc<Bucket>>> = answered.iter().map(|&shard| self.buckets(shard)).collect();

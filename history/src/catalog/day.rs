@@ -25,7 +25,7 @@ pub struct DayReplacement {
     pub number: u64,
     /// Shard count of the cluster that wrote the replacement.
     pub shard_count: u32,
-    /// Reason: "compaction", "rebuild", "retention" or "forget".
+    /// Reason: "compaction", "rebuild", "retention", "migration", "month" or "forget".
     pub reason: String,
     /// Member that wrote the replacement.
     pub writer: String,
@@ -78,7 +78,8 @@ impl DayReplacement {
     /// Returns the paths of the replacement and of every object that it names.
     pub(super) fn paths(&self) -> impl Iterator<Item = String> + '_ {
         let raw = self.day.buckets.iter().flat_map(|bucket| &bucket.raw);
-        let segments = raw.chain(&self.day.five_minutes).chain(&self.day.days).chain(&self.day.coverage);
+        let queried = self.day.five_minutes.iter().chain(&self.day.days).chain(&self.day.cold);
+        let segments = raw.chain(queried).chain(&self.day.coverage);
         segments.map(|segment| segment.path.clone()).chain([self.path().to_string()])
     }
 }

@@ -224,12 +224,15 @@ impl History {
         paths
     }
 
-    /// Returns whether a commit or replacement names a table.
+    /// Returns whether a commit or replacement names a table or a cold table.
     pub fn has_tables(&self) -> bool {
+        let names_table = |record: &v1::ReplacedDay| {
+            let raw = record.buckets.iter().flat_map(|bucket| &bucket.raw);
+            !record.cold.is_empty() || record.five_minutes.iter().chain(raw).any(is_table)
+        };
         self.days.values().rev().any(|day| {
-            let replaced =
-                day.replacement().into_iter().flat_map(|replacement| &replacement.day.five_minutes);
-            day.commits().flat_map(|commit| &commit.message().rollup).chain(replaced).any(is_table)
+            day.commits().flat_map(|commit| &commit.message().rollup).any(is_table)
+                || day.replacement().is_some_and(|replacement| names_table(&replacement.day))
         })
     }
 
@@ -246,7 +249,10 @@ impl History {
         };
         for day in self.days.values() {
             if let Some(replacement) = day.replacement() {
-                add(&replacement.day.sites, !replacement.day.days.is_empty());
+                add(
+                    &replacement.day.sites,
+                    !replacement.day.days.is_empty() || !replacement.day.cold.is_empty(),
+                );
             }
             for commit in day.commits() {
                 let message = commit.message();

@@ -6,9 +6,11 @@
 use super::inputs::InputLoader;
 use super::segment_store::SegmentStore;
 use crate::catalog::{Catalog, History, RefreshScope};
+use crate::cold::OldEvents;
 use crate::day::DayStart;
 use crate::retry::SplitMix64;
 use crate::store::Store;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::calendar::SiteCalendars;
@@ -37,8 +39,10 @@ pub struct CompactorSettings {
     pub group_rows: usize,
     /// Objects read at once.
     pub parallel: usize,
-    /// Time zones of sites, which divide new rows of days.
+    /// Time zones of sites, which divide new days.
     pub calendars: SiteCalendars,
+    /// Form of events in months, by site; `*` stands for all other sites.
+    pub old_events: BTreeMap<String, OldEvents>,
 }
 
 impl CompactorSettings {
@@ -53,6 +57,7 @@ impl CompactorSettings {
             group_rows: 65_536,
             parallel: 8,
             calendars: SiteCalendars::default(),
+            old_events: BTreeMap::new(),
         }
     }
 }

@@ -24,10 +24,11 @@ use tidemark_proto::v1;
 /// Coverage by bucket and shard.
 pub(crate) type CoverageByBucket = BTreeMap<BucketStart, BTreeMap<ShardId, Coverage>>;
 
-/// Returns whether the day has only rows of days, because its five-minute rows are no longer kept.
+/// Returns whether the day has only cold tables or rows of days, because its other segments are no longer kept.
 pub(crate) fn is_expired(day: &DayHistory) -> bool {
     day.replacement().is_some_and(|replacement| {
-        replacement.day.five_minutes.is_empty() && !replacement.day.days.is_empty()
+        let day = &replacement.day;
+        day.five_minutes.is_empty() && !(day.days.is_empty() && day.cold.is_empty())
     })
 }
 
@@ -163,7 +164,7 @@ pub(crate) fn group_of<'a>(groups: &'a mut Vec<InputGroup>, schema: &Arc<Schema>
 }
 
 /// Returns whether both schemas name the same dimensions and measures, in any order.
-fn is_same(a: &Schema, b: &Schema) -> bool {
+pub(crate) fn is_same(a: &Schema, b: &Schema) -> bool {
     let names = |schema: &Schema| -> (BTreeSet<String>, BTreeSet<String>) {
         let measures = schema.measures().iter().map(ToString::to_string);
         (schema.dimensions().iter().cloned().collect(), measures.collect())

@@ -64,8 +64,7 @@ impl<'a> ShardBatches<'a> {
     pub(crate) fn new(loader: &'a InputLoader, groups: &'a [InputGroup], rows_at_once: u64) -> Self {
         let mut batches = Vec::new();
         for (group, inputs) in groups.iter().enumerate() {
-            let rows = inputs.rollups.iter().map(|rollup| rollup.segment.rows).sum::<u64>() + inputs.raw_rows;
-            let ranges = ranges(rows, rows_at_once, loader.segment_store.shards);
+            let ranges = ranges(inputs.rows(), rows_at_once, loader.segment_store.shards);
             batches.extend(ranges.map(|shards| ShardBatch { group, shards }));
         }
         Self { loader, groups, batches, last: None }

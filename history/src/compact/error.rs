@@ -61,4 +61,26 @@ pub enum CompactError {
     /// Other writers replaced the day during every attempt. Try again later.
     #[error("other writers replaced the same days at every attempt: try again later")]
     Busy,
+    /// Restore the raw events of the day.
+    #[error("the raw events of {site} on {day} are not those that its receipts have counted")]
+    Miscounted {
+        /// The day.
+        day: DayStart,
+        /// The site.
+        site: String,
+    },
+}
+
+impl CompactError {
+    /// Returns whether stored data is at fault, so that a retry cannot help.
+    pub(crate) const fn is_damage(&self) -> bool {
+        match self {
+            Self::Object(error) => error.is_damage(),
+            Self::Damaged { .. }
+            | Self::Block { .. }
+            | Self::RawIncomplete { .. }
+            | Self::Miscounted { .. } => true,
+            _ => false,
+        }
+    }
 }

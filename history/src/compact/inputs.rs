@@ -1,13 +1,17 @@
 //! Inputs of a day's new segments.
 //!
-//! Owns: the copied rows of existing segments, rows that are recounted from raw events, and loading both for a range of
+//! Owns: the copied rows of existing segments, rows that are recounted from raw events or cold tables, and loading them for a range of
 //! shards.
 //! Does not own: the new segments (`day_segments`), choosing the existing segments (the callers).
 
+use super::day::group_of;
 use super::error::CompactError;
 use super::segment_store::SegmentStore;
 use super::site_rows::of_site;
 use crate::archive::ArchiveReader;
+use crate::cold::{ColdFooter, ColdRequest};
+use crate::day::DayStart;
+use crate::day_rows::DayRows;
 use crate::segment::{Footer, Selection};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
@@ -37,13 +41,20 @@ pub(crate) struct InputGroup {
     pub(crate) schema: Arc<Schema>,
     pub(crate) rollups: Vec<RollupInput>,
     pub(crate) raw: Vec<RawInput>,
-    /// Approximate number of rows that `raw` yields.
+    /// Cold tables, each with the division of the day that is read from it.
+    pub(crate) cold: Vec<(ColdFooter, DayRows)>,
+    /// Approximate number of rows that `raw` and `cold` yield.
     pub(crate) raw_rows: u64,
 }
 
 impl InputGroup {
     pub(crate) fn new(schema: Arc<Schema>) -> Self {
-        Self { schema, rollups: Vec::new(), raw: Vec::new(), raw_rows: 0 }
+        Self { schema, rollups: Vec::new(), raw: Vec::new(), cold: Vec::new(), raw_rows: 0 }
+    }
+
+    /// Returns the approximate number of all rows.
+    pub(crate) fn rows(&self) -> u64 {
+        self.rollups.iter().map(|rollup| rollup.segment.rows).sum::<u64>() + self.raw_rows
     }
 }
 
@@ -162,7 +173,48 @@ impl InputLoader {
         while let Some(part) = raw.try_next().await? {
             loaded.add(part);
         }
+        for (footer, day_rows) in &group.cold {
+            loaded.add(self.cold(footer, day_rows, shards).await?);
+        }
         Ok(loaded)
+    }
+
+    /// Opens the cold tables of a day as inputs for rows of that day.
+    pub(crate) async fn cold_groups(
+        &self,
+        day: DayStart,
+        record: &v1::ReplacedDay,
+    ) -> Result<Vec<InputGroup>, CompactError> {
+        let mut groups = Vec::new();
+        for segment in &record.cold {
+            let footer = self.segment_store.cold_footer(segment).await?;
+            let group = group_of(&mut groups, footer.schema());
+            group.raw_rows += segment.rows;
+            group.cold.push((footer, DayRows::of_record(day, record)));
+        }
+        Ok(groups)
+    }
+
+    async fn cold(
+        &self,
+        footer: &ColdFooter,
+        day_rows: &DayRows,
+        shards: &Range<u32>,
+    ) -> Result<LoadedPart, CompactError> {
+        let count = self.segment_store.shards;
+        let shards = Some(shards.clone().filter_map(|shard| count.shard(shard)).collect());
+        let request = ColdRequest { shards, ..ColdRequest::of_export(footer.schema(), day_rows.spans()) };
+        let mut part = LoadedPart { of_days: true, ..LoadedPart::default() };
+        for rollup in self.segment_store.cold_rows(footer, request).await?.rollups {
+            let start_of = |site: &str| day_rows.start_of(site, rollup.start());
+            let facts = |site: &str| {
+                Some(((site.to_owned(), start_of(site), count.shard_of(0)), rollup.facts(site)?.clone()))
+            };
+            part.facts
+                .extend(rollup.sites().filter_map(facts).filter(|(_, facts)| *facts != SiteFacts::default()));
+            part.buckets.extend(rollup.with_starts(start_of).into_iter().map(Arc::new));
+        }
+        Ok(part)
     }
 
     async fn rollup(

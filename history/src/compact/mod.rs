@@ -1,14 +1,14 @@
-//! Compaction: merges the many small segments of a day into a few large ones, and into rows of the day.
+//! Compaction: merges the many small segments of a day into a few large ones, and makes its cold tables.
 //!
 //! Owns: choosing the days to compact, and making their replacements.
 //! Does not own: the combined effect of commits and replacements (`catalog`), retention periods (`retention`), recounting
 //! (`rebuild`).
 //!
 //! ```text
-//! plan(history, now) ─> day ─> inputs by schema ─> cutoffs ─> rows of the day, merged tables ─> coverage ─> replacement
+//! plan(history, now) ─> day ─> merged tables ─> cold tables ─> coverage ─> replacement
 //! ```
 //!
-//! A day with five-minute rows (of format 1 or 2, or after a rebuild) keeps that form: its tables are added to these rows.
+//! A day with five-minute rows (of format 1 or 2, or after a rebuild) keeps that form: its tables are added to these rows, and it gets rows of the day.
 //!
 //! Inputs with different schemas become separate segments. A row distinguishes "not set" from a dimension that its schema
 //! lacks, and a redefined measure keeps both meanings. So compaction loses nothing, and verify can compare the rows with
@@ -18,6 +18,8 @@
 //! * Answers are the same before and after, except for the limit on values, which is exact afterwards.
 //! * A reader sees all of a compaction or nothing. An interrupted compaction leaves only unreferenced objects.
 
+pub(crate) mod cold_day;
+pub(crate) mod cold_files;
 pub(crate) mod compactor;
 pub(crate) mod cutoffs;
 pub(crate) mod day;
@@ -40,6 +42,7 @@ use crate::day::DayStart;
 use crate::day_rows::DayRows;
 use crate::replacement::ReplacementRecord;
 use crate::segment::is_table;
+use cold_day::ColdSource;
 use compactor::MAX_ATTEMPTS;
 use day::{CoverageByBucket, by_schema, is_expired, replaced_buckets};
 use day_segments::DaySegments;
@@ -129,17 +132,52 @@ impl Compactor {
         day: &DayHistory,
     ) -> Result<v1::ReplacedDay, CompactError> {
         let inputs = self.rollups(day, false).await?;
-        let has_only_tables = inputs.iter().all(|input| is_table(&input.segment));
         let groups = by_schema(inputs.clone());
         let coverage = self.coverage(history, day).await?;
-        let rows = self.day_rows(day, &groups);
-        let made = self.make(&rows, &groups, !has_only_tables && !is_expired(day)).await?;
-        let mut replaced = self.replaced_day(day, &rows, &groups, made, &coverage).await?;
-        if has_only_tables {
-            replaced.five_minutes = inputs.iter().map(|input| input.segment.clone()).collect();
-            replace_tables(&mut replaced, &self.merge_tables(day.start(), &inputs).await?);
+        let record = day.replacement().map(|replacement| &replacement.day);
+        if let Some(record) = record.filter(|record| is_expired(day) && !record.cold.is_empty()) {
+            return self.with_late_events(day, record, groups, &coverage).await;
         }
+        let rows = self.day_rows(day, &groups);
+        if !inputs.iter().all(|input| is_table(&input.segment)) {
+            let made = self.make(&rows, &groups, !is_expired(day)).await?;
+            return self.replaced_day(day, &rows, &groups, made, &coverage).await;
+        }
+        let tables = DaySegments {
+            five_minutes: inputs.iter().map(|input| input.segment.clone()).collect(),
+            days: Vec::new(),
+        };
+        let mut replaced = self.replaced_day(day, &rows, &groups, tables, &coverage).await?;
+        replace_tables(&mut replaced, &self.merge_tables(day.start(), &inputs).await?);
+        let mut merged = Vec::new();
+        for table in &replaced.five_minutes {
+            merged.push(RollupInput::whole(self.loader.segment_store.footer(table).await?, table, false));
+        }
+        let sources: Vec<ColdSource> =
+            by_schema(merged).into_iter().map(|queried| source_of(queried, day)).collect();
+        replaced.cold = self.cold_day(day.start(), &sources).await?;
         Ok(replaced)
+    }
+
+    /// Returns the record of a day that has only cold tables, with further ones for its commits.
+    async fn with_late_events(
+        &self,
+        day: &DayHistory,
+        record: &v1::ReplacedDay,
+        commits: Vec<InputGroup>,
+        coverage: &CoverageByBucket,
+    ) -> Result<v1::ReplacedDay, CompactError> {
+        let mut sites = sites_of(&commits, |_| true);
+        sites.extend(record.sites.iter().cloned());
+        let sources: Vec<ColdSource> = commits.into_iter().map(|queried| source_of(queried, day)).collect();
+        let late = self.cold_day(day.start(), &sources).await?;
+        Ok(v1::ReplacedDay {
+            buckets: replaced_buckets(day),
+            cold: record.cold.iter().cloned().chain(late).collect(),
+            coverage: Some(self.put_coverage(day.start(), coverage).await?),
+            sites: if record.sites.is_empty() { Vec::new() } else { listed_sites(sites) },
+            ..record.clone()
+        })
     }
 
     /// Returns the record of a day with the segments that were made from these inputs. Stores its coverage.
@@ -156,11 +194,24 @@ impl Compactor {
             buckets: replaced_buckets(day),
             five_minutes: made.five_minutes,
             days: made.days,
+            cold: Vec::new(),
             local_midnights: rows.to_record(),
             coverage: Some(self.put_coverage(day.start(), coverage).await?),
             sites: listed_sites(sites_of(groups, |_| true)),
         })
     }
+}
+
+/// Returns tables or commits of a day with their raw events.
+fn source_of(queried: InputGroup, day: &DayHistory) -> ColdSource {
+    let raw_of = |input: &RollupInput| {
+        if is_table(&input.segment) {
+            return Some(input.segment.clone());
+        }
+        let commit = day.commits().find(|commit| commit.message().rollup.as_ref() == Some(&input.segment))?;
+        commit.message().raw.clone()
+    };
+    ColdSource { raw: queried.rollups.iter().filter_map(raw_of).collect(), queried }
 }
 
 /// Returns the sites of some rollups.

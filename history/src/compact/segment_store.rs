@@ -5,11 +5,14 @@
 
 use crate::archive::ArchiveReader;
 use crate::catalog::CatalogSettings;
+use crate::cold::{ColdFooter, ColdRequest, ColdRows};
 use crate::retry::{Backoff, RetryError, RetryPolicy, retry};
 use crate::segment::{ArchivedBlocks, Footer, SegmentError, Selection, StoredTable, read_raw, read_table};
 use crate::store::{Store, StoreError};
 use bytes::Bytes;
 use std::future::pending;
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::sharding::ShardCount;
@@ -76,16 +79,46 @@ impl SegmentStore {
         retry(&self.retry(path), pending(), || self.store.put(path, bytes.clone())).await
     }
 
+    /// Reads a range of an object.
+    pub(crate) async fn range(&self, path: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
+        let range = std::slice::from_ref(&range);
+        Ok(retry(&self.retry(path), pending(), || self.store.get_ranges(path, range))
+            .await?
+            .pop()
+            .unwrap_or_default())
+    }
+
+    async fn tail(&self, segment: &v1::Segment) -> Result<Bytes, ObjectError> {
+        let start =
+            segment.size_bytes.checked_sub(segment.footer_bytes).ok_or_else(|| SegmentError::Damaged {
+                path: segment.path.clone(),
+                what: "its footer exceeds its size".to_owned(),
+            })?;
+        self.range(&segment.path, start..segment.size_bytes).await
+    }
+
+    pub(crate) async fn cold_footer(&self, segment: &v1::Segment) -> Result<ColdFooter, ObjectError> {
+        Ok(ColdFooter::parse(segment, &self.tail(segment).await?, self.shards)?)
+    }
+
+    /// Reads the requested rows of a cold table.
+    pub(crate) async fn cold_rows(
+        &self,
+        footer: &ColdFooter,
+        request: ColdRequest,
+    ) -> Result<ColdRows, ObjectError> {
+        let plan = footer.plan(Arc::new(request));
+        let ranges = plan.ranges()?;
+        let path = footer.path();
+        let fetched = retry(&self.retry(path), pending(), || self.store.get_ranges(path, &ranges)).await?;
+        let parts = ranges.into_iter().map(|range| range.start).zip(fetched);
+        Ok(work::run_on_own_thread(move || plan.read(parts)).await?)
+    }
+
     /// Reads the footer of a rollup segment.
     pub(crate) async fn footer(&self, segment: &v1::Segment) -> Result<Footer, ObjectError> {
         let path = &segment.path;
-        let start = segment.size_bytes.checked_sub(segment.footer_bytes).ok_or_else(|| {
-            SegmentError::Damaged { path: path.clone(), what: "its footer exceeds its size".to_owned() }
-        })?;
-        let range = start..segment.size_bytes;
-        let range = std::slice::from_ref(&range);
-        let mut tail = retry(&self.retry(path), pending(), || self.store.get_ranges(path, range)).await?;
-        let footer = Footer::parse(segment, &tail.pop().unwrap_or_default())?;
+        let footer = Footer::parse(segment, &self.tail(segment).await?)?;
         match footer.shard_count() == self.shards {
             true => Ok(footer),
             false => Err(ObjectError::Shards {

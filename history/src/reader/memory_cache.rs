@@ -7,6 +7,7 @@ use super::decode::{LoadedRollups, OpenSegment};
 use super::lru::Lru;
 use super::scan_request::ScanRequest;
 use super::shard_filter::RowShardFilter;
+use crate::cold::{ColdFooter, ColdRequest, ColdRows};
 use std::hash::{BuildHasher as _, Hash, Hasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidemark_model::data::time::BucketStart;
@@ -29,6 +30,13 @@ pub(super) struct RollupsKey {
     /// The request, with its time range limited to that of the segment.
     request: ScanRequest,
     filter: Option<RowShardFilter>,
+}
+
+/// Cache key of rows of a cold table.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct ColdKey {
+    pub(super) segment: SegmentKey,
+    pub(super) request: Arc<ColdRequest>,
 }
 
 /// Borrowed form of [`RollupsKey`]. Most lookups are hits, and need no owned key.
@@ -93,6 +101,8 @@ pub(super) struct MemoryCache {
 enum CacheEntry {
     Segment(SegmentKey, Arc<OpenSegment>),
     Rollups(RollupsKey, LoadedRollups),
+    ColdFooter(SegmentKey, ColdFooter),
+    ColdRows(ColdKey, Arc<ColdRows>),
 }
 
 impl MemoryCache {
@@ -134,6 +144,31 @@ impl MemoryCache {
             CacheEntry::Rollups(key, LoadedRollups::clone(rollups)),
             bytes,
         );
+    }
+
+    pub(super) fn cold_footer(&self, segment: &v1::Segment) -> Option<ColdFooter> {
+        match self.held().get(&self.hash_of(segment))? {
+            CacheEntry::ColdFooter(key, footer) if key.is(segment) => Some(footer.clone()),
+            _ => None,
+        }
+    }
+
+    pub(super) fn insert_cold_footer(&self, segment: &v1::Segment, footer: &ColdFooter) {
+        let entry = CacheEntry::ColdFooter(SegmentKey::of(segment), footer.clone());
+        self.hold(self.hash_of(segment), entry, footer.heap_bytes() + 2 * segment.path.len() + ENTRY_BYTES);
+    }
+
+    pub(super) fn cold_rows(&self, key: &ColdKey) -> Option<Arc<ColdRows>> {
+        let hash = self.hasher.hash_one(key);
+        match self.held().get(&hash)? {
+            CacheEntry::ColdRows(cached, rows) if cached == key => Some(Arc::clone(rows)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn insert_cold_rows(&self, key: &ColdKey, rows: &Arc<ColdRows>) {
+        let bytes = rows.heap_bytes() + key.request.heap_bytes() + ENTRY_BYTES;
+        self.hold(self.hasher.hash_one(key), CacheEntry::ColdRows(key.clone(), Arc::clone(rows)), bytes);
     }
 
     fn hold(&self, hash: u64, held: CacheEntry, bytes: usize) {

@@ -21,6 +21,7 @@
 //! If a filter excludes some rows of a segment, the filter is a part of the cache key. Caching pays off, because a node
 //! that shares a segment with other nodes reads the same rows of it repeatedly.
 
+mod cold;
 mod decode;
 mod disk_cache;
 mod error;
@@ -38,6 +39,7 @@ pub use scan_request::ScanRequest;
 pub use shard_filter::ShardFilter;
 pub use shard_set::ShardSet;
 
+use crate::cold::{ColdFooter, ColdRows};
 use crate::retry::RetryPolicy;
 use crate::segment::{ReadPlan, SegmentError};
 use crate::store::Store;
@@ -45,7 +47,7 @@ use bytes::Bytes;
 use decode::{LoadedRollups, OpenSegment, RollupDecoder, check_whole};
 use disk_cache::DiskCache;
 use fetch::{ByteSource, Fetcher};
-use memory_cache::{MemoryCache, RollupsKey, RollupsKeyRef, SegmentKey};
+use memory_cache::{ColdKey, MemoryCache, RollupsKey, RollupsKeyRef, SegmentKey};
 use single_flight::SingleFlight;
 use std::fmt;
 use std::ops::Range;
@@ -112,6 +114,8 @@ struct Inner {
     memory: MemoryCache,
     footer_loads: SingleFlight<SegmentKey, Result<WithBytes, ReadError>>,
     rollup_loads: SingleFlight<RollupsKey, Result<LoadedRollups, ReadError>>,
+    cold_footer_loads: SingleFlight<SegmentKey, Result<ColdFooter, ReadError>>,
+    cold_loads: SingleFlight<ColdKey, Result<Arc<ColdRows>, ReadError>>,
     processors: Arc<Semaphore>,
     limit: u32,
     shards: ShardCount,
@@ -135,6 +139,8 @@ impl Reader {
             memory: MemoryCache::new(config.memory_bytes),
             footer_loads: SingleFlight::new(),
             rollup_loads: SingleFlight::new(),
+            cold_footer_loads: SingleFlight::new(),
+            cold_loads: SingleFlight::new(),
             processors: Arc::new(Semaphore::new(processors)),
             limit: config.limit,
             shards: config.shards,

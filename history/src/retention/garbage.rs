@@ -23,7 +23,8 @@ use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 
 /// Folders of history.
-const FOLDERS: [&str; 7] = ["commits", "coverage", "destinations", "probe", "raw", "replacements", "rollup"];
+const FOLDERS: [&str; 9] =
+    ["commits", "coverage", "days", "destinations", "months", "probe", "raw", "replacements", "rollup"];
 
 /// Maximum number of damages in the text of an error.
 const MAX_TEXTS: usize = 10;

@@ -74,10 +74,10 @@ impl SegmentError {
 
 /// Format error within a segment, before its path is added.
 #[derive(Debug)]
-pub(super) struct FormatError(Cow<'static, str>);
+pub(crate) struct FormatError(Cow<'static, str>);
 
 impl FormatError {
-    pub(super) fn unreadable(self, path: &str) -> SegmentError {
+    pub(crate) fn unreadable(self, path: &str) -> SegmentError {
         SegmentError::Unreadable { path: path.to_owned(), what: self.0.into_owned() }
     }
 }

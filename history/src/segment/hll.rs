@@ -28,7 +28,9 @@ const IS_OUT_OF_ORDER: u8 = 16;
 /// Appends a set.
 pub(super) fn encode(set: &Unique, out: &mut Vec<u8>) {
     let hashes: &[u64] = match set {
-        Unique::Empty => &[],
+        // Rows for other programs have a made-up hash for each anonymous visitor, and never their number.
+        Unique::Empty | Unique::Counted(_) => &[],
+        Unique::Mixed(both) => return encode(&both.1, out),
         Unique::One(hash) => std::slice::from_ref(hash),
         Unique::Exact(hashes) => hashes,
         Unique::Registers(registers) => return encode_registers(&registers[..], out),

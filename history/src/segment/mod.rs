@@ -49,6 +49,7 @@ mod thrift;
 mod verified_columns;
 mod write;
 
+pub(crate) use error::FormatError;
 pub use error::{SegmentError, WriteError};
 pub use footer::Footer;
 pub use plan::{ReadPlan, Selection};

@@ -97,6 +97,15 @@ impl StoredTable {
         Ok(by_flush)
     }
 
+    pub(crate) const fn schema(&self) -> &Arc<Schema> {
+        &self.schema
+    }
+
+    /// Returns all events that count.
+    pub(crate) fn into_events(self) -> EventTable {
+        self.events
+    }
+
     /// Returns the blocks without forgotten events.
     pub(super) fn into_visible_blocks(mut self) -> Result<Vec<v1::Block>, FormatError> {
         self.events.remove(&self.forgotten);

@@ -52,7 +52,7 @@ pub struct EncodedSegment {
 }
 
 impl EncodedSegment {
-    pub(super) fn of(bytes: Vec<u8>, rows: u64) -> Self {
+    pub(crate) fn of(bytes: Vec<u8>, rows: u64) -> Self {
         // The length of the metadata precedes the magic.
         let metadata =
             bytes.last_chunk::<8>().map_or(0, |[a, b, c, d, ..]| u32::from_le_bytes([*a, *b, *c, *d]));
@@ -82,7 +82,7 @@ impl EncodedSegment {
             removed_events: self.removed_events,
             table_blocks: self.table_blocks,
             events_checksum: self.events_checksum,
-            flushed_as: String::new(),
+            ..v1::Segment::default()
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::compact::day::{by_schema, is_expired};
 use crate::compact::day_segments::ranges;
 use crate::compact::inputs::{LoadedInputs, RollupInput};
 use crate::compact::{CompactError, Compactor};
+use crate::day::DayStart;
 use crate::hand_on::raw_segments_of;
 use crate::retry::RetryError;
 use crate::segment::WriteError;
@@ -141,6 +142,8 @@ struct Unit {
     segments: Vec<v1::Segment>,
     /// True if a row covers a day.
     of_days: bool,
+    /// Day that has cold tables in place of segments.
+    cold: Option<(DayStart, v1::ReplacedDay)>,
 }
 
 /// Returns the units of a day for a table.
@@ -151,7 +154,7 @@ fn units(day: &DayHistory, table: TableName) -> Vec<Unit> {
             raw_segments_of(day).into_iter().map(|raw| (folder_for(&raw.segment), raw.segment)).collect();
         return segments
             .into_iter()
-            .map(|(folder, segment)| Unit { folder, segments: vec![segment], of_days: false })
+            .map(|(folder, segment)| Unit { folder, segments: vec![segment], of_days: false, cold: None })
             .collect();
     }
     let mut units = Vec::new();
@@ -159,14 +162,21 @@ fn units(day: &DayHistory, table: TableName) -> Vec<Unit> {
         let of_days = is_expired(day);
         let segments = if of_days { &replacement.day.days } else { &replacement.day.five_minutes };
         let folder = format!("{}/replacement-{:08}", day.start(), replacement.number);
-        units.push(Unit { folder, segments: segments.clone(), of_days });
+        let cold =
+            (of_days && !replacement.day.cold.is_empty()).then(|| (day.start(), replacement.day.clone()));
+        units.push(Unit { folder, segments: segments.clone(), of_days, cold });
     }
     for commit in day.commits() {
         if let Some(segment) = &commit.message().rollup {
-            units.push(Unit { folder: folder_for(segment), segments: vec![segment.clone()], of_days: false });
+            units.push(Unit {
+                folder: folder_for(segment),
+                segments: vec![segment.clone()],
+                of_days: false,
+                cold: None,
+            });
         }
     }
-    units.retain(|unit| !unit.segments.is_empty());
+    units.retain(|unit| !unit.segments.is_empty() || unit.cold.is_some());
     units
 }
 
@@ -344,9 +354,12 @@ impl Compactor {
         }
         let period = if unit.of_days { "1d" } else { "5m" };
         let mut encoder = RowsEncoder { schema: Arc::clone(schema), period, ..RowsEncoder::default() };
-        for group in by_schema(inputs) {
-            let rows = group.rollups.iter().map(|rollup| rollup.segment.rows).sum::<u64>();
-            for shards in ranges(rows, ROWS_AT_ONCE, self.loader.segment_store.shards) {
+        let groups = match &unit.cold {
+            Some((day, record)) => self.loader.cold_groups(*day, record).await?,
+            None => by_schema(inputs),
+        };
+        for group in groups {
+            for shards in ranges(group.rows(), ROWS_AT_ONCE, self.loader.segment_store.shards) {
                 let loaded = self.loader.load(&group, &shards).await?;
                 let encode = move || encoder.push(loaded).map(|()| encoder);
                 encoder = work::run_on_own_thread(encode).await.map_err(CompactError::from)?;

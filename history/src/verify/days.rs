@@ -10,7 +10,7 @@ use super::compare::{FactsBySite, RowComparison, compare_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::catalog::DayHistory;
 use crate::compact::CompactError;
-use crate::compact::day::by_schema;
+use crate::compact::day::{by_schema, is_same};
 use crate::compact::day_segments::ShardBatches;
 use crate::compact::inputs::{InputGroup, InputLoader, RawInput, RollupInput};
 use crate::compact::layout;
@@ -47,8 +47,11 @@ pub(super) async fn compare_days(
     report: &mut VerifyReport,
 ) -> Result<(), CompactError> {
     let Some(replacement) = day.replacement() else { return Ok(()) };
-    let mut days = open_segments(loader, &replacement.day.days, true).await?;
     let is_expired = five_minutes.is_empty();
+    let mut days = open_segments(loader, &replacement.day.days, true).await?;
+    if !is_expired {
+        days.extend(loader.cold_groups(day.start(), &replacement.day).await?);
+    }
     let inputs = if is_expired { from_raw(day, &days, coverage) } else { five_minutes };
     if inputs.is_empty() {
         return Ok(());
@@ -57,12 +60,12 @@ pub(super) async fn compare_days(
     // Each group of inputs became rows with its schema.
     let mut pairs: Vec<(InputGroup, InputGroup)> = Vec::new();
     for input in inputs {
-        let same = days.iter().position(|of| *of.schema == *input.schema);
+        let same = days.iter().position(|of| is_same(&of.schema, &input.schema));
         let of = same.map_or_else(|| InputGroup::new(Arc::clone(&input.schema)), |at| days.swap_remove(at));
         pairs.push((input, of));
     }
     for extra in days {
-        let what = format!("rows of {} segments", extra.rollups.len());
+        let what = format!("rows of {} segments", extra.rollups.len() + extra.cold.len());
         report.add(Difference::of(
             ComparedPart::Day(day.start()),
             DifferenceKind::Object,
@@ -73,6 +76,8 @@ pub(super) async fn compare_days(
     let (inputs, days): (Vec<InputGroup>, Vec<InputGroup>) = pairs.into_iter().unzip();
     let mut batches = ShardBatches::new(loader, &inputs, rows_at_once);
     let cutoffs = Arc::new(batches.cutoffs().await?);
+    // The facts of a cold table are in its first batch.
+    let mut facts = (FactsBySite::new(), FactsBySite::new());
     for at in 0..batches.len() {
         let (loaded, schema, shards) = batches.get(at).await?;
         let of = &days[batches.batch(at).group];
@@ -81,21 +86,25 @@ pub(super) async fn compare_days(
         let Some(&shard) = shards.first() else { continue };
         let day_rows = DayRows::of_record(day.start(), &replacement.day);
         let at = ComparedPart::Day(day.start());
-        let found = work::run_on_own_thread(move || {
+        let (found, all_facts) = work::run_on_own_thread(move || {
             let place = (&day_rows, shard, count);
             let recomputed = layout::days(&schema, &loaded, &cutoffs, place);
             let stored = layout::days(&schema, &stored, &CardinalityCutoffs::default(), place);
             let mut report = VerifyReport::default();
             RowComparison { at, stored: &stored, recomputed: &recomputed, sites: None }.compare(&mut report);
-            // Raw events do not contain the number of duplicates.
-            compare_facts(at, &by_site(&stored), &by_site(&recomputed), !is_expired, &mut report);
-            report
+            add_facts(&stored, &mut facts.0);
+            add_facts(&recomputed, &mut facts.1);
+            (report, facts)
         })
         .await;
+        facts = all_facts;
         report.merge(found);
     }
+    // Raw events do not contain the number of duplicates.
+    compare_facts(ComparedPart::Day(day.start()), &facts.0, &facts.1, !is_expired, report);
     Ok(())
 }
+
 /// Returns the raw events of a day as inputs, if all of them are kept and the rows of the day have one schema.
 fn from_raw(day: &DayHistory, days: &[InputGroup], coverage: &DayCoverage) -> Vec<InputGroup> {
     let ([of], Some(replacement)) = (days, day.replacement()) else { return Vec::new() };
@@ -114,10 +123,8 @@ fn from_raw(day: &DayHistory, days: &[InputGroup], coverage: &DayCoverage) -> Ve
     vec![group]
 }
 
-fn by_site(rows: &SegmentRows) -> FactsBySite {
-    let mut by_site = FactsBySite::new();
+fn add_facts(rows: &SegmentRows, by_site: &mut FactsBySite) {
     for facts in &rows.facts {
         by_site.entry(rows.sites[facts.site as usize].clone()).or_default().merge(&facts.facts);
     }
-    by_site
 }

@@ -9,13 +9,15 @@
 //!   the visitors again;
 //! * for each flush in a table: its events with the checksum of the acknowledged ones;
 //! * the coverage of the commits of a bucket, in which no block may occur twice;
-//! * for each compacted day: its rows with its five-minute rows, or with a recount of its blocks if five-minute rows are no
+//! * for each cold table: its events with its receipts and totals;
+//! * for each compacted day: its cold tables or rows with its tables or five-minute rows, or with a recount of its blocks if five-minute rows are no
 //!   longer kept.
 //!
 //! Verify does not compare the number of duplicate events, which blocks do not contain. If rows are older than a `forget` in their bucket, it
 //! compares only the blocks and the checksum.
 
 mod bucket;
+mod cold;
 mod compare;
 mod days;
 mod report;
@@ -91,12 +93,20 @@ impl Verifier {
         self.catalog.refresh(RefreshScope::All).await?;
         let history = self.catalog.current();
         let mut report = VerifyReport::default();
+        let mut cold: BTreeMap<&str, (&v1::Segment, ComparedPart)> = BTreeMap::new();
         for day in
             history.all_days().filter(|day| day.start().time() < to.time() && day.start().end() > from.time())
         {
             let buckets = from.max(crate::compact::day_segments::first_bucket(day.start()))..to;
             let found = self.day(&history, day, &buckets).await?;
             report.merge(found);
+            for segment in day.replacement().into_iter().flat_map(|replacement| &replacement.day.cold) {
+                cold.entry(&segment.path).or_insert((segment, ComparedPart::Day(day.start())));
+            }
+        }
+        for (segment, at) in cold.into_values() {
+            let verified = cold::verify_table(&self.loader.segment_store, segment, &(from..to)).await;
+            report.merge(verified.or_else(|error| damaged(at, error))?);
         }
         Ok(report)
     }

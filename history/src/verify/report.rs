@@ -30,6 +30,8 @@ pub struct VerifyReport {
     pub blocks: u64,
     /// Number of recounted events.
     pub events: u64,
+    /// Number of events in cold tables that were compared with their receipts and totals.
+    pub cold_events: u64,
     /// First differences.
     pub differences: Vec<Difference>,
     /// Total number of differences.
@@ -59,6 +61,7 @@ impl VerifyReport {
         self.cells += other.cells;
         self.blocks += other.blocks;
         self.events += other.events;
+        self.cold_events += other.cold_events;
         self.different += other.different;
         let room = LISTED.saturating_sub(self.differences.len());
         self.differences.extend(other.differences.into_iter().take(room));

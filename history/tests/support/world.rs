@@ -404,9 +404,11 @@ impl World {
     /// Formats all rows of days.
     pub async fn day_rows(&self, schema: &Arc<Schema>) -> Vec<String> {
         let history = self.fresh().await.current();
-        let replacement = history.all_days().filter_map(|day| day.replacement());
-        let segments: Vec<v1::Segment> =
-            replacement.flat_map(|replacement| replacement.day.days.clone()).collect();
+        let mut segments = Vec::new();
+        for (day, replacement) in history.all_days().filter_map(|day| Some((day.start(), day.replacement()?)))
+        {
+            segments.extend(self.compactor(2).rows_of_day(day, &replacement.day).await.unwrap());
+        }
         self.text(&segments, schema, &CardinalityCutoffs::default(), None).await
     }
 

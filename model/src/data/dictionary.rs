@@ -20,7 +20,7 @@ pub fn hash_text(text: &str) -> u64 {
 }
 
 /// Spreads the bits of a small integer key over all 64 (a folded multiplication, as in wyhash).
-pub(crate) fn mix(key: u64) -> u64 {
+pub fn mix(key: u64) -> u64 {
     let product = u128::from(key ^ 0x9E37_79B9_7F4A_7C15) * u128::from(0xD6E8_FEB8_6659_FD93_u64);
     (product as u64) ^ ((product >> 64) as u64)
 }

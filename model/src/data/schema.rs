@@ -154,7 +154,7 @@ impl Default for Schema {
 }
 
 /// Named aggregate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Measure {
     /// Name in queries.
     pub name: String,
@@ -183,7 +183,7 @@ impl Measure {
 }
 
 /// Aggregate function of a measure, and its input.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Aggregate {
     /// Number of events.
     Count,

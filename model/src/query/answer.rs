@@ -94,6 +94,7 @@ fn facts(partial: &Partial, query: &Query, now: EventTime) -> v1::Facts {
         freshness_ms: facts.newest_event_ms.map(age),
         from_memory: facts.rollups_from_memory,
         from_history: facts.rollups_from_history,
+        from_tables: facts.from_tables.iter().cloned().collect(),
         late: facts.late,
         rejected: facts.rejected,
         errors: errors(partial, query),

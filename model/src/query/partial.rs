@@ -82,6 +82,10 @@ pub struct PartialFacts {
     pub rows_scanned: u64,
     /// Time zones of stored days that are not days of the query's zone, each with the end of its last day, in seconds since the Unix epoch.
     pub other_days: BTreeMap<String, u32>,
+    /// Tables that answered for compacted days.
+    pub from_tables: BTreeSet<String>,
+    /// Digest of the parts of history that all nodes must see in the same form: totals without shards, and anonymous visitors.
+    pub history_digest: u64,
 }
 
 impl PartialFacts {
@@ -112,15 +116,19 @@ impl PartialFacts {
         self.ask_another_owner = true;
     }
 
-    /// Adds the gaps of another pass over the same data.
+    /// Adds the gaps and the tables of another pass over the same data.
     pub fn merge_gaps(&mut self, other: Self) {
         for gap in other.gaps {
             self.note_gap(gap);
         }
+        self.from_tables.extend(other.from_tables);
         self.ask_another_owner |= other.ask_another_owner;
     }
 
-    fn merge(&mut self, other: &Self) {
+    /// Adds the facts of another part.
+    pub fn merge(&mut self, other: &Self) {
+        self.from_tables.extend(other.from_tables.iter().cloned());
+        self.history_digest = self.history_digest.wrapping_add(other.history_digest);
         self.newest_event_ms = self.newest_event_ms.max(other.newest_event_ms);
         self.rollups_from_memory += other.rollups_from_memory;
         self.rollups_from_history += other.rollups_from_history;
@@ -457,6 +465,8 @@ impl Partial {
                 rows_scanned: self.facts.rows_scanned,
                 other_days: self.facts.other_days.clone().into_iter().collect(),
                 ask_another_owner: self.facts.ask_another_owner,
+                from_tables: self.facts.from_tables.iter().cloned().collect(),
+                history_digest: self.facts.history_digest,
             }),
         }
     }
@@ -503,6 +513,8 @@ impl Partial {
             rows_scanned: facts.rows_scanned,
             other_days: facts.other_days.into_iter().collect(),
             ask_another_owner: facts.ask_another_owner,
+            from_tables: facts.from_tables.into_iter().collect(),
+            history_digest: facts.history_digest,
         };
         Some(partial)
     }

@@ -27,6 +27,7 @@ use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::{Partial, PartialFacts};
 use crate::query::{Query, QueryColumn};
+pub use groups::Groups;
 use part::{Part, Period, SelectedRows, note_facts, parts_of, selected_sites};
 pub use result::{ScanContext, ScanResult};
 use rows::SiteScan;

@@ -126,7 +126,7 @@ impl Cluster {
         reversed: bool,
     ) -> (Partial, DistinctCounts) {
         let share = self.rules.dimension_values / self.rules.shards.get();
-        let context = ScanContext { cutoffs: cutoffs.clone(), share };
+        let context = ScanContext { cutoffs: cutoffs.clone(), share, ..ScanContext::default() };
         let mut merged = Partial::new(query);
         let mut distinct = DistinctCounts::default();
         let mut nodes: Vec<usize> = (0..self.nodes).collect();

@@ -4,9 +4,10 @@ use super::context::TaskContext;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::routing::ShardRouting;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::cold::OldEvents;
 use tidemark_history::compact::{self, Compactor, CompactorSettings};
 use tidemark_history::retention::{GARBAGE_AFTER, Retention};
 use tidemark_history::tables::TableName;
@@ -34,6 +35,7 @@ struct Compactors {
     shards: ShardCount,
     limit: u32,
     calendars: SiteCalendars,
+    old_events: BTreeMap<String, OldEvents>,
 }
 
 impl Compactors {
@@ -45,6 +47,7 @@ impl Compactors {
             shards: context.config.shards,
             limit: context.config.dimension_values.max(1),
             calendars: context.config.calendars.clone(),
+            old_events: context.config.old_events.clone(),
         }
     }
 
@@ -52,7 +55,11 @@ impl Compactors {
         let catalog = Arc::clone(self.history.catalog()?);
         let settings =
             CompactorSettings::new(self.shards, self.limit, self.id.clone(), self.history.new_attempt());
-        let settings = CompactorSettings { calendars: self.calendars.clone(), ..settings };
+        let settings = CompactorSettings {
+            calendars: self.calendars.clone(),
+            old_events: self.old_events.clone(),
+            ..settings
+        };
         Some(Compactor::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
     }
 }
@@ -124,6 +131,8 @@ impl DayMaintainer {
         let retaining = async {
             let expired = compactor.expire(&self.retention).await.map_err(|error| error.to_string())?;
             self.replaced(expired.map_or(0, |record| record.days().count())).await;
+            let merged = compactor.merge_months(&self.retention).await.map_err(|error| error.to_string())?;
+            self.replaced(merged).await;
             let garbage =
                 compactor.collect_garbage(GARBAGE_AFTER).await.map_err(|error| error.to_string())?;
             if !garbage.paths.is_empty() {

@@ -62,7 +62,9 @@ fn count_blocks(
     blocks: &[(BlockId, Arc<DecodedBlock>)],
 ) -> Option<Arc<Bucket>> {
     let mut counted = Shard::new(shard, resources.rules.clone());
-    blocks.iter().for_each(|(id, block)| counted.restore_decoded(*id, block, &|of| of == bucket));
+    for (id, block) in blocks {
+        counted.restore_decoded(*id, block, &|of| of == bucket);
+    }
     counted.forget(bucket)
 }
 
@@ -85,7 +87,9 @@ fn write_rollups(
             .map(|(_, bucket, _)| RollupPart { shard: shards[0], bucket, start: bucket.start() })
             .collect();
         let mut rows = SegmentRows::of(schema, &laid_out, &CardinalityCutoffs::default());
-        group.iter().for_each(|(_, _, duplicates)| rows.add_duplicates(duplicates));
+        for (_, _, duplicates) in group {
+            rows.add_duplicates(duplicates);
+        }
         writer.push(RowGroup { shards: &shards, rows: &rows })?;
         sites.append(&mut rows.sites.into_iter().collect());
     }

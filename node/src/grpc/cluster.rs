@@ -80,7 +80,8 @@ impl Inner {
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
         // Half of the limit for the shards' memory, half for the node's history.
         let share = self.rules.dimension_values / (2 * self.rules.shards.get());
-        let context = ScanContext { cutoffs: read_folds(request.folds)?, share };
+        let context =
+            ScanContext { cutoffs: read_folds(request.folds)?, share, shares_totals: request.shares_totals };
         let refused = |refused| match refused {
             QueryRefused::Busy(_) => Status::resource_exhausted(refused.to_string()),
             QueryRefused::TooManyRows(_) | QueryRefused::TooManyUrls(_) => {

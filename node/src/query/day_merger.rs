@@ -61,10 +61,12 @@ impl DayMerger {
         Self { ctx: Arc::clone(ctx), days, uncut_from, all, committed: Default::default() }
     }
 
-    pub(super) async fn add(mut self, day: DayStart, piece: ScannedPiece) -> Self {
+    pub(super) async fn add(mut self, pieces: Vec<(DayStart, ScannedPiece)>) -> Self {
         // Merging can take long, so it runs outside of the threads that serve connections.
         tidemark_server::work::run(move || {
-            self.merge(day, piece);
+            for (day, piece) in pieces {
+                self.merge(day, piece);
+            }
             self
         })
         .await

@@ -9,14 +9,16 @@ use super::read::ReadResult;
 use super::{NodePartial, QueryExecutor, QueryRefused};
 use crate::query_context::QueryContext;
 use crate::read_pass::ReadPass;
-use crate::segment_selection::{SelectedSegment, select_segments};
+use crate::segment_selection::{SelectedSegments, select_segments};
 use crate::shard::ShardHandle;
+use futures::future::join_all;
 use std::sync::Arc;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::query::Query;
 use tidemark_model::query::scan::{
     OtherUrls, RankedUrls, ScanResult, UrlSums, order_query, ranks_urls_by_bounds, ranks_urls_by_sums,
 };
+use tidemark_proto::v1;
 
 /// Stored rows from which a pass loads only the columns and URLs that it needs. With fewer, both passes share what the first one has loaded.
 const MANY_ROWS: u64 = 250_000;
@@ -44,9 +46,12 @@ impl QueryExecutor {
         let ranks_urls = ranks_urls_by_sums(&ctx.query);
         let can_drop_rows = self.can_drop_rows(&ctx.query, shards.len());
         if ranks_urls || can_drop_rows {
-            let segments = self.expected_segments(shards, &ctx);
-            let has_few_segments = segments.len() <= FEW_SEGMENTS;
-            let is_large = self.has_many_rows(&segments, &ctx.query).await;
+            let selected = self.expected_segments(shards, &ctx);
+            let has_few_segments = selected.segments.len() <= FEW_SEGMENTS;
+            let is_large = self.has_many_rows(&selected, &ctx.query).await;
+            // A second pass over a cold table reads less only if it can leave out URLs.
+            let can_drop_rows =
+                can_drop_rows && (selected.cold.is_empty() || ctx.query.has_shard_local_groups());
             if ranks_urls && (has_few_segments || is_large) {
                 match self.answer_in_two_passes(shards, &ctx, Ranking::UrlSums, is_large).await {
                     Ok(Some(part)) => return Ok(part),
@@ -99,24 +104,27 @@ impl QueryExecutor {
     }
 
     /// Returns the segments for which no tables are in memory.
-    fn expected_segments(&self, shards: &[ShardHandle], ctx: &QueryContext) -> Vec<SelectedSegment> {
-        let Some(history) = ctx.committed.history() else { return Vec::new() };
+    fn expected_segments(&self, shards: &[ShardHandle], ctx: &QueryContext) -> SelectedSegments {
+        let Some(history) = ctx.committed.history() else { return SelectedSegments::default() };
         let filter = ctx.shard_filter(shards.iter().map(|shard| (shard.id(), &[][..])));
-        select_segments(&ctx.query, &self.resources.rules.schema, history, &ctx.days, &filter).segments
+        select_segments(&ctx.query, &self.resources.rules.schema, history, &ctx.days, &filter)
     }
 
-    async fn has_many_rows(&self, segments: &[SelectedSegment], query: &Query) -> bool {
-        let large = segments
-            .iter()
-            .map(|source| &source.segment)
-            .filter(|segment| segment.rows >= LARGE_SEGMENT_ROWS);
-        if large.clone().map(|segment| segment.rows).sum::<u64>() < MANY_ROWS {
+    async fn has_many_rows(&self, selected: &SelectedSegments, query: &Query) -> bool {
+        let is_large = |segment: &&v1::Segment| segment.rows >= LARGE_SEGMENT_ROWS;
+        let large = selected.segments.iter().map(|source| &source.segment).filter(is_large);
+        let cold = selected.cold.iter().map(|source| &source.segment).filter(is_large);
+        if large.clone().chain(cold.clone()).map(|segment| segment.rows).sum::<u64>() < MANY_ROWS {
             return false;
         }
         // Other sites may have most of these rows. The footers of the segments tell.
-        let rows: Vec<_> =
-            large.map(|segment| self.history.reader.count_rows(segment, query.site.only())).collect();
-        futures::future::join_all(rows).await.into_iter().sum::<u64>() >= MANY_ROWS
+        let site = query.site.only();
+        let reader = &self.history.reader;
+        let rows: Vec<_> = large.map(|segment| reader.count_rows(segment, site)).collect();
+        let footers: Vec<_> = cold.map(|segment| reader.cold_footer(segment)).collect();
+        let (rows, footers) = tokio::join!(join_all(rows), join_all(footers));
+        let events = footers.iter().flatten().map(|footer| footer.count_events(site));
+        rows.into_iter().chain(events).sum::<u64>() >= MANY_ROWS
     }
 
     async fn answer_in_one_pass(

@@ -31,7 +31,7 @@ use tidemark_server::telemetry::trace::{SPAN_TARGET, span_if_sampled};
 use tracing::{Instrument as _, debug_span};
 
 /// Concurrent reads of one query.
-const PARTS: usize = 16;
+const PARTS: usize = 32;
 /// Maximum number of buckets of memory in one scan.
 const MOST_BUCKETS_AT_A_TIME: usize = 256;
 
@@ -53,7 +53,7 @@ impl ShardViews {
 }
 
 /// Reason why a read ends early.
-enum ReadStopped {
+pub(super) enum ReadStopped {
     /// A piece cannot be read because commits have changed.
     Outdated,
     /// The read cannot succeed.
@@ -167,7 +167,7 @@ impl QueryExecutor {
         // From the day of the first open bucket on, no day is complete before everything is read.
         let first_open = views.iter().filter_map(|view| view.first_open).min().map(DayStart::of);
         let unit = |day: DayStart| first_open.map_or(day, |open| day.min(open));
-        let mut pieces: Vec<(DayStart, BoxFuture<'_, ReadPiece>)> = Vec::new();
+        let mut pieces: Vec<PendingPieces<'_>> = Vec::new();
         let mut closed: BTreeMap<DayStart, Vec<Arc<Bucket>>> = BTreeMap::new();
 
         let mut open = Vec::new();
@@ -178,18 +178,18 @@ impl QueryExecutor {
             }
             for bucket in view.journal_only {
                 let day = unit(DayStart::of(bucket));
-                pieces.push((day, at(day, self.scan_journal(reading, shard, bucket))));
+                pieces.push(at(day, self.scan_journal(reading, shard, bucket)));
             }
         }
         if let Some(day) = first_open.filter(|_| !open.is_empty()) {
             let scan = self.scan(reading, move |ctx, pass| pass.merge_open(&open, ctx));
-            pieces.push((day, at(day, async { Ok(ScannedPiece::memory(scan.await)) })));
+            pieces.push(at(day, async { Ok(ScannedPiece::memory(scan.await)) }));
         }
         for (day, buckets) in closed {
             for part in buckets.chunks(self.buckets_at_a_time(buckets.len())) {
                 let part = part.to_vec();
                 let scan = self.scan(reading, move |ctx, pass| pass.scan(&refs(&part), ctx));
-                pieces.push((day, at(day, async { Ok(ScannedPiece::memory(scan.await)) })));
+                pieces.push(at(day, async { Ok(ScannedPiece::memory(scan.await)) }));
             }
         }
         let in_tables: Vec<BucketStart> = keep.in_memory.keys().copied().collect();
@@ -198,20 +198,25 @@ impl QueryExecutor {
             for starts in of_day.chunks(self.buckets_at_a_time(of_day.len())) {
                 let tables = self.tables(starts.to_vec(), &keep);
                 let scan = self.scan(reading, move |ctx, pass| pass.scan(&refs(&tables(ctx)), ctx));
-                pieces.push((day, at(day, async { Ok(ScannedPiece::committed(scan.await)) })));
+                pieces.push(at(day, async { Ok(ScannedPiece::committed(scan.await)) }));
             }
         }
         for source in found.segments {
             let day = unit(source.day);
-            pieces.push((day, at(day, self.scan_segment(reading, source, Arc::clone(&keep)))));
+            pieces.push(at(day, self.scan_segment(reading, source, Arc::clone(&keep))));
         }
-        pieces.sort_by_key(|(day, _)| *day);
+        for source in found.cold {
+            pieces.push(self.cold_pieces(reading, source, &keep.shards, unit));
+        }
+        pieces.sort_by_key(|pending| pending.days.first().copied());
+
         let uncut_from = first_open.filter(|_| pass.goes_on());
-        let mut merging = DayMerger::new(ctx, pieces.iter().map(|(day, _)| *day), uncut_from);
-        let pieces: Vec<BoxFuture<'_, ReadPiece>> = pieces.into_iter().map(|(_, piece)| piece).collect();
-        let mut read = futures::stream::iter(pieces).buffer_unordered(PARTS);
-        while let Some((day, piece)) = read.next().await {
-            merging = merging.add(day, piece?).await;
+        let mut merging =
+            DayMerger::new(ctx, pieces.iter().flat_map(|pending| pending.days.iter().copied()), uncut_from);
+        let reads: Vec<_> = pieces.into_iter().map(|pending| pending.read).collect();
+        let mut read = futures::stream::iter(reads).buffer_unordered(PARTS);
+        while let Some(pieces) = read.next().await {
+            merging = merging.add(pieces?).await;
             merging.check().map_err(ReadStopped::Refused)?;
             pass.check().map_err(|refused| ReadStopped::Refused(refused.into()))?;
         }
@@ -265,7 +270,7 @@ impl QueryExecutor {
     }
 
     /// Runs a scan outside of the threads that serve connections.
-    async fn scan<T: Send + 'static>(
+    pub(super) async fn scan<T: Send + 'static>(
         &self,
         ReadAttempt { ctx, pass, .. }: ReadAttempt<'_>,
         scan: impl FnOnce(&QueryContext, &ReadPass) -> T + Send + 'static,
@@ -320,29 +325,38 @@ impl QueryExecutor {
         let read = self.history.reader.rollups(&source.segment, &source.request, &keep);
         let rollups = match read.instrument(span).await {
             Ok(rollups) => source.place(rollups),
-            Err(ReadError::Gone { .. }) if !reading.is_last_try => return Err(ReadStopped::Outdated),
-            Err(error) => {
-                self.metrics.store_failed();
-                if let Some(left_out) = self.log_throttles.missing_history.due() {
-                    tracing::error!(%error, left_out, "an answer lacks a part of history");
-                }
-                return Ok(ScannedPiece::gap(error.to_string(), &reading.ctx.query));
-            }
+            Err(error) => return self.unreadable(reading, &error),
         };
         let scan = move |ctx: &QueryContext, pass: &ReadPass| pass.scan(&refs(&rollups), ctx);
         Ok(ScannedPiece::committed(self.scan(reading, scan).await))
     }
+
+    /// Returns the gap for a segment that cannot be read, unless newer commits may have another one.
+    pub(super) fn unreadable(
+        &self,
+        reading: ReadAttempt<'_>,
+        error: &ReadError,
+    ) -> Result<ScannedPiece, ReadStopped> {
+        if matches!(error, ReadError::Gone { .. }) && !reading.is_last_try {
+            return Err(ReadStopped::Outdated);
+        }
+        self.metrics.store_failed();
+        if let Some(left_out) = self.log_throttles.missing_history.due() {
+            tracing::error!(%error, left_out, "an answer lacks a part of history");
+        }
+        Ok(ScannedPiece::gap(error.to_string(), &reading.ctx.query))
+    }
 }
 
-fn refs(buckets: &[Arc<Bucket>]) -> Vec<&Bucket> {
+pub(super) fn refs(buckets: &[Arc<Bucket>]) -> Vec<&Bucket> {
     buckets.iter().map(Arc::as_ref).collect()
 }
 
 /// One attempt to read everything.
 #[derive(Clone, Copy)]
-struct ReadAttempt<'a> {
-    ctx: &'a Arc<QueryContext>,
-    pass: &'a ReadPass,
+pub(super) struct ReadAttempt<'a> {
+    pub(super) ctx: &'a Arc<QueryContext>,
+    pub(super) pass: &'a ReadPass,
     /// Missing data becomes a gap instead of causing another attempt.
     is_last_try: bool,
 }
@@ -361,12 +375,16 @@ pub(super) struct ReadResult {
     pub(super) active: Option<ScanResult>,
 }
 
-/// A piece, and the day that it completes.
-type ReadPiece = (DayStart, Result<ScannedPiece, ReadStopped>);
+/// Read of one or more pieces.
+pub(super) struct PendingPieces<'a> {
+    /// Days that the pieces complete, ascending.
+    pub(super) days: Vec<DayStart>,
+    pub(super) read: BoxFuture<'a, Result<Vec<(DayStart, ScannedPiece)>, ReadStopped>>,
+}
 
 fn at<'a>(
     day: DayStart,
     piece: impl Future<Output = Result<ScannedPiece, ReadStopped>> + Send + 'a,
-) -> BoxFuture<'a, ReadPiece> {
-    async move { (day, piece.await) }.boxed()
+) -> PendingPieces<'a> {
+    PendingPieces { days: vec![day], read: async move { Ok(vec![(day, piece.await?)]) }.boxed() }
 }

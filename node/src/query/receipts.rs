@@ -3,12 +3,13 @@
 use super::{QueryExecutor, TRIES};
 use crate::commit_snapshot::CommitSnapshot;
 use crate::history::HistoryError;
-use crate::segment_selection::select_segments;
+use crate::segment_selection::{SelectedCold, select_segments};
 use crate::shard::{ShardError, ShardHandle};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tidemark_history::cold::ColdRequest;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::bucket::Bucket;
@@ -58,6 +59,24 @@ impl QueryExecutor {
                     let keep = all_of(shards);
                     let found = select_segments(&query, schema, history, &BTreeSet::new(), &keep);
                     gaps.extend(found.gaps);
+                    for SelectedCold { segment, days } in &found.cold {
+                        let buckets = days
+                            .iter()
+                            .flat_map(|day| day.buckets())
+                            .filter(|bucket| (from..to).contains(bucket));
+                        let request = ColdRequest {
+                            shards: Some(keep.shards.clone()),
+                            ..ColdRequest::of_facts(site, buckets)
+                        };
+                        match self.history.reader.cold_rows(segment, request).await {
+                            Ok(rows) => {
+                                for rollup in &rows.rollups {
+                                    add(&mut receipts, rollup, from, to);
+                                }
+                            }
+                            Err(error) => _ = gaps.insert(error.to_string()),
+                        }
+                    }
                     let reads = found.segments.into_iter().map(|source| {
                         let want = ScanRequest { rows: false, facts: true, ..(*source.request).clone() };
                         let keep = &keep;

@@ -4,7 +4,8 @@
 //! Does not own: hashing visitors.
 //!
 //! Invariants:
-//! * The value is a function of the set of inserted hashes. Order, repetition and the way of merging do not matter.
+//! * The value is a function of the set of inserted hashes. Order, repetition and the way of merging do not matter. Anonymous visitors are the
+//!   exception: like counts, they must be added once.
 //! * Small sets are small: a single hash needs no heap memory, and registers exist only beyond `EXACT_MAX` hashes.
 //!
 //! Sources: Flajolet et al., "HyperLogLog" (2007), for the registers; Ertl, "New cardinality estimation algorithms
@@ -39,6 +40,10 @@ pub enum Unique {
     Exact(Box<SmallVec<[u64; INLINE_MAX]>>),
     /// More hashes, as HyperLogLog registers.
     Registers(Box<[u8; REGISTERS]>),
+    /// Number of anonymous visitors, who are in no other set. Such numbers add up.
+    Counted(u64),
+    /// The same, and a set of hashes.
+    Mixed(Box<(u64, Self)>),
 }
 
 const _: () = assert!(size_of::<Unique>() == 16);
@@ -52,6 +57,8 @@ impl Clone for Unique {
             Self::One(hash) => Self::One(*hash),
             Self::Exact(hashes) => Self::Exact(Box::new(SmallVec::from_slice(hashes))),
             Self::Registers(registers) => Self::Registers(registers.clone()),
+            Self::Counted(visitors) => Self::Counted(*visitors),
+            Self::Mixed(both) => Self::Mixed(both.clone()),
         }
     }
 }
@@ -61,6 +68,7 @@ impl Unique {
     pub fn insert(&mut self, hash: u64) {
         match self {
             Self::Registers(registers) => observe(registers, hash),
+            Self::Counted(_) | Self::Mixed(_) => self.hashes_mut().insert(hash),
             Self::Empty => *self = Self::One(hash),
             Self::One(only) if *only == hash => {}
             Self::One(only) => {
@@ -84,6 +92,12 @@ impl Unique {
         match (&mut *self, other) {
             (_, Self::Empty) => {}
             (_, Self::One(hash)) => self.insert(*hash),
+            (_, Self::Counted(visitors)) => self.add_anonymous(*visitors),
+            (_, Self::Mixed(both)) => {
+                self.add_anonymous(both.0);
+                self.merge(&both.1);
+            }
+            (Self::Counted(_) | Self::Mixed(_), _) => self.hashes_mut().merge(other),
             (Self::Registers(mine), Self::Registers(theirs)) => {
                 for (mine, theirs) in mine.iter_mut().zip(theirs.iter()) {
                     *mine = (*mine).max(*theirs);
@@ -104,6 +118,30 @@ impl Unique {
         }
     }
 
+    /// Adds visitors who are in no other set.
+    pub fn add_anonymous(&mut self, visitors: u64) {
+        match self {
+            _ if visitors == 0 => {}
+            Self::Empty => *self = Self::Counted(visitors),
+            Self::Counted(known) => *known = known.saturating_add(visitors),
+            Self::Mixed(both) => both.0 = both.0.saturating_add(visitors),
+            Self::One(_) | Self::Exact(_) | Self::Registers(_) => {
+                *self = Self::Mixed(Box::new((visitors, std::mem::take(self))));
+            }
+        }
+    }
+
+    /// Returns the part without anonymous visitors. The caller adds a hash to it.
+    fn hashes_mut(&mut self) -> &mut Self {
+        if let Self::Counted(visitors) = *self {
+            *self = Self::Mixed(Box::new((visitors, Self::Empty)));
+        }
+        match self {
+            Self::Mixed(both) => &mut both.1,
+            hashes => hashes,
+        }
+    }
+
     /// Returns the number of distinct hashes: exact up to [`EXACT_MAX`], and estimated beyond.
     pub fn count(&self) -> u64 {
         match self {
@@ -111,18 +149,24 @@ impl Unique {
             Self::One(_) => 1,
             Self::Exact(hashes) => hashes.len() as u64,
             Self::Registers(registers) => estimate(registers).round() as u64,
+            Self::Counted(visitors) => *visitors,
+            Self::Mixed(both) => both.0.saturating_add(both.1.count()),
         }
     }
 
     /// Returns true if [`count`](Self::count) is an estimate.
     pub fn is_estimated(&self) -> bool {
-        matches!(self, Self::Registers(_))
+        match self {
+            Self::Mixed(both) => both.1.is_estimated(),
+            _ => matches!(self, Self::Registers(_)),
+        }
     }
 
     /// Returns the size on the heap in bytes.
     pub fn heap_bytes(&self) -> usize {
         match self {
-            Self::Empty | Self::One(_) => 0,
+            Self::Empty | Self::One(_) | Self::Counted(_) => 0,
+            Self::Mixed(both) => size_of_val(&**both) + both.1.heap_bytes(),
             Self::Exact(hashes) => {
                 let hashes_bytes = if hashes.spilled() { hashes.capacity() * size_of::<u64>() } else { 0 };
                 size_of_val(&**hashes) + hashes_bytes
@@ -136,7 +180,21 @@ impl Unique {
     /// There are three forms. Up to [`EXACT_MAX`] hashes: their number as a varint, and the hashes, ascending, 8 bytes little-endian each. Dense
     /// registers: the tag `EXACT_MAX + 1`, and all registers. Sparse registers, if that is shorter: the tag `EXACT_MAX + 2`, the number of set
     /// registers as a varint, and for each of them the number of empty registers before it (varint) and its value (one byte).
+    /// Anonymous visitors precede these forms: the tag `EXACT_MAX + 3`, and their number as a varint.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        let (anonymous, hashes) = match self {
+            Self::Counted(visitors) => (*visitors, &Self::Empty),
+            Self::Mixed(both) => (both.0, &both.1),
+            hashes => (0, hashes),
+        };
+        if anonymous > 0 {
+            put_varint(ENCODED_ANONYMOUS, out);
+            put_varint(anonymous, out);
+        }
+        hashes.encode_hashes(out);
+    }
+
+    fn encode_hashes(&self, out: &mut Vec<u8>) {
         let Self::Registers(registers) = self else {
             let hashes = self.exact();
             put_varint(hashes.len() as u64, out);
@@ -161,7 +219,18 @@ impl Unique {
     }
 
     /// Decodes the output of [`encode`](Self::encode); `None` if the input is malformed.
-    pub fn decode(mut input: &[u8]) -> Option<Self> {
+    pub fn decode(input: &[u8]) -> Option<Self> {
+        let mut rest = input;
+        if take_varint(&mut rest)? != ENCODED_ANONYMOUS {
+            return Self::decode_hashes(input);
+        }
+        let anonymous = take_varint(&mut rest)?;
+        let mut set = Self::decode_hashes(rest)?;
+        set.add_anonymous(anonymous);
+        Some(set)
+    }
+
+    fn decode_hashes(mut input: &[u8]) -> Option<Self> {
         let tag = take_varint(&mut input)?;
         let decoded = match tag {
             ENCODED_DENSE => {
@@ -193,6 +262,12 @@ impl Unique {
 
     /// Adds hashes in any order, and empties the list.
     fn insert_all(&mut self, more: &mut Vec<u64>) {
+        if matches!(self, Self::Counted(_) | Self::Mixed(_)) {
+            if !more.is_empty() {
+                self.hashes_mut().insert_all(more);
+            }
+            return;
+        }
         if let Self::Registers(registers) = self {
             more.drain(..).for_each(|hash| observe(registers, hash));
             return;
@@ -217,7 +292,7 @@ impl Unique {
         match self {
             Self::One(hash) => std::slice::from_ref(hash),
             Self::Exact(hashes) => hashes,
-            Self::Empty | Self::Registers(_) => &[],
+            Self::Empty | Self::Registers(_) | Self::Counted(_) | Self::Mixed(_) => &[],
         }
     }
 
@@ -267,7 +342,7 @@ pub struct PendingHashes {
 
 impl PendingHashes {
     /// Adds a hash to the set of this row, now or later.
-    pub(crate) fn insert(&mut self, sets: &mut [Unique], row: u32, hash: u64) {
+    pub fn insert(&mut self, sets: &mut [Unique], row: u32, hash: u64) {
         match &mut sets[row as usize] {
             Unique::Exact(hashes) if hashes.len() >= DEFER_FROM => self.defer(sets, row, &[hash]),
             set => set.insert(hash),
@@ -338,6 +413,7 @@ impl PendingHashes {
 
 const ENCODED_DENSE: u64 = EXACT_MAX as u64 + 1;
 const ENCODED_SPARSE: u64 = EXACT_MAX as u64 + 2;
+const ENCODED_ANONYMOUS: u64 = EXACT_MAX as u64 + 3;
 
 fn decode_sparse(input: &mut &[u8]) -> Option<Box<[u8; REGISTERS]>> {
     let set = take_varint(input)?;

@@ -12,7 +12,8 @@ use hashbrown::hash_table::Entry;
 const MAX_COMBINATIONS_PER_ROW: usize = 4;
 
 /// Rows in groups. At first all rows are in one group, and each [`split`](Self::split) divides the groups by another column.
-pub(super) struct Groups {
+#[derive(Debug)]
+pub struct Groups {
     /// Per row: its group, or [`NO_ROW`] if a filter excludes it.
     of_row: Vec<u32>,
     len: usize,
@@ -23,26 +24,27 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    pub(super) fn new(rows: usize) -> Self {
+    /// Puts all rows into one group.
+    pub fn new(rows: usize) -> Self {
         Self { of_row: vec![0; rows], len: 1, keys: Vec::new(), width: 0 }
     }
 
     /// Excludes the rows whose entry is false. An empty mask excludes none.
-    pub(super) fn filter(&mut self, passes: &[bool]) {
+    pub fn filter(&mut self, passes: &[bool]) {
         for (group, &passes) in self.of_row.iter_mut().zip(passes) {
             *group = if passes { *group } else { NO_ROW };
         }
     }
 
     /// Excludes the rows whose id does not pass.
-    pub(super) fn filter_by(&mut self, ids: &[u32], passes: &[bool]) {
+    pub fn filter_by(&mut self, ids: &[u32], passes: &[bool]) {
         for (group, &id) in self.of_row.iter_mut().zip(ids) {
             *group = if passes[id as usize] { *group } else { NO_ROW };
         }
     }
 
     /// Divides the groups by ids below `id_count`.
-    pub(super) fn split(&mut self, ids: &[u32], id_count: usize) {
+    pub fn split(&mut self, ids: &[u32], id_count: usize) {
         let combinations = self.len * id_count;
         let (old, width) = (std::mem::take(&mut self.keys), self.width);
         let mut new = NewGroups { old, width, keys: Vec::new(), len: 0 };
@@ -84,7 +86,7 @@ impl Groups {
 
     /// Returns for each row the result of `resolve` for the key of its group, or [`NO_ROW`]. `resolve` is called for groups with rows, in the order of
     /// their first row.
-    pub(super) fn rows(mut self, mut resolve: impl FnMut(&[u32]) -> u32) -> Vec<u32> {
+    pub fn rows(mut self, mut resolve: impl FnMut(&[u32]) -> u32) -> Vec<u32> {
         let mut resolved = vec![None; self.len];
         for group in self.of_row.iter_mut().filter(|group| **group != NO_ROW) {
             let at = *group as usize;

@@ -12,6 +12,8 @@ pub struct ScanContext {
     /// Sets with more values than this are reported in [`ScanResult::distinct`]. It is the limit divided by twice the number of
     /// shards, so that the shards of a node and its history may have that many each.
     pub share: u32,
+    /// The reader of the first shard adds totals that have no shards, and all other readers leave their events out.
+    pub shares_totals: bool,
 }
 
 /// Result of a scan.

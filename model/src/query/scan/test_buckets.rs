@@ -30,13 +30,16 @@ pub(super) fn query(limit: u32) -> Query {
 pub(super) fn bucket(urls: &[(&str, u64, u64)]) -> Bucket {
     let start = BucketStart::containing(now().minus(std::time::Duration::from_secs(1_200)));
     let mut bucket = Bucket::with_origin(start, Arc::new(Schema::default()), BucketOrigin::Segment);
-    let (site, measure) = (bucket.site("s"), bucket.schema.measure_index("views").unwrap());
+    let site = bucket.site("s");
+    let measure = bucket.schema.measure_index("views").unwrap();
     let pages = Arc::make_mut(&mut bucket.pages);
     let ids: Vec<u64> = urls.iter().map(|&(url, hash, _)| pages.intern(site, url, hash).into()).collect();
     let table = &mut bucket.table;
     table.site.extend_zeros(urls.len());
     table.url.extend(ids.into_iter());
-    table.dimensions.iter_mut().for_each(|column| column.extend_zeros(urls.len()));
+    for column in &mut table.dimensions {
+        column.extend_zeros(urls.len());
+    }
     if let Cells::Measures(measures) = &mut table.cells {
         measures[measure] = MeasureColumn::Integers(urls.iter().map(|&(_, _, views)| views).collect());
     }

@@ -208,7 +208,8 @@ impl UrlSums {
 
     /// Adds URLs of a site, partition by partition.
     fn add_pages(&self, step: u32, site: &SiteRows<'_>, sums: Vec<PageSum>) {
-        let (urls, has_salts) = (site.urls(), site.urls().may_have_salts());
+        let urls = site.urls();
+        let has_salts = urls.may_have_salts();
         let url_of = |page: u32| {
             let name = urls.get(page);
             match has_salts.then(|| unsalted_url(name)).flatten() {
@@ -363,7 +364,8 @@ mod tests {
         let urls: Vec<String> = (0..3_000).map(|at| format!("/page/{at}")).collect();
         let rows: Vec<(&str, u64, u64)> =
             urls.iter().zip(0..).map(|(url, at)| (url.as_str(), page_hash("s", url), at % 50)).collect();
-        let (bucket, sums) = (bucket(&rows), UrlSums::default());
+        let bucket = bucket(&rows);
+        let sums = UrlSums::default();
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| sums.add(&[&bucket], &query(3), &ScanContext::default()));
@@ -399,7 +401,8 @@ mod tests {
     fn a_url_that_is_salted_in_one_step_is_kept_in_all() {
         let wire = v1::Query { granularity: "5m".to_owned(), ..query(1).to_wire() };
         let query = Query::parse(&wire, &Schema::default(), now()).unwrap();
-        let (earlier, mut later) = (bucket(&[("/a", 7, 1), ("/b", 8, 5)]), bucket(&[("/a#3", 9, 2)]));
+        let earlier = bucket(&[("/a", 7, 1), ("/b", 8, 5)]);
+        let mut later = bucket(&[("/a#3", 9, 2)]);
         later.start = later.start.next();
         let sums = UrlSums::default();
         sums.add(&[&earlier, &later], &query, &ScanContext::default());

@@ -166,3 +166,33 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn anonymous_visitors_add_up_beside_hashes_in_any_order() {
+    let hashes = |range: std::ops::Range<u64>| {
+        let mut set = Unique::Empty;
+        for number in range {
+            set.insert(crate::data::dictionary::mix(number));
+        }
+        set
+    };
+    let parts = [Unique::Counted(5), hashes(0..30), Unique::Counted(7), hashes(20..40), hashes(3..4)];
+    let mut merged = Vec::new();
+    for first in 0..parts.len() {
+        let mut all = Unique::Empty;
+        for part in parts.iter().cycle().skip(first).take(parts.len()) {
+            all.merge(part);
+        }
+        merged.push(all);
+    }
+    assert!(merged.iter().all(|all| *all == merged[0]));
+    let mut all = merged.remove(0);
+    assert_eq!((all.count(), all.is_estimated()), (52, false));
+    all.merge(&hashes(0..10_000));
+    assert_eq!((all.count(), all.is_estimated()), (12 + hashes(0..10_000).count(), true));
+    for set in [all, Unique::Counted(3)] {
+        let mut bytes = Vec::new();
+        set.encode(&mut bytes);
+        assert_eq!(Unique::decode(&bytes), Some(set));
+    }
+}

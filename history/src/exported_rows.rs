@@ -1,4 +1,4 @@
-//! Five-minute rows of tables, for other programs and for days whose events expire first.
+//! Five-minute rows and rows of days, made from tables for other programs.
 //!
 //! Owns: making these rows.
 //! Does not own: listing segments (`tidemark segments`), retention periods (`retention`).
@@ -7,12 +7,29 @@ use crate::compact::day::by_schema;
 use crate::compact::inputs::RollupInput;
 use crate::compact::{CompactError, Compactor};
 use crate::day::DayStart;
+use crate::day_rows::DayRows;
 use crate::paths::{DaySegment, ObjectPath};
 use crate::segment::is_table;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_proto::v1;
 
 impl Compactor {
+    /// Returns segments with the rows of a compacted day. For cold tables it writes them, and garbage collection deletes them a day later.
+    ///
+    /// # Errors
+    /// See [`CompactError`].
+    pub async fn rows_of_day(
+        &self,
+        day: DayStart,
+        record: &v1::ReplacedDay,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        if record.cold.is_empty() {
+            return Ok(record.days.clone());
+        }
+        let groups = self.loader.cold_groups(day, record).await?;
+        Ok(self.make(&DayRows::of_record(day, record), &groups, false).await?.days)
+    }
+
     /// Returns segments with the five-minute rows of a day's segment. For a table it writes them. Unless a replacement names them, garbage collection deletes
     /// them a day later.
     ///

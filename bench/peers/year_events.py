@@ -1,0 +1,71 @@
+"""A year of page views of one site, a day at a time.
+
+Half of the views go to the 60 new stories of each day, which fade within days. The others go to an archive of 200,000 URLs with a Zipf
+distribution. Visitors change every day, as with the default of an edge. Events fall into the first five minutes of each hour, so that a node
+commits 24 tables a day and not 288.
+"""
+
+import pathlib
+
+import numpy as np
+import pyarrow as pa
+
+from bench.peers import events
+
+DAYS, DAY_SECONDS = 365, 86_400
+STORIES_A_DAY, STORY_DAYS, ARCHIVE_URLS = 60, 1.5, 200_000
+REFERRERS, VISITORS_PER_VIEW = 2_000, 0.45
+SITE = events.site_name(0)
+
+
+def referrer_name(number: int) -> str:
+    return f"www.referrer-{number}.example"
+
+
+def zipf(random: np.random.Generator, values: int, exponent: float, count: int) -> np.ndarray:
+    popularity = np.cumsum(np.arange(1, values + 1, dtype=np.float64) ** -exponent)
+    return np.searchsorted(popularity, random.random(count) * popularity[-1])
+
+
+def write(path: pathlib.Path, count: int, start: int) -> None:
+    """Writes about `count` events from the midnight `start` on. Each batch of the file is a day."""
+    random = np.random.default_rng(42)
+    count = max(count // DAYS, 1)
+    names = {
+        "site": [SITE],
+        "url": [events.url_name(number) for number in range(ARCHIVE_URLS + DAYS * STORIES_A_DAY)],
+        "kind": ["view"],
+        "referrer": [referrer_name(number) for number in range(REFERRERS)],
+        "country": [events.country_name(number) for number in range(events.COUNTRIES)],
+        "device": list(events.DEVICES),
+    }
+    dictionaries = {name: pa.array(texts) for name, texts in names.items()}
+
+    def batch(day: int) -> pa.RecordBatch:
+        story_day = np.maximum(day - random.exponential(STORY_DAYS, count).astype(np.int64), 0)
+        stories = ARCHIVE_URLS + story_day * STORIES_A_DAY + zipf(random, STORIES_A_DAY, 1.0, count)
+        # A visitor has one country and one device.
+        visitors = int(count * VISITORS_PER_VIEW) + 1
+        visitor = random.integers(0, visitors, count)
+        time_ms = random.integers(0, 24, count) * events.HOUR_MS + random.integers(0, 300_000, count)
+        columns = {
+            "time": pa.array((start + day * DAY_SECONDS) * 1000 + np.sort(time_ms), pa.timestamp("ms")),
+            "site": np.zeros(count),
+            "url": np.where(random.random(count) < 0.5, stories, zipf(random, ARCHIVE_URLS, 1.1, count)),
+            "kind": np.zeros(count),
+            "visitor": random.integers(1, 2**64, visitors, dtype=np.uint64)[visitor],
+            "referrer": zipf(random, REFERRERS, 1.5, count),
+            "country": zipf(random, events.COUNTRIES, 1.3, visitors)[visitor],
+            "device": zipf(random, len(events.DEVICES), 1.0, visitors)[visitor],
+            "engaged_ms": random.integers(0, events.LONGEST_ENGAGED_MS, count, dtype=np.uint32),
+            "load_ms": random.lognormal(np.log(events.LOAD_MS_MEDIAN), events.LOAD_MS_SIGMA, count).astype(np.uint32),
+        }
+        for name, dictionary in dictionaries.items():
+            columns[name] = pa.DictionaryArray.from_arrays(columns[name].astype(np.int32), dictionary)
+        return pa.record_batch(columns)
+
+    first = batch(0)
+    with pa.ipc.new_file(path, first.schema) as file:
+        file.write_batch(first)
+        for day in range(1, DAYS):
+            file.write_batch(batch(day))

@@ -1,0 +1,68 @@
+//! Cold tables: the events of days and months without ids, properties and exact times, and the totals of large sites. This module does no I/O.
+//!
+//! Owns: the file format, the choice between events and totals, and the form of visitors.
+//! Does not own: making the tables of a day (`compact::cold_day`), merging them into months (`months`), fetching and caching (`reader`).
+//!
+//! ```text
+//! file:     a section for each site, then the footer
+//! section:  facts, totals of the site | for the URL and each dimension: texts, keys, totals | columns of events, in blocks
+//! ```
+//!
+//! A section has *slices*: the events of a site in one local day, sorted by URL, kind and bucket. The *keys* of a slice are the texts that it uses.
+//! Its events refer to them by position, and its totals have a row for each.
+//!
+//! Invariants:
+//! * A checksum protects every byte that is read, and no input causes a panic.
+//! * Totals are a function of the events.
+
+mod builder;
+mod codec;
+mod footer;
+mod plan;
+mod request;
+mod scan;
+mod section;
+mod slice;
+mod totals;
+mod write;
+
+pub(crate) use builder::{LocalDay, SliceBuilder, TextIds};
+pub use footer::ColdFooter;
+pub use plan::ColdPlan;
+pub use request::{ColdRequest, Purpose, Span};
+pub use scan::ColdRows;
+pub(crate) use section::SectionReader;
+pub(crate) use slice::{Slice, SliceHead};
+pub(crate) use write::ColdWriter;
+
+use std::str::FromStr;
+
+/// Form of a site's events after their retention as raw events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OldEvents {
+    /// `Returning` if the hash of a visitor comes back after more than 28 hours, otherwise `Anonymous`.
+    #[default]
+    Auto,
+    /// Visitors are numbers within a day.
+    Anonymous,
+    /// The hashes of visitors stay, so that a visitor of several days counts once.
+    Returning,
+    /// Only totals stay.
+    Totals,
+}
+
+impl FromStr for OldEvents {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.trim() {
+            "auto" => Ok(Self::Auto),
+            "anonymous" => Ok(Self::Anonymous),
+            "returning" => Ok(Self::Returning),
+            "totals" => Ok(Self::Totals),
+            _ => Err(format!(
+                "{text:?} is not a form of old events: give auto, anonymous, returning or totals"
+            )),
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! Collects events into a slice.
+//!
+//! Owns: the order of events, the numbers of visitors, and applying the limit on values.
+//! Does not own: choosing the events, and computing the cutoffs (`compact::cold_day`).
+
+use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::cardinality::OTHER;
+use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::event::MAX_DIMENSION_BYTES;
+use tidemark_model::data::event_table::EventTable;
+use tidemark_model::data::hot_keys::salted_page;
+use tidemark_model::data::rows::order_by;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
+
+const UNKNOWN: u32 = u32::MAX;
+
+/// Day of a site, in the time zone that it had when the day was compacted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LocalDay {
+    pub(crate) first: BucketStart,
+    pub(crate) last: BucketStart,
+}
+
+impl LocalDay {
+    /// Returns the day of a bucket.
+    pub(crate) fn of(bucket: BucketStart, calendar: &Calendar) -> Self {
+        let end = calendar.step_end(Granularity::Day, bucket);
+        Self {
+            first: calendar.step_start(Granularity::Day, bucket).min(bucket),
+            last: BucketStart::containing(EventTime::from_unix_ms(end.as_unix_ms() - 1)).max(bucket),
+        }
+    }
+}
+
+/// Scratch space: the ids that the texts of a table have in one dictionary. It is empty between uses.
+#[derive(Debug, Default)]
+pub(crate) struct TextIds {
+    ids: Vec<u32>,
+    used: Vec<u32>,
+}
+
+impl TextIds {
+    fn get_or_insert(&mut self, text: u32, intern: impl FnOnce() -> u32) -> u32 {
+        if self.ids.len() <= text as usize {
+            self.ids.resize(text as usize + 1, UNKNOWN);
+        }
+        let id = &mut self.ids[text as usize];
+        if *id == UNKNOWN {
+            *id = intern();
+            self.used.push(text);
+        }
+        *id
+    }
+
+    fn clear(&mut self) {
+        for text in self.used.drain(..) {
+            self.ids[text as usize] = UNKNOWN;
+        }
+    }
+}
+
+/// Column of texts. Id 0 is the empty text, which events beyond the end of `ids` have.
+#[derive(Debug)]
+struct FieldColumn {
+    texts: Dictionary,
+    ids: Vec<u32>,
+}
+
+impl FieldColumn {
+    fn new() -> Self {
+        let mut texts = Dictionary::default();
+        texts.intern("");
+        Self { texts, ids: Vec::new() }
+    }
+
+    /// Returns the texts that `len` events use, ascending, and the position of each event's text. Without a choice there are no positions.
+    fn ranked(mut self, len: usize) -> (Vec<String>, Vec<u32>) {
+        let mut is_used = vec![false; self.texts.len()];
+        is_used[0] = self.ids.len() < len;
+        for &id in &self.ids {
+            is_used[id as usize] = true;
+        }
+        let mut used: Vec<u32> = (0..self.texts.len() as u32).filter(|&id| is_used[id as usize]).collect();
+        used.sort_unstable_by_key(|&id| self.texts.get(id));
+        let keys: Vec<String> = used.iter().map(|&id| self.texts.get(id).to_owned()).collect();
+        if keys.len() <= 1 {
+            return (keys, Vec::new());
+        }
+        let mut ranks = vec![0; self.texts.len()];
+        for (rank, &id) in (0..).zip(&used) {
+            ranks[id as usize] = rank;
+        }
+        self.ids.resize(len, 0);
+        (keys, self.ids.iter().map(|&id| ranks[id as usize]).collect())
+    }
+}
+
+/// Builder of a slice whose visitors have hashes. It takes about 120 bytes per event.
+#[derive(Debug)]
+pub(crate) struct SliceBuilder {
+    schema: Arc<Schema>,
+    day: LocalDay,
+    fields: Vec<FieldColumn>,
+    buckets: Vec<BucketStart>,
+    visitors: Vec<u64>,
+    /// Events beyond the end of a column have no value.
+    values: Vec<Vec<u64>>,
+    /// Without counted events, which follow from `buckets`.
+    facts: BTreeMap<BucketStart, SiteFacts>,
+    newest_event_ms: Option<i64>,
+    capped: u32,
+}
+
+impl SliceBuilder {
+    pub(crate) fn new(schema: &Arc<Schema>, day: LocalDay) -> Self {
+        Self {
+            schema: Arc::clone(schema),
+            day,
+            fields: (0..field_count(schema)).map(|_| FieldColumn::new()).collect(),
+            buckets: Vec::new(),
+            visitors: Vec::new(),
+            values: vec![Vec::new(); schema.values().len()],
+            facts: BTreeMap::new(),
+            newest_event_ms: None,
+            capped: 0,
+        }
+    }
+
+    /// Adds these events of a table with the same schema.
+    pub(crate) fn push_events(&mut self, table: &EventTable, events: &[u32], ids: &mut TextIds) {
+        let before = self.buckets.len();
+        let events = || events.iter().map(|&event| event as usize);
+        let texts = [&table.url, &table.kind].into_iter().chain(&table.dimensions);
+        for (field, (column, texts)) in self.fields.iter_mut().zip(texts).enumerate() {
+            if texts.is_empty() || events().all(|event| texts[event] == 0) {
+                continue;
+            }
+            column.ids.resize(before, 0);
+            for event in events() {
+                let text = || table.texts[texts[event] as usize].as_str();
+                let salt = if field == URL { table.salt[event].checked_sub(1) } else { None };
+                let id = match salt {
+                    Some(salt) => column.texts.intern(&salted_page(text(), salt as u32)),
+                    None => ids.get_or_insert(texts[event], || {
+                        // Values that are too long are not set, as in memory.
+                        let is_too_long = field >= DIMENSIONS && text().len() > MAX_DIMENSION_BYTES;
+                        if is_too_long { 0 } else { column.texts.intern(text()) }
+                    }),
+                };
+                column.ids.push(id);
+            }
+            ids.clear();
+        }
+        for (column, values) in
+            self.values.iter_mut().zip(&table.values).filter(|(_, values)| !values.is_empty())
+        {
+            column.resize(before, 0);
+            column.extend(events().map(|event| values[event]));
+        }
+        let times = || events().map(|event| table.time_ms[event]);
+        self.buckets.extend(times().map(|time| BucketStart::containing(EventTime::from_unix_ms(time))));
+        self.newest_event_ms = self.newest_event_ms.max(times().max());
+        self.visitors.extend(events().map(|event| table.visitor[event]));
+    }
+
+    /// Adds a slice of the same day and schema, whose visitors have hashes.
+    pub(crate) fn push_slice(&mut self, slice: &Slice) {
+        let Some(events) = &slice.events else { return };
+        debug_assert!(matches!(slice.head.visitors, Visitors::Hashes(_)));
+        let before = self.buckets.len();
+        let all = 0..slice.head.events;
+        for (field, (column, keys)) in self.fields.iter_mut().zip(&slice.keys).enumerate() {
+            let ids: Vec<u32> = keys.iter().map(|key| column.texts.intern(key)).collect();
+            if ids.iter().any(|&id| id != 0) {
+                column.ids.resize(before, 0);
+                column.ids.extend(all.clone().map(|event| ids[events.key(field, event)]));
+            }
+        }
+        for (column, values) in
+            self.values.iter_mut().zip(&events.values).filter(|(_, values)| !values.is_empty())
+        {
+            column.resize(before, 0);
+            column.extend(values);
+        }
+        self.buckets.extend(events.bucket.iter().map(|&offset| slice.head.bucket_at(offset)));
+        self.visitors.extend(all.map(|event| events.listed_visitor(event)));
+        for (&bucket, facts) in &slice.facts {
+            self.newest_event_ms = self.newest_event_ms.max(facts.newest_event_ms);
+            self.add_facts(bucket, facts);
+        }
+        self.capped |= slice.head.capped;
+    }
+
+    /// Adds the numbers of late, duplicate and rejected events.
+    pub(crate) fn add_facts(&mut self, bucket: BucketStart, facts: &SiteFacts) {
+        let others = SiteFacts { counted: 0, newest_event_ms: None, ..facts.clone() };
+        if others != SiteFacts::default() {
+            self.facts.entry(bucket).or_default().merge(&others);
+        }
+    }
+
+    /// Removes a visitor from all events. Returns their number.
+    pub(crate) fn forget(&mut self, visitor: u64) -> u64 {
+        let mut events = 0;
+        for hash in self.visitors.iter_mut().filter(|hash| **hash == visitor) {
+            *hash = 0;
+            events += 1;
+        }
+        events
+    }
+
+    /// Turns the values of a dimension into `(other)` if their hash exceeds the cutoff of their bucket.
+    pub(crate) fn apply_cutoffs(&mut self, dimension: &str, cutoffs: &BTreeMap<BucketStart, u64>) {
+        let Some(dimension) = self.schema.dimension_index(dimension) else { return };
+        let FieldColumn { texts, ids } = &mut self.fields[DIMENSIONS + dimension];
+        let other = texts.intern(OTHER);
+        for (id, bucket) in ids.iter_mut().zip(&self.buckets) {
+            if *id != 0 && cutoffs.get(bucket).is_some_and(|&cutoff| texts.hash_of(*id) > cutoff) {
+                *id = other;
+                self.capped |= 1 << dimension;
+            }
+        }
+    }
+
+    /// Returns the slice; `None` if it has neither events nor facts.
+    pub(crate) fn finish(self) -> Option<Slice> {
+        let Self { day, fields, buckets, visitors, values, mut facts, newest_event_ms, capped, .. } = self;
+        let len = buckets.len();
+        let first = *buckets.iter().chain(facts.keys()).min()?;
+        let last = *buckets.iter().chain(facts.keys()).max()?;
+        let mut head = SliceHead { day, first, last, events: len, visitors: Visitors::Hashes(0), capped };
+        let offsets: Vec<u32> = buckets.iter().map(|&bucket| head.offset_of(bucket)).collect();
+        count_events(&head, &offsets, newest_event_ms, &mut facts);
+
+        let (keys, positions): (Vec<_>, Vec<Vec<u32>>) =
+            fields.into_iter().map(|field| field.ranked(len)).unzip();
+        let order = order_by(&[&positions[URL], &positions[KIND], &offsets], len);
+        let (visitor, list) = numbered(order.iter().map(|&event| visitors[event as usize]));
+        head.visitors = Visitors::Hashes(list.len());
+        let events = Events {
+            keys: positions.into_iter().map(|column| reordered(&column, &order)).collect(),
+            bucket: reordered(&offsets, &order),
+            visitor,
+            list,
+            values: values.into_iter().map(|column| reordered(&column, &order)).collect(),
+        };
+        Some(Slice { head, keys, facts, events: Some(events), totals: None })
+    }
+}
+
+/// Adds the counted events to the facts. Only the newest event keeps its exact time.
+fn count_events(
+    head: &SliceHead,
+    offsets: &[u32],
+    newest_event_ms: Option<i64>,
+    facts: &mut BTreeMap<BucketStart, SiteFacts>,
+) {
+    let mut counts = vec![0; head.bucket_count() as usize];
+    for &offset in offsets {
+        counts[offset as usize] += 1;
+    }
+    for (offset, counted) in (0..).zip(counts).filter(|(_, counted)| *counted > 0) {
+        let bucket = head.bucket_at(offset);
+        let exact = newest_event_ms.filter(|&time| time < bucket.end().as_unix_ms());
+        let facts = facts.entry(bucket).or_default();
+        facts.counted = counted;
+        facts.newest_event_ms = exact.max(Some(bucket.time().as_unix_ms()));
+    }
+}
+
+/// Returns the number of each event's visitor, and the hash of each number.
+fn numbered(hashes: impl Iterator<Item = u64>) -> (Vec<u32>, Vec<u64>) {
+    let mut numbers = HashMap::from([(0, 0)]);
+    let mut list = Vec::new();
+    let number_of = |hash| {
+        *numbers.entry(hash).or_insert_with(|| {
+            list.push(hash);
+            list.len() as u32
+        })
+    };
+    (hashes.map(number_of).collect(), list)
+}
+
+/// Returns a column in this order. It stays empty if it has only zeros.
+fn reordered<T: Copy + Default>(column: &[T], order: &[u32]) -> Vec<T> {
+    if column.is_empty() {
+        return Vec::new();
+    }
+    order.iter().map(|&event| column.get(event as usize).copied().unwrap_or_default()).collect()
+}

@@ -1,0 +1,147 @@
+//! Request for rows of a cold table.
+//!
+//! Owns: the request of a query, and the division of its time into spans.
+//! Does not own: choosing between events and totals (`plan`).
+
+use super::slice::after_buckets;
+use crate::day::DayStart;
+use crate::reader::ShardSet;
+use tidemark_model::data::schema::{Measure, Schema};
+use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
+use tidemark_model::query::scan::ranges_of;
+use tidemark_model::query::{Field, Filter, Query};
+
+/// Buckets whose events are added up, as rows of the first one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Span {
+    /// First bucket.
+    pub first: BucketStart,
+    /// Last bucket, inclusive.
+    pub last: BucketStart,
+}
+
+impl Span {
+    /// Returns the buckets from `first` up to but not including `end`.
+    pub fn until(first: BucketStart, end: EventTime) -> Self {
+        Self { first, last: BucketStart::containing(EventTime::from_unix_ms(end.as_unix_ms() - 1)) }
+    }
+}
+
+/// Use of the rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Purpose {
+    /// Rows and facts of an answer.
+    Answer,
+    /// The same, but distinct visitors may be upper bounds.
+    Rank,
+    /// Facts alone.
+    Facts,
+    /// Rows for other programs. Each visitor has a hash. A site that keeps totals only has rows by URL.
+    Export,
+}
+
+/// Rows that a reader needs of a cold table.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ColdRequest {
+    /// Use of the rows.
+    pub purpose: Purpose,
+    /// Only this site; all sites if not set.
+    pub site: Option<String>,
+    /// Conditions on events. A field that is not grouped by has the same value in all rows: one that passes.
+    pub filters: Vec<Filter>,
+    /// Fields that rows differ in. Sites always have separate rows.
+    pub group_by: Vec<Field>,
+    /// Measures, by their whole definition. Those that the table lacks are ignored.
+    pub measures: Vec<Measure>,
+    /// Only these pages, ascending; all if not set.
+    pub pages: Option<Vec<String>>,
+    /// Ascending and disjoint.
+    pub spans: Vec<Span>,
+    /// Only events of these shards; all if not set. Facts belong to the first shard.
+    pub shards: Option<ShardSet>,
+    /// Allows totals without shards although `shards` is set. They belong to the first shard.
+    pub shares_totals: bool,
+}
+
+impl ColdRequest {
+    /// Returns the request of a query for all shards. `days` are the days that name the table, ascending.
+    pub fn of_query(query: &Query, schema: &Schema, days: &[DayStart]) -> Self {
+        let mut spans = Vec::new();
+        for days in days.chunk_by(|a, b| a.next() == Some(*b)) {
+            let first = BucketStart::containing(days[0].time());
+            divide(query, Span::until(first, days[days.len() - 1].end()), &mut spans);
+        }
+        Self {
+            purpose: Purpose::Answer,
+            site: query.site.only().map(str::to_owned),
+            filters: query.filters.clone(),
+            group_by: query.group_by.clone(),
+            measures: query
+                .columns
+                .iter()
+                .filter_map(|column| schema.measure(&column.name))
+                .cloned()
+                .collect(),
+            pages: None,
+            spans,
+            shards: None,
+            shares_totals: false,
+        }
+    }
+
+    /// Returns the request for the facts of each of these buckets, which ascend.
+    pub fn of_facts(site: Option<&str>, buckets: impl Iterator<Item = BucketStart>) -> Self {
+        Self {
+            purpose: Purpose::Facts,
+            site: site.map(str::to_owned),
+            filters: Vec::new(),
+            group_by: Vec::new(),
+            measures: Vec::new(),
+            pages: None,
+            spans: buckets.map(|bucket| Span { first: bucket, last: bucket }).collect(),
+            shards: None,
+            shares_totals: false,
+        }
+    }
+
+    /// Returns the request for rows by URL and all dimensions.
+    pub fn of_export(schema: &Schema, spans: Vec<Span>) -> Self {
+        let dimensions = schema.dimensions().iter().cloned().map(Field::Dimension);
+        Self {
+            purpose: Purpose::Export,
+            group_by: std::iter::once(Field::Url).chain(dimensions).collect(),
+            measures: schema.measures().to_vec(),
+            spans,
+            ..Self::of_facts(None, std::iter::empty())
+        }
+    }
+
+    /// Estimates the size on the heap. Filters are small.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let pages = self.pages.iter().flatten().map(|page| page.len() + size_of::<String>());
+        pages.sum::<usize>() + size_of_val(self.spans.as_slice()) + 512
+    }
+}
+
+/// Appends the parts of a span that the query reads, each as long as its buckets count in the same steps.
+fn divide(query: &Query, span: Span, spans: &mut Vec<Span>) {
+    let is_inside = |limit: EventTime| span.first.time() < limit && limit <= span.last.time();
+    let is_cut = ranges_of(query).any(|(from, to)| is_inside(from) || is_inside(to));
+    // Steps ascend with time, so all buckets count in a step if the first and the last one do.
+    let steps = query.steps_of(span.first);
+    // When clocks are set back, two buckets are compared with the same one.
+    let is_fine = query.granularity == Granularity::FiveMinutes && steps != [None, None];
+    if span.first < span.last && (is_cut || is_fine || steps != query.steps_of(span.last)) {
+        let buckets = (span.last.as_unix_seconds() - span.first.as_unix_seconds()) / BUCKET_SECONDS;
+        let middle = after_buckets(span.first, buckets / 2).unwrap_or(span.first);
+        divide(query, Span { last: middle, ..span }, spans);
+        divide(query, Span { first: middle.next(), ..span }, spans);
+    } else if steps != [None, None] {
+        match spans.last_mut() {
+            Some(before) if before.last.next() == span.first && query.steps_of(before.first) == steps => {
+                before.last = span.last
+            }
+            _ => spans.push(span),
+        }
+    }
+}

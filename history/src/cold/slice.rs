@@ -1,0 +1,172 @@
+//! Slices in memory: the events of a site in one local day.
+//!
+//! Owns: their content, and making their visitors anonymous.
+//! Does not own: sorting events into a slice (`builder`), adding them up (`totals`), the file (`write`, `section`).
+
+use super::builder::LocalDay;
+use super::totals::Totals;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Position of the URL among the fields, which are the columns with texts.
+pub(super) const URL: usize = 0;
+/// Position of the kind.
+pub(super) const KIND: usize = 1;
+/// Position of the first dimension.
+pub(super) const DIMENSIONS: usize = 2;
+
+/// Returns the number of fields.
+pub(super) fn field_count(schema: &Schema) -> usize {
+    DIMENSIONS + schema.dimensions().len()
+}
+
+/// Description of a slice, as the index has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SliceHead {
+    pub(crate) day: LocalDay,
+    /// First bucket with events or facts.
+    pub(crate) first: BucketStart,
+    /// Last bucket with events or facts.
+    pub(crate) last: BucketStart,
+    pub(crate) events: usize,
+    pub(crate) visitors: Visitors,
+    /// Bitmap of the dimensions with values beyond the limit.
+    pub(super) capped: u32,
+}
+
+/// Identity of a slice's visitors. Events refer to them by number, from 1 in the order of their first event, so a number says nothing about a hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Visitors {
+    /// A list has the hash of each of these visitors.
+    Hashes(usize),
+    /// A list has a pseudonym of each, which is the same in the other slices of the day. Only for days that are not one slice.
+    Pseudonyms(usize),
+    /// There is no list. The random number keeps these visitors apart from those of other slices.
+    Numbers(u64),
+}
+
+impl Visitors {
+    /// Returns the length of the list.
+    pub(super) const fn listed(self) -> usize {
+        match self {
+            Self::Hashes(len) | Self::Pseudonyms(len) => len,
+            Self::Numbers(_) => 0,
+        }
+    }
+}
+
+/// Returns the hash that stands for a visitor without one.
+pub(super) fn made_up_hash(seed: u64, number: u64) -> u64 {
+    xxh3_64_with_seed(&number.to_le_bytes(), seed)
+}
+
+impl SliceHead {
+    /// Returns whether its visitors can be found.
+    pub(crate) const fn has_hashes(&self) -> bool {
+        matches!(self.visitors, Visitors::Hashes(1..))
+    }
+
+    /// Returns the number of buckets from the first to the last.
+    pub(super) const fn bucket_count(&self) -> u32 {
+        self.offset_of(self.last) + 1
+    }
+
+    /// Returns the position of one of its buckets.
+    pub(super) const fn offset_of(&self, bucket: BucketStart) -> u32 {
+        (bucket.as_unix_seconds() - self.first.as_unix_seconds()) / BUCKET_SECONDS
+    }
+
+    /// Returns the bucket at a position.
+    pub(super) fn bucket_at(&self, offset: u32) -> BucketStart {
+        after_buckets(self.first, offset).unwrap_or(self.last)
+    }
+}
+
+/// Returns the bucket that is `count` buckets later.
+pub(super) fn after_buckets(start: BucketStart, count: u32) -> Option<BucketStart> {
+    BucketStart::from_unix_seconds(start.as_unix_seconds().checked_add(count.checked_mul(BUCKET_SECONDS)?)?)
+}
+
+/// Events, totals and facts of a site in a local day.
+#[derive(Debug)]
+pub(crate) struct Slice {
+    pub(crate) head: SliceHead,
+    /// By field: the texts that events have, ascending.
+    pub(super) keys: Vec<Vec<String>>,
+    pub(super) facts: BTreeMap<BucketStart, SiteFacts>,
+    /// Not set if the site keeps totals only.
+    pub(super) events: Option<Events>,
+    pub(super) totals: Option<Totals>,
+}
+
+/// Columns of events. An empty column stands for zeros.
+#[derive(Debug)]
+pub(super) struct Events {
+    /// By field: position in the keys.
+    pub(super) keys: Vec<Vec<u32>>,
+    /// Position of the bucket.
+    pub(super) bucket: Vec<u32>,
+    /// Number of the visitor, or 0.
+    pub(super) visitor: Vec<u32>,
+    /// By number minus one: hash or pseudonym.
+    pub(super) list: Vec<u64>,
+    /// By value of the schema: the number plus one, or 0.
+    pub(super) values: Vec<Vec<u64>>,
+}
+
+impl Events {
+    pub(super) fn key(&self, field: usize, event: usize) -> usize {
+        self.keys[field].get(event).map_or(0, |&key| key as usize)
+    }
+
+    pub(super) fn value(&self, value: usize, event: usize) -> u64 {
+        self.values[value].get(event).copied().unwrap_or(0)
+    }
+
+    /// Returns the entry of an event's visitor in the list, or 0.
+    pub(super) fn listed_visitor(&self, event: usize) -> u64 {
+        let position = (self.visitor[event] as usize).checked_sub(1);
+        position.and_then(|position| self.list.get(position)).copied().unwrap_or(0)
+    }
+}
+
+impl Slice {
+    /// Drops the hashes of visitors. The slice must have all events of its day. `seed` is a random number.
+    pub(crate) fn number_visitors(&mut self, seed: u64) {
+        let Some(events) = &mut self.events else { return };
+        events.list = Vec::new();
+        self.head.visitors = Visitors::Numbers(seed);
+        self.totals = None;
+    }
+
+    /// Replaces the hashes of visitors by pseudonyms. The caller uses one key for the slices of a day, and then drops it.
+    pub(crate) fn rename_visitors(&mut self, key: &RandomState) {
+        let Some(events) = &mut self.events else { return };
+        for hash in &mut events.list {
+            *hash = key.hash_one(*hash).max(1);
+        }
+        self.head.visitors = Visitors::Pseudonyms(events.list.len());
+        self.totals = None;
+    }
+
+    /// Replaces the events by their totals.
+    pub(crate) fn drop_events(&mut self, schema: &Schema) {
+        self.totals = Totals::of(self, schema).or(self.totals.take());
+        self.events = None;
+    }
+
+    /// Returns a description of the first part that does not follow from the events.
+    pub(crate) fn inconsistency(&self, schema: &Schema) -> Option<String> {
+        let counted: u64 = self.facts.values().map(|facts| facts.counted).sum();
+        if counted != self.head.events as u64 {
+            return Some(format!("a receipt of {counted} events beside {}", self.head.events));
+        }
+        let stored = self.totals.as_ref()?;
+        let differs = stored.first_difference(&Totals::of(self, schema)?)?;
+        Some(format!("other totals of {}", schema.measures()[differs].name))
+    }
+}

@@ -1,0 +1,143 @@
+//! Totals of a slice: of the whole site, by URL, and by each single dimension.
+//!
+//! Owns: computing them from the events.
+//! Does not own: the questions that they answer (`plan`).
+
+use super::slice::{Events, KIND, Slice, URL, Visitors};
+use std::collections::HashMap;
+use tidemark_model::data::hot_keys::url_of;
+use tidemark_model::data::measure::MeasureColumn;
+use tidemark_model::data::measure::distribution::Distribution;
+use tidemark_model::data::measure::unique::Unique;
+use tidemark_model::data::rows::order_by;
+use tidemark_model::data::schema::{Aggregate, Measure, Schema};
+
+/// Number of events from which a slice gets totals. Fewer are scanned in well under a millisecond.
+pub(super) const TOTALS_FROM_EVENTS: usize = 16_384;
+
+/// Totals by measure of the schema.
+#[derive(Debug)]
+pub(super) struct Totals(pub(super) Vec<MeasureTotals>);
+
+/// Totals of one measure.
+#[derive(Debug)]
+pub(super) struct MeasureTotals {
+    /// One row.
+    pub(super) site: MeasureColumn,
+    /// By field and key: a count, a sum, or a number of distinct visitors. The first page of a hot URL has the visitors of all its pages. Kinds and
+    /// distributions have only zeros.
+    pub(super) by_key: Vec<Vec<u64>>,
+}
+
+impl Totals {
+    /// Adds up the events of a slice, if it has them.
+    pub(super) fn of(slice: &Slice, schema: &Schema) -> Option<Self> {
+        let events = slice.events.as_ref()?;
+        let adder = Adder { slice, events, schema };
+        Some(Self(schema.measures().iter().map(|measure| adder.totals(measure)).collect()))
+    }
+
+    /// Returns the position of the first measure with other totals.
+    pub(super) fn first_difference(&self, other: &Self) -> Option<usize> {
+        let mut pairs = self.0.iter().zip(&other.0);
+        pairs.position(|(a, b)| a.by_key != b.by_key || a.site.to_wire() != b.site.to_wire())
+    }
+}
+
+struct Adder<'a> {
+    slice: &'a Slice,
+    events: &'a Events,
+    schema: &'a Schema,
+}
+
+impl Adder<'_> {
+    fn totals(&self, measure: &Measure) -> MeasureTotals {
+        let counts: Vec<bool> = self.slice.keys[KIND].iter().map(|kind| measure.counts(kind)).collect();
+        let is_counted = |event: &usize| counts[self.events.key(KIND, *event)];
+        let counted = (0..self.slice.head.events).filter(is_counted);
+        let value =
+            self.schema.values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value());
+        let amount = |event: usize| {
+            Some((event, value.map_or(Some(1), |value| self.events.value(value, event).checked_sub(1))?))
+        };
+        match measure.aggregate {
+            Aggregate::Count | Aggregate::Sum(_) => {
+                self.sums(&counted.filter_map(amount).collect::<Vec<_>>())
+            }
+            Aggregate::Unique | Aggregate::Active => {
+                let by_visitor = order_by(&[&self.events.visitor], self.slice.head.events);
+                let events = by_visitor.into_iter().map(|event| event as usize).filter(is_counted);
+                self.visitors(&events.filter(|&event| self.events.visitor[event] != 0).collect::<Vec<_>>())
+            }
+            Aggregate::Distribution(_) => {
+                let mut distribution = Distribution::default();
+                for (_, value) in counted.filter_map(amount) {
+                    distribution.record(value);
+                }
+                MeasureTotals {
+                    site: MeasureColumn::Distributions(vec![distribution]),
+                    by_key: self.by_key(0, |_, _| {}),
+                }
+            }
+        }
+    }
+
+    /// Returns the totals by field and key. `add` fills those of a field with several keys; the only key of another one has `all`.
+    fn by_key(&self, all: u64, add: impl Fn(usize, &mut [u64])) -> Vec<Vec<u64>> {
+        let of_field = |(field, keys): (usize, &Vec<String>)| {
+            let mut totals = vec![0; keys.len()];
+            match totals.as_mut_slice() {
+                _ if field == KIND => {}
+                [only] => *only = all,
+                totals => add(field, totals),
+            }
+            totals
+        };
+        self.slice.keys.iter().enumerate().map(of_field).collect()
+    }
+
+    fn sums(&self, amounts: &[(usize, u64)]) -> MeasureTotals {
+        let all = amounts.iter().fold(0_u64, |sum, (_, amount)| sum.saturating_add(*amount));
+        let by_key = self.by_key(all, |field, sums| {
+            let keys = &self.events.keys[field];
+            for &(event, amount) in amounts {
+                let sum = &mut sums[keys[event] as usize];
+                *sum = sum.saturating_add(amount);
+            }
+        });
+        MeasureTotals { site: MeasureColumn::Integers(vec![all]), by_key }
+    }
+
+    /// Counts the visitors of events that are sorted by visitor.
+    fn visitors(&self, events: &[usize]) -> MeasureTotals {
+        let visitor = &self.events.visitor;
+        let visits = || events.chunk_by(|&a, &b| visitor[a] == visitor[b]);
+        let all = visits().count() as u64;
+        let mut site = Unique::Empty;
+        if let Visitors::Numbers(_) = self.slice.head.visitors {
+            site.add_anonymous(all);
+        } else {
+            for events in visits() {
+                site.insert(self.events.listed_visitor(events[0]));
+            }
+        }
+        let by_key = self.by_key(all, |field, counts| {
+            let rows = if field == URL { self.first_pages() } else { (0..counts.len()).collect() };
+            let keys = &self.events.keys[field];
+            let mut last_visitor = vec![0; counts.len()];
+            for &event in events {
+                let row = rows[keys[event] as usize];
+                counts[row] +=
+                    u64::from(std::mem::replace(&mut last_visitor[row], visitor[event]) != visitor[event]);
+            }
+        });
+        MeasureTotals { site: MeasureColumn::Uniques(vec![site]), by_key }
+    }
+
+    /// Returns for each page the first page of its URL.
+    fn first_pages(&self) -> Vec<usize> {
+        let mut first = HashMap::new();
+        let pages = self.slice.keys[URL].iter().enumerate();
+        pages.map(|(position, page)| *first.entry(url_of(page)).or_insert(position)).collect()
+    }
+}

@@ -1,0 +1,262 @@
+//! Makes the cold tables of a day from its raw events.
+//!
+//! Owns: dividing the events by site and local day, the number of them in memory, and checking them against the receipts.
+//! Does not own: choosing the inputs (`compact`, `retention::migration`), the slices (`cold`).
+//!
+//! Invariant: a site has as many events in the cold tables as its receipts have counted.
+
+use super::cold_files::{ColdKind, ColdOutput};
+use super::compactor::Compactor;
+use super::day_segments::ShardBatches;
+use super::error::CompactError;
+use super::inputs::{InputGroup, RawInput};
+use super::segment_store::ObjectError;
+use crate::archive::flush_name;
+use crate::cold::{LocalDay, SliceBuilder, TextIds};
+use crate::day::DayStart;
+use crate::segment::{Selection, is_table};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
+use tidemark_model::data::rows::order_by;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::slice::BlockPart;
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Segments of a day with one schema.
+pub(crate) struct ColdSource {
+    /// Segments that queries read. They have the receipts.
+    pub(crate) queried: InputGroup,
+    /// Segments with the events of these receipts, each once. Events of other sites are left out.
+    pub(crate) raw: Vec<v1::Segment>,
+}
+
+/// Facts by site and bucket.
+type Receipts = BTreeMap<String, BTreeMap<BucketStart, SiteFacts>>;
+
+/// Cutoffs by site, dimension and bucket.
+type Cutoffs = BTreeMap<String, BTreeMap<String, BTreeMap<BucketStart, u64>>>;
+
+impl Compactor {
+    /// Makes and stores the cold tables of a day.
+    pub(crate) async fn cold_day(
+        &self,
+        day: DayStart,
+        sources: &[ColdSource],
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        let mut receipts = Vec::new();
+        for source in sources {
+            receipts.push(self.receipts_of(&source.queried).await?);
+        }
+        let cutoffs = self.cutoffs_of(sources, &receipts).await?;
+        let mut output = ColdOutput::new(self, ColdKind::Day { day, expires_with: day });
+        for (source, receipts) in sources.iter().zip(receipts) {
+            let mut slices = DaySlices::new(&source.queried.schema, &self.settings.calendars, &receipts);
+            for segment in &source.raw {
+                let table = self.events_of(segment, &source.queried.schema).await?;
+                let add = move || {
+                    slices.add_events(&table);
+                    slices
+                };
+                slices = work::run_on_own_thread(add).await;
+                // The events of the next segment need room as well.
+                if slices.events >= self.settings.rows_at_once / 2 {
+                    slices.write(&cutoffs, &mut output).await?;
+                }
+            }
+            if let Some((site, _)) = slices.expected.iter().find(|(_, missing)| **missing != 0) {
+                return Err(CompactError::Miscounted { day, site: site.clone() });
+            }
+            slices.add_facts(&receipts);
+            slices.write(&cutoffs, &mut output).await?;
+        }
+        Ok(output.finish().await?.into_iter().map(|(segment, _)| segment).collect())
+    }
+
+    async fn receipts_of(&self, group: &InputGroup) -> Result<Receipts, CompactError> {
+        let store = &self.loader.segment_store;
+        let footers: Vec<_> = group.rollups.iter().map(|input| input.footer.clone()).collect();
+        let read = stream::iter(footers).map(|footer| async move {
+            store.rows(&footer, &Selection { rows: false, ..Selection::everything(footer.schema()) }).await
+        });
+        let mut read = read.buffered(self.loader.parallel);
+        let mut receipts = Receipts::new();
+        while let Some(rows) = read.try_next().await? {
+            for row in &rows.facts {
+                let of_site = receipts.entry(rows.sites[row.site as usize].clone()).or_default();
+                of_site.entry(row.bucket).or_default().merge(&row.facts);
+            }
+        }
+        Ok(receipts)
+    }
+
+    /// Returns the cutoffs of dimensions beyond the limit on values. Reads events only if a bucket has more of them than the limit.
+    async fn cutoffs_of(
+        &self,
+        sources: &[ColdSource],
+        receipts: &[Receipts],
+    ) -> Result<Cutoffs, CompactError> {
+        let mut counted: BTreeMap<(&str, BucketStart), u64> = BTreeMap::new();
+        for (site, by_bucket) in receipts.iter().flatten() {
+            for (&bucket, facts) in by_bucket {
+                *counted.entry((site, bucket)).or_default() += facts.counted;
+            }
+        }
+        let mut cutoffs = Cutoffs::new();
+        if counted.values().all(|&events| events <= u64::from(self.loader.limit)) {
+            return Ok(cutoffs);
+        }
+        let groups: Vec<InputGroup> =
+            sources.iter().map(|source| with_all_values(source, counted.values().sum())).collect();
+        let mut batches = ShardBatches::new(&self.loader, &groups, self.settings.rows_at_once);
+        for (of, cutoff) in batches.cutoffs().await?.iter() {
+            cutoffs.entry(of.site).or_default().entry(of.dimension).or_default().insert(of.bucket, cutoff);
+        }
+        Ok(cutoffs)
+    }
+
+    /// Reads the events that count of a table or raw segment, with the columns of a schema.
+    async fn events_of(
+        &self,
+        segment: &v1::Segment,
+        schema: &Arc<Schema>,
+    ) -> Result<EventTable, CompactError> {
+        let store = &self.loader.segment_store;
+        let rules = self.loader.rules(schema);
+        let mut blocks: Vec<(BucketStart, v1::Block)> = Vec::new();
+        if is_table(segment) {
+            let table = store.table(segment).await?;
+            if table.schema() == schema {
+                return Ok(table.into_events());
+            }
+            let path = segment.path.clone();
+            let flushes =
+                work::run_on_own_thread(move || table.to_blocks(&path)).await.map_err(ObjectError::from)?;
+            for ((bucket, _), flushed) in flushes {
+                blocks.extend(flushed.blocks.into_iter().map(|block| (bucket, block)));
+            }
+        } else if let Some(name) = flush_name(segment) {
+            blocks.extend(store.blocks(segment).await?.into_iter().map(|block| (name.bucket, block)));
+        }
+        let convert = move || {
+            let mut events = EventTableBuilder::new(Arc::clone(&rules.schema));
+            let mut decoded = DecodedBlock::default();
+            for (bucket, block) in blocks {
+                let unreadable = |source| CompactError::Block { bucket, source };
+                let id = BlockId::of(&block, rules.shards).map_err(unreadable)?;
+                decoded.read(&block, rules.shards).map_err(unreadable)?;
+                // A block of format 1 has the events of all its buckets.
+                events.push_part(id, &decoded, BlockPart::of(&decoded, bucket, &rules));
+            }
+            Ok(events.take())
+        };
+        work::run_on_own_thread(convert).await
+    }
+}
+
+/// Returns inputs with the values of each bucket. Rows of days no longer have them.
+fn with_all_values(source: &ColdSource, events: u64) -> InputGroup {
+    let mut group = InputGroup::new(Arc::clone(&source.queried.schema));
+    if source.queried.rollups.iter().all(|input| !input.of_days) {
+        group.rollups.clone_from(&source.queried.rollups);
+        return group;
+    }
+    group.raw_rows = events;
+    group.raw.clone_from(&source.queried.raw);
+    group
+}
+
+/// Returns the raw events of a replaced day's buckets as inputs.
+pub(crate) fn raw_inputs(day: &v1::ReplacedDay) -> Vec<RawInput> {
+    let input = |bucket: &v1::ReplacedBucket| {
+        let start = BucketStart::from_unix_seconds(bucket.bucket_start_s)?;
+        Some(RawInput { bucket: start, segments: bucket.raw.clone(), coverage: BTreeMap::new(), site: None })
+    };
+    day.buckets.iter().filter_map(input).collect()
+}
+
+/// Slices of a day that are not written yet.
+struct DaySlices {
+    schema: Arc<Schema>,
+    calendars: SiteCalendars,
+    builders: BTreeMap<String, BTreeMap<LocalDay, SliceBuilder>>,
+    /// Number of events in `builders`.
+    events: u64,
+    /// By site: the number of counted events that were not added yet.
+    expected: BTreeMap<String, i128>,
+    ids: TextIds,
+}
+
+impl DaySlices {
+    fn new(schema: &Arc<Schema>, calendars: &SiteCalendars, receipts: &Receipts) -> Self {
+        let counted = |by_bucket: &BTreeMap<_, SiteFacts>| {
+            by_bucket.values().map(|facts| i128::from(facts.counted)).sum()
+        };
+        Self {
+            schema: Arc::clone(schema),
+            calendars: calendars.clone(),
+            builders: BTreeMap::new(),
+            events: 0,
+            expected: receipts.iter().map(|(site, by_bucket)| (site.clone(), counted(by_bucket))).collect(),
+            ids: TextIds::default(),
+        }
+    }
+
+    fn add_events(&mut self, table: &EventTable) {
+        let bucket_of =
+            |event: u32| BucketStart::containing(EventTime::from_unix_ms(table.time_ms[event as usize]));
+        let by_site = order_by(&[&table.site], table.site.len());
+        for events in by_site.chunk_by(|&a, &b| table.site[a as usize] == table.site[b as usize]) {
+            let site = &table.texts[table.site[events[0] as usize] as usize];
+            let Some(expected) = self.expected.get_mut(site) else { continue };
+            *expected -= events.len() as i128;
+            self.events += events.len() as u64;
+            let calendar = self.calendars.of(site);
+            let builders = self.builders.entry(site.clone()).or_default();
+            let mut rest = events.to_vec();
+            while let Some(&first) = rest.first() {
+                let day = LocalDay::of(bucket_of(first), &calendar);
+                let of_day: Vec<u32> = rest
+                    .extract_if(.., |event| (day.first..=day.last).contains(&bucket_of(*event)))
+                    .collect();
+                let builder = builders.entry(day).or_insert_with(|| SliceBuilder::new(&self.schema, day));
+                builder.push_events(table, &of_day, &mut self.ids);
+            }
+        }
+    }
+
+    fn add_facts(&mut self, receipts: &Receipts) {
+        for (site, by_bucket) in receipts {
+            let calendar = self.calendars.of(site);
+            let builders = self.builders.entry(site.clone()).or_default();
+            for (&bucket, facts) in by_bucket {
+                let day = LocalDay::of(bucket, &calendar);
+                builders
+                    .entry(day)
+                    .or_insert_with(|| SliceBuilder::new(&self.schema, day))
+                    .add_facts(bucket, facts);
+            }
+        }
+    }
+
+    async fn write(&mut self, cutoffs: &Cutoffs, output: &mut ColdOutput<'_>) -> Result<(), CompactError> {
+        self.events = 0;
+        for (site, builders) in std::mem::take(&mut self.builders) {
+            let cutoffs = cutoffs.get(&site).cloned().unwrap_or_default();
+            let finish = move |mut builder: SliceBuilder| {
+                for (dimension, by_bucket) in &cutoffs {
+                    builder.apply_cutoffs(dimension, by_bucket);
+                }
+                builder.finish().map(Ok)
+            };
+            output.write(&self.schema, &site, builders.into_values().filter_map(finish)).await?;
+        }
+        Ok(())
+    }
+}

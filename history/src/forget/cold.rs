@@ -1,0 +1,128 @@
+//! Removes the hash of a visitor from cold tables.
+//!
+//! Owns: finding the tables that have it, and writing them again.
+//! Does not own: raw events (`forget`).
+
+use super::{ForgetReport, ForgetRequest};
+use crate::catalog::{History, RefreshScope};
+use crate::cold::{SectionReader, Slice, SliceBuilder};
+use crate::compact::cold_files::{ColdFile, ColdKind, ColdOutput, WrittenCold, with_cold_replaced};
+use crate::compact::compactor::MAX_ATTEMPTS;
+use crate::compact::replace::ReplaceAttempt;
+use crate::compact::{CompactError, Compactor, ObjectError};
+use crate::segment::SegmentError;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidemark_model::data::schema::Schema;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+impl Compactor {
+    /// Removes a visitor from all cold tables. Reports only those of days without raw events: the others have the same events.
+    pub(super) async fn forget_in_cold(&self, request: &ForgetRequest) -> Result<ForgetReport, CompactError> {
+        let mut report = ForgetReport::default();
+        let mut searched = BTreeSet::new();
+        let mut lost_races = 0;
+        self.catalog.refresh(RefreshScope::All).await?;
+        loop {
+            let history = self.catalog.current();
+            let Some((segment, has_raw)) = next_table(&history, &searched) else { return Ok(report) };
+            let mut file = ColdFile::open(&self.loader.segment_store, segment).await?;
+            let events_by_slice = events_by_slice(&mut file, request).await?;
+            if !events_by_slice.is_empty() && !request.dry_run {
+                let written = self.rewrite_cold(segment, file, request).await?;
+                let days = with_cold_replaced(&history, std::slice::from_ref(segment), &written);
+                if let ReplaceAttempt::Raced =
+                    self.replace(&history, &self.replacement("forget", days)).await?
+                {
+                    lost_races += 1;
+                    if lost_races == MAX_ATTEMPTS {
+                        return Err(CompactError::Busy);
+                    }
+                    continue;
+                }
+                searched.extend(written.into_iter().map(|(segment, _)| segment.path));
+            }
+            searched.insert(segment.path.clone());
+            if !events_by_slice.is_empty() && !has_raw {
+                report.days += events_by_slice.len() as u64;
+                report.segments += 1;
+                report.events += events_by_slice.iter().sum::<u64>();
+            }
+        }
+    }
+
+    async fn rewrite_cold(
+        &self,
+        segment: &v1::Segment,
+        mut file: ColdFile<'_>,
+        request: &ForgetRequest,
+    ) -> Result<Vec<WrittenCold>, CompactError> {
+        let foreign = || SegmentError::Unreadable {
+            path: segment.path.clone(),
+            what: "it is not the path of a cold table".to_owned(),
+        };
+        let mut output =
+            ColdOutput::new(self, ColdKind::of(segment).ok_or_else(foreign).map_err(ObjectError::from)?);
+        let footer = file.footer.clone();
+        for site in footer.sites() {
+            let Some(mut section) = file.section(site).await? else { continue };
+            let visitor = (site == request.site).then_some(request.visitor);
+            let schema = Arc::clone(footer.schema());
+            let rewrite = move |position| {
+                let changed = visitor
+                    .map(|visitor| without_visitor(&mut section, position, &schema, visitor))
+                    .transpose()?;
+                changed.flatten().map_or_else(|| section.slice(position), |(slice, _)| Ok(slice))
+            };
+            let slices = file.heads(site).await?.len();
+            output.write(footer.schema(), site, (0..slices).map(rewrite)).await?;
+        }
+        output.finish().await
+    }
+}
+
+/// Returns a table of an undamaged day that was not searched yet, and true if that day has its raw events.
+fn next_table<'a>(history: &'a History, searched: &BTreeSet<String>) -> Option<(&'a v1::Segment, bool)> {
+    history.all_days().find_map(|day| {
+        let record = &day.replacement()?.day;
+        let segment = record.cold.iter().find(|segment| !searched.contains(&segment.path))?;
+        history.damage_of(day.start()).is_empty().then_some((segment, !record.five_minutes.is_empty()))
+    })
+}
+
+/// Returns the number of the visitor's events in each slice that has some.
+async fn events_by_slice(file: &mut ColdFile<'_>, request: &ForgetRequest) -> Result<Vec<u64>, ObjectError> {
+    if !file.footer.has_hashes(&request.site) {
+        return Ok(Vec::new());
+    }
+    let Some(mut section) = file.section(&request.site).await? else { return Ok(Vec::new()) };
+    let schema = Arc::clone(file.footer.schema());
+    let visitor = request.visitor;
+    let count = move || {
+        let mut counts = Vec::new();
+        for position in 0..section.heads().len() {
+            counts
+                .extend(without_visitor(&mut section, position, &schema, visitor)?.map(|(_, events)| events));
+        }
+        Ok(counts)
+    };
+    work::run_on_own_thread(count).await
+}
+
+/// Returns a slice without a visitor, and the number of the visitor's events; `None` if it has none.
+fn without_visitor(
+    section: &mut SectionReader,
+    position: usize,
+    schema: &Arc<Schema>,
+    visitor: u64,
+) -> Result<Option<(Slice, u64)>, SegmentError> {
+    if !section.visits(position)?.iter().any(|(hash, ..)| *hash == visitor) {
+        return Ok(None);
+    }
+    let slice = section.slice(position)?;
+    let mut builder = SliceBuilder::new(schema, slice.head.day);
+    builder.push_slice(&slice);
+    let events = builder.forget(visitor);
+    Ok(builder.finish().map(|slice| (slice, events)))
+}

@@ -1,0 +1,477 @@
+//! Cold tables answer like a plain loop over the events: as days and as months, from events and from totals.
+#![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
+
+mod questions;
+
+use crate::world::{
+    Format, TestEvent, World, after, assert_same, bucket, day, days, events, naive, new_schema,
+};
+use bytes::Bytes;
+use questions::{Reading, ask, cold_tables, plain_loop, question, random_question, read};
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tidemark_history::cold::{ColdRequest, OldEvents, Span};
+use tidemark_history::compact::{Compactor, CompactorSettings, plan};
+use tidemark_history::day::DayStart;
+use tidemark_history::faults::Faults;
+use tidemark_history::forget::ForgetRequest;
+use tidemark_history::receipts::receipts;
+use tidemark_history::retention::Retention;
+use tidemark_history::verify::Verifier;
+use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::data::event::visitor_hash;
+use tidemark_model::data::time::{BucketStart, Clock as _, EventTime, Granularity};
+use tidemark_model::query::Query;
+use tidemark_proto::v1;
+use xxhash_rust::xxh3::xxh3_64;
+
+const NEW_YORK: &str = "America/New_York";
+const SITES: [&str; 4] = ["site0.com", "site1.com", "site2.com", "*"];
+
+/// Buckets around midnight in UTC and in New York, and one at noon.
+const BUCKETS: [usize; 7] = [0, 47, 48, 59, 60, 150, 287];
+
+fn nth_day(number: u64) -> DayStart {
+    DayStart::containing(day().time().plus(days(number)))
+}
+
+/// World whose sites share a time zone and a form of old events.
+struct ColdWorld {
+    world: World,
+    timezone: &'static str,
+    form: OldEvents,
+    rows_at_once: u64,
+    seeds: u64,
+}
+
+impl ColdWorld {
+    async fn new(timezone: &'static str, form: OldEvents) -> Self {
+        Self { world: World::of_tables(4, 10_000).await, timezone, form, rows_at_once: 1_000_000, seeds: 0 }
+    }
+
+    fn calendars(&self) -> SiteCalendars {
+        SiteCalendars::new([("*".to_owned(), self.timezone.parse().unwrap())], [])
+    }
+
+    fn compactor(&mut self) -> Compactor {
+        self.seeds += 1;
+        self.world.compactor_with(CompactorSettings {
+            calendars: self.calendars(),
+            old_events: BTreeMap::from([("*".to_owned(), self.form)]),
+            rows_at_once: self.rows_at_once,
+            ..self.world.settings(self.seeds)
+        })
+    }
+
+    /// Commits events of a UTC day. Their visitors differ by site and local day, as with a daily salt.
+    async fn commit_day(&mut self, number: u64, count: usize, change: impl Fn(usize, &mut TestEvent)) {
+        self.seeds += 1;
+        let mut all = events(self.seeds, count, nth_day(number), &BUCKETS);
+        let calendar = self.calendars().of("*");
+        for (at, event) in all.iter_mut().enumerate() {
+            change(at, event);
+            let local_day = calendar.step_start(
+                Granularity::Day,
+                BucketStart::containing(EventTime::from_unix_ms(event.time_ms)),
+            );
+            let site: u32 = event.site.trim_matches(|letter: char| !letter.is_ascii_digit()).parse().unwrap();
+            let salt = (site * 1_000 + local_day.as_unix_seconds() / 86_400 % 1_000) * 100;
+            event.visitor = event.visitor.map(|visitor| salt + visitor);
+        }
+        self.world.commit(&all).await;
+    }
+
+    async fn compact(&mut self) {
+        for day in plan(&self.world.catalog.current(), self.world.clock.now(), None) {
+            self.compactor().compact(day).await.unwrap().unwrap();
+        }
+    }
+
+    /// Applies the default retention when the raw events of a day have just expired, and deletes the garbage.
+    async fn expire_through(&mut self, number: u64) {
+        let now = nth_day(number).end().plus(Retention::default().raw);
+        self.world.clock.set(now);
+        let compactor = self.compactor();
+        compactor.expire(&Retention::default()).await.unwrap();
+        compactor.merge_months(&Retention::default()).await.unwrap();
+        compactor.collect_garbage(Duration::ZERO).await.unwrap();
+    }
+
+    fn folders(&self) -> Vec<String> {
+        cold_tables(&self.world)
+            .iter()
+            .map(|(table, _)| table.path.split('/').next().unwrap().to_owned())
+            .collect()
+    }
+
+    /// Asks random questions about three days in all ways. Returns the tables that have answered.
+    async fn assert_answers(&self, first: u64, questions: usize) -> BTreeSet<String> {
+        let mut random = StdRng::seed_from_u64(self.seeds);
+        let mut tables = BTreeSet::new();
+        for _ in 0..questions {
+            let query = random_question(&self.world, &mut random, &SITES, nth_day(first), self.timezone);
+            let expected = plain_loop(&self.world, &query, |_| String::new());
+            let halves = [true, false].map(|shares_totals| Reading::Halves { shares_totals });
+            for reading in [Reading::Planned, Reading::Events].into_iter().chain(halves) {
+                let (rows, facts) = ask(&self.world, &query, reading).await;
+                assert_eq!(rows, expected, "{reading:?} from {:?}: {query:?}", facts.from_tables);
+                tables.extend(facts.from_tables);
+            }
+        }
+        tables
+    }
+
+    /// Returns a question about all days.
+    fn question(&self, wire: v1::Query) -> Query {
+        let site = if wire.site.is_empty() { "*".to_owned() } else { wire.site };
+        let from = nth_day(0).previous().unwrap().to_string();
+        question(
+            &self.world,
+            v1::Query { site, from, to: nth_day(70).to_string(), timezone: self.timezone.to_owned(), ..wire },
+        )
+    }
+
+    async fn assert_days(&self) {
+        let query = self.question(v1::Query {
+            granularity: "1d".into(),
+            group_by: vec!["site".into()],
+            ..v1::Query::default()
+        });
+        assert_eq!(
+            ask(&self.world, &query, Reading::Planned).await.0,
+            plain_loop(&self.world, &query, |_| String::new())
+        );
+        let verifier =
+            Verifier::new(self.world.store.clone(), self.world.catalog.clone(), &self.world.settings(99));
+        let report = verifier.verify(bucket(day(), 0), after(nth_day(70))).await.unwrap();
+        assert!(report.is_equal() && report.cold_events == self.world.events.len() as u64, "{report:?}");
+    }
+
+    /// Returns the number of events that `forget` would find of the first visitor of a day.
+    async fn findable(&mut self, number: u64, dry_run: bool) -> u64 {
+        let is_of_day = |event: &&TestEvent| {
+            DayStart::containing(EventTime::from_unix_ms(event.time_ms)) == nth_day(number)
+        };
+        let event = self.world.events.iter().filter(is_of_day).find(|event| event.visitor.is_some()).unwrap();
+        let visitor = visitor_hash(format!("v{}", event.visitor.unwrap()).as_bytes());
+        let request =
+            ForgetRequest { site: event.site.clone(), visitor, schema: self.world.schema.clone(), dry_run };
+        self.compactor().forget(&request).await.unwrap().events
+    }
+}
+
+/// Gives most events to the first site, so that it gets totals. They are all in one local day.
+fn mostly_first_site(at: usize, event: &mut TestEvent) {
+    if at >= 300 {
+        event.site = SITES[0].to_owned();
+        event.time_ms += (150 - event.time_ms % 86_400_000 / 300_000 + at as i64 % 3) * 300_000;
+    }
+}
+
+#[tokio::test]
+async fn each_table_that_accepts_a_question_answers_like_a_plain_loop() {
+    let mut cold = ColdWorld::new(NEW_YORK, OldEvents::Auto).await;
+    cold.commit_day(0, 300, |_, _| {}).await;
+    cold.commit_day(1, 16_900, mostly_first_site).await;
+    cold.commit_day(2, 300, |_, _| {}).await;
+    cold.compact().await;
+    let mut tables = cold.assert_answers(0, 25).await;
+    cold.expire_through(3).await;
+    assert_eq!(cold.folders(), ["months"]);
+    tables.extend(cold.assert_answers(0, 60).await);
+    assert_eq!(
+        Vec::from_iter(tables),
+        ["events", "totals", "totals by country", "totals by device", "totals by url"]
+    );
+    cold.assert_days().await;
+}
+
+#[tokio::test]
+async fn days_move_into_their_months_one_by_one_and_keep_their_visitors() {
+    // Clocks change on 12 March in New York, and on 26 March in Berlin.
+    for (timezone, first) in [(NEW_YORK, 9), ("Europe/Berlin", 24), ("UTC", 24)] {
+        let mut cold = ColdWorld::new(timezone, OldEvents::Auto).await;
+        for number in first..first + 10 {
+            cold.commit_day(number, 80, |_, _| {}).await;
+        }
+        cold.compact().await;
+        assert!(cold.findable(first, true).await > 0);
+        for number in first..=first + 10 {
+            cold.expire_through(number).await;
+            cold.assert_days().await;
+        }
+        cold.assert_answers(first + 1, 10).await;
+        cold.assert_answers(first + 6, 10).await;
+        assert!(
+            cold.folders().len() <= 6 && cold.folders().iter().all(|folder| folder == "months"),
+            "{:?}",
+            cold.folders()
+        );
+        assert!(
+            cold.world
+                .paths()
+                .await
+                .iter()
+                .all(|path| !path.starts_with("days/") && !path.starts_with("raw/"))
+        );
+        for number in first..first + 10 {
+            assert_eq!(cold.findable(number, true).await, 0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_byte_of_an_anonymous_month_depends_on_a_hash() {
+    let mut files = Vec::new();
+    for first_visitor in [0, 50] {
+        let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
+        cold.commit_day(0, 500, |_, event| {
+            event.visitor = event.visitor.map(|visitor| first_visitor + visitor)
+        })
+        .await;
+        cold.compact().await;
+        cold.expire_through(0).await;
+        files.push(cold.world.store.get(&cold_tables(&cold.world)[0].0.path).await.unwrap());
+    }
+    assert_eq!(files[0], files[1]);
+}
+
+#[tokio::test]
+async fn returning_visitors_count_once_until_they_are_forgotten() {
+    for (form, counts_once) in
+        [(OldEvents::Auto, true), (OldEvents::Returning, true), (OldEvents::Anonymous, false)]
+    {
+        let mut cold = ColdWorld::new("UTC", form).await;
+        for number in [0, 3, 32] {
+            cold.world.commit(&events(number, 200, nth_day(number), &BUCKETS)).await;
+        }
+        cold.compact().await;
+        for number in [0, 3, 32] {
+            cold.expire_through(number).await;
+        }
+        let query = cold.question(v1::Query { site: SITES[1].into(), ..v1::Query::default() });
+        let identity = |event: &TestEvent| {
+            if counts_once { String::new() } else { (event.time_ms / 86_400_000).to_string() }
+        };
+        assert_eq!(
+            ask(&cold.world, &query, Reading::Planned).await.0,
+            plain_loop(&cold.world, &query, identity),
+            "{form:?}"
+        );
+        if counts_once {
+            let first = cold.world.events.iter().find(|event| event.visitor.is_some()).unwrap().clone();
+            let is_theirs =
+                |event: &&mut TestEvent| event.site == first.site && event.visitor == first.visitor;
+            let forgotten = cold.findable(0, false).await;
+            assert_eq!(cold.findable(0, true).await, 0);
+            assert_eq!(
+                cold.world.events.iter_mut().filter(is_theirs).map(|event| event.visitor = None).count()
+                    as u64,
+                forgotten
+            );
+            cold.assert_days().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_site_with_totals_only_says_what_it_cannot_answer() {
+    let mut cold = ColdWorld::new(NEW_YORK, OldEvents::Totals).await;
+    for number in 0..3 {
+        cold.commit_day(number, 200, |_, _| {}).await;
+    }
+    cold.compact().await;
+    cold.expire_through(3).await;
+    cold.assert_days().await;
+    let by = |fields: &[&str]| v1::Query {
+        group_by: fields.iter().map(|&field| field.to_owned()).collect(),
+        ..v1::Query::default()
+    };
+    for wire in
+        [by(&["url"]), by(&["country"]), v1::Query { measures: vec!["load_ms.p95".into()], ..by(&[]) }]
+    {
+        let query = cold.question(wire);
+        let (rows, facts) = ask(&cold.world, &query, Reading::Halves { shares_totals: false }).await;
+        assert_eq!((rows, facts.missing), (plain_loop(&cold.world, &query, |_| String::new()), vec![]));
+    }
+    let (rows, facts) = ask(&cold.world, &cold.question(by(&["url", "country"])), Reading::Planned).await;
+    assert!(
+        rows.is_empty() && facts.missing[0].reason.contains("site0.com keeps only totals of 2090-0"),
+        "{facts:?}"
+    );
+    let exported = cold.world.day_rows(&crate::world::schema(&[], &["views=count(view)"])).await;
+    let views = |line: &String| line.split('"').nth(1).unwrap().parse::<usize>().unwrap();
+    assert_eq!(
+        exported.iter().map(views).sum::<usize>(),
+        cold.world.events.iter().filter(|event| event.kind == "view").count()
+    );
+}
+
+#[tokio::test]
+async fn a_day_that_exceeds_the_memory_keeps_its_visitors_and_its_limit_on_values() {
+    let mut cold = ColdWorld::new(NEW_YORK, OldEvents::Anonymous).await;
+    cold.world.limit = 5;
+    cold.rows_at_once = 100;
+    for number in 0..3 {
+        cold.commit_day(number, 600, |_, _| {}).await;
+    }
+    cold.compact().await;
+    cold.assert_answers(0, 10).await;
+    cold.expire_through(3).await;
+    assert!(cold.folders().len() > 1, "files have a limited size");
+    cold.assert_answers(0, 20).await;
+    assert_eq!(cold.findable(1, true).await, 0);
+    let query = cold.question(v1::Query { group_by: vec!["country".into()], ..v1::Query::default() });
+    assert_eq!(ask(&cold.world, &query, Reading::Planned).await.1.capped, ["country"]);
+}
+
+#[tokio::test]
+async fn late_events_join_a_merged_month_with_their_receipts() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Auto).await;
+    for number in 0..3 {
+        cold.commit_day(number, 100, |_, _| {}).await;
+    }
+    cold.compact().await;
+    cold.expire_through(40).await;
+    cold.world.schema = new_schema();
+    cold.commit_day(1, 100, |_, event| event.visitor = event.visitor.map(|visitor| visitor + 50)).await;
+    let range = (bucket(day(), 0), after(nth_day(2)));
+    let before =
+        receipts(&cold.world.store, &cold.world.catalog, cold.world.shards, None, range).await.unwrap();
+    assert_eq!(before.values().map(|receipt| receipt.facts.counted).sum::<u64>(), 400);
+    cold.compact().await;
+    cold.assert_answers(0, 10).await;
+    cold.expire_through(41).await;
+    assert_eq!(cold.folders(), ["months", "months"], "one for each schema");
+    cold.assert_answers(0, 10).await;
+    let after =
+        receipts(&cold.world.store, &cold.world.catalog, cold.world.shards, None, range).await.unwrap();
+    for ((key, before), after) in before.iter().zip(after.values()) {
+        assert_eq!(
+            (before.facts.counted, before.facts.duplicate),
+            (after.facts.counted, after.facts.duplicate),
+            "{key:?}"
+        );
+    }
+    assert_eq!(before.len(), after.len());
+}
+
+#[tokio::test]
+async fn a_site_that_changes_its_zone_has_exact_days_of_the_new_one() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Auto).await;
+    for number in 0..4 {
+        cold.commit_day(number, 100, |_, _| {}).await;
+    }
+    cold.compact().await;
+    cold.expire_through(1).await;
+    cold.timezone = NEW_YORK;
+    cold.expire_through(5).await;
+    cold.assert_days().await;
+    cold.assert_answers(0, 10).await;
+}
+
+#[tokio::test]
+async fn a_thousand_small_sites_share_one_file_until_their_days_expire() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Auto).await;
+    for number in [0, 1] {
+        cold.commit_day(number, 1_000, |at, event| event.site = format!("site{at}.com")).await;
+    }
+    cold.compact().await;
+    cold.expire_through(1).await;
+    let [(table, _)] = &cold_tables(&cold.world)[..] else { panic!("{:?}", cold.folders()) };
+    assert!(table.footer_bytes < 40_000, "{table:?}");
+    cold.assert_days().await;
+    cold.expire_through(700).await;
+    cold.world.events.drain(..1_000);
+    let query = cold.question(v1::Query::default());
+    assert_eq!(
+        ask(&cold.world, &query, Reading::Planned).await.0,
+        plain_loop(&cold.world, &query, |_| String::new())
+    );
+    cold.expire_through(701).await;
+    assert!(cold.world.paths().await.iter().all(|path| !path.starts_with("months/")));
+}
+
+#[tokio::test]
+async fn days_of_rows_become_months_despite_interruptions() {
+    let mut cold = ColdWorld::new(NEW_YORK, OldEvents::Auto).await;
+    cold.world.limit = 5;
+    cold.world.format = Format::RowsAndRaw;
+    for number in 0..3 {
+        cold.commit_day(number, 300, |_, _| {}).await;
+    }
+    cold.compact().await;
+    // The first two days lose their five-minute rows.
+    cold.world.clock.set(nth_day(1).end().plus(Retention::default().five_minutes));
+    cold.compactor().expire(&Retention::default()).await.unwrap().unwrap();
+    cold.world.format = Format::Table;
+    cold.commit_day(60, 10, |_, _| {}).await;
+    cold.compact().await;
+
+    // Each run is cut off later than the one before.
+    let retention = Retention { five_minutes: days(100), ..Retention::default() };
+    cold.world.clock.set(nth_day(3).end().plus(retention.raw));
+    cold.world
+        .faulty
+        .set(Faults { slow: Some(Duration::from_millis(1)..Duration::from_millis(2)), ..Faults::default() });
+    for milliseconds in (1..).map(|step| step * step) {
+        let compactor = cold.compactor();
+        let run = async {
+            compactor.expire(&retention).await.unwrap();
+            compactor.merge_months(&retention).await.unwrap()
+        };
+        if tokio::time::timeout(Duration::from_millis(milliseconds), run).await.is_ok() {
+            assert!(milliseconds > 9, "some runs were interrupted");
+            break;
+        }
+    }
+    cold.world.faulty.set(Faults::default());
+    cold.expire_through(3).await;
+    assert_eq!(cold.folders(), ["days", "months"]);
+    assert!(cold.world.paths().await.iter().all(|path| !path.starts_with("rollup/")));
+    cold.assert_answers(0, 20).await;
+    cold.assert_days().await;
+}
+
+#[tokio::test]
+async fn a_day_keeps_its_rows_if_its_events_would_give_other_numbers() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Auto).await;
+    cold.world.format = Format::RowsAndRaw;
+    cold.commit_day(0, 300, |_, _| {}).await;
+    cold.compact().await;
+    // A raw segment of this format loses the events of a forgotten visitor.
+    assert!(cold.findable(0, false).await > 0);
+    let expected = naive(&cold.world.events, &cold.world.schema, cold.world.limit, true);
+    cold.world.format = Format::Table;
+    cold.commit_day(60, 10, |_, _| {}).await;
+    cold.expire_through(0).await;
+    assert_eq!(cold.folders(), [""; 0]);
+    assert_same(&cold.world.day_rows(&cold.world.schema).await, &expected);
+}
+
+#[tokio::test]
+async fn a_changed_byte_is_named_and_a_forged_one_causes_no_panic() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Returning).await;
+    cold.commit_day(0, 40, |_, event| event.site = SITES[0].to_owned()).await;
+    cold.compact().await;
+    let (table, _) = cold_tables(&cold.world).remove(0);
+    let bytes = cold.world.store.get(&table.path).await.unwrap();
+    let spans = vec![Span { first: bucket(day(), 0), last: bucket(day(), 100) }];
+    let request = || ColdRequest::of_export(&cold.world.schema, spans.clone());
+    let body = bytes.len() - table.footer_bytes as usize;
+    let checksum = xxh3_64(&bytes[..body]).to_le_bytes();
+    let checksum_at = bytes.windows(8).position(|window| window == checksum).unwrap();
+    for at in 0..bytes.len() {
+        let mut changed = bytes.to_vec();
+        changed[at] ^= 1 << (at % 8);
+        let error = read(&cold.world, &table, &Bytes::from(changed.clone()), request()).unwrap_err();
+        assert_eq!(error.path(), table.path);
+        let checksum = xxh3_64(&changed[..body]).to_le_bytes();
+        changed[checksum_at..checksum_at + 8].copy_from_slice(&checksum);
+        let forged = v1::Segment { footer_checksum: xxh3_64(&changed[body..]), ..table.clone() };
+        let rows = read(&cold.world, &forged, &changed.into(), request());
+        assert!(rows.map_or(true, |rows| rows.rollups.len() <= 1));
+    }
+}
