@@ -68,6 +68,7 @@ def compare(count: int, program: pathlib.Path, folder: pathlib.Path) -> None:
         file = run / "events.arrow"
         year_events.write(file, count, end - DAYS * DAY_SECONDS)
         costs = fill(program, run / "tidemark", events.read(file), end)
+        report(costs)
         answers = ask_tidemark(program, run, end) | ask_others(file, run, end)
     for at, question in enumerate(questions(end)):
         for system, of_system in answers.items():
@@ -83,7 +84,8 @@ def fill(program: pathlib.Path, folder: pathlib.Path, table: pa.Table, end: int)
     report("sending events to Tidemark")
     with contextlib.closing(NodeProcess(program, folder, ["--accept-late", "2years", "--settle", "1s", "--keep", "0s"])) as node:
         for day in table.to_batches():
-            blocks = list(BlockMaker(pa.Table.from_batches([day]), node.shard_count, 0, int(time.time() * 1000)).blocks())
+            columns = [column.dictionary_encode() if pa.types.is_string(column.type) else column for column in day.columns]
+            blocks = list(BlockMaker(pa.table(columns, names=day.schema.names), node.shard_count, 0, int(time.time() * 1000)).blocks())
             node.wait(lambda status: status.journal_blocks < JOURNAL_BLOCKS)
             node.send(blocks)
         node.settle()
@@ -140,6 +142,7 @@ def ask_tidemark(program: pathlib.Path, run: pathlib.Path, end: int) -> dict[str
         node = NodeProcess(program, run / "distant", [*settings, "--store", f"s3://{BUCKET}"], store.variables())
         answer, times = first_answers(node, question)
         distant.append((answer, f"{times} ({store.range_requests - before})"))
+        report(f"{question.name}: {local[-1][1]}; {distant[-1][1]}")
     store.shutdown()
     return {"Tidemark, disk": local, "50 ms away (requests)": distant}
 

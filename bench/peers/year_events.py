@@ -60,8 +60,9 @@ def write(path: pathlib.Path, count: int, start: int) -> None:
             "engaged_ms": random.integers(0, events.LONGEST_ENGAGED_MS, count, dtype=np.uint32),
             "load_ms": random.lognormal(np.log(events.LOAD_MS_MEDIAN), events.LOAD_MS_SIGMA, count).astype(np.uint32),
         }
+        # Plain texts: each batch would carry the dictionary of the whole year into each system.
         for name, dictionary in dictionaries.items():
-            columns[name] = pa.DictionaryArray.from_arrays(columns[name].astype(np.int32), dictionary)
+            columns[name] = dictionary.take(columns[name].astype(np.int32))
         return pa.record_batch(columns)
 
     first = batch(0)

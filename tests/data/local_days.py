@@ -252,8 +252,8 @@ def objects(folder: str, kind: str) -> list[str]:
 
 
 def compacted(folder: str) -> int:
-    """Returns the number of days with rows of days."""
-    return len({path.split("/")[-2] for path in objects(folder, "rollup/1d")})
+    """Returns the number of days with cold tables."""
+    return len({path.split("/")[-2] for path in objects(folder, "days")})
 
 
 def expired(folder: str) -> bool:

@@ -44,6 +44,11 @@ pub(super) fn answer(
             "an old day is being merged into its month, and nodes disagree about it; ask again".to_owned(),
         );
     }
+    if missing_shards.contains_key(&0) && merged.facts.history_digest != 0 {
+        merged.facts.note_gap(
+            "the first shard is missing, and with it any totals of whole sites for old days".to_owned(),
+        );
+    }
     for reply in &replies {
         answered += reply.answered.len();
         missing_nodes.extend(reply.content.reply.missing_nodes.iter().cloned());

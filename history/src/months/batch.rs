@@ -9,7 +9,7 @@ use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
 /// Merges after which the tables of a month become one, although the month is not over. Each event is then written about four times, and a year
-/// has at most 48 tables.
+/// has about 50 tables at most.
 const MAX_MERGES: usize = 6;
 
 /// Distance of the later days in which returning visitors are looked for.

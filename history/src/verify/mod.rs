@@ -30,6 +30,7 @@ use crate::catalog::{
     Catalog, CatalogError, CoverageError, DamageScope, DayHistory, History, HistoryFault, RefreshScope,
 };
 use crate::commit::CommitRecord;
+use crate::compact::day::is_expired;
 use crate::compact::day_segments::by_bucket;
 use crate::compact::inputs::{InputGroup, InputLoader, RollupInput, RowPick};
 use crate::compact::segment_store::SegmentStore;
@@ -246,7 +247,7 @@ impl Verifier {
             let Some(start) = start.filter(|start| range.contains(start)) else { continue };
             if bucket.raw.is_empty() {
                 report.without_raw += 1;
-            } else if groups.is_empty() && !replacement.day.days.is_empty() {
+            } else if is_expired(day) {
                 report.without_rows += 1;
             } else {
                 buckets.push((start, bucket.raw.clone(), coverage.shards_of(start)));
