@@ -157,11 +157,14 @@ def drop_from_page_cache(folder: pathlib.Path) -> None:
 def ask_others(file: pathlib.Path, run: pathlib.Path, end: int) -> dict[str, list[tuple[Answer, str]]]:
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
         pool.submit(write_batches, file, run / "batches").result()
-    systems = {"ClickHouse": (ClickHouse, run / "batches", run / "table", False), "DuckDB": (DuckDb, file, run / "duckdb")}
+    systems: dict[str, Callable[[], Worker]] = {
+        "ClickHouse": lambda: Worker(ClickHouse, run / "batches", run / "table", False),
+        "DuckDB": lambda: Worker(DuckDb, file, run / "duckdb"),
+    }
     answers = {}
-    for name, arguments in systems.items():
+    for name, start in systems.items():
         report(f"sending events to {name}, and asking")
-        with contextlib.closing(Worker(*arguments)) as worker:
+        with contextlib.closing(start()) as worker:
             worker.receive()
             worker.settle()
             answers[name] = [timed(worker.ask, question) for question in questions(end)]

@@ -1,8 +1,8 @@
 """A year of page views of one site, a day at a time.
 
 Half of the views go to the 60 new stories of each day, which fade within days. The others go to an archive of 200,000 URLs with a Zipf
-distribution. Visitors change every day, as with the default of an edge. Events fall into the first five minutes of each hour, so that a node
-commits 24 tables a day and not 288.
+distribution. Visitors change every day, as with the default of an edge. Events fall into the first five minutes of each hour, so that a
+node commits 24 tables a day and not 288.
 """
 
 import pathlib

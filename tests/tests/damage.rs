@@ -162,7 +162,7 @@ async fn a_damaged_segment_of_a_compacted_day_makes_answers_that_read_it_partial
         .into_iter()
         .find(|path| path.strip_prefix(&format!("raw/{day}/")).is_some_and(|name| !name.contains('/')));
     site.go_through(&of_day.unwrap(), &ALL, &[day], Some("5m")).await;
-    let path = site.object(&format!("rollup/1d/{day}/"));
+    let path = site.object(&format!("days/{day}/"));
     site.go_through(&path, &ALL, &[day], Some("1d")).await;
 }
 
