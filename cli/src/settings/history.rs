@@ -130,7 +130,7 @@ pub(crate) struct RetentionSettings {
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(Retention::default().five_minutes))]
     pub(crate) keep_five_minutes: Duration,
 
-    /// Retention of raw events with their ids, properties and exact times, which searches and rebuilds need
+    /// Retention of raw events with their ids and properties, which searches and rebuilds need
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(Retention::default().raw))]
     pub(crate) keep_raw: Duration,
 

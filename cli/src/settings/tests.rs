@@ -94,6 +94,7 @@ const VALUES: &[(&str, &str, &str)] = &[
     ("site_queries", "2", "2"),
     ("site_scan", "12", "12"),
     ("site_timezone", r#"["a.example=Asia/Tokyo", "*=UTC"]"#, "a.example=Asia/Tokyo *=UTC"),
+    ("site_old_events", r#"["a.example=totals"]"#, "a.example=totals"),
     ("site_week_start", r#"["a.example=sunday"]"#, "a.example=sunday"),
     ("site_times", r#"["a.example=20", "b.example=3"]"#, "a.example=20 b.example=3"),
     (
