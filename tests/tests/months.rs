@@ -46,7 +46,7 @@ async fn post_days(http: &Http, first: EventTime, large: usize) {
             let salt = if site == DAILY { day + u32::from(minute > 300) } else { 100 };
             json!({
                 "site": site,
-                "url": format!("/{}", if at % 2 == 0 { 0 } else { random.next() % 30 }),
+                "url": format!("/{}", if at.is_multiple_of(2) { 0 } else { random.next() % 30 }),
                 "time": first.plus(day * DAY + minute * Duration::from_secs(60)).to_string(),
                 "kind": pick(&mut random, &["view", "view", "share"]),
                 "visitor": format!("{salt}-{}", random.next() % 150),
