@@ -240,8 +240,9 @@ def main() -> None:
         print("after a change of all zones: each event counts once", flush=True)
         node.stop()
 
+        last_month = max(path.split("/")[-2][:7] for path in objects(folder, "days"))
         node = Node(program, folder, ZONES, *days_alone, "--keep-raw", "1day")
-        node.wait(lambda: any(f"/{year}-12-" in path for path in objects(folder, "months")), "the last month is merged")
+        node.wait(lambda: any(f"/{last_month}-" in path for path in objects(folder, "months")), "the last month is merged")
         compare(node, log, "months", ZONES)
         node.stop()
 
