@@ -12,7 +12,7 @@ use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::order_by;
 use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 
-/// Number of events from which a slice gets totals. Fewer are scanned in well under a millisecond.
+/// Number of events from which a slice gets totals.
 pub(super) const TOTALS_FROM_EVENTS: usize = 16_384;
 
 /// Totals by measure of the schema.

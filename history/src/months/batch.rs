@@ -8,8 +8,8 @@ use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
-/// Merges after which the tables of a month become one, although the month is not over. Each event is then written about four times, and a year
-/// has about 50 tables at most.
+/// Merges after which the tables of a month become one, although the month is not over. More would rewrite each event less often, and
+/// give a query more tables to read.
 const MAX_MERGES: usize = 6;
 
 /// Distance of the later days in which returning visitors are looked for.
