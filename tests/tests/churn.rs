@@ -17,9 +17,11 @@ use tidemark_tests::churn::probes::Probes;
 use tidemark_tests::http::until_ready;
 use tidemark_tests::processes::{free_port, run};
 
-/// Default number of events per second. It is low enough for two slow cores and a debug build, because the test is about availability and
-/// not throughput.
-const RATE: u64 = 1_000;
+/// Default number of events per second.
+const RATE: u64 = 2_000;
+/// The test is about availability, so nine processes of a debug build must leave two slow cores some idle time. Each shard adds blocks to every
+/// batch and a scan to every query, which costs far more than the events do.
+const SHARDS: [&str; 2] = ["--shards", "16"];
 const PRODUCERS: u64 = 3;
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// Time after a kill within which other nodes own the shards of the killed one.
@@ -168,6 +170,8 @@ impl Cluster {
             success.asked,
             success.percent()
         ));
+        let slowest = all.iter().map(|probe| probe.answered - probe.asked).max().unwrap_or_default();
+        print_notice(&format!("the slowest answer took {slowest:.2?}"));
         let at = |when: Instant| (when - self.begun).as_secs_f32();
         for probe in failed.iter().take(20) {
             let (from, to) = (at(probe.asked), at(probe.answered));
@@ -225,10 +229,12 @@ fn rate() -> u64 {
 async fn start(folder: &Path, load: &mut Load) -> Cluster {
     let addresses: Vec<String> = (0..7).map(|_| format!("127.0.0.1:{}", free_port())).collect();
     let seeds = addresses[..3].join(",");
-    let mut nodes: Vec<Member> =
-        (0..5).map(|at| Member::node(&format!("n{at}"), &addresses[at], &seeds, folder)).collect();
-    let mut coordinators: Vec<Member> =
-        (0..2).map(|at| Member::coordinator(&format!("c{at}"), &addresses[5 + at], &seeds)).collect();
+    let mut nodes: Vec<Member> = (0..5)
+        .map(|at| Member::node(&format!("n{at}"), &addresses[at], &seeds, folder).with(&SHARDS))
+        .collect();
+    let mut coordinators: Vec<Member> = (0..2)
+        .map(|at| Member::coordinator(&format!("c{at}"), &addresses[5 + at], &seeds).with(&SHARDS))
+        .collect();
     for member in nodes.iter_mut().chain(&mut coordinators) {
         member.start().await;
     }
@@ -270,7 +276,7 @@ async fn kills_pauses_restarts_joins_and_a_drain_under_load_lose_and_double_noth
     let seeds = cluster.nodes[1].address.clone();
     for id in ["n5", "n6"] {
         let address = format!("127.0.0.1:{}", free_port());
-        let mut node = Member::node(id, &address, &seeds, folder.path());
+        let mut node = Member::node(id, &address, &seeds, folder.path()).with(&SHARDS);
         node.start().await;
         cluster.nodes.push(node);
     }
@@ -309,7 +315,8 @@ async fn end(mut cluster: Cluster, finished: &Finished, folder: &Path) {
     }
     last.terminate().await;
     let history = folder.join("history");
-    let verified = run(&["verify", "--store", history.to_str().unwrap(), "--from", "-3h"]).await;
+    let verify = ["verify", "--store", history.to_str().unwrap(), "--from", "-3h"];
+    let verified = run(&[&verify[..], &SHARDS].concat()).await;
     assert!(verified.status.success(), "{}", String::from_utf8_lossy(&verified.stdout));
     last.start().await;
     let all = views(&cluster.coordinators[0].address).await;
