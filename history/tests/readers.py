@@ -15,7 +15,12 @@ import venv
 from pathlib import Path
 
 PACKAGES = ["deltalake==1.7.0", "duckdb==1.5.5", "duckdb-extensions==1.5.5", "duckdb-extension-delta==1.5.5", "chdb==4.5.1", "pyarrow"]
-NUMBERS = {"rows": "sum(views)", "receipts": "sum(events_counted)", "events": "count(*)"}
+NUMBERS = {
+    "tables/rows": "sum(views)",
+    "tables/receipts": "sum(events_counted)",
+    "tables/events": "count(*)",
+    "raw": "count(time) + count(DISTINCT visitor)",
+}
 
 
 def install(cache: Path) -> Path:

@@ -18,11 +18,11 @@ use tidemark_history::store::Operation;
 use tidemark_history::tables::TableName;
 use tidemark_model::data::hot_keys::salted_page;
 
-const ALL: [TableName; 3] = TableName::ALL;
+const ALL: [TableName; 4] = TableName::ALL;
 
 /// Reads the newest version of a table as any reader does, from its first one on.
 async fn rows_of(world: &World, table: TableName) -> Vec<BTreeMap<String, Field>> {
-    let log = world.store.list(&format!("tables/{table}/_delta_log")).await.unwrap();
+    let log = world.store.list(&format!("{}/_delta_log", table.folder())).await.unwrap();
     let mut files = BTreeSet::new();
     for version in log.iter().filter(|object| object.path.ends_with(".json")) {
         let text = String::from_utf8(world.store.get(&version.path).await.unwrap().into()).unwrap();
@@ -38,7 +38,7 @@ async fn rows_of(world: &World, table: TableName) -> Vec<BTreeMap<String, Field>
     }
     let mut rows = Vec::new();
     for file in files {
-        let bytes = world.store.get(&format!("tables/{table}/{file}")).await.unwrap();
+        let bytes = world.store.get(&format!("{}/{file}", table.folder())).await.unwrap();
         let reader = SerializedFileReader::new(bytes).unwrap();
         let fields =
             |row: Row| row.get_column_iter().map(|(name, field)| (name.clone(), field.clone())).collect();
@@ -50,6 +50,7 @@ async fn rows_of(world: &World, table: TableName) -> Vec<BTreeMap<String, Field>
 fn sum(rows: &[BTreeMap<String, Field>], column: &str) -> i64 {
     let number = |row: &BTreeMap<String, Field>| match &row[column] {
         Field::Long(number) => *number,
+        Field::ULong(number) => *number as i64,
         _ => 0,
     };
     rows.iter().map(number).sum()
@@ -67,6 +68,8 @@ async fn check(world: &World, periods: &[&str]) {
     assert_eq!(found.iter().map(String::as_str).collect::<Vec<_>>(), periods);
     let receipts = rows_of(world, TableName::Receipts).await;
     assert_eq!(sum(&receipts, "events_counted"), world.events.len() as i64);
+    let raw = rows_of(world, TableName::Raw).await;
+    assert_eq!((raw.len(), sum(&raw, "bytes")), (world.events.len(), bytes as i64));
 }
 
 #[tokio::test]
@@ -96,6 +99,25 @@ async fn follow_changes(mut world: World) {
     // Nothing has changed since.
     let reports = world.compactor(1).update_tables(&ALL.into(), &old_schema()).await.unwrap();
     assert!(reports.values().all(|report| report.added + report.removed == 0), "{reports:?}");
+}
+
+#[tokio::test]
+async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
+    let mut world = World::of_tables(2, 10_000).await;
+    world.store.put("raw/readme", "mine".into()).await.unwrap();
+    for seed in 0..12 {
+        world.commit(&events(seed, 10, day(), &[seed as usize])).await;
+        if seed == 5 {
+            world.compactor(1).compact(day()).await.unwrap().unwrap();
+        }
+        let before = world.paths().await;
+        // The checkpoint of version 10 deletes files that no version has had for a day.
+        world.clock.set(day().end().plus(Duration::from_secs(seed * 86_400)));
+        world.compactor(1).update_tables(&[TableName::Raw].into(), &old_schema()).await.unwrap();
+        let outside_log = |path: &&String| !path.starts_with("raw/_delta_log/");
+        assert!(world.paths().await.iter().filter(outside_log).eq(before.iter().filter(outside_log)));
+    }
+    assert!(world.paths().await.iter().any(|path| path.ends_with("00010.checkpoint.parquet")));
 }
 
 #[tokio::test]
@@ -167,8 +189,12 @@ async fn concurrent_writers_and_lost_replies_double_nothing() {
 
 /// Copies the tables to a folder, each file before the log that names it.
 async fn publish(world: &World, folder: &Path) {
-    let mut paths: Vec<String> =
-        world.paths().await.into_iter().filter(|path| path.starts_with("tables/")).collect();
+    let mut paths: Vec<String> = world
+        .paths()
+        .await
+        .into_iter()
+        .filter(|path| path.starts_with("tables/") || path.starts_with("raw/"))
+        .collect();
     paths.sort_by_key(|path| (path.contains("_delta_log"), path.ends_with("_last_checkpoint"), path.clone()));
     for path in paths {
         let file = folder.join(&path);
@@ -199,9 +225,9 @@ async fn change(world: &mut World, step: usize) {
 #[ignore = "installs other engines, and takes minutes: `tests/long` runs it"]
 #[allow(clippy::disallowed_methods, reason = "readers in another process name the same time")]
 async fn foreign_readers_agree_at_random_moments() {
-    let mut world = World::new(4, 10_000).await;
+    let mut world = World::of_tables(4, 10_000).await;
     let folder = tempfile::tempdir().unwrap();
-    let mut known: Vec<(f64, [i64; 3])> = Vec::new();
+    let mut known: Vec<(f64, [i64; 4])> = Vec::new();
     let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
     change(&mut world, 0).await;
     world.compactor(1).update_tables(&ALL.into(), &old_schema()).await.unwrap();
@@ -211,7 +237,7 @@ async fn foreign_readers_agree_at_random_moments() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/readers.py");
     let mut readers = Command::new("python3")
         .arg(script)
-        .arg(folder.path().join("tables"))
+        .arg(folder.path())
         .args([env!("CARGO_TARGET_TMPDIR"), "1000"])
         // ClickHouse reads only files below its working folder.
         .current_dir(folder.path())
@@ -239,7 +265,7 @@ async fn foreign_readers_agree_at_random_moments() {
     }
     for line in output.lines() {
         let parts: Vec<&str> = line.split(' ').collect();
-        let table = ALL.iter().position(|table| table.to_string() == parts[1]).unwrap();
+        let table = ALL.iter().position(|table| table.folder() == parts[1]).unwrap();
         let (number, from, to): (i64, f64, f64) =
             (parts[2].parse().unwrap(), parts[3].parse().unwrap(), parts[4].parse().unwrap());
         let first = known.partition_point(|(at, _)| *at <= from).saturating_sub(2);
@@ -251,7 +277,9 @@ async fn foreign_readers_agree_at_random_moments() {
 }
 
 /// Returns the numbers of the committed events, by table.
-fn totals(world: &World) -> [i64; 3] {
+fn totals(world: &World) -> [i64; 4] {
     let views = world.events.iter().filter(|event| event.kind == "view").count() as i64;
-    [views, world.events.len() as i64, world.events.len() as i64]
+    let visitors: BTreeSet<_> = world.events.iter().filter_map(|event| event.visitor).collect();
+    let events = world.events.len() as i64;
+    [views, events, events, events + visitors.len() as i64]
 }

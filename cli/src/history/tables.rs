@@ -6,7 +6,7 @@ use clap::Args;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::compact::Compactor;
-use tidemark_history::tables::{TABLES, TableName, TableReport};
+use tidemark_history::tables::{TableName, TableReport};
 use tidemark_node::clock::SystemClock;
 
 /// Options of `tidemark tables`.
@@ -17,7 +17,7 @@ Example:
 
 Nodes with the setting `tables` keep the same tables up to date.")]
 pub(crate) struct TablesOptions {
-    /// Tables to write, separated by commas: rows, receipts and events
+    /// Tables to write, separated by commas: rows, receipts, raw and events
     #[arg(long, value_name = "TABLE", value_delimiter = ',', default_value = "rows,receipts,events")]
     tables: Vec<TableName>,
 
@@ -38,7 +38,7 @@ pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
 fn to_text(reports: &BTreeMap<TableName, TableReport>) -> String {
     let line = |(table, report): (&TableName, &TableReport)| {
         let TableReport { version, added, removed } = report;
-        format!("{TABLES}/{table}: version {version}, files added: {added}, removed: {removed}\n")
+        format!("{}: version {version}, files added: {added}, removed: {removed}\n", table.folder())
     };
     reports.iter().map(line).collect()
 }

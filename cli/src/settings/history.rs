@@ -110,9 +110,9 @@ pub(crate) struct HistorySettings {
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(DEFAULT_COMPACT_AFTER))]
     pub(crate) compact_after: Duration,
 
-    /// Delta Lake tables to write for other engines, separated by commas: rows, receipts, events
+    /// Delta Lake tables to write for other engines, separated by commas: rows, receipts, raw, events
     ///
-    /// They are in the folder tables of the store, and take about as much space as the history that they contain. Set it on all nodes.
+    /// raw is the folder raw of the store, and takes no further space. The others are in the folder tables, and take about as much space as the history that they contain. Set it on all nodes.
     #[arg(long, value_name = "TABLE", value_delimiter = ',')]
     pub(crate) tables: Vec<TableName>,
 

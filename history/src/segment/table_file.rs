@@ -39,6 +39,7 @@ pub(crate) enum ColumnType {
     Time,
     Text,
     Long,
+    Unsigned,
     Bytes,
 }
 
@@ -59,6 +60,7 @@ impl TableColumn {
             ColumnType::Time => (Physical::INT64, Some(LogicalType::timestamp(true, TimeUnit::MICROS))),
             ColumnType::Text => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
             ColumnType::Long => (Physical::INT64, None),
+            ColumnType::Unsigned => (Physical::INT64, Some(LogicalType::integer(64, false))),
             ColumnType::Bytes => (Physical::BYTE_ARRAY, None),
         };
         let column = Type::primitive_type_builder(&self.name, physical)
@@ -281,6 +283,15 @@ pub(crate) fn write_receipts(
 /// Returns the columns of the table `events`.
 pub(crate) fn columns_of_events(schema: &Schema) -> Vec<TableColumn> {
     events_columns(schema).into_iter().map(|(column, _)| column).collect()
+}
+
+/// Returns the columns of the table `raw`: those of `events`, with visitors as numbers.
+pub(crate) fn columns_of_raw(schema: &Schema) -> Vec<TableColumn> {
+    let as_stored = |(column, content): (TableColumn, RawColumn)| match content {
+        RawColumn::Visitor => TableColumn { column_type: ColumnType::Unsigned, ..column },
+        _ => column,
+    };
+    events_columns(schema).into_iter().map(as_stored).collect()
 }
 
 fn events_columns(schema: &Schema) -> Vec<(TableColumn, RawColumn)> {

@@ -35,6 +35,12 @@ pub(super) struct TableEntry {
     pub(super) stats: String,
 }
 
+impl TableEntry {
+    pub(super) fn new(size_bytes: u64, stats: &Value, now: EventTime) -> Self {
+        Self { size_bytes, modified_ms: now.as_unix_ms(), stats: stats.to_string() }
+    }
+}
+
 /// State of a table at a version.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TableState {
@@ -63,6 +69,8 @@ pub(super) struct TableLog<'a> {
     pub(super) store: &'a SegmentStore,
     /// Folder of the table.
     pub(super) folder: String,
+    /// Start of the paths within the folder that the log may delete.
+    pub(super) own_files: &'static str,
 }
 
 /// Object of a log.
@@ -222,7 +230,8 @@ impl TableLog<'_> {
             retry(&self.store.retry(&self.folder), pending(), || self.store.store.list(&self.folder)).await?;
         let unused = files.into_iter().filter(|object| {
             let name = object.path.strip_prefix(&self.folder).map(|name| name.trim_start_matches('/'));
-            let name = name.filter(|name| !name.starts_with("_delta_log"));
+            let name =
+                name.filter(|name| name.starts_with(self.own_files) && !name.starts_with("_delta_log"));
             name.is_some_and(|name| {
                 let is_known = state.files.contains_key(name) || state.removed.contains_key(name);
                 !is_known && (old.contains_key(name) || is_old(object.modified))
@@ -269,10 +278,11 @@ impl TableState {
     }
 }
 
-const TYPES: [(ColumnType, &str); 4] = [
+const TYPES: [(ColumnType, &str); 5] = [
     (ColumnType::Time, "timestamp"),
     (ColumnType::Text, "string"),
     (ColumnType::Long, "long"),
+    (ColumnType::Unsigned, "decimal(20,0)"),
     (ColumnType::Bytes, "binary"),
 ];
 

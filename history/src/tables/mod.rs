@@ -7,7 +7,8 @@
 //! commits and replacements ─> units of a day ─> Parquet files ─> next version of the table's log
 //! ```
 //!
-//! Commits stay the truth. A table is derived from them, and a table without a readable log is written again.
+//! Commits stay the truth. A table is derived from them, and a table without a readable log is written again. The table `raw` is only a log: its
+//! files are the stored tables of events.
 //!
 //! Invariants:
 //! * Each version has every event at most once. One version replaces all files of a day that change together.
@@ -24,11 +25,11 @@ use crate::compact::{CompactError, Compactor};
 use crate::day::DayStart;
 use crate::hand_on::raw_segments_of;
 use crate::retry::RetryError;
-use crate::segment::WriteError;
 use crate::segment::table_file::{
-    TableColumn, TableFile, columns_of_events, columns_of_receipts, columns_of_rows, write_events,
-    write_receipts, write_rows,
+    TableColumn, TableFile, columns_of_events, columns_of_raw, columns_of_receipts, columns_of_rows,
+    write_events, write_receipts, write_rows,
 };
+use crate::segment::{RawWriter, WriteError, is_table};
 use crate::store::StoreError;
 use log::{TableChange, TableEntry, TableLog, TableState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,8 +47,10 @@ use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-/// Folder of all tables.
+/// Folder of the tables that have files of their own.
 pub const TABLES: &str = "tables";
+/// Folder within the table `raw` for the events of older formats.
+const CONVERTED: &str = "converted/";
 /// Approximate number of rows in memory at once.
 const ROWS_AT_ONCE: u64 = 1_000_000;
 /// Attempts at a version. Another writer may take its number during each.
@@ -60,19 +63,27 @@ pub enum TableName {
     Rows,
     /// Numbers of counted, late, duplicate and rejected events.
     Receipts,
-    /// Single events.
+    /// Single events, as a copy with visitors as texts and without forgotten events.
     Events,
+    /// Single events, in the files that history has anyway.
+    Raw,
 }
 
 impl TableName {
     /// All tables.
-    pub const ALL: [Self; 3] = [Self::Rows, Self::Receipts, Self::Events];
+    pub const ALL: [Self; 4] = [Self::Rows, Self::Receipts, Self::Events, Self::Raw];
+
+    /// Returns the table's folder in the store. Engines refuse files outside of it.
+    pub fn folder(self) -> String {
+        if self == Self::Raw { self.to_string() } else { format!("{TABLES}/{self}") }
+    }
 
     const fn as_str(self) -> &'static str {
         match self {
             Self::Rows => "rows",
             Self::Receipts => "receipts",
             Self::Events => "events",
+            Self::Raw => "raw",
         }
     }
 
@@ -81,6 +92,7 @@ impl TableName {
             Self::Rows => columns_of_rows(schema),
             Self::Receipts => columns_of_receipts(),
             Self::Events => columns_of_events(schema),
+            Self::Raw => columns_of_raw(schema),
         }
     }
 }
@@ -96,7 +108,7 @@ impl FromStr for TableName {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let known = Self::ALL.into_iter().find(|table| table.as_str() == text);
-        known.ok_or_else(|| format!("{text:?} is not a table: give rows, receipts or events"))
+        known.ok_or_else(|| format!("{text:?} is not a table: give rows, receipts, raw or events"))
     }
 }
 
@@ -109,9 +121,10 @@ pub enum TableError {
     /// Try again later.
     #[error("cannot write a table: {0}")]
     Store(#[from] RetryError<StoreError>),
-    /// Rename the dimension or measure, or delete the table's folder: it is written again.
+    /// Rename the dimension or measure, or delete the table's log: it is written again.
     #[error(
-        "column {column} of the table {table} had another type: rename it in the schema, or delete the folder {TABLES}/{table}"
+        "column {column} of the table {table} had another type: rename it in the schema, or delete the folder {}/_delta_log",
+        table.folder()
     )]
     ColumnType {
         /// The table.
@@ -137,7 +150,7 @@ pub struct TableReport {
 
 /// Segments whose content is added and removed together.
 struct Unit {
-    /// Folder of the unit's files within the table. It begins with the day.
+    /// Folder of the unit's files within the table, or the name of its only file. It begins with the day.
     folder: String,
     segments: Vec<v1::Segment>,
     /// True if a row covers a day.
@@ -148,7 +161,7 @@ struct Unit {
 
 /// Returns the units of a day for a table.
 fn units(day: &DayHistory, table: TableName) -> Vec<Unit> {
-    if table == TableName::Events {
+    if matches!(table, TableName::Events | TableName::Raw) {
         // The flushes of a compacted day share tables.
         let segments: BTreeMap<String, v1::Segment> =
             raw_segments_of(day).into_iter().map(|raw| (folder_for(&raw.segment), raw.segment)).collect();
@@ -190,10 +203,14 @@ fn folder_for(segment: &v1::Segment) -> String {
         .to_owned()
 }
 
-/// Returns the folder of a file, and its day.
-fn folder_of(path: &str) -> (&str, &str) {
-    let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-    (folder, folder.split('/').next().unwrap_or_default())
+/// Returns the unit of a file, and its day.
+fn unit_of(table: TableName, path: &str) -> (&str, &str) {
+    let unit = if table == TableName::Raw {
+        path.trim_start_matches(CONVERTED).trim_end_matches(".parquet")
+    } else {
+        path.rsplit_once('/').map_or("", |(folder, _)| folder)
+    };
+    (unit, unit.split('/').next().unwrap_or_default())
 }
 
 /// Files that were written in this run, by table and unit. A further attempt uses them again.
@@ -222,7 +239,8 @@ impl Compactor {
         schema: &Arc<Schema>,
         written: &mut WrittenUnits,
     ) -> Result<TableReport, TableError> {
-        let log = TableLog { store: &self.loader.segment_store, folder: format!("{TABLES}/{table}") };
+        let own_files = if table == TableName::Raw { CONVERTED } else { "" };
+        let log = TableLog { store: &self.loader.segment_store, folder: table.folder(), own_files };
         for _ in 0..MAX_ATTEMPTS {
             let mut before = log.read().await?;
             if before.id.is_empty() {
@@ -272,7 +290,7 @@ impl Compactor {
     ) -> (TableChange, Option<TableError>) {
         let mut present: BTreeMap<&str, BTreeMap<&str, Vec<&String>>> = BTreeMap::new();
         for path in before.files.keys() {
-            let (folder, day) = folder_of(path);
+            let (folder, day) = unit_of(table, path);
             present.entry(day).or_default().entry(folder).or_default().push(path);
         }
         let (mut change, mut failed) = (TableChange::default(), None);
@@ -286,7 +304,12 @@ impl Compactor {
             for unit in missing {
                 let key = (table, unit.folder.clone());
                 if !written.contains_key(&key) {
-                    result = self.write_unit(table, schema, &unit, written).await;
+                    result = if table == TableName::Raw {
+                        let files = self.raw_files(schema, day.start(), &unit).await;
+                        files.map(|files| _ = written.insert(key.clone(), files))
+                    } else {
+                        self.write_unit(table, schema, &unit, written).await
+                    };
                 }
                 match (&result, written.get(&key)) {
                     (Ok(()), Some(files)) => added.extend(files.clone()),
@@ -304,6 +327,38 @@ impl Compactor {
         // Days that history no longer has.
         change.removed.extend(present.into_values().flat_map(BTreeMap::into_values).flatten().cloned());
         (change, failed)
+    }
+
+    /// Returns the files of a unit for the table `raw`. Raw segments of older formats are converted.
+    async fn raw_files(
+        &self,
+        schema: &Arc<Schema>,
+        day: DayStart,
+        unit: &Unit,
+    ) -> Result<BTreeMap<String, TableEntry>, TableError> {
+        let store = &self.loader.segment_store;
+        let name = format!("{}.parquet", unit.folder);
+        let mut files = BTreeMap::new();
+        for segment in &unit.segments {
+            let (path, size_bytes, events) = if is_table(segment) {
+                (name.clone(), segment.size_bytes, Some(segment.rows))
+            } else {
+                let blocks = store.blocks(segment).await.map_err(CompactError::from)?;
+                let mut writer = RawWriter::new(schema, store.shards).map_err(CompactError::from)?;
+                let encode = move || {
+                    blocks.iter().try_for_each(|block| writer.push(block))?;
+                    writer.finish()
+                };
+                let bytes = work::run_on_own_thread(encode).await.map_err(CompactError::from)?.bytes;
+                let path = format!("{CONVERTED}{name}");
+                store.put(&format!("{}/{path}", TableName::Raw.folder()), bytes.clone()).await?;
+                (path, bytes.len() as u64, None)
+            };
+            let mut stats = stats_of(events, Some((day.time().as_unix_ms(), day.end().as_unix_ms())));
+            stats["tightBounds"] = false.into();
+            files.insert(path, TableEntry::new(size_bytes, &stats, self.clock.now()));
+        }
+        Ok(files)
     }
 
     async fn write_unit(
@@ -333,8 +388,10 @@ impl Compactor {
             let mut entries = BTreeMap::new();
             for (at, file) in files.into_iter().enumerate() {
                 let path = format!("{}/{at}.parquet", unit.folder);
-                entries.insert(path.clone(), entry_of(&file, self.clock.now()));
-                self.loader.segment_store.put(&format!("{TABLES}/{of}/{path}"), file.bytes).await?;
+                let stats = stats_of(Some(file.rows), file.times);
+                entries
+                    .insert(path.clone(), TableEntry::new(file.bytes.len() as u64, &stats, self.clock.now()));
+                self.loader.segment_store.put(&format!("{}/{path}", of.folder()), file.bytes).await?;
             }
             written.insert((of, unit.folder.clone()), entries);
         }
@@ -389,19 +446,19 @@ fn new_columns(
     Ok((columns != before.columns).then_some(columns))
 }
 
-fn entry_of(file: &TableFile, now: EventTime) -> TableEntry {
+/// Returns the statistics of a file. `times` are the bounds of its times, in milliseconds since the Unix epoch.
+fn stats_of(rows: Option<u64>, times: Option<(i64, i64)>) -> serde_json::Value {
     let time = |ms: i64| EventTime::from_unix_ms(ms).to_string();
-    let mut stats = serde_json::json!({ "numRecords": file.rows });
-    if let Some((least, most)) = file.times {
+    let mut stats = serde_json::json!({});
+    if let Some(rows) = rows {
+        stats["numRecords"] = rows.into();
+    }
+    if let Some((least, most)) = times {
         stats["minValues"] = serde_json::json!({ "time": time(least) });
         stats["maxValues"] = serde_json::json!({ "time": time(most) });
         stats["nullCount"] = serde_json::json!({ "time": 0 });
     }
-    TableEntry {
-        size_bytes: file.bytes.len() as u64,
-        modified_ms: now.as_unix_ms(),
-        stats: stats.to_string(),
-    }
+    stats
 }
 
 /// Encoder for the rows of a unit.
