@@ -9,16 +9,13 @@
 use super::footer::{Chunk, ColdFooter, EventColumn, FieldPart, IndexedSlice, SectionIndex};
 use super::request::{ColdRequest, Purpose};
 use super::slice::{DIMENSIONS, KIND, URL, Visitors};
-use crate::segment::SegmentError;
+use crate::segment::{SegmentError, merge_ranges};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::schema::{Aggregate, Measure};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::{Field, Predicate};
-
-/// Largest gap between ranges that are fetched as one.
-const MAX_GAP_BYTES: u64 = 128 << 10;
 
 /// Table that answers for a slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,16 +82,9 @@ impl ColdPlan {
     pub fn ranges(&self) -> Result<Vec<Range<u64>>, SegmentError> {
         let mut ranges: Vec<Range<u64>> = Vec::new();
         for position in self.sites() {
-            for range in self.ranges_of(position)? {
-                match ranges.last_mut() {
-                    Some(last) if range.start <= last.end + MAX_GAP_BYTES => {
-                        last.end = range.end.max(last.end)
-                    }
-                    _ => ranges.push(range),
-                }
-            }
+            ranges.extend(self.ranges_of(position)?);
         }
-        Ok(ranges)
+        Ok(merge_ranges(ranges))
     }
 
     fn ranges_of(&self, position: usize) -> Result<Vec<Range<u64>>, SegmentError> {
@@ -110,9 +100,7 @@ impl ColdPlan {
             self.add_chunks(slice, &mut chunks);
         }
         let places = chunks.into_iter().filter_map(|chunk| index.place(chunk));
-        let mut ranges: Vec<Range<u64>> = places.map(|(range, _)| range.clone()).collect();
-        ranges.sort_unstable_by_key(|range| range.start);
-        Ok(ranges)
+        Ok(places.map(|(range, _)| range.clone()).collect())
     }
 
     fn add_chunks(&self, slice: &IndexedSlice, chunks: &mut BTreeSet<Chunk>) {

@@ -9,10 +9,10 @@ mod rows;
 use super::footer::{IndexedSlice, TotalsPlace};
 use super::plan::{ColdPlan, Source};
 use super::request::Purpose;
-use super::section::{FileParts, SectionReader};
+use super::section::SectionReader;
 use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
 use crate::day::DayStart;
-use crate::segment::SegmentError;
+use crate::segment::{FetchedRanges, SegmentError};
 use bytes::Bytes;
 use rows::SiteRows;
 use std::collections::{BTreeMap, HashMap};
@@ -49,7 +49,7 @@ impl ColdPlan {
     /// # Errors
     /// If these are other ranges, the bytes differ from the committed ones, or they are invalid.
     pub fn read(&self, parts: impl IntoIterator<Item = (u64, Bytes)>) -> Result<ColdRows, SegmentError> {
-        let parts = FileParts(parts.into_iter().collect());
+        let parts = FetchedRanges::of_parts(self.footer.path(), parts);
         let mut builder = RollupBuilder::new(Arc::new(self.schema()), self.footer.shards(), None, None);
         let mut facts = PartialFacts::default();
         for position in self.sites() {

@@ -9,7 +9,7 @@ use super::footer::{
 };
 use super::slice::{Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
 use super::totals::{MeasureTotals, Totals};
-use crate::segment::{FormatError, SegmentError};
+use crate::segment::{FetchedRanges, FormatError, SegmentError};
 use bytes::Bytes;
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
@@ -20,7 +20,6 @@ use tidemark_model::data::rows::builder::{PackedTexts, TextList as _};
 use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
 use tidemark_proto::v1;
-use xxhash_rust::xxh3::xxh3_64;
 
 /// Kinds of facts.
 pub(super) const COUNTED: u64 = 0;
@@ -30,32 +29,6 @@ pub(super) const DUPLICATE: u64 = 2;
 pub(super) const NEWEST: u64 = 3;
 /// Plus the number of the reason.
 pub(super) const REJECTED: u64 = 4;
-
-/// Fetched parts of a file, each with its start, ascending.
-#[derive(Clone, Debug)]
-pub(super) struct FileParts(pub(super) Arc<[(u64, Bytes)]>);
-
-impl FileParts {
-    /// Returns bytes of the file at `path`, if they have this checksum.
-    fn verified(&self, path: &str, range: &Range<u64>, checksum: Option<u64>) -> Result<Bytes, SegmentError> {
-        let slice = || {
-            let (start, part) =
-                &self.0[self.0.partition_point(|(start, _)| *start <= range.start).checked_sub(1)?];
-            let end = usize::try_from(range.end - start).ok().filter(|&end| end <= part.len())?;
-            Some(part.slice((range.start - start) as usize..end))
-        };
-        let missing = || SegmentError::WrongRanges {
-            path: path.to_owned(),
-            what: format!("bytes {range:?} are missing"),
-        };
-        let bytes = slice().ok_or_else(missing)?;
-        if checksum.is_some_and(|checksum| checksum != xxh3_64(&bytes)) {
-            let what = format!("the checksum of bytes {range:?} does not match");
-            return Err(SegmentError::Damaged { path: path.to_owned(), what });
-        }
-        Ok(bytes)
-    }
-}
 
 /// Numbers of one slice in a decoded chunk.
 pub(super) struct Numbers(Arc<Vec<u64>>, Range<usize>);
@@ -72,7 +45,7 @@ impl Deref for Numbers {
 pub(crate) struct SectionReader {
     footer: ColdFooter,
     pub(super) index: Arc<SectionIndex>,
-    parts: FileParts,
+    parts: FetchedRanges,
     decoder: Decoder,
     texts: HashMap<usize, Arc<PackedTexts>>,
     site_totals: HashMap<usize, MeasureColumn>,
@@ -83,14 +56,22 @@ pub(crate) struct SectionReader {
 impl SectionReader {
     /// Opens the site at a position of the footer, from all bytes of its section.
     pub(crate) fn of_bytes(footer: &ColdFooter, position: usize, bytes: Bytes) -> Result<Self, SegmentError> {
-        Self::open(footer, position, FileParts(Arc::new([(footer.section(position).start, bytes)])))
+        Self::open(
+            footer,
+            position,
+            FetchedRanges::of_parts(footer.path(), [(footer.section(position).start, bytes)]),
+        )
     }
 
-    pub(super) fn open(footer: &ColdFooter, position: usize, parts: FileParts) -> Result<Self, SegmentError> {
+    pub(super) fn open(
+        footer: &ColdFooter,
+        position: usize,
+        parts: FetchedRanges,
+    ) -> Result<Self, SegmentError> {
         let site = footer.site(position);
         let section = footer.section(position);
         let index = if site.index.is_empty() {
-            let bytes = parts.verified(footer.path(), &section, Some(site.checksum))?;
+            let bytes = parts.verified(&section, site.checksum, "a site")?;
             bytes.slice(bytes.len().saturating_sub(site.index_bytes as usize)..)
         } else {
             site.index.clone()
@@ -390,7 +371,10 @@ impl SectionReader {
 
     fn bytes(&self, chunk: Chunk) -> Result<Bytes, SegmentError> {
         let Some((range, checksum)) = self.index.place(chunk) else { return Ok(Bytes::new()) };
-        self.parts.verified(self.footer.path(), range, *checksum)
+        match checksum {
+            Some(checksum) => self.parts.verified(range, *checksum, "a chunk"),
+            None => self.parts.get(range),
+        }
     }
 
     fn invalid(&self, what: &'static str) -> SegmentError {

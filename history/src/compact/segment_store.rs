@@ -108,7 +108,8 @@ impl SegmentStore {
         request: ColdRequest,
     ) -> Result<ColdRows, ObjectError> {
         let plan = footer.plan(Arc::new(request));
-        let ranges = plan.ranges()?;
+        let (ranges, plan) = work::run(move || (plan.ranges(), plan)).await;
+        let ranges = ranges?;
         let path = footer.path();
         let fetched = retry(&self.retry(path), pending(), || self.store.get_ranges(path, &ranges)).await?;
         let parts = ranges.into_iter().map(|range| range.start).zip(fetched);

@@ -51,6 +51,7 @@ mod write;
 
 pub(crate) use error::FormatError;
 pub use error::{SegmentError, WriteError};
+pub(crate) use fetched_ranges::{FetchedRanges, merge_ranges};
 pub use footer::Footer;
 pub use plan::{ReadPlan, Selection};
 pub use raw::read_raw;

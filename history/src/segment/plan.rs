@@ -5,7 +5,7 @@
 
 use super::chunk_location::ChunkLocation;
 use super::error::SegmentError;
-use super::fetched_ranges::FetchedRanges;
+use super::fetched_ranges::{FetchedRanges, merge_ranges};
 use super::footer::{Content, Footer, ParsedFooter, RowGroupInfo};
 use super::layout::{ColumnKind, FactColumn};
 use super::table::index::{IndexedOrigin, TableIndex};
@@ -20,10 +20,6 @@ use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
-
-/// Maximum gap between ranges that are fetched as one. A request to an object store takes as long as transferring some
-/// hundred kilobytes.
-const MAX_GAP_BYTES: u64 = 128 << 10;
 
 /// Selection of rows and columns of a segment.
 #[derive(Clone, Debug)]
@@ -228,7 +224,7 @@ impl ReadPlan {
         let fetched = FetchedRanges::new(&segment.path, &self.bloom_ranges(), blooms)?;
         let mut ruled_out = Vec::new();
         for (at, bloom) in self.blooms() {
-            let bytes = fetched.verified(bloom, "the bloom filter")?;
+            let bytes = fetched.verified(&bloom.bytes, bloom.checksum, "the bloom filter")?;
             // An unreadable filter excludes nothing. A filter without bits would panic when it is queried.
             let sound = after_struct(&bytes).and_then(|_| Sbbf::from_bytes(&bytes).ok());
             let filter = sound.filter(|filter| filter.num_blocks() > 0);
@@ -255,17 +251,7 @@ impl ReadPlan {
             let totals = self.table_totals.iter().filter_map(|&site| table.sites[site].totals.as_ref());
             ranges.extend(facts.chain(totals).map(|place| place.bytes.clone()));
         }
-        ranges.sort_unstable_by_key(|range| range.start);
-        let mut merged: Vec<Range<u64>> = Vec::new();
-        for range in ranges {
-            match merged.last_mut() {
-                Some(last) if range.start <= last.end.saturating_add(MAX_GAP_BYTES) => {
-                    last.end = last.end.max(range.end);
-                }
-                _ => merged.push(range),
-            }
-        }
-        merged
+        merge_ranges(ranges)
     }
 
     /// Returns whether there is nothing to read.

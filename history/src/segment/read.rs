@@ -64,7 +64,7 @@ impl ReadPlan {
 }
 
 /// Reads all planned row groups.
-fn read(plan: &ReadPlan, fetched: &FetchedRanges<'_>) -> Result<SegmentRows, SegmentError> {
+fn read(plan: &ReadPlan, fetched: &FetchedRanges) -> Result<SegmentRows, SegmentError> {
     let mut collector = RowCollector::new(plan, fetched)?;
     for group in &plan.groups {
         collector.read_facts(group)?;
@@ -80,7 +80,7 @@ fn read(plan: &ReadPlan, fetched: &FetchedRanges<'_>) -> Result<SegmentRows, Seg
 /// Reads all planned row groups into rollups. Besides the rollups, it holds the rows of at most one row group in memory.
 fn read_rollups(
     plan: &ReadPlan,
-    fetched: &FetchedRanges<'_>,
+    fetched: &FetchedRanges,
     mut builder: RollupBuilder<'_>,
 ) -> Result<Vec<Bucket>, SegmentError> {
     let mut collector = RowCollector::new(plan, fetched)?;
@@ -172,7 +172,7 @@ impl GroupRows {
 }
 
 impl<'a> RowCollector<'a> {
-    fn new(plan: &'a ReadPlan, fetched: &'a FetchedRanges<'a>) -> Result<Self, SegmentError> {
+    fn new(plan: &'a ReadPlan, fetched: &'a FetchedRanges) -> Result<Self, SegmentError> {
         let schema = Arc::clone(&plan.projection.schema);
         let mut unset = Dictionary::default();
         // The empty text means "not set", and is always the first.

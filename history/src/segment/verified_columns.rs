@@ -20,12 +20,12 @@ use tidemark_model::data::time::BucketStart;
 /// Columns of the planned row groups.
 pub(super) struct VerifiedColumns<'a> {
     pub(super) plan: &'a ReadPlan,
-    fetched: &'a FetchedRanges<'a>,
+    fetched: &'a FetchedRanges,
     unpacker: Rc<RefCell<Unpacker>>,
 }
 
 impl<'a> VerifiedColumns<'a> {
-    pub(super) fn new(plan: &'a ReadPlan, fetched: &'a FetchedRanges<'a>) -> Result<Self, SegmentError> {
+    pub(super) fn new(plan: &'a ReadPlan, fetched: &'a FetchedRanges) -> Result<Self, SegmentError> {
         let unpacker = Unpacker::shared().map_err(|error| error.unreadable(&plan.segment.path))?;
         Ok(Self { plan, fetched, unpacker })
     }
@@ -59,7 +59,7 @@ impl<'a> VerifiedColumns<'a> {
 
     /// Returns the verified bytes at a location. `what` names them in the error.
     pub(super) fn bytes(&self, at: &ChunkLocation, what: &str) -> Result<Bytes, SegmentError> {
-        self.fetched.verified(at, what)
+        self.fetched.verified(&at.bytes, at.checksum, what)
     }
 
     pub(super) fn unreadable(&self, error: FormatError) -> SegmentError {

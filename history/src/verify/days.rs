@@ -10,6 +10,7 @@ use super::compare::{FactsBySite, RowComparison, compare_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::catalog::DayHistory;
 use crate::compact::CompactError;
+use crate::compact::cold_day::raw_inputs;
 use crate::compact::day::{by_schema, is_same};
 use crate::compact::day_segments::ShardBatches;
 use crate::compact::inputs::{InputGroup, InputLoader, RawInput, RollupInput};
@@ -18,7 +19,6 @@ use crate::day_rows::DayRows;
 use crate::replacement::DayCoverage;
 use std::sync::Arc;
 use tidemark_model::data::rows::SegmentRows;
-use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -115,10 +115,8 @@ fn from_raw(day: &DayHistory, days: &[InputGroup], coverage: &DayCoverage) -> Ve
     }
     let mut group = InputGroup::new(Arc::clone(&of.schema));
     group.raw_rows = of.rollups.iter().map(|rollup| rollup.segment.rows).sum();
-    for bucket in &replacement.day.buckets {
-        let Some(start) = BucketStart::from_unix_seconds(bucket.bucket_start_s) else { continue };
-        let coverage = coverage.shards_of(start);
-        group.raw.push(RawInput { bucket: start, segments: bucket.raw.clone(), coverage, site: None });
+    for input in raw_inputs(&replacement.day) {
+        group.raw.push(RawInput { coverage: coverage.shards_of(input.bucket), ..input });
     }
     vec![group]
 }
