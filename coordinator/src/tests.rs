@@ -7,6 +7,7 @@ mod flow;
 mod grpc;
 mod http_client;
 mod limit;
+mod old_days;
 mod owners;
 mod pages;
 mod paused_cluster;

@@ -60,6 +60,8 @@ pub(super) enum Behavior {
     NotReadyFor(Vec<u32>),
     /// Has no data, and says that it cannot read history.
     LacksHistory,
+    /// Reports these digests of old days: the first one if it may share totals, otherwise the second one.
+    SeesOldDaysAs(u64, u64),
     /// Reports these nodes as missing.
     ReportsMissing(Vec<String>),
     /// Sends a partial that matches no query.
@@ -281,6 +283,12 @@ impl Cluster for FakeNodeState {
                 v1::PartialReply { missing_nodes, ..self.partial(&request, &[]) }
             }
             Behavior::LacksHistory => self.partial_without_history(&request),
+            Behavior::SeesOldDaysAs(shared, own) => {
+                let mut reply = self.partial(&request, &[]);
+                let facts = reply.partial.get_or_insert_default().facts.get_or_insert_default();
+                facts.history_digest = if request.shares_totals { shared } else { own };
+                reply
+            }
             Behavior::SendsGarbage => v1::PartialReply {
                 partial: Some(v1::Partial { row_count: 7, ..v1::Partial::default() }),
                 answered: request.shards,
