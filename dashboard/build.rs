@@ -33,9 +33,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         watch(Path::new(source));
     }
     let is_off = env::var("TIDEMARK_DASHBOARD").is_ok_and(|value| value == "off");
-    let absent = match is_off {
-        true => Some("it was built with TIDEMARK_DASHBOARD=off".to_owned()),
-        false => build(&assets).err(),
+    let absent = if is_off {
+        Some("it was built with TIDEMARK_DASHBOARD=off".to_owned())
+    } else {
+        build(&assets).err()
     };
     if let Some(why) = &absent {
         println!("cargo:warning=building the program without its dashboard: {why}");
@@ -69,7 +70,11 @@ fn watch(path: &Path) {
         return;
     }
     match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().for_each(|entry| watch(&entry.path())),
+        Ok(entries) => {
+            for entry in entries.flatten() {
+                watch(&entry.path());
+            }
+        }
         Err(_) => println!("cargo:rerun-if-changed={}", path.display()),
     }
 }
@@ -110,10 +115,7 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>, Box<dyn Error>> {
     let Ok(entries) = fs::read_dir(folder) else { return Ok(found) };
     for entry in entries {
         let path = entry?.path();
-        match path.is_dir() {
-            true => found.extend(files(&path)?),
-            false => found.push(path),
-        }
+        if path.is_dir() { found.extend(files(&path)?) } else { found.push(path) }
     }
     found.sort();
     Ok(found)

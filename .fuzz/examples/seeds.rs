@@ -236,7 +236,9 @@ fn rollup(blocks: &[v1::Block]) -> EncodedSegment {
     let of = |blocks: &[v1::Block]| {
         let id = shards(1).shard(0).expect("a shard");
         let mut shard = Shard::new(id, rules.clone());
-        blocks.iter().for_each(|block| _ = shard.apply(block).expect("a block that counts"));
+        for block in blocks.iter() {
+            shard.apply(block).expect("a block that counts");
+        }
         let parts: Vec<_> =
             shard.buckets().map(|bucket| RollupPart { shard: id, bucket, start: self::bucket() }).collect();
         SegmentRows::of(&schema, &parts, &CardinalityCutoffs::default())
@@ -352,7 +354,8 @@ fn files(blocks: &[v1::Block]) -> io::Result<()> {
 /// Writes the messages that one member receives from another, from joining to leaving.
 fn gossip() -> io::Result<()> {
     let member = |name, port| FuzzedMember::new(name, port).expect("a name");
-    let (mut a, mut b) = (member("a", 1), member("b", 2));
+    let mut a = member("a", 1);
+    let mut b = member("b", 2);
     let mut seed = Vec::new();
     for round in 0..12 {
         let step = Duration::from_millis(100);
@@ -363,8 +366,11 @@ fn gossip() -> io::Result<()> {
             Frame { tag: 3, body: &[0] }.encode(&mut seed);
             b.become_state(true);
         }
-        let (of_a, of_b) = (a.sends(), b.sends());
-        of_a.iter().for_each(|(_, message)| _ = b.sealed(message, a.address()));
+        let of_a = a.sends();
+        let of_b = b.sends();
+        for (_, message) in of_a.iter() {
+            let _ = b.sealed(message, a.address());
+        }
         for (_, message) in of_b {
             Frame { tag: 0x24, body: &message[HEAD_BYTES..] }.encode(&mut seed);
             a.sealed(&message, b.address());

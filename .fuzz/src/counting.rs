@@ -63,7 +63,8 @@ pub fn split_as_producer(batch: &v1::EventBatch, shards: ShardCount) -> Option<S
 /// Checks that encoded and decoded events of a batch have the same result.
 pub fn check_encodings_agree(encoded: &EncodedBatch, batch: &v1::EventBatch) {
     let rules = rules_of_node(shards(16));
-    let (encoded, read) = (split_encoded(encoded, &rules, NOW), split(batch, &rules, NOW));
+    let encoded = split_encoded(encoded, &rules, NOW);
+    let read = split(batch, &rules, NOW);
     let parts = |split: SplitBatch| (split.blocks, split.rejected, split.ignored);
     assert_eq!(encoded.map(parts), read.map(parts));
 }
@@ -101,7 +102,9 @@ fn check_canonical_events(batch: &v1::EventBatch) {
     let again = split_as_node(&again, shards(1)).expect("what was split can be split");
     assert!(again.rejected.is_empty(), "{:?} of {events:?}", again.rejected);
     let mut read = check_block(&again.blocks[0], shards(1)).expect("what was split can be read");
-    [&mut events, &mut read].into_iter().for_each(sort);
+    for events in [&mut events, &mut read] {
+        sort(events);
+    }
     assert_eq!(events, read);
 }
 

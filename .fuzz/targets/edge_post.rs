@@ -31,5 +31,7 @@ fuzz_target!(|input: &[u8]| {
         }
         None => EDGE.body(input),
     };
-    made.into_iter().for_each(check);
+    for event in made {
+        check(event);
+    }
 });

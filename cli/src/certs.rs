@@ -88,12 +88,14 @@ pub(crate) fn run(options: &CertsOptions) -> anyhow::Result<()> {
 
 /// Returns the CA, its certificate in PEM, and if it was created now.
 fn ca(folder: &Path, now: OffsetDateTime) -> anyhow::Result<(Issuer<'static, KeyPair>, String, bool)> {
-    let (certificate, key) = (folder.join(CA_FILE), folder.join(CA_KEY_FILE));
+    let certificate = folder.join(CA_FILE);
+    let key = folder.join(CA_KEY_FILE);
     if certificate.exists() || key.exists() {
         let read = |file: &Path| {
             std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
         };
-        let (certificate, key) = (read(&certificate)?, read(&key)?);
+        let certificate = read(&certificate)?;
+        let key = read(&key)?;
         let key = KeyPair::from_pem(&key).context("ca.key is not a private key")?;
         let issuer = Issuer::from_ca_cert_pem(&certificate, key).context("ca.crt is not a CA certificate")?;
         return Ok((issuer, certificate, false));

@@ -149,7 +149,8 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<CommandLine, clap::Error> 
     };
     let mut matches = parse(&command)?;
     if let Some((name, path)) = config_file(&matches) {
-        let (name, path) = (name.to_owned(), path.to_owned());
+        let name = name.to_owned();
+        let path = path.to_owned();
         command = with_config_file(command, &name, &path)?;
         matches = parse(&command)?;
     }
@@ -163,15 +164,21 @@ pub(crate) fn command() -> clap::Command {
         arg.env(variable)
     };
     let is_server = |command: &clap::Command| SERVER_COMMANDS.contains(&command.get_name());
-    let command = CommandLine::command().mut_subcommands(|command| match is_server(&command) {
-        true => command.after_long_help(VALUE_SYNTAX).mut_args(with_variable),
-        false => command,
+    let command = CommandLine::command().mut_subcommands(|command| {
+        if is_server(&command) {
+            command.after_long_help(VALUE_SYNTAX).mut_args(with_variable)
+        } else {
+            command
+        }
     });
     let keys = node_keys(&command);
     let is_setting = |arg: &Arg| keys.contains(arg.get_id().as_str()) || arg.get_id() == "config";
-    command.mut_subcommands(|command| match STORE_COMMANDS.contains(&command.get_name()) {
-        true => command.mut_args(|arg| if is_setting(&arg) { with_variable(arg) } else { arg }),
-        false => command,
+    command.mut_subcommands(|command| {
+        if STORE_COMMANDS.contains(&command.get_name()) {
+            command.mut_args(|arg| if is_setting(&arg) { with_variable(arg) } else { arg })
+        } else {
+            command
+        }
     })
 }
 
@@ -185,7 +192,8 @@ fn with_trimmed_environment(
     arguments: &[OsString],
     variable: impl Fn(&str) -> Option<String>,
 ) -> Vec<OsString> {
-    let (mut named, mut at) = (command, 1);
+    let mut named = command;
+    let mut at = 1;
     while let Some(name) = arguments.get(at).and_then(|name| name.to_str())
         && let Some(subcommand) = named.find_subcommand(name)
     {

@@ -56,9 +56,10 @@ pub(crate) struct ConsumeOptions {
 /// Parses the name of a topic, which is a part of the name of a file.
 fn topic(text: &str) -> Result<String, String> {
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    match (1..=249).contains(&text.len()) && text.bytes().all(is_valid) {
-        true => Ok(text.to_owned()),
-        false => Err("a topic has 1 to 249 letters, digits and . _ -".to_owned()),
+    if (1..=249).contains(&text.len()) && text.bytes().all(is_valid) {
+        Ok(text.to_owned())
+    } else {
+        Err("a topic has 1 to 249 letters, digits and . _ -".to_owned())
     }
 }
 

@@ -177,7 +177,9 @@ fn print(options: &EventsOptions, reply: &v1::EventsReply) -> anyhow::Result<()>
     } else {
         let columns = ["time", "kind", "url", "visitor", "fields", "state"];
         let mut grid = Grid::new(columns.map(|name| (name.to_owned(), Align::Left)).to_vec());
-        reply.events.iter().for_each(|event| grid.push(options.cells(event, reply).into()));
+        for event in reply.events.iter() {
+            grid.push(options.cells(event, reply).into());
+        }
         output::print(&grid.draw(output::terminal_width()))?;
     }
     let count = match reply.events.len() {

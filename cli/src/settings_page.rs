@@ -155,7 +155,8 @@ fn page() -> String {
 
 #[test]
 fn the_page_of_settings_matches_the_command_line() {
-    let (path, expected) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/settings.md"), page());
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/settings.md");
+    let expected = page();
     if std::env::var_os("TIDEMARK_WRITE").is_some() {
         std::fs::write(&path, &expected).unwrap();
         return;

@@ -17,7 +17,8 @@ const INTERRUPTED: i32 = 130;
 /// If the system does not allow signal handlers.
 pub(crate) fn on_signal() -> anyhow::Result<CancellationToken> {
     let catch = |kind| signal(kind).context("cannot catch signals");
-    let (mut terminate, mut interrupt) = (catch(SignalKind::terminate())?, catch(SignalKind::interrupt())?);
+    let mut terminate = catch(SignalKind::terminate())?;
+    let mut interrupt = catch(SignalKind::interrupt())?;
     let shutdown = CancellationToken::new();
     let token = shutdown.clone();
     tokio::spawn(async move {

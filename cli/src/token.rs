@@ -85,7 +85,8 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
 
 fn make(options: &MakeTokenOptions) -> anyhow::Result<()> {
     check_scopes(&options.site, &options.scope)?;
-    let (token, now) = (Token::of(&random::bytes::<RANDOM_BYTES>()?), SystemClock.now());
+    let token = Token::of(&random::bytes::<RANDOM_BYTES>()?);
+    let now = SystemClock.now();
     let entry = TokenEntry {
         id: token.id().clone(),
         name: options.name.clone(),
@@ -119,7 +120,8 @@ fn check_scopes(sites: &[String], scopes: &[Scope]) -> Result<(), UsageError> {
 }
 
 fn list(options: &TokenFileOptions) -> anyhow::Result<()> {
-    let (file, now) = (TokenFile::read(&options.tokens)?, SystemClock.now());
+    let file = TokenFile::read(&options.tokens)?;
+    let now = SystemClock.now();
     let columns = ["id", "name", "sites", "scopes", "made", "state"];
     let mut grid = Grid::new(columns.map(|name| (name.to_owned(), Align::Left)).to_vec());
     for entry in &file.tokens {
@@ -148,7 +150,8 @@ fn state(entry: &TokenEntry, now: EventTime) -> String {
 }
 
 fn revoke(options: &RevokeTokenOptions) -> anyhow::Result<()> {
-    let (file, now) = (&options.file.tokens, SystemClock.now());
+    let file = &options.file.tokens;
+    let now = SystemClock.now();
     TokenFile::change(file, |tokens| tokens.revoke(file, &options.id, now))?;
     Ok(output::print(&format!("revoked {}: running members refuse it within two seconds\n", options.id))?)
 }

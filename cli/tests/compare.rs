@@ -89,7 +89,9 @@ fn an_export_is_explained_and_a_limit_sets_the_exit_code() {
 #[test]
 fn two_clusters_are_compared_by_rows_and_events() {
     let [ours, theirs] = [Node::start(&OLD), Node::start(&OLD)];
-    [&ours, &theirs].iter().for_each(|node| node.send(&traffic()));
+    for node in [&ours, &theirs].iter() {
+        node.send(&traffic());
+    }
     let other = format!("http://{}", theirs.coordinator);
     let days = ["--with", &other, "--from", "2026-12-08", "--to", "2026-12-09", "--json"];
     let compare = || {
@@ -130,7 +132,8 @@ impl FakeApi {
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
                 let mut reader = BufReader::new(stream);
-                let (mut head, mut len) = (String::new(), 0);
+                let mut head = String::new();
+                let mut len = 0;
                 while !head.ends_with("\r\n\r\n") && reader.read_line(&mut head).is_ok_and(|read| read > 0) {
                     let line = head.lines().last().unwrap_or_default().to_lowercase();
                     if let Some(text) = line.strip_prefix("content-length: ") {

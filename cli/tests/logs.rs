@@ -128,7 +128,8 @@ fn a_page_with_its_files_is_one_view_and_two_spellings_of_a_page_are_one() {
 
 #[test]
 fn a_line_counts_once_however_often_its_log_is_imported() {
-    let (node, folder) = (Node::start(&OLD), tempfile::tempdir().unwrap());
+    let node = Node::start(&OLD);
+    let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &[u8]| {
         let path = folder.path().join(name);
         fs::write(&path, text).unwrap();
@@ -158,7 +159,8 @@ fn a_line_counts_once_however_often_its_log_is_imported() {
     let fields = [(" - - [", "|-|-|["), ("] \"GET", "]|\"GET"), ("\" 200 512 \"-\" ", "\"|200|512|\"-\"|")];
     let piped = fields.iter().fold(combined(3, "", ""), |text, (space, bar)| text.replace(space, bar));
     let own = file("own.log", piped.as_bytes());
-    let (path, to) = (own.to_str().unwrap(), node.address.as_str());
+    let path = own.to_str().unwrap();
+    let to = node.address.as_str();
     let import = ["import", path, "--site", "own.example", "--to", to];
     assert_eq!(run(&import).status.code(), Some(1));
     let format = r#"%h|%l|%u|%t|"%r"|%>s|%b|"%{Referer}i"|"%{User-agent}i""#;

@@ -95,7 +95,9 @@ fn a_node_that_is_drained_stops_and_ends_with_0() {
 fn a_member_with_another_number_of_shards_is_refused_and_both_log_it() {
     let store = tempfile::tempdir().unwrap();
     let folder = |name: &str| store.path().join(name).to_str().unwrap().to_owned();
-    let (shared, first, second) = (folder("history"), folder("a"), folder("b"));
+    let shared = folder("history");
+    let first = folder("a");
+    let second = folder("b");
     let (mut server, node, _) =
         single(&["--id", "a", "--shards", "16", "--store", &shared, "--data", &first]);
     let seed = node.trim_start_matches("http://");

@@ -80,7 +80,8 @@ fn the_example_file_starts_an_edge() {
     // A new edge needs a node to learn the cluster's settings.
     let mut node = Server::start(tidemark(&["node", "--listen", "127.0.0.1:0"]));
     let to = format!("http://{}", node.value(STARTED, "address"));
-    let (config, spool) = (example("edge.toml"), tempfile::tempdir().unwrap());
+    let config = example("edge.toml");
+    let spool = tempfile::tempdir().unwrap();
     let mut command = tidemark(&["edge", "--config", &config, "--listen", "127.0.0.1:0", "--to", &to]);
     command.env("TIDEMARK_SPOOL", spool.path());
     let mut server = Server::start(command);

@@ -114,9 +114,10 @@ fn show(answer: &v1::Answer) {
         println!("{}", texts.join("  "));
     }
     let facts = answer.facts.clone().unwrap_or_default();
-    match facts.complete {
-        true => println!("complete"),
-        false => println!("PARTIAL: {} of {} shards answered", facts.shards_answered, facts.shards_asked),
+    if facts.complete {
+        println!("complete")
+    } else {
+        println!("PARTIAL: {} of {} shards answered", facts.shards_answered, facts.shards_asked)
     }
 }
 

@@ -121,7 +121,8 @@ impl Batcher {
         if self.waiting.is_empty() {
             return Ok(None);
         }
-        let (events, now) = (std::mem::take(&mut self.waiting), self.clock.now());
+        let events = std::mem::take(&mut self.waiting);
+        let now = self.clock.now();
         match self.producer.send_within(events, now, self.config.wait).await {
             Ok(ticket) => {
                 self.due = None;
@@ -151,10 +152,12 @@ impl Batcher {
     /// If there is no room for the batch in time. The error has its events. The producer is closed too.
     pub async fn close(mut self, within: Duration) -> Result<Totals, (SendError, Totals)> {
         let started = Instant::now();
-        let (now, events) = (self.clock.now(), std::mem::take(&mut self.waiting));
-        let sent = match events.is_empty() {
-            true => Ok(()),
-            false => self.producer.send_within(events, now, within).await.map(drop),
+        let now = self.clock.now();
+        let events = std::mem::take(&mut self.waiting);
+        let sent = if events.is_empty() {
+            Ok(())
+        } else {
+            self.producer.send_within(events, now, within).await.map(drop)
         };
         let totals = self.producer.close(within.saturating_sub(started.elapsed())).await;
         sent.map(|()| totals.clone()).map_err(|error| (error, totals))

@@ -196,8 +196,12 @@ impl DeliveryTask {
                 return;
             }
             let mut outgoing = BTreeMap::new();
-            actions.into_iter().for_each(|action| self.run_action(action, &mut outgoing));
-            outgoing.into_iter().for_each(|(address, blocks)| self.send(&address, blocks));
+            for action in actions {
+                self.run_action(action, &mut outgoing);
+            }
+            for (address, blocks) in outgoing {
+                self.send(&address, blocks);
+            }
         }
     }
 
@@ -235,7 +239,8 @@ impl DeliveryTask {
         if !self.streams.contains_key(address) {
             self.last_stream += 1;
             let StreamConfig { links, capacity, timeout } = &self.stream_config;
-            let (link, events) = (links.to(address), self.events.0.clone());
+            let link = links.to(address);
+            let events = self.events.0.clone();
             let stream =
                 BlockStream::open(link, Arc::clone(address), self.last_stream, *capacity, *timeout, events);
             self.streams.insert(Arc::clone(address), stream);
@@ -270,7 +275,8 @@ impl DeliveryTask {
     /// Closes the scheduler at the deadline. Returns `true` once everything is finished and reported.
     async fn try_close(&mut self) -> bool {
         let Some((deadline, _)) = &self.closing else { return false };
-        let (now, is_empty) = (Instant::now(), self.scheduler.is_empty());
+        let now = Instant::now();
+        let is_empty = self.scheduler.is_empty();
         if !is_empty && now >= *deadline && !self.scheduler.is_closing() {
             self.scheduler.close(now);
             self.run_actions();

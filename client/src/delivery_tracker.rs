@@ -188,7 +188,8 @@ impl DeliveryTracker {
                 }
             }
             BlockOutcome::Undelivered(error) => {
-                let (shard, events) = (Some(key.shard), u64::from(events));
+                let shard = Some(key.shard);
+                let events = u64::from(events);
                 outcome.undelivered.push(Undelivered { shard, events, why: error.clone() });
             }
         }

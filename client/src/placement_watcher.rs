@@ -59,7 +59,8 @@ impl PlacementWatcher {
     /// Keeps `routes` up to date until it has no receivers.
     pub(crate) async fn run(self, ours: ShardCount, routes: watch::Sender<Arc<Routes>>) {
         let mut random = StdRng::seed_from_u64(self.seed);
-        let (mut turn, mut failures) = (0, 0_u32);
+        let mut turn = 0;
+        let mut failures = 0_u32;
         loop {
             let address = self.next_node(&routes.borrow(), turn);
             if let Some(address) = address {

@@ -118,9 +118,14 @@ impl Producer {
         );
         let signals = ProducerSignals::default();
         signals.reserved.store(u64::MAX, Ordering::Release);
-        let (mut id, mut next_seq, mut recovery, mut spool) = (id, 0, SpoolRecovery::default(), None);
+        let mut id = id;
+        let mut next_seq = 0;
+        let mut recovery = SpoolRecovery::default();
+        let mut spool = None;
         if let Some(opened) = opened {
-            opened.blocks.into_iter().for_each(|(key, events)| scheduler.add_from_disk(key, events));
+            for (key, events) in opened.blocks {
+                scheduler.add_from_disk(key, events);
+            }
             signals.reserved.store(opened.reserved, Ordering::Release);
             (id, next_seq, recovery) = (opened.producer, opened.next_seq, opened.recovery);
             spool = Some(opened.spool);
@@ -190,9 +195,10 @@ impl Producer {
             return Err(self.full(events, Duration::ZERO));
         }
         let sealed = self.seal(events, sealed_at)?;
-        match self.has_room(load, sealed.blocks.len(), sealed.bytes) {
-            true => self.deliver(sealed),
-            false => Err(self.full(sealed.events, Duration::ZERO)),
+        if self.has_room(load, sealed.blocks.len(), sealed.bytes) {
+            self.deliver(sealed)
+        } else {
+            Err(self.full(sealed.events, Duration::ZERO))
         }
     }
 
@@ -208,7 +214,8 @@ impl Producer {
     ) -> Result<Ticket, SendError> {
         self.update_totals();
         let sealed = self.seal(events, sealed_at)?;
-        let (blocks, bytes) = (sealed.blocks.len(), sealed.bytes);
+        let blocks = sealed.blocks.len();
+        let bytes = sealed.bytes;
         let mut load = self.load.subscribe();
         if !self.has_room(*load.borrow_and_update(), blocks, bytes) {
             self.signals.room_wanted.notify_one();
@@ -355,7 +362,8 @@ impl Producer {
 
     fn deliver(&mut self, sealed: SealedBatch) -> Result<Ticket, SendError> {
         let SealedBatch { events, blocks, bytes, mut outcome, too_large } = sealed;
-        let (batch, count) = (self.next_batch, blocks.len());
+        let batch = self.next_batch;
+        let count = blocks.len();
         if !self.check_reservation(&blocks) {
             return Err(SendError::Numbers { events });
         }
@@ -378,7 +386,9 @@ impl Producer {
         for (reason, events) in rejected {
             *self.totals.rejected.entry(reason).or_default() += events;
         }
-        too_large.into_iter().for_each(|block| self.count_undelivered(block.events, block.why));
+        for block in too_large {
+            self.count_undelivered(block.events, block.why);
+        }
         Ok(ticket)
     }
 

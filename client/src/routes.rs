@@ -69,13 +69,23 @@ impl Routes {
                 let settled = (owners.settled as usize).min(owners.writers.len());
                 let (settled, joining) = owners.writers.split_at(settled);
                 let real = |node: &u32| (*node as usize) < nodes;
-                settled.iter().copied().filter(|node| real(node) && !is_suspect(*node)).for_each(&mut add);
-                settled.iter().copied().filter(real).for_each(&mut add);
-                joining.iter().copied().filter(real).for_each(&mut add);
+                for node in settled.iter().copied().filter(|node| real(node) && !is_suspect(*node)) {
+                    add(node);
+                }
+                for node in settled.iter().copied().filter(real) {
+                    add(node);
+                }
+                for node in joining.iter().copied().filter(real) {
+                    add(node);
+                }
             }
             // The first of the other nodes depends on the shard, which spreads the load of shards without a reachable owner.
-            (0..nodes).for_each(|at| add(((at + shard.index()) % nodes) as u32));
-            (nodes..addresses.len()).for_each(|at| add(at as u32));
+            for at in 0..nodes {
+                add(((at + shard.index()) % nodes) as u32);
+            }
+            for at in nodes..addresses.len() {
+                add(at as u32);
+            }
             order
         });
         let orders = orders.collect();

@@ -33,7 +33,9 @@ pub(crate) fn seal(
     rules: &SplitRules<'_>,
 ) -> Result<SealedBatch, SendError> {
     // Events with ids would give their block another identity. The spool needs the producer's own sequence numbers.
-    events.iter_mut().for_each(|event| event.id.clear());
+    for event in events.iter_mut() {
+        event.id.clear();
+    }
     let batch =
         v1::EventBatch { producer: producer.to_wire(), seq: 0, sealed_at_ms: sealed_at.as_unix_ms(), events };
     let split = match split(&batch, rules, sealed_at) {
@@ -50,10 +52,11 @@ pub(crate) fn seal(
     sealed.blocks.retain(|block| {
         let bytes = block.columns.len();
         let fits = bytes + BLOCK_OVERHEAD_BYTES <= MAX_BATCH_BYTES;
-        match fits {
-            true => sealed.bytes += bytes,
+        if fits {
+            sealed.bytes += bytes;
+        } else {
             // A node could close the stream because of it, which would fail other blocks too.
-            false => sealed.too_large.push(too_large(block)),
+            sealed.too_large.push(too_large(block))
         }
         fits
     });

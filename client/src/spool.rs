@@ -92,7 +92,8 @@ impl Spool {
         let sequence = SequenceFile::read(&dir)?;
         let producer = sequence.map_or(id, |sequence| sequence.producer);
         let mut recovery = SpoolRecovery { damaged: recovered.damaged, ..SpoolRecovery::default() };
-        let (mut blocks, mut next_seq) = (Vec::new(), sequence.map_or(0, |sequence| sequence.reserved));
+        let mut blocks = Vec::new();
+        let mut next_seq = sequence.map_or(0, |sequence| sequence.reserved);
         let mut entries: Vec<Entry> = shards.shards().flat_map(|shard| journal.blocks(shard)).collect();
         // Blocks are sent in the order in which they were written.
         entries.sort_unstable_by_key(Entry::place);

@@ -230,7 +230,9 @@ impl Subscription {
                 question
                     .change(change.clone())
                     .map_err(|error| StreamError::ChangeMismatch { question: number, error })?;
-                let (added, changed, gone) = (change.added.len(), change.changed.len(), change.gone.len());
+                let added = change.added.len();
+                let changed = change.changed.len();
+                let gone = change.gone.len();
                 self.last_change = Some(change);
                 SubscriptionEvent::Answer { question: number, is_change: true, added, changed, gone }
             }

@@ -192,7 +192,8 @@ async fn a_caller_waits_for_its_timeout_and_gets_its_events_back() {
     let config = ProducerConfig { max_in_flight: 2, retry_for: WAIT_TIMEOUT, ..config() };
     let mut producer = connect(&cluster, config).await;
     cluster.set("a:1", NodeBehavior::Down);
-    let (_a, _b) = (producer.try_send(events_of(0, 1), NOW), producer.try_send(events_of(0, 1), NOW));
+    let _a = producer.try_send(events_of(0, 1), NOW);
+    let _b = producer.try_send(events_of(0, 1), NOW);
     let started = Instant::now();
     let Err(SendError::Full { events: back, blocks: 2, .. }) = producer.try_send(events_of(0, 9), NOW) else {
         panic!("there is room?")
@@ -282,7 +283,9 @@ async fn configured_nodes_are_replaced_by_those_of_the_placement() {
     cluster.set("a:1", NodeBehavior::Down);
     // The watcher learns of the change from the other node.
     let mut without_a = placement(&["b:1"]);
-    without_a.owners.iter_mut().for_each(|owners| owners.writers = vec![0]);
+    for owners in without_a.owners.iter_mut() {
+        owners.writers = vec![0];
+    }
     cluster.place(without_a);
     producer.send(events(100), NOW).await.unwrap();
     let totals = producer.finish().await.unwrap();

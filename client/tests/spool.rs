@@ -143,7 +143,9 @@ async fn a_full_spool_keeps_the_oldest_blocks_and_callers_get_an_error() {
     // Sends batches of about 20 KB, each for one shard, until one is refused.
     let batch = || {
         let mut batch = events_of(0, 1_000);
-        (0..).zip(&mut batch).for_each(|(n, event)| event.visitor_hash = u64::MAX - n);
+        for (n, event) in (0..).zip(&mut batch) {
+            event.visitor_hash = u64::MAX - n;
+        }
         batch
     };
     let mut taken = 0;
@@ -166,7 +168,8 @@ async fn a_full_spool_keeps_the_oldest_blocks_and_callers_get_an_error() {
     // The oldest blocks are on disk. Those in memory are given up, because there is no room for them on disk.
     let totals = producer.close(Duration::ZERO).await;
     assert_sum(&totals);
-    let (kept, lost) = ((totals.spooled / 1_000) as usize, (totals.given_up / 1_000) as usize);
+    let kept = (totals.spooled / 1_000) as usize;
+    let lost = (totals.given_up / 1_000) as usize;
     assert_eq!((kept + lost, lost), (taken, 8), "{totals:?}");
     for (at, ticket) in tickets.into_iter().enumerate() {
         let outcome = ticket.await;

@@ -58,10 +58,7 @@ impl Analytics for Coordinator {
         let script = self.scripts.lock().unwrap().pop_front();
         let Script { updates, stays_open } = script.ok_or_else(|| Status::unavailable("no more scripts"))?;
         let updates = stream::iter(updates);
-        Ok(Response::new(match stays_open {
-            true => updates.chain(stream::pending()).boxed(),
-            false => updates.boxed(),
-        }))
+        Ok(Response::new(if stays_open { updates.chain(stream::pending()).boxed() } else { updates.boxed() }))
     }
 
     async fn query(&self, _: Request<v1::Query>) -> Result<Response<v1::Answer>, Status> {

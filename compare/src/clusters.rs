@@ -191,9 +191,10 @@ impl ClusterComparison {
     ) -> Result<(), ClustersError<C::Error>> {
         let mut tables = Vec::new();
         for (cluster, is_old) in sides {
-            let table = match is_old {
-                true => read_page(cluster, query.clone()).await,
-                false => read_table(cluster, query.clone(), MAX_ROWS).await,
+            let table = if is_old {
+                read_page(cluster, query.clone()).await
+            } else {
+                read_table(cluster, query.clone(), MAX_ROWS).await
             };
             match table {
                 Ok(table) if !is_old || !is_cut(&table) => tables.push(table),
@@ -254,7 +255,9 @@ impl ClusterComparison {
 /// Reports if an older version has cut a table. It returns at most [`MAX_LIMIT`] rows per time step, and does not say that there are more.
 fn is_cut(table: &Table) -> bool {
     let mut steps: BTreeMap<&str, usize> = BTreeMap::new();
-    table.rows.iter().for_each(|row| *steps.entry(text(row, 0)).or_default() += 1);
+    for row in table.rows.iter() {
+        *steps.entry(text(row, 0)).or_default() += 1;
+    }
     steps.values().any(|&rows| rows >= MAX_LIMIT)
 }
 
@@ -268,7 +271,8 @@ fn is_equal(ours: &Option<Kind>, theirs: &Option<Kind>) -> bool {
     match (ours, theirs) {
         (Some(Kind::Integer(ours)), Some(Kind::Integer(theirs))) => ours == theirs,
         _ => {
-            let (ours, theirs) = (number(ours), number(theirs));
+            let ours = number(ours);
+            let theirs = number(theirs);
             (ours - theirs).abs() <= ours.abs().max(theirs.abs()) * ROUNDING
         }
     }
@@ -303,11 +307,13 @@ impl Range {
         let time = |text: &str, default: &str| {
             EventTime::parse_in(if text.is_empty() { default } else { text }, now, &calendar)
         };
-        let (from, to) = (time(&request.from, "-1d")?, time(&request.to, "now")?.min(now));
+        let from = time(&request.from, "-1d")?;
+        let to = time(&request.to, "now")?.min(now);
         let is_long = to.as_unix_ms() - from.as_unix_ms() > MAX_FINE_MS;
         let step = if is_long { Granularity::Day } else { Granularity::FiveMinutes };
         let start = |time| calendar.step_start(step, BucketStart::containing(time)).time();
-        let (from, to) = (start(from), start(to));
+        let from = start(from);
+        let to = start(to);
         if from >= to {
             return Err(ClustersError::Empty);
         }
@@ -352,8 +358,10 @@ impl Common {
             });
             stored.collect::<BTreeSet<String>>()
         };
-        let (our_dimensions, their_dimensions) = (dimensions(ours), dimensions(theirs));
-        let (our_measures, their_measures) = (measures(ours), measures(theirs));
+        let our_dimensions = dimensions(ours);
+        let their_dimensions = dimensions(theirs);
+        let our_measures = measures(ours);
+        let their_measures = measures(theirs);
         let one_sided = our_dimensions.symmetric_difference(&their_dimensions);
         let one_sided = one_sided.chain(our_measures.symmetric_difference(&their_measures));
         Self {

@@ -180,7 +180,9 @@ impl Joined {
         let urls: HashSet<&str> = numbers.rows.iter().map(|row| row.url.as_str()).collect();
         let spelling = Spelling::of(&numbers.site, urls.iter().copied());
         let mut rows: BTreeMap<(Option<Date>, PageKey), (PageDay, u64)> = BTreeMap::new();
-        let (mut most, mut respelled, mut left_out) = (BTreeMap::new(), 0, BTreeSet::new());
+        let mut most = BTreeMap::new();
+        let mut respelled = 0;
+        let mut left_out = BTreeSet::new();
         for row in &numbers.rows {
             // Earlier releases stored some pages under other names.
             let key = PageKey::of(&spelling.url(&row.url).unwrap_or_else(|| row.url.clone()));
@@ -235,16 +237,15 @@ impl Joined {
 
 /// Compares the site's days with those of the export's time zone.
 fn time_zone(numbers: &Numbers) -> Cause {
-    let (local, exported) = (&numbers.site_days, &numbers.days);
+    let local = &numbers.site_days;
+    let exported = &numbers.days;
     let is_same = numbers.timezone == numbers.site_timezone;
     let of = |days: &Days, day: &Date| days.get(day).copied().unwrap_or(0);
     let days: BTreeSet<&Date> =
         if is_same { BTreeSet::new() } else { local.keys().chain(exported.keys()).collect() };
     let differences = || days.iter().map(|day| signed(of(local, day)) - signed(of(exported, day)));
-    let (more, less): (i64, i64) = (
-        differences().filter(|difference| *difference > 0).sum(),
-        -differences().filter(|difference| *difference < 0).sum::<i64>(),
-    );
+    let more: i64 = differences().filter(|difference| *difference > 0).sum();
+    let less: i64 = -differences().filter(|difference| *difference < 0).sum::<i64>();
     Cause { kind: CauseKind::TimeZone, views: more - less, counted: Some(more.max(less).unsigned_abs()) }
 }
 

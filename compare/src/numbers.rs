@@ -211,10 +211,8 @@ impl Numbers {
         let (Some(first), Some(last)) = (local.first_day(), local.last_day()) else {
             return Err(NumbersError::NoViews { from, to });
         };
-        let range = match export.is_daily() {
-            true => local.whole_days((first, last), request, from),
-            false => (from, to),
-        };
+        let range =
+            if export.is_daily() { local.whole_days((first, last), request, from) } else { (from, to) };
         let theirs = exported_days(export, range);
         let other = match &request.timezone {
             Some(zone) if *zone == local.timezone => None,
@@ -365,9 +363,10 @@ impl<C: Coordinator> Reader<'_, C> {
             }],
             ..self.query(range, zone, granularity, &["requests"], &["url"])
         };
-        let bots = match self.request.lacks_bots {
-            true => Table { complete: true, ..Table::default() },
-            false => self.read(bots).await?,
+        let bots = if self.request.lacks_bots {
+            Table { complete: true, ..Table::default() }
+        } else {
+            self.read(bots).await?
         };
         let mut rows: BTreeMap<(Option<Date>, String), NumbersRow> = BTreeMap::new();
         let mut add = |row: &v1::Row, add: &dyn Fn(&mut NumbersRow)| {
@@ -379,7 +378,9 @@ impl<C: Coordinator> Reader<'_, C> {
         for row in &views.rows {
             add(row, &|of| (of.views, of.visitors) = (count(row, at + 1), count(row, at + 2)));
         }
-        bots.rows.iter().for_each(|row| add(row, &|of| of.bots = count(row, at + 1)));
+        for row in bots.rows.iter() {
+            add(row, &|of| of.bots = count(row, at + 1));
+        }
         Ok((rows.into_values().collect(), views.facts.rejected, views.complete && bots.complete))
     }
 

@@ -67,10 +67,12 @@ impl<'a> Spelling<'a> {
     pub(crate) fn path<'p>(&self, page: &'p str) -> &'p str {
         let address = page.split_once("://").map_or(page, |(_, rest)| rest);
         let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
-        match canonical::is_host_of(host, self.site) {
-            true if path.is_empty() => "/",
-            true => path,
-            false => page,
+        if !canonical::is_host_of(host, self.site) {
+            page
+        } else if path.is_empty() {
+            "/"
+        } else {
+            path
         }
     }
 

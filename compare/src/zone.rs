@@ -71,7 +71,8 @@ fn days_of(hours: &Hours, offset: i64) -> Days {
 fn misfit(theirs: &Days, ours: &Days) -> f64 {
     let of = |days: &Days, day| days.get(day).copied().unwrap_or(0) as f64;
     let total = |days: &Days| theirs.keys().map(|day| of(days, day)).sum::<f64>().max(1.0);
-    let (all_theirs, all_ours) = (total(theirs), total(ours));
+    let all_theirs = total(theirs);
+    let all_ours = total(ours);
     theirs.keys().map(|day| (of(theirs, day) / all_theirs - of(ours, day) / all_ours).abs()).sum()
 }
 

@@ -82,12 +82,11 @@ impl EventFeed {
     /// If the feed has ended.
     pub(crate) async fn next(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
         loop {
-            let mut reply = match self.needs_search {
-                true => self.search().await?,
-                false => {
-                    self.wait().await?;
-                    self.arrivals().await
-                }
+            let mut reply = if self.needs_search {
+                self.search().await?
+            } else {
+                self.wait().await?;
+                self.arrivals().await
             };
             reply.events.retain(|event| place_of(event).is_some_and(|place| self.sent.insert(place)));
             while self.sent.len() > MAX_SENT {
@@ -103,19 +102,14 @@ impl EventFeed {
     }
 
     async fn wait(&mut self) -> Result<(), SubscriptionError> {
-        match Instant::now() < self.settles_until {
-            true => {
-                if let Ok(changed) = timeout(MIN_PAUSE, self.changes.changed()).await {
-                    changed?;
-                    self.settles_until = Instant::now() + SETTLE;
-                }
+        if Instant::now() < self.settles_until {
+            if let Ok(changed) = timeout(MIN_PAUSE, self.changes.changed()).await {
+                changed?;
+                self.settles_until = Instant::now() + SETTLE;
             }
-            false => {
-                if let Ok(changed) = timeout_at(self.replied + HEARTBEAT, self.changes.changed()).await {
-                    changed?;
-                    self.settles_until = Instant::now() + SETTLE;
-                }
-            }
+        } else if let Ok(changed) = timeout_at(self.replied + HEARTBEAT, self.changes.changed()).await {
+            changed?;
+            self.settles_until = Instant::now() + SETTLE;
         }
         sleep_until(self.called + MIN_PAUSE).await;
         self.called = Instant::now();
@@ -155,7 +149,8 @@ impl EventFeed {
     /// Returns the events that arrived since the last call.
     async fn arrivals(&mut self) -> v1::EventsReply {
         let mut newest = NewestEvents::new(self.checked.search.limit);
-        let (mut left_out, mut found) = (0, 0);
+        let mut left_out = 0;
+        let mut found = 0;
         for (_, reply) in self.call().await {
             let Ok(reply) = reply else {
                 self.needs_search = true;

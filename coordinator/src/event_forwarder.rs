@@ -165,7 +165,8 @@ impl EventForwarder {
             events,
         };
         let first = self.next_node.fetch_add(1, Ordering::Relaxed);
-        let (mut last, mut may_be_counted) = (None, false);
+        let mut last = None;
+        let mut may_be_counted = false;
         loop {
             let nodes = nodes_in_order(self.peers.plan().view(), first);
             let error = match self.send_to_each(&nodes, &batch, deadline, &mut may_be_counted).await {

@@ -247,7 +247,8 @@ impl EventBody {
     /// Removes the events of sites that the caller may not send to.
     pub(crate) fn retain_allowed(&mut self, may_send: impl Fn(&[u8]) -> bool) {
         let mut indexes = self.indexes.iter().copied();
-        let (mut kept, mut others) = (Vec::with_capacity(self.events.len()), Vec::new());
+        let mut kept = Vec::with_capacity(self.events.len());
+        let mut others = Vec::new();
         let refused = &mut self.not_allowed_events;
         self.events.retain(|event| {
             let may = may_send(&event.site);

@@ -187,8 +187,8 @@ impl FlowPoller {
         let deadline = Deadline::after(STATUS_TIMEOUT);
         let nodes: Vec<Peer> = view.nodes().map(Peer::of).collect();
         let calls = nodes.iter().map(|node| {
-            let (client, request) =
-                (self.peers.cluster(&node.address), deadline.request(v1::StatusRequest {}));
+            let client = self.peers.cluster(&node.address);
+            let request = deadline.request(v1::StatusRequest {});
             async move { Ok(client?.status(request).await?.into_inner()) }
         });
         let replies = call_all(calls, deadline, |_| false).await;
@@ -214,7 +214,8 @@ impl FlowFeed {
     /// # Errors
     /// If the coordinator stops.
     pub(crate) async fn next(&mut self) -> Result<Arc<v1::Flow>, FlowError> {
-        let (last, due) = (&self.last, self.due);
+        let last = &self.last;
+        let due = self.due;
         let is_new = |report: &LatestFlow| match (report, last) {
             (Some(report), Some(last)) => !Arc::ptr_eq(report, last),
             (report, _) => report.is_some(),

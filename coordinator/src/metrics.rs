@@ -142,13 +142,21 @@ impl CoordinatorMetrics {
             alert_messages: Family::default(),
         };
         metrics.register(registry.sub_registry_with_prefix("tidemark"));
-        QueryOutcome::ALL.iter().for_each(|outcome| _ = metrics.queries.get_or_create(&outcome.label()));
-        [true, false].iter().for_each(|&changed| metrics.count_subscription_answers(changed, 0));
-        DeliveryOutcome::ALL
-            .iter()
-            .for_each(|outcome| _ = metrics.alert_messages.get_or_create(&outcome.label()));
-        PostOutcome::ALL.iter().for_each(|&outcome| metrics.count_posts(outcome, 0));
-        Reason::ALL.iter().for_each(|&reason| metrics.rejected(reason, 0));
+        for outcome in QueryOutcome::ALL.iter() {
+            let _ = metrics.queries.get_or_create(&outcome.label());
+        }
+        for &changed in [true, false].iter() {
+            metrics.count_subscription_answers(changed, 0);
+        }
+        for outcome in DeliveryOutcome::ALL.iter() {
+            let _ = metrics.alert_messages.get_or_create(&outcome.label());
+        }
+        for &outcome in PostOutcome::ALL.iter() {
+            metrics.count_posts(outcome, 0);
+        }
+        for &reason in Reason::ALL.iter() {
+            metrics.rejected(reason, 0);
+        }
         metrics
     }
 

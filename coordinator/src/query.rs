@@ -225,7 +225,8 @@ impl QueryService {
         permits: Option<(OwnedSemaphorePermit, QuotaPermit)>,
     ) -> Result<v1::Answer, AnswerError> {
         self.metrics.shards_missing(collected.missing.len());
-        let (plan, clock) = (self.peers.plan(), Arc::clone(&self.clock));
+        let plan = self.peers.plan();
+        let clock = Arc::clone(&self.clock);
         let merging = work::run_sized(collected.bytes(), move || {
             // Held until the work is done, even if the caller has disconnected.
             let _permits = permits;

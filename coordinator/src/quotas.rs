@@ -75,7 +75,8 @@ impl QuotaTracker {
         SCAN.check(&self.rows, times, site, now)?;
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let of_site = running.entry(site.to_owned()).or_default();
-        let (limit, used) = (u64::from(self.queries) * u64::from(times.get()), u64::from(*of_site));
+        let limit = u64::from(self.queries) * u64::from(times.get());
+        let used = u64::from(*of_site);
         if self.queries > 0 && used >= limit {
             return Err(QUERIES.over(site, limit, used, RETRY));
         }

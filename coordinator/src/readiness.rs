@@ -86,7 +86,8 @@ impl Readiness {
         let nodes: Vec<Peer> = plan.view().nodes().map(Peer::of).collect();
         let probes = nodes.iter().map(|node| probe_node(&self.peers, node));
         let replies = call_all(probes, Deadline::after(PROBE_TIMEOUT), |_| false).await;
-        let (mut reachable, mut unready) = (BTreeSet::new(), Vec::new());
+        let mut reachable = BTreeSet::new();
+        let mut unready = Vec::new();
         for (node, reply) in nodes.iter().zip(replies) {
             match reply {
                 Ok(()) => _ = reachable.insert(node),

@@ -86,7 +86,8 @@ impl RefusedEventService {
         let nodes: Vec<Peer> = plan.view().nodes().map(Peer::of).collect();
         let deadline = Deadline::after(LIST_TIMEOUT);
         let calls = nodes.iter().map(|node| {
-            let (client, request) = (self.client(&node.address), deadline.request(request.clone()));
+            let client = self.client(&node.address);
+            let request = deadline.request(request.clone());
             async move { Ok::<_, NodeFailure>(client?.list(request).await?.into_inner()) }
         });
         let replies = call_all(calls, deadline, |_| false).await;
@@ -192,7 +193,9 @@ impl ResendResult {
         };
         self.reply.counted += ack.accepted.saturating_sub(ack.duplicate);
         self.reply.duplicate += ack.duplicate;
-        ack.rejected.iter().for_each(|rejection| self.reject(rejection.reason()));
+        for rejection in ack.rejected.iter() {
+            self.reject(rejection.reason());
+        }
         let is_rejected = |at: usize| ack.rejected.iter().any(|rejection| rejection.index as usize == at);
         let counted = ids.into_iter().enumerate().filter(|(at, _)| !is_rejected(*at));
         self.counted.extend(counted.map(|(_, id)| id));

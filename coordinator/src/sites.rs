@@ -17,7 +17,8 @@ pub(crate) async fn list_sites(peers: &Peers, caller: &Caller, deadline: Deadlin
     let plan = peers.plan();
     let nodes: Vec<Peer> = plan.view().nodes().map(Peer::of).collect();
     let calls = nodes.iter().map(|node| {
-        let (client, request) = (peers.cluster(&node.address), deadline.request(v1::SitesRequest {}));
+        let client = peers.cluster(&node.address);
+        let request = deadline.request(v1::SitesRequest {});
         async move { Ok(client?.local_sites(request).await?.into_inner()) }
     });
     let enough = |replies: &[Option<Result<v1::SitesReply, NodeFailure>>]| {

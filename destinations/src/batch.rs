@@ -65,7 +65,8 @@ impl Batch {
         if destination.wants_counts() {
             return Self::count(segment, events, filter, destination);
         }
-        let (from, mut bytes) = (events.position(), 0);
+        let from = events.position();
+        let mut bytes = 0;
         let mut records: Vec<Record> = Vec::new();
         while records.len() < limits.events
             && let Some(event) = events.peek()?
@@ -90,7 +91,8 @@ impl Batch {
         filter: &EventFilter,
         destination: &dyn Destination,
     ) -> Result<Self, BlockError> {
-        let (from, mut uncounted) = (events.position(), 0);
+        let from = events.position();
+        let mut uncounted = 0;
         let mut counted: BTreeMap<Vec<u8>, Record> = BTreeMap::new();
         while let Some(event) = events.peek()? {
             if filter.passes(&event) {

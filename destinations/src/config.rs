@@ -210,9 +210,10 @@ impl DestinationSettings {
         };
         let brokers = self.table.address.iter().flat_map(|text| text.split(','));
         let brokers: Vec<String> = brokers.map(|broker| broker.trim().to_owned()).collect();
-        match !brokers.is_empty() && brokers.iter().all(|broker| is_broker(broker)) {
-            true => Ok(brokers),
-            false => Err("give brokers, like kafka-1:9092,kafka-2:9092".to_owned()),
+        if !brokers.is_empty() && brokers.iter().all(|broker| is_broker(broker)) {
+            Ok(brokers)
+        } else {
+            Err("give brokers, like kafka-1:9092,kafka-2:9092".to_owned())
         }
     }
 }

@@ -119,7 +119,9 @@ impl ConsumeReport {
             PostedMessage::Accepted { accepted, duplicate, rejected } => {
                 self.accepted += accepted;
                 self.duplicate += duplicate;
-                rejected.into_iter().for_each(|reason| *self.rejected.entry(reason).or_default() += 1);
+                for reason in rejected {
+                    *self.rejected.entry(reason).or_default() += 1;
+                }
             }
             PostedMessage::Refused { code, message } => {
                 *self.refused.entry(code).or_default() += 1;

@@ -96,12 +96,13 @@ impl Destination for Datadog {
 
     /// Encodes the tags of an event.
     fn encode(&self, event: &ArchivedEvent) -> Vec<u8> {
-        let tags = match self.mapping.is_empty() {
-            false => self.mapping.object(event),
-            true => [("site", Field::Site), ("kind", Field::Kind)]
+        let tags = if self.mapping.is_empty() {
+            [("site", Field::Site), ("kind", Field::Kind)]
                 .into_iter()
                 .filter_map(|(name, field)| Some((name.to_owned(), event.text(&field)?.into())))
-                .collect(),
+                .collect()
+        } else {
+            self.mapping.object(event)
         };
         let tag = |(name, value): (String, Value)| {
             let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -112,7 +113,8 @@ impl Destination for Datadog {
 
     async fn send(&self, batch: &Batch, now: EventTime) -> Result<u64, SendError> {
         let timestamp = batch.segment.name.bucket.as_unix_seconds();
-        let (mut series, mut bytes) = (Vec::new(), 0);
+        let mut series = Vec::new();
+        let mut bytes = 0;
         for record in &batch.records {
             let mut tags: Vec<String> = serde_json::from_slice(&record.body).unwrap_or_default();
             tags.push(format!("commit:{}", batch.segment.commit));

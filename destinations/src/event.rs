@@ -31,7 +31,9 @@ impl EventId {
     /// Returns the id of a batch of events: equal batches have the same.
     pub(crate) fn of_batch(events: impl Iterator<Item = Self>) -> Self {
         let mut hash = Xxh3::new();
-        events.for_each(|Self(id)| hash.update(&id.to_be_bytes()));
+        for Self(id) in events {
+            hash.update(&id.to_be_bytes());
+        }
         Self(hash.digest128())
     }
 }

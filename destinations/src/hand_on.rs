@@ -259,7 +259,8 @@ impl HandOn {
     }
 
     async fn send_all(&mut self, raw: &RawSegment, current: &mut Current) -> Result<(), HandOnError> {
-        let (store, name) = (self.parts.store.clone(), self.config.name.clone());
+        let store = self.parts.store.clone();
+        let name = self.config.name.clone();
         loop {
             let batch = match current.batch.take() {
                 Some(batch) => batch,
@@ -272,7 +273,9 @@ impl HandOn {
                 Ok(refused) => self.accepted(&batch, refused),
                 Err(SendError::TooLarge) if batch.records.len() > 1 => {
                     self.limits.events = batch.records.len() / 2;
-                    current.events.iter_mut().for_each(|events| events.seek(batch.from));
+                    for events in current.events.iter_mut() {
+                        events.seek(batch.from);
+                    }
                     continue;
                 }
                 Err(SendError::TooLarge) => {
@@ -315,7 +318,9 @@ impl HandOn {
                 events
             }
         };
-        let (config, limits, segment) = (Arc::clone(&self.config), self.limits, raw.clone());
+        let config = Arc::clone(&self.config);
+        let limits = self.limits;
+        let segment = raw.clone();
         let collect = move || {
             let batch = Batch::collect(&segment, &mut events, &config.filter, &*config.service, limits);
             (events, batch)

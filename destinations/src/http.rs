@@ -85,7 +85,8 @@ pub(crate) async fn send(request: RequestBuilder, now: EventTime) -> Result<Repl
         SendError::unavailable(format!("{error}{cause}"))
     };
     let mut response = request.send().await.map_err(failed)?;
-    let (status, retry_after) = (response.status(), retry_after(&response, now));
+    let status = response.status();
+    let retry_after = retry_after(&response, now);
     let mut body = Vec::new();
     while body.len() < MAX_BODY_BYTES
         && let Some(chunk) = response.chunk().await.map_err(failed)?

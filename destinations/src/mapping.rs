@@ -70,7 +70,8 @@ fn everything(event: &ArchivedEvent) -> Map<String, Value> {
     let fields = &event.fields;
     let dimensions = fields.dimensions.iter().map(|set| (text(&set.key).to_owned(), text(&set.value).into()));
     let values = fields.values.iter().map(|set| (text(&set.key).to_owned(), set.value.into()));
-    let (dimensions, values): (Map<_, _>, Map<_, _>) = (dimensions.collect(), values.collect());
+    let dimensions: Map<_, _> = dimensions.collect();
+    let values: Map<_, _> = values.collect();
     let mut object = Map::new();
     object.insert("id".to_owned(), event.id.to_string().into());
     object.insert("time".to_owned(), event.time().to_string().into());

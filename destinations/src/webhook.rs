@@ -91,7 +91,8 @@ impl Destination for Webhook {
         let mut body = format!(r#"{{"type":"tidemark.events","timestamp":"{newest}","data":["#).into_bytes();
         body.extend(batch.joined());
         body.extend(b"]}");
-        let (id, timestamp) = (format!("msg_{}", batch.id()), now.as_unix_ms() / 1000);
+        let id = format!("msg_{}", batch.id());
+        let timestamp = now.as_unix_ms() / 1000;
         let request = self
             .client
             .post(self.address.clone())

@@ -33,9 +33,9 @@ mod tests {
 
     fn headers(values: &[&'static str]) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        values
-            .iter()
-            .for_each(|value| _ = headers.append(FORWARDED_FOR, axum::http::HeaderValue::from_static(value)));
+        for value in values.iter() {
+            headers.append(FORWARDED_FOR, axum::http::HeaderValue::from_static(value));
+        }
         headers
     }
 

@@ -122,7 +122,8 @@ impl EventBuilder {
         dimensions.extend(
             posted_dimensions.map(|(key, value)| DimensionsEntry { key: key.into(), value: value.into() }),
         );
-        let (kind, mut posted_values) = (posted.kind.trim().to_owned(), posted.values);
+        let kind = posted.kind.trim().to_owned();
+        let mut posted_values = posted.values;
         if !is_of_person && !is_page {
             // Bots are not engaged.
             posted_values.clear();
@@ -132,9 +133,10 @@ impl EventBuilder {
         let wrong_url = url.as_ref().err().copied();
         let rejected = wrong_url.or_else(|| reason(&kind, time_ms, &posted_values, context));
         let url = url.map_or_else(|_| posted.url.to_string(), |canonical| canonical.url.into_owned());
-        let visitor_hash = match posted.visitor.is_empty() {
-            true => self.visitors.hash(context.site, address, agent, context.now)?,
-            false => 0,
+        let visitor_hash = if posted.visitor.is_empty() {
+            self.visitors.hash(context.site, address, agent, context.now)?
+        } else {
+            0
         };
         let mut values = Vec::with_capacity(posted_values.len() + visits::VALUES);
         values.extend(posted_values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value }));

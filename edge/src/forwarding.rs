@@ -169,7 +169,8 @@ impl Deliveries {
     async fn run(self) {
         let mut failures = 0_u32;
         loop {
-            let (spool, number) = (Arc::clone(&self.spool), self.number);
+            let spool = Arc::clone(&self.spool);
+            let number = self.number;
             let entries = work::run(move || spool.read(number, READ_AT_A_TIME)).await;
             if entries.is_empty() {
                 self.wake.notified().await;

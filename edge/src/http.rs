@@ -440,8 +440,10 @@ impl AppState {
         let site_rate = self.site_rates.take(context.site, posted.len() as f64, context.now);
         site_rate.map_err(|after| Refusal::too_many(RefusalReason::SiteRate, after))?;
         // Each view may add a mark for the one before.
-        let (mut events, mut result) = (Vec::with_capacity(2 * posted.len()), PostResult::default());
-        let (mut visits_of, mut refused) = (Vec::with_capacity(posted.len()), Vec::new());
+        let mut events = Vec::with_capacity(2 * posted.len());
+        let mut result = PostResult::default();
+        let mut visits_of = Vec::with_capacity(posted.len());
+        let mut refused = Vec::new();
         let schema = self.intake.schema();
         for (index, event) in posted.into_iter().enumerate() {
             let event = match event {

@@ -113,7 +113,8 @@ impl Intake {
         let (schema, schema_receiver) = watch::channel(None);
         let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
         let intake = Self { arrivals, room, status: status_receiver, schema: schema_receiver };
-        let (producer_config, age) = (producer_config(config), config.batch_age);
+        let producer_config = producer_config(config);
+        let age = config.batch_age;
         let task = async move {
             let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
             let found = producer.found();

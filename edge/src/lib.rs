@@ -171,7 +171,8 @@ impl Edge {
         let forget = intake::forgetting(Arc::clone(&visitors), Arc::clone(&visits), Arc::clone(&parts.clock));
         let refused = Arc::new(RefusedEvents::new(parts.producer));
         let sending = RefusedEventTask::start({
-            let (refused, nodes) = (Arc::clone(&refused), config.nodes.clone());
+            let refused = Arc::clone(&refused);
+            let nodes = config.nodes.clone();
             let connect = Arc::clone(&parts.connect);
             async move |stop| refused.run(&nodes, connect, stop).await
         });

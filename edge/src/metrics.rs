@@ -145,12 +145,12 @@ impl EdgeMetrics {
             shown: Arc::default(),
         };
         metrics.register(registry.sub_registry_with_prefix("tidemark_edge"));
-        RefusalReason::ALL
-            .iter()
-            .for_each(|&reason| _ = metrics.refused.get_or_create(&RefusalLabel { reason: reason.name() }));
-        Reason::ALL
-            .iter()
-            .for_each(|&reason| _ = metrics.rejected.get_or_create(&ReasonLabel { reason: reason.name() }));
+        for &reason in RefusalReason::ALL.iter() {
+            let _ = metrics.refused.get_or_create(&RefusalLabel { reason: reason.name() });
+        }
+        for &reason in Reason::ALL.iter() {
+            let _ = metrics.rejected.get_or_create(&ReasonLabel { reason: reason.name() });
+        }
         metrics
     }
 

@@ -210,7 +210,9 @@ impl PostedEvent<'_> {
 ///
 /// Dimensions are `d.NAME`, values `v.NAME`. A value that is not a number makes the event invalid.
 pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'a> {
-    let (mut post, mut posted, mut wrong) = (Post::default(), PostedEvent::default(), None);
+    let mut post = Post::default();
+    let mut posted = PostedEvent::default();
+    let mut wrong = None;
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         match name.as_ref() {
             "site" => post.site = value,

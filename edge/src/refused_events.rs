@@ -45,7 +45,8 @@ impl RefusedEvents {
             let plain = address.split_once("://").map_or(address.as_str(), |(_, rest)| rest);
             plain.trim_end_matches('/').to_owned()
         };
-        let (nodes, links): (Vec<String>, _) = (nodes.iter().map(plain).collect(), LinkPool::new(connect));
+        let nodes: Vec<String> = nodes.iter().map(plain).collect();
+        let links = LinkPool::new(connect);
         self.queue.send_to_nodes(|| nodes.clone(), |address| links.to(address), stop).await;
     }
 

@@ -35,7 +35,8 @@ impl SettingWarnings {
 
     /// Logs an origin whose events are refused, at most once a minute.
     pub(crate) fn refused_origin(&self, site: &str, origin: &str, now: EventTime) {
-        let (last_ms, now_ms) = (self.refused_origin_ms.load(Ordering::Relaxed), now.as_unix_ms());
+        let last_ms = self.refused_origin_ms.load(Ordering::Relaxed);
+        let now_ms = now.as_unix_ms();
         let is_due = now_ms - last_ms >= EVERY_MS;
         let swap = |last| {
             self.refused_origin_ms.compare_exchange(last, now_ms, Ordering::Relaxed, Ordering::Relaxed)

@@ -211,7 +211,8 @@ async fn accept(
         };
         let events = (format.parse)(&request).map_err(malformed)?;
         if events.len() > EdgeConfig::MAX_EVENTS {
-            let (count, most) = (events.len(), EdgeConfig::MAX_EVENTS);
+            let count = events.len();
+            let most = EdgeConfig::MAX_EVENTS;
             return Err(malformed(format!("the request has {count} events: send at most {most} at a time")));
         }
         let counts = take(app, events, address, &headers, &request).await?;

@@ -98,7 +98,8 @@ impl UnansweredPosts {
             let Some((outcome, at)) = posts.by_hash.get(&hash).and_then(VecDeque::front) else {
                 return EarlierPost::Nothing;
             };
-            let (outcome, is_over) = (outcome.0.load(Ordering::Acquire), at.elapsed() > REMEMBERED_FOR);
+            let outcome = outcome.0.load(Ordering::Acquire);
+            let is_over = at.elapsed() > REMEMBERED_FOR;
             if outcome == OPEN && !is_over {
                 return EarlierPost::InProgress;
             }

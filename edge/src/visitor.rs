@@ -100,7 +100,8 @@ impl DailySalts {
     /// Returns yesterday's hash of a visitor who was active at midnight and has not left since.
     fn stayed(&mut self, now: EventTime, hash: impl Fn(&visitor::Salt) -> u64) -> Option<u64> {
         let yesterday = self.yesterday.as_mut()?;
-        let (hash, now_ms) = (hash(&yesterday.salt.bytes), now.as_unix_ms());
+        let hash = hash(&yesterday.salt.bytes);
+        let now_ms = now.as_unix_ms();
         let seen_ms = yesterday.readers.get_mut(&hash)?;
         if now_ms - *seen_ms > STAY_MS {
             yesterday.readers.remove(&hash);
@@ -276,7 +277,8 @@ mod tests {
 
     #[test]
     fn a_restart_keeps_the_salt_in_a_private_file_which_is_deleted_after_the_day() {
-        let (folder, entropy) = (tempfile::tempdir().unwrap(), entropy());
+        let folder = tempfile::tempdir().unwrap();
+        let entropy = entropy();
         let file = folder.path().join(FILE);
         let before = at(&daily(folder.path(), &entropy), "a.example", ADDRESS, "agent", DAY);
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);

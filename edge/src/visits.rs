@@ -51,7 +51,8 @@ impl Visits {
         visits_of: &[VisitOf],
         now: EventTime,
     ) -> Vec<VisitChange> {
-        let (mut marks, mut changes) = (Vec::new(), Vec::new());
+        let mut marks = Vec::new();
+        let mut changes = Vec::new();
         let mut in_order: Vec<(&mut v1::Event, &VisitOf)> = events.iter_mut().zip(visits_of).collect();
         in_order.sort_by_key(|(event, _)| event.time_ms);
         let mut visits = self.lock();

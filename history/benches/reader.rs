@@ -33,11 +33,13 @@ fn main() {
             for round in ["first", "another want", "cached"] {
                 let other = ScanRequest { facts: false, ..want.clone() };
                 let asked = if round == "first" { &other } else { want };
-                let (started, cpu) = (Instant::now(), cpu());
+                let started = Instant::now();
+                let cpu = cpu();
                 for made in &segments {
                     assert!(!reader.rollups(&made.segment, asked, &keep).await.unwrap().is_empty());
                 }
-                let (took, cpu) = (started.elapsed() / 1000, (self::cpu() - cpu) / 1000);
+                let took = started.elapsed() / 1000;
+                let cpu = (self::cpu() - cpu) / 1000;
                 println!("{name}, {round}: {took:?}, of processors {cpu:?}");
             }
             println!("{:?}", reader.usage());
@@ -70,7 +72,9 @@ fn stages(made: &TestSegment) {
 
 fn each<T>(what: &str, run: impl Fn() -> T) -> T {
     let started = Instant::now();
-    (0..1000).for_each(|_| drop(run()));
+    for _ in 0..1000 {
+        drop(run());
+    }
     println!("  {what}: {:?}", started.elapsed() / 1000);
     run()
 }

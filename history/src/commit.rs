@@ -71,9 +71,10 @@ impl CommitRecord {
     /// If the object is damaged or invalid.
     pub fn decode(bucket: BucketStart, number: u64, bytes: &[u8]) -> Result<Self, RecordFault> {
         let record = Self::new(number, record::decode(RecordKind::Commit, bytes)?)?;
-        match record.bucket == bucket {
-            true => Ok(record),
-            false => Err(RecordFault::Invalid(format!("it is a commit of bucket {}", record.bucket.time()))),
+        if record.bucket == bucket {
+            Ok(record)
+        } else {
+            Err(RecordFault::Invalid(format!("it is a commit of bucket {}", record.bucket.time())))
         }
     }
 
@@ -189,9 +190,10 @@ pub async fn commit(store: &Store, number: u64, message: &v1::Commit) -> Result<
         CreateOutcome::Created => Ok(CommitOutcome::Committed(Arc::new(ours))),
         CreateOutcome::Taken(bytes) => {
             let theirs = CommitRecord::decode(ours.bucket, number, &bytes).map_err(|fault| fault.at(path))?;
-            Ok(match theirs.is_same_attempt(&ours) {
-                true => CommitOutcome::Committed(Arc::new(theirs)),
-                false => CommitOutcome::Taken(Arc::new(theirs)),
+            Ok(if theirs.is_same_attempt(&ours) {
+                CommitOutcome::Committed(Arc::new(theirs))
+            } else {
+                CommitOutcome::Taken(Arc::new(theirs))
             })
         }
     }

@@ -72,7 +72,9 @@ impl DayRows {
             let midnights =
                 entry.bucket_start_s.iter().filter_map(|&start| BucketStart::from_unix_seconds(start));
             let of_zone = ZoneRows::new(day, &entry.timezone, &midnights.collect::<Vec<_>>());
-            entry.sites.iter().for_each(|site| rows.insert(site, of_zone.clone()));
+            for site in entry.sites.iter() {
+                rows.insert(site, of_zone.clone());
+            }
         }
         rows
     }

@@ -259,7 +259,8 @@ impl ObjectStore for FaultyStore {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (inner, owned) = (Arc::clone(self.reached()), prefix.cloned());
+        let inner = Arc::clone(self.reached());
+        let owned = prefix.cloned();
         self.listed(prefix, move || inner.list(owned.as_ref()))
     }
 
@@ -268,7 +269,9 @@ impl ObjectStore for FaultyStore {
         prefix: Option<&Path>,
         offset: &Path,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (inner, owned, offset) = (Arc::clone(self.reached()), prefix.cloned(), offset.clone());
+        let inner = Arc::clone(self.reached());
+        let owned = prefix.cloned();
+        let offset = offset.clone();
         self.listed(prefix, move || inner.list_with_offset(owned.as_ref(), &offset))
     }
 
@@ -289,7 +292,8 @@ impl FaultyStore {
         prefix: Option<&Path>,
         list: impl FnOnce() -> BoxStream<'static, Result<ObjectMeta>> + Send + 'static,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (store, name) = (self.clone(), prefix.map_or_else(String::new, ToString::to_string));
+        let store = self.clone();
+        let name = prefix.map_or_else(String::new, ToString::to_string);
         let begun = async move {
             match store.run(Operation::List, &name, std::future::ready(Ok(()))).await {
                 Ok(()) => list(),

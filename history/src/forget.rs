@@ -79,7 +79,8 @@ impl Compactor {
     pub async fn forget(&self, request: &ForgetRequest) -> Result<ForgetReport, CompactError> {
         self.catalog.refresh(RefreshScope::All).await?;
         let days: Vec<DayStart> = self.catalog.current().all_days().map(|day| day.start()).collect();
-        let (mut report, mut damaged) = (ForgetReport::default(), None);
+        let mut report = ForgetReport::default();
+        let mut damaged = None;
         for day in days {
             match self.forget_on(day, request).await {
                 Ok(of_day) => report.add(of_day),

@@ -42,9 +42,10 @@ impl FromStr for DestinationName {
 
     fn from_str(text: &str) -> Result<Self, DestinationNameError> {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        match (1..=40).contains(&text.len()) && text.bytes().all(allowed) {
-            true => Ok(Self(text.to_owned())),
-            false => Err(DestinationNameError(text.to_owned())),
+        if (1..=40).contains(&text.len()) && text.bytes().all(allowed) {
+            Ok(Self(text.to_owned()))
+        } else {
+            Err(DestinationNameError(text.to_owned()))
         }
     }
 }
@@ -189,7 +190,8 @@ mod tests {
     #[tokio::test]
     async fn markers_are_found_by_destination_and_day_and_can_be_repeated() {
         let store = Store::of(Arc::new(InMemory::new()));
-        let (crm, other) = ("crm".parse().unwrap(), "crm-2".parse().unwrap());
+        let crm = "crm".parse().unwrap();
+        let other = "crm-2".parse().unwrap();
         let day = DayStart::parse("2026-11-22").unwrap();
         let segment = |attempt| BucketSegment {
             bucket: day.buckets().nth(7).unwrap(),

@@ -57,9 +57,10 @@ fn read(data: &Path) -> Result<Option<String>, KnownStoreError> {
         Err(source) => return Err(KnownStoreError::Read { file, source }),
     };
     let line = text.trim();
-    match line == NONE || parse(line).is_some() {
-        true => Ok(Some(line.to_owned())),
-        false => Err(KnownStoreError::Damaged { file }),
+    if line == NONE || parse(line).is_some() {
+        Ok(Some(line.to_owned()))
+    } else {
+        Err(KnownStoreError::Damaged { file })
     }
 }
 

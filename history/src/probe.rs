@@ -199,8 +199,9 @@ fn decode_facts(bytes: &[u8]) -> Result<ClusterFacts, RecordError> {
 fn check_facts(store: &Store, shards: ShardCount, bytes: &[u8]) -> Result<(), ClusterError> {
     let found = decode_facts(bytes)?.shard_count;
     let configured = shards.get();
-    match found == configured {
-        true => Ok(()),
-        false => Err(ClusterError::Shards { store: store.to_string(), found, configured }),
+    if found == configured {
+        Ok(())
+    } else {
+        Err(ClusterError::Shards { store: store.to_string(), found, configured })
     }
 }

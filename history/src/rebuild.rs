@@ -224,7 +224,9 @@ impl Compactor {
         request: &RebuildRequest,
     ) -> Result<Vec<InputGroup>, CompactError> {
         let mut rollups = self.rollups(day, request.repairs(day.start())).await?;
-        rollups.iter_mut().for_each(|rollup| request.narrow(rollup));
+        for rollup in rollups.iter_mut() {
+            request.narrow(rollup);
+        }
         let rows = rollups.iter().map(|rollup| rollup.segment.rows).sum();
         let mut groups = by_schema(rollups);
         let group = group_of(&mut groups, &request.schema);

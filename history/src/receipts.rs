@@ -109,10 +109,8 @@ fn segments(day: &DayHistory, from: BucketStart, to: BucketStart) -> Vec<(v1::Se
 
 fn add(receipts: &mut Receipts, rows: &SegmentRows, of_day: bool) {
     for row in &rows.facts {
-        let start = match of_day {
-            true => BucketStart::containing(DayStart::of(row.bucket).time()),
-            false => row.bucket,
-        };
+        let start =
+            if of_day { BucketStart::containing(DayStart::of(row.bucket).time()) } else { row.bucket };
         let receipt = receipts.entry((start, rows.sites[row.site as usize].clone())).or_default();
         receipt.facts.merge(&row.facts);
         receipt.of_day |= of_day;

@@ -169,10 +169,7 @@ fn payload(kind: RecordKind, bytes: &[u8]) -> Result<&[u8], RecordFault> {
         std::cmp::Ordering::Less => return Err(RecordFault::TooLong { extra: found - expected }),
         std::cmp::Ordering::Equal => {}
     }
-    match xxh3_64(payload) == u64::from_le_bytes(*checksum) {
-        true => Ok(payload),
-        false => Err(RecordFault::Checksum),
-    }
+    if xxh3_64(payload) == u64::from_le_bytes(*checksum) { Ok(payload) } else { Err(RecordFault::Checksum) }
 }
 
 #[cfg(test)]

@@ -161,9 +161,10 @@ pub async fn replace(
         CreateOutcome::Created => Ok(ReplaceOutcome::Committed(Arc::new(ours))),
         CreateOutcome::Taken(bytes) => {
             let theirs = ReplacementRecord::decode(number, &bytes).map_err(|fault| fault.at(path))?;
-            Ok(match theirs.is_same_attempt(&ours) {
-                true => ReplaceOutcome::Committed(Arc::new(theirs)),
-                false => ReplaceOutcome::Taken(Arc::new(theirs)),
+            Ok(if theirs.is_same_attempt(&ours) {
+                ReplaceOutcome::Committed(Arc::new(theirs))
+            } else {
+                ReplaceOutcome::Taken(Arc::new(theirs))
             })
         }
     }
@@ -194,7 +195,8 @@ impl DayCoverage {
     /// # Errors
     /// If the object is damaged or invalid.
     pub fn decode(shard_count: u32, segment: &v1::Segment, bytes: &[u8]) -> Result<Self, RecordFault> {
-        let (found, expected) = (bytes.len() as u64, segment.size_bytes);
+        let found = bytes.len() as u64;
+        let expected = segment.size_bytes;
         if found < expected {
             return Err(RecordFault::Truncated { expected, found });
         }

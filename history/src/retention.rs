@@ -98,7 +98,9 @@ fn without_expired(
         day.five_minutes.clear();
     }
     if expiry.raw {
-        day.buckets.iter_mut().for_each(|bucket| bucket.raw.clear());
+        for bucket in day.buckets.iter_mut() {
+            bucket.raw.clear();
+        }
     }
     if let Some(nothing) = nothing.filter(|_| expiry.all) {
         day.days.clear();

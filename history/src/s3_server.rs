@@ -241,7 +241,8 @@ async fn get(
     let range = headers.get(RANGE).and_then(|value| byte_range(value.to_str().ok()?));
     let options = GetOptions { range: range.clone(), head: is_head, ..GetOptions::default() };
     let found = objects.get_opts(key, options).await?;
-    let (meta, part) = (found.meta.clone(), found.range.clone());
+    let meta = found.meta.clone();
+    let part = found.range.clone();
     let length = part.end - part.start;
     let content = if is_head { Body::empty() } else { Body::from_stream(found.into_stream()) };
     let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };

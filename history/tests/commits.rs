@@ -30,7 +30,8 @@ async fn race(store: &Store, number: u64) {
             (attempt, try_until_answered(&store, number, &message).await)
         });
     }
-    let (mut winners, mut named) = (Vec::new(), Vec::new());
+    let mut winners = Vec::new();
+    let mut named = Vec::new();
     for (attempt, outcome) in racers.join_all().await {
         match outcome {
             CommitOutcome::Committed(record) => {

@@ -233,7 +233,8 @@ async fn a_store_that_fails_now_and_then_is_asked_again() {
 async fn days_are_due_when_they_and_their_newest_commit_are_old_enough() {
     let mut world = World::new(2, 100).await;
     world.commit(&events(1, 20, day(), &[0])).await;
-    let (now, wait) = (day().end(), Some(hours(1)));
+    let now = day().end();
+    let wait = Some(hours(1));
     let due = |now, wait| plan(&world.catalog.current(), now, wait);
     assert_eq!(due(now, wait), []);
     assert_eq!(due(now.plus(hours(1)), wait), [day()]);
@@ -267,7 +268,8 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
     let mut world = World::new(4, 100).await;
     world.commit(&events(1, 200, day(), &[0, 7])).await;
     world.commit(&events(2, 50, day(), &[7])).await;
-    let (from, to) = (bucket(day(), 0), after(day()));
+    let from = bucket(day(), 0);
+    let to = after(day());
     let read = async |world: &World, from, to| {
         receipts(&world.store, &world.catalog, world.shards, None, (from, to)).await.unwrap()
     };
@@ -289,11 +291,12 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
     for ((start, site), receipt) in of_days {
         assert!(start == from && receipt.of_day);
         let of_site = before.iter().filter(|((_, of), _)| *of == site);
-        let (mut counted, mut duplicate) = (0, 0);
-        of_site.for_each(|(_, receipt)| {
+        let mut counted = 0;
+        let mut duplicate = 0;
+        for (_, receipt) in of_site {
             counted += receipt.facts.counted;
             duplicate += receipt.facts.duplicate;
-        });
+        }
         assert_eq!((receipt.facts.counted, receipt.facts.duplicate), (counted, duplicate));
     }
 }

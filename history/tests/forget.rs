@@ -15,7 +15,8 @@ use tokio::sync::Notify;
 
 /// Returns the events of the archive, and the number of its blocks.
 async fn archive(world: &World) -> (Vec<v1::Event>, usize) {
-    let (mut events, mut blocks) = (Vec::new(), 0);
+    let mut events = Vec::new();
+    let mut blocks = 0;
     for raw in raw_segments(&world.fresh().await.current()) {
         let bytes = world.store.get(&raw.segment.path).await.unwrap();
         for block in read_raw(&raw.segment, &bytes).unwrap() {
@@ -64,7 +65,8 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
         }
         _ => Action::AsSet,
     });
-    let (compactor, deletion) = (world.compactor(1), request(false));
+    let compactor = world.compactor(1);
+    let deletion = request(false);
     tokio::select! {
         _ = compactor.forget(&deletion) => panic!("it waits for the store"),
         () = reached.notified() => {}
@@ -91,7 +93,8 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
 async fn destinations_do_not_get_the_other_events_again() {
     let mut world = World::new(2, 10_000).await;
     world.commit(&events(1, 800, day(), &[0, 1])).await;
-    let (crm, old) = ("crm".parse().unwrap(), raw_segments(&world.catalog.current()).collect::<Vec<_>>());
+    let crm = "crm".parse().unwrap();
+    let old = raw_segments(&world.catalog.current()).collect::<Vec<_>>();
     mark(&world.store, &crm, &old[0].name, None).await.unwrap();
     mark(&world.store, &crm, &old[1].name, Some(90)).await.unwrap();
     let request = ForgetRequest {

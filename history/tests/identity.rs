@@ -169,7 +169,8 @@ async fn a_write_fails_if_the_store_is_unmounted_between_the_check_and_the_write
     let store = Store::of(Arc::new(faulty.clone())).with_identity_always_checked();
     join(&store, SHARDS, None, 7).await.unwrap();
     let unmount_after_check = || {
-        let (mounted, is_armed) = (faulty.clone(), AtomicBool::new(true));
+        let mounted = faulty.clone();
+        let is_armed = AtomicBool::new(true);
         faulty.set_hook(move |_, path| {
             if path == "identity" && is_armed.swap(false, Ordering::Relaxed) {
                 mounted.set(Faults { is_unmounted: true, ..Faults::default() });
@@ -191,7 +192,8 @@ async fn a_write_fails_if_the_store_is_unmounted_between_the_check_and_the_write
 #[tokio::test]
 async fn a_commit_in_the_mount_point_is_not_taken_for_the_one_that_the_store_has_under_its_number() {
     let mount = Mount::new();
-    let (unpinned, store) = (mount.attach(), mount.attach());
+    let unpinned = mount.attach();
+    let store = mount.attach();
     join(&store, SHARDS, None, 7).await.unwrap();
     let catalog = Catalog::load(store.clone(), settings()).await.unwrap();
     mount.unmount();

@@ -32,7 +32,8 @@ fn compactor(world: &World, seed: u64, of: [&str; 2]) -> Compactor {
 /// Returns the views in rows of days, and those that a count of the events gives for the same rows.
 async fn counts(world: &World) -> (Views, Views) {
     let history = world.fresh().await.current();
-    let (mut stored, mut counted) = (Views::new(), Views::new());
+    let mut stored = Views::new();
+    let mut counted = Views::new();
     for day in history.all_days() {
         let replacement = day.replacement().expect("all days are compacted");
         let rows = DayRows::of_record(day.start(), &replacement.day);
@@ -83,7 +84,8 @@ async fn events_count_once_while_members_disagree_on_time_zones() {
                 }
                 1 => {
                     let site = Some("site0.com").filter(|_| random.random_range(0..2) == 0);
-                    let (from, to) = (bucket(all[0], 0), after(all[1]));
+                    let from = bucket(all[0], 0);
+                    let to = after(all[1]);
                     let schema = world.schema.clone();
                     compactor(&world, seed, zones).rebuild(site, from, to, &schema).await.unwrap().unwrap();
                 }

@@ -85,7 +85,8 @@ async fn other_sites_and_other_buckets_stay_as_they_are() {
     world.commit(&events(1, 400, day(), &[0, 7, 100])).await;
     world.compactor(1).compact(day()).await.unwrap().unwrap();
     let before = of_others(&world, &old_schema()).await;
-    let (from, to) = (bucket(day(), 7), bucket(day(), 8));
+    let from = bucket(day(), 7);
+    let to = bucket(day(), 8);
     rebuild(&world, Some("site1.com"), from, to).await.unwrap().unwrap();
     assert_eq!(of_others(&world, &old_schema()).await, before);
     let within = |event: &TestEvent| {

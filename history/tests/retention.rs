@@ -252,7 +252,8 @@ async fn check(world: &World, of: &[DayStart], models: &[Model]) {
     let named = history.referenced_paths();
     let missing: Vec<_> = named.iter().filter(|path| *path != "cluster" && !paths.contains(*path)).collect();
     assert_eq!(missing, Vec::<&String>::new());
-    let (mut five_minutes, mut of_days) = (Vec::new(), Vec::new());
+    let mut five_minutes = Vec::new();
+    let mut of_days = Vec::new();
     for model in models {
         five_minutes.extend_from_slice(&model.open);
         if !model.expired {

@@ -69,8 +69,9 @@ fn most_bytes(groups: u64) -> isize {
         visitor_hash: at + 1,
         ..v1::Event::default()
     };
-    let (keep_params, times, shards) =
-        (KeepParams::default(), TimeRules::default(), ShardCount::new(1).unwrap());
+    let keep_params = KeepParams::default();
+    let times = TimeRules::default();
+    let shards = ShardCount::new(1).unwrap();
     let rules = SplitRules { schema: None, keep_params: &keep_params, times, shards };
     let now = EventTime::from_unix_ms(1_795_000_200_000);
     // All blocks are equal but for their numbers, so they take little space after compression.
@@ -91,7 +92,8 @@ fn most_bytes(groups: u64) -> isize {
 
 #[test]
 fn a_raw_segment_takes_the_events_of_one_row_group_however_many_it_has() {
-    let (two, eight) = (most_bytes(2), most_bytes(8));
+    let two = most_bytes(2);
+    let eight = most_bytes(8);
     let group = (GROUP_EVENTS * size_of::<u64>() as u64) as isize;
     assert!(two > group, "{two}: the counter misses something");
     assert!(eight < two + group, "two row groups took {two} bytes, eight took {eight}");

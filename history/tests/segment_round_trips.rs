@@ -30,7 +30,8 @@ fn all_of(groups: &[SegmentRows], selection: &Selection) -> Vec<String> {
     let lines = |selection: Selection| {
         groups.iter().flat_map(move |rows| expected(rows, &selection)).collect::<Vec<_>>()
     };
-    let (rows, mut facts) = (lines(without(false, true)), lines(without(true, false)));
+    let rows = lines(without(false, true));
+    let mut facts = lines(without(true, false));
     facts.sort();
     [rows, facts].concat()
 }

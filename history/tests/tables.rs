@@ -173,13 +173,15 @@ async fn concurrent_writers_and_lost_replies_double_nothing() {
         world.faulty.set_hook(move |operation, path| {
             let is_log = operation == Operation::Create && path.contains("_delta_log");
             let left = |left: u32| left.checked_sub(1);
-            match is_log && faults.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok() {
-                true => action,
-                false => Action::AsSet,
+            if is_log && faults.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok() {
+                action
+            } else {
+                Action::AsSet
             }
         });
         let tables: BTreeSet<TableName> = ALL.into();
-        let (one, other) = (world.compactor(1), world.compactor(2));
+        let one = world.compactor(1);
+        let other = world.compactor(2);
         let schema = old_schema();
         let _ = tokio::join!(one.update_tables(&tables, &schema), other.update_tables(&tables, &schema));
         world.faulty.set_hook(|_, _| Action::AsSet);
@@ -266,8 +268,9 @@ async fn foreign_readers_agree_at_random_moments() {
     for line in output.lines() {
         let parts: Vec<&str> = line.split(' ').collect();
         let table = ALL.iter().position(|table| table.folder() == parts[1]).unwrap();
-        let (number, from, to): (i64, f64, f64) =
-            (parts[2].parse().unwrap(), parts[3].parse().unwrap(), parts[4].parse().unwrap());
+        let number: i64 = parts[2].parse().unwrap();
+        let from: f64 = parts[3].parse().unwrap();
+        let to: f64 = parts[4].parse().unwrap();
         let first = known.partition_point(|(at, _)| *at <= from).saturating_sub(2);
         let possible = known[first..].iter().take_while(|(at, _)| *at <= to);
         let possible: Vec<i64> = possible.map(|(_, totals)| totals[table]).collect();

@@ -106,7 +106,9 @@ async fn visitors_that_are_counted_wrongly_everywhere_are_found_by_the_second_co
             let MeasureColumn::Uniques(values) = &mut rows.measures[at] else {
                 panic!("visitors are unique")
             };
-            values.iter_mut().enumerate().for_each(|(row, value)| value.insert((row as u64 + 1) << 40));
+            for (row, value) in values.iter_mut().enumerate() {
+                value.insert((row as u64 + 1) << 40);
+            }
         });
     })
     .await;
@@ -126,8 +128,12 @@ async fn a_missing_row_is_found() {
             rows.site.truncate(len);
             rows.url.truncate(len);
             rows.bucket.truncate(len);
-            rows.dimensions.iter_mut().for_each(|column| column.truncate(len));
-            rows.measures.iter_mut().for_each(|column| column.resize(len));
+            for column in rows.dimensions.iter_mut() {
+                column.truncate(len);
+            }
+            for column in rows.measures.iter_mut() {
+                column.resize(len);
+            }
         });
     })
     .await;

@@ -76,14 +76,17 @@ fn fill(journal: &Journal, blocks: u64, in_flight: u64, columns: &[u8]) -> Vec<D
     let columns = bytes::Bytes::copy_from_slice(columns);
     let (sender, kept) = channel();
     let send = |seq| {
-        let (sender, began) = (sender.clone(), Instant::now());
+        let sender = sender.clone();
+        let began = Instant::now();
         let done = Box::new(move |outcome: Result<(), _>| {
             outcome.unwrap();
             sender.send(began.elapsed()).unwrap();
         });
         journal.append(id(seq), vec![bucket(seq)], block(seq, &columns), done);
     };
-    (0..in_flight).for_each(send);
+    for number in (0..in_flight) {
+        send(number);
+    }
     let mut latencies = Vec::new();
     for seq in in_flight..blocks + in_flight {
         latencies.push(kept.recv().unwrap());
@@ -99,10 +102,12 @@ fn append(base: &Path, sync: SyncPolicy, in_flight: u64, blocks: u64, columns: &
     let dir = tempfile::tempdir_in(base).unwrap();
     let (journal, _) =
         Journal::open(JournalConfig { sync, ..JournalConfig::new(dir.path()) }, ShardCount::DEFAULT).unwrap();
-    let (began, cpu) = (Instant::now(), cpu_seconds());
+    let began = Instant::now();
+    let cpu = cpu_seconds();
     let latencies = fill(&journal, blocks, in_flight, columns);
     journal.close();
-    let (wall, cpu) = (began.elapsed().as_secs_f64(), cpu_seconds() - cpu);
+    let wall = began.elapsed().as_secs_f64();
+    let cpu = cpu_seconds() - cpu;
     println!(
         "append, sync {sync}, {in_flight:>2} in flight: {:>4.0} MB/s, {:>6.0} blocks/s, {:.3} CPU-s per million events, \
          kept after p50 {:?} p99 {:?}",

@@ -61,12 +61,13 @@ impl ActiveFile {
 
     /// Fails if the file is no longer at its path, because a restarted process would not find it.
     pub(crate) fn check_path(&self) -> io::Result<()> {
-        match self.file.is_at(&self.path)? {
-            true => Ok(()),
-            false => Err(io::Error::new(
+        if self.file.is_at(&self.path)? {
+            Ok(())
+        } else {
+            Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 "the file was deleted or its file system unmounted: restore the folder and restart",
-            )),
+            ))
         }
     }
 

@@ -127,7 +127,8 @@ impl Index {
             at,
         };
         let number = self.put(slot);
-        let (slots, hasher) = (&self.slots, &self.hasher);
+        let slots = &self.slots;
+        let hasher = &self.hasher;
         self.by_id
             .insert_unique(hasher.hash_one(id), number, |&other| hasher.hash_one(slots[other as usize].id()));
         for &bucket in buckets {
@@ -257,7 +258,8 @@ impl Index {
     /// Removes a block that is in no list. Returns its file if that has no other live block.
     fn remove(&mut self, number: u32) -> Option<FileNumber> {
         let slot = &self.slots[number as usize];
-        let (id, at) = (slot.id(), slot.at);
+        let id = slot.id();
+        let at = slot.at;
         if let Ok(entry) = self.by_id.find_entry(self.hasher.hash_one(id), |&other| other == number) {
             entry.remove();
         }

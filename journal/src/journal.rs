@@ -257,7 +257,8 @@ impl Journal {
             return Err((done, Err(AppendError::Closed)));
         }
         let index = inner.index();
-        let (is_live, on_disk) = (index.contains(&id), index.totals().disk_bytes);
+        let is_live = index.contains(&id);
+        let on_disk = index.totals().disk_bytes;
         drop(index);
         if is_live {
             return Err((done, Ok(())));

@@ -216,6 +216,8 @@ impl Queue {
                 state.taken = None;
             }
         }
-        callbacks.into_iter().for_each(|done| done(outcome.clone()));
+        for done in callbacks {
+            done(outcome.clone());
+        }
     }
 }

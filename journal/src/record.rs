@@ -191,7 +191,9 @@ mod tests {
 
     #[test]
     fn a_record_survives_encoding() {
-        let (id, buckets, block) = (id(3, 9, u64::MAX), [bucket(1), bucket(2)], block(3, 9, u64::MAX, 100));
+        let id = id(3, 9, u64::MAX);
+        let buckets = [bucket(1), bucket(2)];
+        let block = block(3, 9, u64::MAX, 100);
         let mut bytes = b"before".to_vec();
         encode(&mut bytes, 77, id, &buckets, &block);
         assert_eq!(bytes.len() as u64, 6 + record_bytes(&block, 2));

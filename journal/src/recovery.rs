@@ -157,7 +157,8 @@ impl Recovery<'_> {
     }
 
     fn index_records(&mut self, file: FileNumber, path: &Path, bytes: &[u8]) -> Result<FileScan, OpenError> {
-        let (index, shards) = (&mut self.index, self.shards);
+        let index = &mut self.index;
+        let shards = self.shards;
         let mut buckets = Vec::new();
         let scanned = scan(bytes, |offset, record| {
             let Some(id) = record.id(shards).filter(|_| read_buckets(&record, &mut buckets)) else {
@@ -174,7 +175,8 @@ impl Recovery<'_> {
     fn check_shard_count(&self, path: &Path, scanned: &FileScan) -> Result<(), OpenError> {
         match scanned.header {
             Some(header) if header.shards != self.shards.get() => {
-                let (found, given) = (header.shards, self.shards.get());
+                let found = header.shards;
+                let given = self.shards.get();
                 Err(OpenError::ShardCount { file: path.to_owned(), found, given })
             }
             _ => Ok(()),
@@ -194,7 +196,9 @@ impl Recovery<'_> {
     }
 
     fn set_aside(&mut self, number: FileNumber, contents: &[u8], range: &Range<usize>) {
-        let (file, offset, bytes) = (file_path(self.dir, number), range.start as u64, range.len() as u64);
+        let file = file_path(self.dir, number);
+        let offset = range.start as u64;
+        let bytes = range.len() as u64;
         let damaged = contents.get(range.clone()).unwrap_or_default();
         let copy = quarantine(self.disk, self.dir, &format!("{}-{offset}", file_name(number)), damaged);
         let set_aside = match copy {
@@ -212,9 +216,10 @@ impl Recovery<'_> {
 
     fn delete_dead_files(&mut self) {
         for number in self.index.remove_dead_files() {
-            let deleted = match self.undeletable.contains(&number) {
-                true => continue,
-                false => self.disk.remove(&file_path(self.dir, number)),
+            let deleted = if self.undeletable.contains(&number) {
+                continue;
+            } else {
+                self.disk.remove(&file_path(self.dir, number))
             };
             if let Err(error) = deleted {
                 let file = file_name(number);

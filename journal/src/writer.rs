@@ -83,7 +83,8 @@ impl Writer {
         loop {
             let due = self.sync_due().into_iter().chain(self.probe_at).min();
             let batch = self.inner.queue.take(due);
-            let (began, has_many) = (Instant::now(), batch.jobs.len() > 1);
+            let began = Instant::now();
+            let has_many = batch.jobs.len() > 1;
             if self.run_round(batch) {
                 return;
             }
@@ -202,7 +203,8 @@ impl Writer {
             }
         }
         active.settle();
-        let (file, bytes) = (active.number, active.settled());
+        let file = active.number;
+        let bytes = active.settled();
         let mut index = self.inner.index();
         index.set_file_bytes(file, bytes);
         for unreported in &self.unreported {

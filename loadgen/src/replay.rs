@@ -175,7 +175,8 @@ pub async fn replay_lines(
             batches.push(event, clock).await?;
         }
         if tally.lines.is_multiple_of(1024) {
-            let (bytes_read, total_bytes) = (reader.bytes_read(), reader.total_bytes());
+            let bytes_read = reader.bytes_read();
+            let total_bytes = reader.total_bytes();
             on_progress(Progress { bytes_read, total_bytes, lines: tally.lines });
         }
     }

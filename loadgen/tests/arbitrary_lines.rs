@@ -34,7 +34,8 @@ impl Mutation {
             Self::Insert(index, byte) => line.insert(at(index), *byte),
             Self::Remove(index) => drop(line.remove(at(index))),
             Self::Copy(from, to, length) => {
-                let (from, to) = (at(from), at(to));
+                let from = at(from);
+                let to = at(to);
                 let piece = line[from..line.len().min(from + length)].to_vec();
                 line.splice(to..to, piece);
             }
@@ -61,7 +62,9 @@ fn any_mutation() -> impl Strategy<Value = Mutation> {
 fn mutated(line: &'static [u8]) -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(any_mutation(), 0..6).prop_map(move |mutations| {
         let mut line = line.to_vec();
-        mutations.iter().for_each(|mutation| mutation.apply(&mut line));
+        for mutation in mutations.iter() {
+            mutation.apply(&mut line);
+        }
         line
     })
 }

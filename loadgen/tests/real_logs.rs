@@ -55,7 +55,8 @@ fn page_views_are_those_of_an_independent_count() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let expected: Value = serde_json::from_slice(&output.stdout).unwrap();
         let options = ParseOptions::new(LogFormat::Combined, site);
-        let (mut visitors, mut pages) = (HashSet::new(), HashMap::new());
+        let mut visitors = HashSet::new();
+        let mut pages = HashMap::new();
         let mut reader = LogReader::open(&log).unwrap();
         while let Some(line) = reader.next_line().unwrap() {
             let Ok(Some(event)) = line.and_then(|line| parse_line(line, &options)) else { continue };

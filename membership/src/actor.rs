@@ -221,7 +221,9 @@ impl ActorState {
         }
         if self.protocol.is_stopped() {
             // A reply fails if the caller stopped waiting.
-            self.leave_callers.drain(..).for_each(|done| _ = done.send(()));
+            for done in self.leave_callers.drain(..) {
+                let _ = done.send(());
+            }
         }
     }
 

@@ -44,7 +44,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_passes_once_per_interval_and_the_table_is_bounded() {
-        let (mut throttle, now) = (AddressThrottle::new(Duration::from_secs(1)), Instant::now());
+        let mut throttle = AddressThrottle::new(Duration::from_secs(1));
+        let now = Instant::now();
         let address = |port| SocketAddr::from(([10, 0, 0, 1], port));
         assert!(throttle.allows(address(1), now));
         assert!(!throttle.allows(address(1), now + Duration::from_millis(999)));

@@ -101,7 +101,8 @@ impl ClusterConfig {
     fn schema_difference(&self, theirs: &Self) -> Option<ConfigDifference> {
         let ours = self.schema.conflict(&theirs.schema)?;
         let name = ours.split('=').next().unwrap_or_default();
-        let (ours, theirs) = (format!("one with {ours}"), format!("one where {name} means something else"));
+        let ours = format!("one with {ours}");
+        let theirs = format!("one where {name} means something else");
         Some(ConfigDifference { setting: SCHEMA, ours, theirs })
     }
 }
@@ -159,7 +160,8 @@ pub(crate) mod tests {
 
     #[test]
     fn an_additional_measure_is_compatible_and_one_with_another_meaning_is_named() {
-        let (fewer, more) = (config(), with_measures(&["likes=count(like)"]));
+        let fewer = config();
+        let more = with_measures(&["likes=count(like)"]);
         assert_ne!(fewer.fingerprint(), more.fingerprint());
         assert_eq!((fewer.difference(&more), more.difference(&fewer)), (None, None));
         let difference = more.difference(&with_measures(&["likes=count(love)"])).unwrap();

@@ -145,9 +145,10 @@ impl MembershipConfig {
         }
         let t = &self.timing;
         let times = [t.probe_every, t.probe_timeout, t.suspect_for, t.announce_every];
-        match times.iter().all(|time| !time.is_zero()) && t.probe_timeout * 2 < t.probe_every {
-            true => Ok(()),
-            false => Err(StartError::Timing),
+        if times.iter().all(|time| !time.is_zero()) && t.probe_timeout * 2 < t.probe_every {
+            Ok(())
+        } else {
+            Err(StartError::Timing)
         }
     }
 }

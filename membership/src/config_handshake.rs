@@ -83,10 +83,12 @@ impl ConfigHandshake {
 
     /// Returns the relation of the configuration with this fingerprint to the member's own.
     pub(crate) fn relation(&mut self, fingerprint: u64) -> ConfigRelation {
-        match fingerprint == self.fingerprint {
-            true => ConfigRelation::Same,
-            false if self.compatible.contains(fingerprint) => ConfigRelation::Compatible,
-            false => ConfigRelation::Unknown,
+        if fingerprint == self.fingerprint {
+            ConfigRelation::Same
+        } else if self.compatible.contains(fingerprint) {
+            ConfigRelation::Compatible
+        } else {
+            ConfigRelation::Unknown
         }
     }
 
@@ -149,13 +151,12 @@ impl ConfigHandshake {
 
     /// Returns `true` if a member that is refused for this difference must stop, unless it meets a compatible member in time.
     fn must_stop(&self, difference: &ConfigDifference, established: Option<Instant>, now: Instant) -> bool {
-        match difference.is_of_schemas() {
+        if difference.is_of_schemas() {
             // Members that are compatible with both have neither of the two definitions. The member that joined later stops.
-            true => {
-                let is_new = established.is_none_or(|at| now.duration_since(at) < NEW_FOR);
-                is_new && !self.has_met_same
-            }
-            false => established.is_none(),
+            let is_new = established.is_none_or(|at| now.duration_since(at) < NEW_FOR);
+            is_new && !self.has_met_same
+        } else {
+            established.is_none()
         }
     }
 
@@ -254,7 +255,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_compatible_configuration_is_accepted_once_it_is_known_and_answered_with_the_own_one() {
-        let (mut handshake, now) = (ConfigHandshake::new(id("n2"), config()), Instant::now());
+        let mut handshake = ConfigHandshake::new(id("n2"), config());
+        let now = Instant::now();
         let theirs = with_measures(&["likes=count(like)"]);
         let fingerprint = theirs.fingerprint();
         assert_eq!(handshake.relation(fingerprint), ConfigRelation::Unknown);

@@ -88,7 +88,8 @@ impl MembershipEvent {
     pub(crate) fn log(&self, own: &NodeId) {
         match self {
             Self::Joined { id, role, address, state } => {
-                let (role, state) = (role.name(), state.name());
+                let role = role.name();
+                let state = state.name();
                 tracing::info!(member = %own, peer = %id, address, role, state, "another member joined");
             }
             Self::StateChanged { id, state } => {
@@ -129,11 +130,13 @@ impl MembershipEvent {
                 tracing::warn!(member = %own, "this node is read-only; others own its shards");
             }
             Self::OwnRejoined { incarnation, state } => {
-                let (incarnation, state) = (incarnation.0, state.name());
+                let incarnation = incarnation.0;
+                let state = state.name();
                 tracing::warn!(member = %own, incarnation, state, "others declared this member failed; rejoining");
             }
             Self::OwnOutdated { heard, incarnation } => {
-                let (heard, incarnation) = (heard.0, incarnation.0);
+                let heard = heard.0;
+                let incarnation = incarnation.0;
                 tracing::warn!(member = %own, heard, incarnation, "clock went back; continuing with a later incarnation");
             }
             Self::Refused { from, id, difference: ConfigDifference { setting, ours, theirs } } => {

@@ -113,9 +113,10 @@ impl FuzzedMember {
     /// Leaves the cluster, or becomes active.
     pub fn become_state(&mut self, leave: bool) {
         let now = self.now().instant;
-        match leave {
-            true => self.protocol.leave(now),
-            false => _ = self.protocol.set_state(MemberState::Active, None, now),
+        if leave {
+            self.protocol.leave(now)
+        } else {
+            _ = self.protocol.set_state(MemberState::Active, None, now);
         }
     }
 
@@ -161,13 +162,19 @@ mod tests {
 
     #[test]
     fn two_members_receive_each_others_messages_and_meet() {
-        let (mut a, mut b) = (FuzzedMember::new("a", 1).unwrap(), FuzzedMember::new("b", 2).unwrap());
+        let mut a = FuzzedMember::new("a", 1).unwrap();
+        let mut b = FuzzedMember::new("b", 2).unwrap();
         for _ in 0..10 {
             a.pass(Duration::from_millis(100));
             b.pass(Duration::from_millis(100));
-            let (of_a, of_b) = (a.sends(), b.sends());
-            of_a.iter().for_each(|(_, message)| _ = b.sealed(message, a.address()));
-            of_b.iter().for_each(|(_, message)| assert!(a.message(&message[HEAD_BYTES..], b.address())));
+            let of_a = a.sends();
+            let of_b = b.sends();
+            for (_, message) in of_a.iter() {
+                let _ = b.sealed(message, a.address());
+            }
+            for (_, message) in of_b.iter() {
+                assert!(a.message(&message[HEAD_BYTES..], b.address()));
+            }
         }
         assert_eq!((a.members(), b.members()), (2, 2));
         assert!(!a.datagram(b"no datagram", b.address()));

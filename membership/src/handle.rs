@@ -78,8 +78,10 @@ impl Membership {
         };
         let mut nonce_prefix = [0; 16];
         nonce_prefix.copy_from_slice(&derive("nonces")[..16]);
-        let (seed, own_config) = (derive("gossip"), config.clone());
-        let (incarnation, nodes) = (state.incarnation, state.nodes.clone());
+        let seed = derive("gossip");
+        let own_config = config.clone();
+        let incarnation = state.incarnation;
+        let nodes = state.nodes.clone();
         let protocol = move || Protocol::new(&own_config, incarnation, nodes.clone(), seed, Instant::now());
         let (view_sender, view) = watch::channel(Arc::new(protocol().view()));
         let (failure_sender, failure) = watch::channel(None);
@@ -93,7 +95,8 @@ impl Membership {
         let own = config.gossip.to_string();
         let expects_others = config.seeds.iter().any(|seed| *seed != own) || knew_others;
         let meter = Some(parts.meter.clone());
-        let (sealer, opener) = (Sealer::new(&config.key, nonce_prefix), Opener::new(&config.key));
+        let sealer = Sealer::new(&config.key, nonce_prefix);
+        let opener = Opener::new(&config.key);
         let begin = CancellationToken::new();
         let begun = begin.clone();
         tokio::spawn(async move {
@@ -101,7 +104,9 @@ impl Membership {
                 return;
             }
             // A new protocol, because its timers start with it.
-            let (protocol, view, failure) = (protocol(), view_sender, failure_sender);
+            let protocol = protocol();
+            let view = view_sender;
+            let failure = failure_sender;
             Actor { protocol, sealer, opener, parts, view, failure, commands, persisted, shutdown }
                 .run()
                 .await;

@@ -212,7 +212,8 @@ impl Protocol {
             Lifecycle::Stopped => return None,
             Lifecycle::Leaving { next_at, .. } => return Some(next_at),
             Lifecycle::Running => {
-                let (timers, handshake) = (self.timers.next_due(), self.handshake.next_due());
+                let timers = self.timers.next_due();
+                let handshake = self.handshake.next_due();
                 [Some(self.announce_at), timers, self.roster.next_due(), handshake]
             }
         };
@@ -264,18 +265,18 @@ impl Protocol {
 
     /// Announces this member to a seed, or to all seeds while it is not connected, and to one absent node, which may be back.
     fn announce(&mut self, now: Instant) {
-        let interval = match self.is_connected {
-            true => self.announce_every,
-            false => self.announce_every.min(ISOLATED_ANNOUNCE_INTERVAL),
+        let interval = if self.is_connected {
+            self.announce_every
+        } else {
+            self.announce_every.min(ISOLATED_ANNOUNCE_INTERVAL)
         };
         // The jitter separates members that started together.
         self.announce_at = now + interval.mul_f64(self.rng.random_range(0.9..1.1));
         self.announcements = self.announcements.wrapping_add(1);
-        let seeds = match self.is_connected {
-            true => {
-                self.seeds.get(self.announcements % self.seeds.len().max(1)).cloned().into_iter().collect()
-            }
-            false => self.seeds.clone(),
+        let seeds = if self.is_connected {
+            self.seeds.get(self.announcements % self.seeds.len().max(1)).cloned().into_iter().collect()
+        } else {
+            self.seeds.clone()
         };
         for seed in seeds {
             match seed.parse() {
@@ -319,7 +320,9 @@ impl Protocol {
 
     /// Handles the addresses of a seed that was resolved.
     pub(crate) fn seed_resolved(&mut self, addresses: &[SocketAddr]) {
-        addresses.iter().for_each(|&address| self.announce_to(address));
+        for &address in addresses.iter() {
+            self.announce_to(address);
+        }
     }
 
     fn send(&mut self, to: SocketAddr, message: Message) {
@@ -384,7 +387,8 @@ impl Protocol {
                 self.is_connected = false;
                 self.announce_by(now + REJOIN_DELAY);
                 self.greet_until = self.greet_until.max(now + GREET_FOR);
-                let (incarnation, state) = (identity.incarnation, identity.state());
+                let incarnation = identity.incarnation;
+                let state = identity.state();
                 self.roster.add_event(MembershipEvent::OwnRejoined { incarnation, state });
                 self.count(MetricUpdate::Rejoined);
                 self.identity_changed(identity);

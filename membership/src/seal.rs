@@ -78,12 +78,14 @@ impl Opener {
             cipher.decrypt(&XNonce::from(*nonce), Payload { msg: sealed, aad: &[VERSION] }).ok()
         };
         let message = self.ciphers.iter().find_map(open).ok_or(DropReason::Seal)?;
-        let (mut prefix, mut counter) = ([0; PREFIX_BYTES], [0; 8]);
+        let mut prefix = [0; PREFIX_BYTES];
+        let mut counter = [0; 8];
         prefix.copy_from_slice(&nonce[..PREFIX_BYTES]);
         counter.copy_from_slice(&nonce[PREFIX_BYTES..]);
-        match self.windows.admits(prefix, u64::from_le_bytes(counter)) {
-            true => Ok(message),
-            false => Err(DropReason::Replay),
+        if self.windows.admits(prefix, u64::from_le_bytes(counter)) {
+            Ok(message)
+        } else {
+            Err(DropReason::Replay)
         }
     }
 }

@@ -58,7 +58,8 @@ mod tests {
 
     #[tokio::test]
     async fn timers_are_ordered_by_time_and_then_by_creation() {
-        let (mut timers, start) = (Timers::default(), Instant::now());
+        let mut timers = Timers::default();
+        let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         for (ms, token) in [(20, 0), (10, 1), (20, 2)] {
             timers.add(at(ms), Timer::ProbeRandomMember(token));
@@ -71,7 +72,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_member_that_restarts_often_has_one_removal_timer() {
-        let (mut timers, start) = (Timers::default(), Instant::now());
+        let mut timers = Timers::default();
+        let start = Instant::now();
         for incarnation in 0..100 {
             timers.add(start, Timer::RemoveDown(node("a", incarnation, Phase::Gone)));
         }

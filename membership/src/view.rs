@@ -102,7 +102,8 @@ impl Roster {
         }
         self.read_only.remove(&identity.id);
         let new = PresentMember { identity: identity.clone(), suspect_until: None };
-        let (id, state) = (identity.id.clone(), identity.state());
+        let id = identity.id.clone();
+        let state = identity.state();
         let before = self.present.insert(id.clone(), new);
         match before {
             None if self.failed.contains(&id) => self.events.push(MembershipEvent::Returned { id, state }),
@@ -139,7 +140,8 @@ impl Roster {
         if present.suspect_until.is_some() {
             return;
         }
-        let (id, state) = (identity.id.clone(), identity.state());
+        let id = identity.id.clone();
+        let state = identity.state();
         let moved = before.address != identity.address || before.gossip != identity.gossip;
         // Without a restart, a member announces neither the same state again nor the first one.
         if moved || before.state() == state || state == MemberState::Joining {

@@ -77,7 +77,9 @@ fn main() {
         ("query of 1 site", || query("1 site", 1_000_000, 1)),
         ("memory", memory),
     ];
-    figures.iter().filter(|(name, _)| name.contains(&filter)).for_each(|(_, figure)| figure());
+    for (_, figure) in figures.iter().filter(|(name, _)| name.contains(&filter)) {
+        figure();
+    }
 }
 
 fn rules(shards: u32) -> ShardRules {
@@ -231,7 +233,9 @@ fn apply_to_shards(name: &str, total: usize, batch: usize) {
     let mut traffic = Traffic::new(SITES, total);
     let split = |seq| {
         let mut batch = traffic.batch(seq as u64, batch);
-        batch.events.iter_mut().for_each(|event| event.time_ms = START_MS + (event.time_ms - START_MS) / 12);
+        for event in batch.events.iter_mut() {
+            event.time_ms = START_MS + (event.time_ms - START_MS) / 12;
+        }
         batch.sealed_at_ms = batch.events.last().unwrap().time_ms;
         split_batch(&batch, &rules)
     };
@@ -286,7 +290,9 @@ fn query(name: &str, rows: usize, sites: usize) {
     // Six buckets are half an hour.
     while shards.iter().map(Shard::row_count).sum::<usize>() < rows {
         let mut batch = traffic.batch(seq, 8000);
-        batch.events.iter_mut().for_each(|event| event.time_ms = START_MS + (event.time_ms - START_MS) / 2);
+        for event in batch.events.iter_mut() {
+            event.time_ms = START_MS + (event.time_ms - START_MS) / 2;
+        }
         for block in split_batch(&batch, &rules) {
             shards[block.shard as usize].apply(&block).unwrap();
         }
@@ -347,7 +353,9 @@ fn ask_on_all_cores(buckets: &[Vec<Arc<Bucket>>], query: &Query) -> Duration {
         scans.into_iter().map(|scan| scan.join().unwrap()).collect()
     });
     let mut merged = ScanResult::new(query);
-    found.iter().for_each(|found| merged.merge(found));
+    for found in found.iter() {
+        merged.merge(found);
+    }
     let answer =
         tidemark_model::query::answer::answer(merged.partial, query, EventTime::from_unix_ms(START_MS));
     assert!(!answer.rows.is_empty());

@@ -93,9 +93,9 @@ fn blocks_of(batch: &v1::EventBatch, rules: &ShardRules) -> Vec<v1::Block> {
 
 fn filled(rules: &ShardRules, batches: u64) -> Shard {
     let mut shard = Shard::new(rules.shards.shard(0).unwrap(), rules.clone());
-    (0..batches)
-        .flat_map(|seq| blocks_of(&batch(seq), rules))
-        .for_each(|block| _ = shard.apply(&block).unwrap());
+    for block in (0..batches).flat_map(|seq| blocks_of(&batch(seq), rules)) {
+        shard.apply(&block).unwrap();
+    }
     shard
 }
 

@@ -82,7 +82,9 @@ fn events_allocate_only_when_a_column_grows() {
     let mut cluster = Cluster::new(1, 1, 10_000);
     let [warm, small, large] =
         [(1, 2_000), (2, 100), (3, 2_000)].map(|(producer, events)| blocks(&cluster, producer, events));
-    warm.iter().for_each(|block| cluster.apply(block));
+    for block in warm.iter() {
+        cluster.apply(block);
+    }
     let shard = &mut cluster.shards[0];
     let mut of = |blocks: &[v1::Block]| {
         // The first block of a producer allocates its entry.
@@ -93,7 +95,8 @@ fn events_allocate_only_when_a_column_grows() {
         }
         (ALLOCATIONS.get() - before, BLOCKS - 1)
     };
-    let ((of_small, blocks), (of_large, _)) = (of(&small), of(&large));
+    let (of_small, blocks) = of(&small);
+    let (of_large, _) = of(&large);
     // Twenty times as many events. Columns grow by half, so each of them grows a few times.
     assert!(of_large <= of_small + 100, "{of_small} and {of_large} allocations");
     assert!(of_large <= 32 * blocks, "{of_large} allocations for {blocks} blocks");

@@ -110,13 +110,15 @@ fn the_schema_does_not_affect_how_a_batch_is_split() {
         with(value("colour_temperature", i64::MAX)),
         with(value("colour_temperature", 6_500)),
     ];
-    let (keep_params, schema) = (KeepParams::default(), Schema::default());
+    let keep_params = KeepParams::default();
+    let schema = Schema::default();
     let shards = ShardCount::new(1).unwrap();
     let split_with = |schema| {
         let rules = SplitRules { schema, keep_params: &keep_params, times: TimeRules::default(), shards };
         split(&batch(1, 1, events.clone()), &rules, EventTime::from_unix_ms(NOW_MS)).unwrap()
     };
-    let (by_node, by_producer) = (split_with(Some(&schema)), split_with(None));
+    let by_node = split_with(Some(&schema));
+    let by_producer = split_with(None);
     assert_eq!(by_node.rejected.iter().map(|rejection| rejection.index).collect::<Vec<_>>(), [0, 1, 2]);
     assert_eq!((by_node.rejected, by_node.blocks), (by_producer.rejected, by_producer.blocks));
 }
@@ -142,8 +144,9 @@ fn names_of_dimensions_are_limited_in_length_and_number() {
     let mut sent = event("/a", 1);
     let names = (0..5_000).map(|number| format!("n{number}")).chain(["x".repeat(64), "x".repeat(65)]);
     sent.dimensions = names.rev().map(|name| dimension(&name, "y")).collect();
-    let (keep_params, schema, shards) =
-        (KeepParams::default(), Schema::default(), ShardCount::new(1).unwrap());
+    let keep_params = KeepParams::default();
+    let schema = Schema::default();
+    let shards = ShardCount::new(1).unwrap();
     let rules =
         SplitRules { schema: Some(&schema), keep_params: &keep_params, times: TimeRules::default(), shards };
     let split = split(&batch(1, 1, vec![sent]), &rules, EventTime::from_unix_ms(NOW_MS)).unwrap();
@@ -160,7 +163,8 @@ fn invalid_events_are_rejected_and_their_neighbours_count() {
     let mut encoded = EncodedBatch::from(&batch(1, 1, vec![event("/a", 1), event("/b", 1), event("/c", 1)]));
     // The length of the site exceeds the bytes.
     encoded.events[1] = Bytes::from_static(&[0x0A, 9, b'x']);
-    let (keep_params, shards) = (KeepParams::default(), ShardCount::new(1).unwrap());
+    let keep_params = KeepParams::default();
+    let shards = ShardCount::new(1).unwrap();
     let rules = SplitRules { schema: None, keep_params: &keep_params, times: TimeRules::default(), shards };
     let split = split_encoded(&encoded, &rules, EventTime::from_unix_ms(NOW_MS)).unwrap();
     let reason = v1::Reason::Unreadable.into();

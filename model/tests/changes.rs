@@ -33,7 +33,8 @@ fn shard() -> Shard {
 }
 
 fn blocks(events: &[TestEvent]) -> Vec<v1::Block> {
-    let (schema, keep_params) = (Schema::default(), KeepParams::default());
+    let schema = Schema::default();
+    let keep_params = KeepParams::default();
     let rules = SplitRules {
         schema: Some(&schema),
         keep_params: &keep_params,
@@ -148,7 +149,8 @@ fn a_rollup_can_be_divided_between_its_sites() {
         shard.apply(&block).unwrap();
     }
     let bucket = shard.buckets().next().unwrap();
-    let (first, next) = (bucket.start(), bucket.start().next());
+    let first = bucket.start();
+    let next = bucket.start().next();
     let parts = bucket.with_starts(|site| if site == "a.com" { next } else { first });
     let counted =
         |part: &Bucket| ["a.com", "b.com"].map(|site| part.facts(site).map_or(0, |facts| facts.counted));

@@ -36,7 +36,9 @@ fn blocks_of(events: &[TestEvent], size: usize, shards: u32, limit: u32) -> (Clu
     for batch in batches(events, size) {
         blocks.extend(cluster.split(&batch).blocks);
     }
-    blocks.iter().for_each(|block| cluster.apply(block));
+    for block in blocks.iter() {
+        cluster.apply(block);
+    }
     (cluster, blocks)
 }
 
@@ -179,14 +181,16 @@ fn a_block_that_is_known_from_a_commit_is_a_duplicate() {
     let start = shard.buckets().next().unwrap().start();
     let coverage = |blocks: &[v1::Block]| {
         let mut part = Shard::new(shard.id(), rules(1, 100));
-        blocks
-            .iter()
-            .for_each(|block| assert_eq!(part.restore(block, &|of| of == start).unwrap().counted, 1));
+        for block in blocks.iter() {
+            assert_eq!(part.restore(block, &|of| of == start).unwrap().counted, 1);
+        }
         part.bucket(start).unwrap().coverage().clone()
     };
     let two = coverage(&blocks[..2]);
     let mut late = Shard::new(shard.id(), rules(1, 100));
-    blocks[2..].iter().for_each(|block| assert_eq!(late.apply(block).unwrap().counted, 1));
+    for block in blocks[2..].iter() {
+        assert_eq!(late.apply(block).unwrap().counted, 1);
+    }
     // The block is known from a commit, so it does not count, and its receipt says so.
     late.add_known(&two);
     let again = late.apply(&blocks[0]).unwrap();
@@ -205,8 +209,8 @@ fn a_block_that_is_known_from_a_commit_is_a_duplicate() {
 
 /// Returns the part of a block that a bucket's archive has.
 fn archived(block: &v1::Block, bucket: BucketStart, rules: &ShardRules) -> v1::Block {
-    let (mut decoded, mut table) =
-        (DecodedBlock::default(), EventTableBuilder::new(Arc::clone(&rules.schema)));
+    let mut decoded = DecodedBlock::default();
+    let mut table = EventTableBuilder::new(Arc::clone(&rules.schema));
     decoded.read(block, rules.shards).unwrap();
     let id = BlockId::of(block, rules.shards).unwrap();
     table.push_part(id, &decoded, BlockPart::of(&decoded, bucket, rules));

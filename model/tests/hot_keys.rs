@@ -117,7 +117,9 @@ fn events_in_the_own_shard_of_a_viral_url_count_even_if_few() {
     let batch = batch(9, 1, spread.iter().map(to_wire).collect());
     let split = cluster.split(&batch);
     assert!(split.blocks.len() > 8, "{} blocks", split.blocks.len());
-    split.blocks.iter().for_each(|block| cluster.apply(block));
+    for block in split.blocks.iter() {
+        cluster.apply(block);
+    }
     events.extend(spread);
 
     for granularity in ["", "5m"] {
@@ -156,7 +158,9 @@ fn salting_does_not_depend_on_which_events_count() {
     cluster.hot_keys = SOON;
     let mut events: Vec<TestEvent> = (0..150).map(|_| viral_events(1).remove(0)).collect();
     // A node rejects these events as too late. A producer does not know the limit.
-    events.iter_mut().take(30).for_each(|event| event.time_ms -= 72 * 3_600_000);
+    for event in events.iter_mut().take(30) {
+        event.time_ms -= 72 * 3_600_000;
+    }
     let split = cluster.split(&batch(1, 1, events.iter().map(to_wire).collect()));
     assert_eq!(
         (split.rejected.len(), split.blocks.iter().map(|block| block.event_count).sum::<u32>()),

@@ -44,7 +44,8 @@ fn a_range_grows_to_whole_local_steps() {
         let query = query(from, to, granularity, "");
         range(&query, (query.from, query.to))
     };
-    let (day, next) = ("2026-03-18T00:00:00-04:00", "2026-03-19T00:00:00-04:00");
+    let day = "2026-03-18T00:00:00-04:00";
+    let next = "2026-03-19T00:00:00-04:00";
     assert_eq!(steps("today", "", "1d"), texts(day, next));
     assert_eq!(steps("2026-03-18", "", "all"), texts(day, "2026-03-18T12:00:00-04:00"));
     // Weeks begin on Sunday. On 8 March clocks changed.
@@ -61,7 +62,8 @@ fn the_earlier_range_keeps_the_local_time() {
         let query = query(from, to, granularity, versus);
         range(&query, query.versus_range().unwrap())
     };
-    let (start, end) = ("2026-03-04T00:00:00-05:00", "2026-03-04T12:00:00-05:00");
+    let start = "2026-03-04T00:00:00-05:00";
+    let end = "2026-03-04T12:00:00-05:00";
     assert_eq!(earlier("today", "", "1h", "14d"), texts(start, end));
     assert_eq!(
         earlier("2026-03-01", "now", "1month", "month"),

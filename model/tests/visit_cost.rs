@@ -74,8 +74,10 @@ fn traffic(visits: usize) -> Vec<v1::Event> {
 
 /// Returns the CPU time of counting these batches, as an edge and a node do it. Without a schema, the batches are only decoded.
 fn cost(batches: &[Bytes], schema: Option<&Arc<Schema>>, mut visits: Option<VisitTracker>) -> Duration {
-    let (shards, times) = (ShardCount::new(8).unwrap(), TimeRules::default());
-    let (keep_params, now) = (KeepParams::default(), EventTime::from_unix_ms(START_MS + 7_200_000));
+    let shards = ShardCount::new(8).unwrap();
+    let times = TimeRules::default();
+    let keep_params = KeepParams::default();
+    let now = EventTime::from_unix_ms(START_MS + 7_200_000);
     let split_rules = SplitRules { schema: None, keep_params: &keep_params, times, shards };
     let rules = schema.map(|schema| ShardRules {
         schema: Arc::clone(schema),
@@ -118,7 +120,8 @@ fn an_event_with_its_visit_costs_less_cpu_than_three_without() {
     let measures = DEFAULT_MEASURES[..7].iter().map(|line| line.parse().unwrap()).collect();
     let without =
         Schema::new(DEFAULT_DIMENSIONS[..13].iter().map(|&name| name.to_owned()).collect(), measures);
-    let (without, with) = (Arc::new(without.unwrap()), Arc::new(Schema::default()));
+    let without = Arc::new(without.unwrap());
+    let with = Arc::new(Schema::default());
     // All take turns, and the fastest of each counts, so that other load on the machine, which shares the CPU caches, hardly matters.
     let [mut decoding, mut before, mut unused, mut after] = [Duration::MAX; 4];
     for _ in 0..ROUNDS {

@@ -113,7 +113,8 @@ fn active_visitors_of_a_whole_site_equal_those_of_its_rows() {
         let measures = vec!["visitors".to_owned(), "active".to_owned()];
         rows(&cluster.answer(&parse(&v1::Query { measures, versus: String::new(), ..wire }), false))
     };
-    let (whole, row_by_row) = (ask(None), ask(Some(all("url"))));
+    let whole = ask(None);
+    let row_by_row = ask(Some(all("url")));
     assert_eq!(whole, row_by_row);
     let count = |column: usize| whole[0][column].parse::<u32>().unwrap();
     assert!(0 < count(1) && count(1) < count(0), "{whole:?}");

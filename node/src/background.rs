@@ -51,7 +51,8 @@ impl BackgroundTasks {
             format: FormatChoice::new(config.keep_rollback).into(),
         });
         let flushing = tokio::spawn({
-            let (flusher, stop) = (Arc::clone(&flusher), stop.clone());
+            let flusher = Arc::clone(&flusher);
+            let stop = stop.clone();
             async move { flusher.run(stop).await }
         });
         let mut others = vec![
@@ -90,7 +91,9 @@ impl BackgroundTasks {
 
     /// Flushes closed buckets until `within` has passed, and ends the tasks.
     pub(crate) async fn finish(self, within: Duration) {
-        self.others.iter().for_each(JoinHandle::abort);
+        for task in self.others.iter() {
+            task.abort();
+        }
         let cut_off = CancellationToken::new();
         let flushing = async {
             let _ = self.flushing.await;

@@ -134,7 +134,8 @@ impl CommitSnapshot {
             let replacement = day.and_then(|day| day.replacement());
             replacement.is_some_and(|replacement| replacement.committed_at_ms >= before.as_unix_ms())
         };
-        let (mut days, mut replaced) = (self.days.clone(), self.replaced.clone());
+        let mut days = self.days.clone();
+        let mut replaced = self.replaced.clone();
         days.retain(|day, _| is_young(day));
         replaced.retain(|day, _| is_young(day));
         let is_less = days.len() + replaced.len() < self.days.len() + self.replaced.len();
@@ -166,9 +167,13 @@ impl CommitSnapshot {
     /// Returns all blocks of a shard that known commits cover.
     pub fn all_blocks(&self, shard: ShardId) -> Coverage {
         let mut known = Coverage::default();
-        self.replaced.values().filter_map(|of_day| of_day.get(&shard)).for_each(|blocks| known.merge(blocks));
+        for blocks in self.replaced.values().filter_map(|of_day| of_day.get(&shard)) {
+            known.merge(blocks);
+        }
         let days = self.history.iter().flat_map(|history| history.all_days());
-        days.flat_map(|day| day.commits()).for_each(|commit| known.merge(&commit.coverage(shard)));
+        for commit in days.flat_map(|day| day.commits()) {
+            known.merge(&commit.coverage(shard));
+        }
         known
     }
 }

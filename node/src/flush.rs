@@ -95,15 +95,16 @@ impl Flusher {
 
     /// Flushes due buckets until `shutdown`: at once if this node is their first owner, and later if the first owner has not done so.
     async fn flush_due_buckets(&self, shutdown: &CancellationToken) {
-        let (mut due, mut overdue) =
-            (FlushSchedule::new(self.settle), FlushSchedule::new(self.settle + self.backup_delay));
+        let mut due = FlushSchedule::new(self.settle);
+        let mut overdue = FlushSchedule::new(self.settle + self.backup_delay);
         let mut failed_rounds = 0_u32;
         // Time since which the journal is full although the store answers.
         let mut full_since: Option<Instant> = None;
         while !shutdown.is_cancelled() {
             self.update_format();
             let (first, others) = self.unflushed();
-            let (now, instant) = (self.clock.now(), Instant::now());
+            let now = self.clock.now();
+            let instant = Instant::now();
             let mut ready = due.update(&first, now, instant);
             let is_full = self.is_journal_full();
             if is_full {
@@ -197,7 +198,8 @@ impl Flusher {
 
     /// Removes committed blocks from the journal until `shutdown`.
     async fn trim_journal(&self, shutdown: &CancellationToken) {
-        let (mut trimmed_at, mut refreshed_at) = (None, Instant::now());
+        let mut trimmed_at = None;
+        let mut refreshed_at = Instant::now();
         while !shutdown.is_cancelled() {
             if refreshed_at.elapsed() >= REFRESH_WHEN_FULL && self.is_journal_full() {
                 let closed = schedule::closed_buckets(&self.resources.journal.buckets(), self.clock.now());
@@ -268,9 +270,9 @@ impl Flusher {
             }
             let number = committed.history().map_or(1, |history| history.next_number(bucket));
             if self.resources.planted.has(Bug::TrimBeforeCommit) {
-                uncommitted
-                    .iter()
-                    .for_each(|part| self.resources.journal.trim(part.shard, bucket, &part.coverage));
+                for part in uncommitted.iter() {
+                    self.resources.journal.trim(part.shard, bucket, &part.coverage);
+                }
             }
             let coverage: Vec<(ShardId, Coverage)> =
                 uncommitted.iter().map(|part| (part.shard, part.coverage.clone())).collect();
@@ -280,18 +282,18 @@ impl Flusher {
                     self.metrics.flushed(&record);
                     tracing::info!(node = %self.id, bucket = %bucket.time(), number, rows = record.rows(), blocks = record.blocks(), "committed a bucket");
                     if self.resources.planted.has(Bug::SkipCoverageCheck) {
-                        coverage
-                            .iter()
-                            .for_each(|(shard, of)| self.resources.journal.trim(*shard, bucket, of));
+                        for (shard, of) in coverage.iter() {
+                            self.resources.journal.trim(*shard, bucket, of);
+                        }
                     }
                 }
                 Ok(CommitOutcome::Taken(theirs)) => {
                     tracing::info!(bucket = %bucket.time(), number, writer = theirs.message().writer, "another node committed first; flushing the rest");
                     self.return_duplicates(bucket, duplicates);
                     if self.resources.planted.has(Bug::IgnoreConflict) {
-                        coverage
-                            .iter()
-                            .for_each(|(shard, of)| self.resources.journal.trim(*shard, bucket, of));
+                        for (shard, of) in coverage.iter() {
+                            self.resources.journal.trim(*shard, bucket, of);
+                        }
                     }
                 }
                 Err(error) => {

@@ -115,8 +115,10 @@ impl NodeHistory {
         metrics: NodeMeter,
         shutdown: CancellationToken,
     ) -> Self {
-        let (catalog, attempts) = (OnceLock::new(), AtomicU64::new(0));
-        let (outage, joined) = (Mutex::default(), AtomicBool::new(false));
+        let catalog = OnceLock::new();
+        let attempts = AtomicU64::new(0);
+        let outage = Mutex::default();
+        let joined = AtomicBool::new(false);
         let known_store = Arc::new(known_store);
         Self {
             store,
@@ -320,7 +322,8 @@ impl NodeHistory {
     pub(crate) async fn save_known_records(&self) {
         let committed = self.committed();
         let (Some(history), Some(identity)) = (committed.history().cloned(), self.identity()) else { return };
-        let (saved, data) = (Arc::clone(&self.saved_records), self.known_store.data().to_owned());
+        let saved = Arc::clone(&self.saved_records);
+        let data = self.known_store.data().to_owned();
         let save = move || {
             let mut saved = saved.lock().unwrap_or_else(PoisonError::into_inner);
             let known = KnownRecords::of(&history);

@@ -217,14 +217,22 @@ impl NodeMetrics {
     pub fn of_node(&self, node: &NodeId) -> NodeMeter {
         let flow = Arc::new(self.flow.of_node(node.as_str()));
         let label = NodeLabel { node: node.to_string() };
-        let (counted, duplicate) =
-            (self.counted.get_or_create_owned(&label), self.duplicate.get_or_create_owned(&label));
+        let counted = self.counted.get_or_create_owned(&label);
+        let duplicate = self.duplicate.get_or_create_owned(&label);
         let meter = NodeMeter { metrics: self.clone(), node: label.node, flow, counted, duplicate };
-        Reason::ALL.iter().for_each(|&reason| meter.rejected(reason, 0));
-        IgnoredWhy::ALL.iter().for_each(|&why| meter.ignored(why, 0));
-        READ_FOR_LIVE.iter().for_each(|read| meter.live_query_answered_times(read, 0));
+        for &reason in Reason::ALL.iter() {
+            meter.rejected(reason, 0);
+        }
+        for &why in IgnoredWhy::ALL.iter() {
+            meter.ignored(why, 0);
+        }
+        for read in READ_FOR_LIVE.iter() {
+            meter.live_query_answered_times(read, 0);
+        }
         let refusals = (1..).map_while(|number| RefusalReason::try_from(number).ok());
-        refusals.for_each(|reason| meter.refused_times(reason, 0));
+        for reason in refusals {
+            meter.refused_times(reason, 0);
+        }
         for counter in self.counters() {
             counter.get_or_create(&meter.label()).inc_by(0);
         }
@@ -232,7 +240,8 @@ impl NodeMetrics {
     }
 
     fn counters(&self) -> [&Family<NodeLabel, Counter>; 19] {
-        let (m, repair) = (self, &self.repair);
+        let m = self;
+        let repair = &self.repair;
         [
             &m.counted,
             &m.duplicate,
@@ -326,7 +335,9 @@ impl NodeMeter {
     pub(crate) fn applied(&self, applied: &ApplyOutcome) {
         self.counted.inc_by(u64::from(applied.counted));
         self.duplicate.inc_by(u64::from(applied.duplicate));
-        applied.rejected.iter().for_each(|(&reason, &events)| self.rejected(reason, u64::from(events)));
+        for (&reason, &events) in applied.rejected.iter() {
+            self.rejected(reason, u64::from(events));
+        }
     }
 
     pub(crate) fn rejected(&self, reason: Reason, events: u64) {

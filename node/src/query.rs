@@ -179,7 +179,9 @@ impl QueryExecutor {
         pass: &ReadPass,
     ) -> Vec<Option<ShardView>> {
         let parts = shards.chunks(shards.len().div_ceil(self.cores).max(1)).map(|part| {
-            let (part, ctx, pass) = (part.to_vec(), Arc::clone(ctx), pass.clone());
+            let part = part.to_vec();
+            let ctx = Arc::clone(ctx);
+            let pass = pass.clone();
             self.compute(move || {
                 let mut views: Vec<Option<ShardView>> =
                     part.iter().map(|shard| shard.try_view(&ctx, &pass)).collect();
@@ -213,7 +215,8 @@ impl QueryExecutor {
         shards: &[ShardHandle],
         results: Vec<Result<T, ShardError>>,
     ) -> (Vec<ShardId>, Vec<T>) {
-        let (mut answered, mut found) = (Vec::new(), Vec::new());
+        let mut answered = Vec::new();
+        let mut found = Vec::new();
         for (shard, result) in shards.iter().zip(results) {
             match result {
                 Ok(part) => {

@@ -191,7 +191,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_return_of_an_unstable_disk_waits_longer() {
-        let (mut now, mut policy) = (Instant::now(), ReadOnlyPolicy::default());
+        let mut now = Instant::now();
+        let mut policy = ReadOnlyPolicy::default();
         let mut waited = Vec::new();
         for _ in 0..4 {
             policy.stepped_back(now);

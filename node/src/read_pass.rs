@@ -79,7 +79,11 @@ impl ReadPass {
     ) -> ScanResult {
         let mut all = ScanResult::new(query);
         match self {
-            Self::UrlSums(sums) => open.iter().for_each(|found| all.merge(&sums.add_scanned(found, query))),
+            Self::UrlSums(sums) => {
+                for found in open.iter() {
+                    all.merge(&sums.add_scanned(found, query));
+                }
+            }
             Self::Everything | Self::Live(_) | Self::Winners(_) => all.merge_all(open),
         }
         all

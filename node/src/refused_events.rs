@@ -84,7 +84,9 @@ impl RefusedEvents {
         for of in &request.left_out {
             self.queue.leave_out(of.site.clone(), of.reason(), of.events);
         }
-        request.events.into_iter().for_each(|event| self.queue.add(event, now));
+        for event in request.events {
+            self.queue.add(event, now);
+        }
         if !request.counted.is_empty() {
             self.write(v1::KeepRefusedRequest {
                 counted: request.counted,
@@ -121,7 +123,8 @@ impl RefusedEvents {
         let mut expiry = interval(EXPIRE_EVERY);
         loop {
             expiry.tick().await;
-            let (store, now) = (Arc::clone(&self.store), self.clock.now());
+            let store = Arc::clone(&self.store);
+            let now = self.clock.now();
             if let Err(error) = work::run(move || store.expire(now)).await {
                 self.queue.log_loss(0, &error.to_string());
             }
@@ -129,7 +132,9 @@ impl RefusedEvents {
     }
 
     async fn write(&self, request: v1::KeepRefusedRequest) {
-        let (store, now, events) = (Arc::clone(&self.store), self.clock.now(), request.events.len());
+        let store = Arc::clone(&self.store);
+        let now = self.clock.now();
+        let events = request.events.len();
         let queue = Arc::clone(&self.queue);
         let failed: Arc<dyn Fn(&AppendError) + Send + Sync> =
             Arc::new(move |error| queue.log_loss(events, &error.to_string()));

@@ -185,15 +185,21 @@ impl OpenStore {
             let mut by_bucket: BTreeMap<BucketStart, Vec<Entry>> = BTreeMap::new();
             for entry in entries.into_iter().take_while(|entry| entry.place().0 == oldest) {
                 let buckets = self.journal.buckets_of(&entry);
-                buckets.into_iter().for_each(|bucket| by_bucket.entry(bucket).or_default().push(entry));
+                for bucket in buckets {
+                    by_bucket.entry(bucket).or_default().push(entry);
+                }
             }
-            by_bucket.iter().for_each(|(&bucket, entries)| self.forget(bucket, entries));
+            for (&bucket, entries) in by_bucket.iter() {
+                self.forget(bucket, entries);
+            }
         }
     }
 
     fn forget(&self, bucket: BucketStart, entries: &[Entry]) {
         let mut covered = Coverage::default();
-        entries.iter().for_each(|entry| _ = covered.insert(entry.id.producer, entry.id.seq));
+        for entry in entries.iter() {
+            covered.insert(entry.id.producer, entry.id.seq);
+        }
         self.journal.trim(self.shard, bucket, &covered);
     }
 }
@@ -202,8 +208,8 @@ impl OpenStore {
 fn records(request: v1::KeepRefusedRequest, most_bytes: usize) -> Vec<v1::KeepRefusedRequest> {
     let most_bytes = most_bytes.min(RECORD_BYTES);
     let v1::KeepRefusedRequest { events, left_out, counted } = request;
-    let (mut records, mut bytes) =
-        (vec![v1::KeepRefusedRequest { left_out, counted, events: Vec::new() }], 0);
+    let mut records = vec![v1::KeepRefusedRequest { left_out, counted, events: Vec::new() }];
+    let mut bytes = 0;
     for event in events {
         bytes += event.encoded_len();
         match records.last_mut().filter(|record| record.events.is_empty() || bytes <= most_bytes) {

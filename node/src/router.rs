@@ -114,7 +114,9 @@ impl Router {
             if refused.is_empty() || Instant::now() + VIEWS_DIFFER_PAUSE >= deadline {
                 return acks;
             }
-            refused.iter().for_each(|_| self.metrics.owners_differed());
+            for _ in refused.iter() {
+                self.metrics.owners_differed();
+            }
             tokio::time::sleep(VIEWS_DIFFER_PAUSE).await;
             let again: Vec<AdmittedBlock> = refused.iter().map(|&at| blocks[at].clone()).collect();
             for (at, ack) in refused.into_iter().zip(self.send_to_owners(&again, true).await) {
@@ -127,7 +129,9 @@ impl Router {
     async fn send_to_owners(&self, blocks: &[AdmittedBlock], is_retry: bool) -> Vec<v1::BlockAck> {
         let routing = Arc::clone(&self.routing.borrow());
         let mut acks: Vec<Option<v1::BlockAck>> = vec![None; blocks.len()];
-        let (mut local_positions, mut local_blocks, mut sent) = (Vec::new(), Vec::new(), Vec::new());
+        let mut local_positions = Vec::new();
+        let mut local_blocks = Vec::new();
+        let mut sent = Vec::new();
         for (at, AdmittedBlock { block, permit }) in blocks.iter().enumerate() {
             let (shard, targets) = match self.targets_of(&routing, block, is_retry) {
                 Ok(targets) => targets,
@@ -140,7 +144,8 @@ impl Router {
                 let targets = targets.clone();
                 if writer.id == routing.me {
                     local_positions.push(at);
-                    let (block, permit) = (block.clone(), permit.clone());
+                    let block = block.clone();
+                    let permit = permit.clone();
                     local_blocks.push(LocalBlock { block, targets: Some(targets), permit });
                 } else {
                     sent.push(async move { (at, self.send_to_peer(writer, block.clone(), targets).await) });
@@ -149,14 +154,15 @@ impl Router {
         }
         let is_shared = !local_blocks.is_empty() && !sent.is_empty();
         let of_here = async { local_positions.into_iter().zip(self.apply_all(local_blocks).await).collect() };
-        let (of_here, of_peers): (Vec<_>, Vec<_>) =
-            match is_shared && self.planted.has(Bug::AcknowledgeAfterOne) {
-                false => join(of_here, join_all(sent)).await,
-                true => match select(pin!(of_here), pin!(join_all(sent))).await {
-                    Either::Left((of_here, _)) => (of_here, Vec::new()),
-                    Either::Right((of_peers, _)) => (Vec::new(), of_peers),
-                },
-            };
+        let (of_here, of_peers): (Vec<_>, Vec<_>) = if is_shared && self.planted.has(Bug::AcknowledgeAfterOne)
+        {
+            match select(pin!(of_here), pin!(join_all(sent))).await {
+                Either::Left((of_here, _)) => (of_here, Vec::new()),
+                Either::Right((of_peers, _)) => (Vec::new(), of_peers),
+            }
+        } else {
+            join(of_here, join_all(sent)).await
+        };
         for (at, ack) in of_here.into_iter().chain(of_peers) {
             acks[at] = Some(match acks[at].take() {
                 Some(other) => merge(other, ack),

@@ -170,7 +170,8 @@ mod tests {
 
     #[test]
     fn a_node_is_reconciled_up_to_the_incarnation_that_was_compared_and_in_sync_only_after_that() {
-        let (shards, id) = (ShardCount::new(8).unwrap(), |name: &str| NodeId::new(name).unwrap());
+        let shards = ShardCount::new(8).unwrap();
+        let id = |name: &str| NodeId::new(name).unwrap();
         let node = |name: &str, state, incarnation| Member {
             state,
             incarnation: Incarnation(incarnation),

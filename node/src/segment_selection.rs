@@ -222,15 +222,17 @@ impl SelectedSegments {
         };
         if let Some(holds) = day.replacement() {
             let replaced = |bucket: &&BucketStart| holds.through(**bucket) > 0;
-            let (segments, other) = match as_day {
-                true => (&holds.day.days, &holds.day.five_minutes),
-                false => (&holds.day.five_minutes, &holds.day.days),
+            let (segments, other) = if as_day {
+                (&holds.day.days, &holds.day.five_minutes)
+            } else {
+                (&holds.day.five_minutes, &holds.day.days)
             };
             let mut asked = needed.iter().filter(replaced).peekable();
             if asked.peek().is_some() && segments.is_empty() {
-                self.gaps.insert(match other.is_empty() {
-                    true => format!("{start} is no longer kept"),
-                    false => format!("{start} is kept in days only: {}", remedy(query, start)),
+                self.gaps.insert(if other.is_empty() {
+                    format!("{start} is no longer kept")
+                } else {
+                    format!("{start} is kept in days only: {}", remedy(query, start))
                 });
             } else if as_day || !asked.all(|&bucket| is_in_memory(bucket, None, filter)) {
                 self.segments.extend(segments.iter().map(selected));
@@ -274,11 +276,10 @@ fn remedy(query: &Query, day: DayStart) -> &'static str {
         && query
             .versus_range()
             .is_some_and(|(from, to)| from <= day.time() && day.time() < to && to < day.end());
-    match is_cut {
-        true => {
-            "the day that is compared with it has not ended, so only a part of it counts; ask until a midnight before now"
-        }
-        false => "ask with granularity 1d, for whole days",
+    if is_cut {
+        "the day that is compared with it has not ended, so only a part of it counts; ask until a midnight before now"
+    } else {
+        "ask with granularity 1d, for whole days"
     }
 }
 

@@ -169,7 +169,8 @@ impl Node {
         let refused = match parts.journal {
             Some(_) => None,
             None => {
-                let (id, clock) = (config.id.clone(), Arc::clone(&parts.clock));
+                let id = config.id.clone();
+                let clock = Arc::clone(&parts.clock);
                 RefusedEvents::new(id, &config.data, config.refused_events, clock).map(Arc::new)
             }
         };
@@ -187,7 +188,8 @@ impl Node {
         let history = open_history(&config, parts.store, known_store, parts.seed, &meter, &history_stop)
             .await
             .map(Arc::new)?;
-        let (view, expects_others) = (parts.membership.view(), parts.membership.expects_others());
+        let view = parts.membership.view();
+        let expects_others = parts.membership.expects_others();
         if is_new {
             parts.membership.begin();
         }
@@ -326,7 +328,8 @@ impl Node {
         let routes = telemetry.http(ServerKind::node, pages.add_to(grpc, &parts.access));
         tracing::info!(node = %config.id, %address, shards = config.shards.get(), "the node serves");
         startup.finish().await;
-        let (id, drain_timeout) = (config.id.clone(), config.drain_timeout);
+        let id = config.id.clone();
+        let drain_timeout = config.drain_timeout;
         let limits = limits(config.max_connections);
         let journal = resources.journal.clone();
         let context = TaskContext {
@@ -491,7 +494,8 @@ async fn connect_store(
     now: EventTime,
     stop: &CancellationToken,
 ) -> Result<(), StartError> {
-    let (accept_late, stop) = (config.times.accept_late, stop.clone());
+    let accept_late = config.times.accept_late;
+    let stop = stop.clone();
     let mut connecting = Box::pin({
         let history = Arc::clone(history);
         async move { history.connect(&peers, now, accept_late).await }

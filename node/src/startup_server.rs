@@ -66,9 +66,10 @@ fn routes(phase: watch::Receiver<&'static str>) -> Router {
 /// Answers all requests but those for `/healthz`, in a form that the caller understands.
 fn unavailable(headers: &HeaderMap, phase: &'static str) -> Response {
     let content_type = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes());
-    match content_type.is_some_and(|value| value.starts_with(b"application/grpc")) {
-        true => tonic::Status::unavailable(format!("the node is {phase}")).into_http(),
-        false => (StatusCode::SERVICE_UNAVAILABLE, format!("{phase}\n")).into_response(),
+    if content_type.is_some_and(|value| value.starts_with(b"application/grpc")) {
+        tonic::Status::unavailable(format!("the node is {phase}")).into_http()
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, format!("{phase}\n")).into_response()
     }
 }
 

@@ -122,7 +122,9 @@ impl EventFinder {
 
     fn by_shard(&self, shards: &[ShardId]) -> Vec<bool> {
         let mut wanted = vec![false; self.resources.rules.shards.get() as usize];
-        shards.iter().for_each(|shard| wanted[shard.index()] = true);
+        for shard in shards.iter() {
+            wanted[shard.index()] = true;
+        }
         wanted
     }
 

@@ -108,7 +108,8 @@ pub async fn serve<Held: Send + 'static>(
     let grace = limits.grace;
     let server = Arc::new(ConnectionServer { router, limits, tls, shutdown: shutdown.clone() });
     while let Some((stream, peer, open)) = shutdown.run_until_cancelled(acceptor.next()).await {
-        let (server, held) = (Arc::clone(&server), opened());
+        let server = Arc::clone(&server);
+        let held = opened();
         connections.spawn(async move {
             server.serve(stream, peer, &open).await;
             drop((open, held));

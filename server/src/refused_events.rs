@@ -220,7 +220,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn copies_are_gathered_and_the_rest_is_returned_at_the_end() {
-        let (queue, stop) = (RefusedEventQueue::new(DEFAULT_SPACE_BYTES), CancellationToken::new());
+        let queue = RefusedEventQueue::new(DEFAULT_SPACE_BYTES);
+        let stop = CancellationToken::new();
         queue.leave_out("a.example".to_owned(), Reason::TooLate, 1);
         queue.leave_out("a.example".to_owned(), Reason::TooLate, 1);
         assert_eq!(queue.next(&stop).await.unwrap().left_out[0].events, 2);

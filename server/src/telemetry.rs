@@ -61,7 +61,8 @@ impl Telemetry {
 
     /// Wraps `inner` so that its calls continue the trace of their caller.
     pub fn connect(&self, server: ServerKind, inner: Arc<dyn Connect>) -> Arc<dyn Connect> {
-        let (tracing, methods) = (self.tracing.clone(), Arc::clone(&self.methods));
+        let tracing = self.tracing.clone();
+        let methods = Arc::clone(&self.methods);
         Arc::new(TracingConnect { inner, server, tracing, methods })
     }
 

@@ -77,7 +77,10 @@ fn main() -> ExitCode {
     };
     let trace_lines = flags.trace.then_some(10_000_000);
     let options = Options { defect, trace_lines };
-    let (began, mut failed, mut simulated, mut events) = (Instant::now(), Vec::new(), Duration::ZERO, 0);
+    let began = Instant::now();
+    let mut failed = Vec::new();
+    let mut simulated = Duration::ZERO;
+    let mut events = 0;
     run_seeds(
         first..first + seeds,
         jobs,

@@ -79,7 +79,8 @@ impl HostContext {
 
     /// Returns a port to serve on. Services must be passed to it from within the host's process.
     pub fn port(&self, port: u16) -> Port {
-        let (net, process) = (Arc::clone(&self.net), self.process);
+        let net = Arc::clone(&self.net);
+        let process = self.process;
         let take = Box::new(move |services| serve(net, process, port, services));
         Port::InMemory { address: self.address(port), take }
     }

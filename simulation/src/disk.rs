@@ -192,7 +192,9 @@ impl SimDisk {
             let len = file.metadata()?.len();
             *file_state = FileState { written: len, durable: len, entry_is_durable: true };
         }
-        gone.iter().for_each(|path| _ = files.remove(path));
+        for path in gone.iter() {
+            files.remove(path);
+        }
         Ok(())
     }
 }
@@ -209,11 +211,13 @@ impl SharedDisk {
     /// Returns the state for a process, if the process is still running.
     fn of(&self, generation: u64) -> io::Result<MutexGuard<'_, DiskState>> {
         let state = self.state();
-        match state.generation == generation {
-            true if state.faults.is_dead => Err(injected_error("a dead disk")),
-            true => Ok(state),
-            false => Err(injected_error("a disk whose process is gone")),
+        if state.generation != generation {
+            return Err(injected_error("a disk whose process is gone"));
         }
+        if state.faults.is_dead {
+            return Err(injected_error("a dead disk"));
+        }
+        Ok(state)
     }
 }
 
@@ -233,7 +237,8 @@ impl MountedDisk {
             let file_state = FileState { written: len, durable: len, entry_is_durable: true };
             state.files.insert(path.to_owned(), file_state);
         }
-        let (disk, generation) = (Arc::clone(&self.disk), self.generation);
+        let disk = Arc::clone(&self.disk);
+        let generation = self.generation;
         Ok(Box::new(OpenFile { disk, generation, path: path.to_owned(), file }))
     }
 }
@@ -246,7 +251,8 @@ impl Disk for MountedDisk {
             fs::remove_file(kept_at)?;
         }
         state.files.insert(path.to_owned(), FileState::default());
-        let (disk, generation) = (Arc::clone(&self.disk), self.generation);
+        let disk = Arc::clone(&self.disk);
+        let generation = self.generation;
         Ok(Box::new(OpenFile { disk, generation, path: path.to_owned(), file }))
     }
 

@@ -57,7 +57,8 @@ impl RunningProcess {
     /// Runs until `end`, after skipping the time before `now`. Returns true if the main task has ended.
     fn live(&mut self, time: &Time, now: Duration, end: Duration) -> bool {
         time.enter(self.base, self.began);
-        let (base, began) = (self.base, self.began);
+        let base = self.base;
+        let began = self.began;
         self.runtime.block_on(async {
             let missed = now.saturating_sub(began + Instant::now().duration_since(base));
             if !missed.is_zero() {

@@ -48,7 +48,8 @@ impl fmt::Debug for SimConnect {
 impl Connect for SimConnect {
     fn connect(&self, address: &str) -> Result<Link, AddressError> {
         let to = address.parse().map_err(|_| AddressError(address.to_owned()))?;
-        let (net, process) = (Arc::clone(&self.net), self.process);
+        let net = Arc::clone(&self.net);
+        let process = self.process;
         let link = Arc::new(SimLink { net, process, to, connection: Mutex::default() });
         Ok(Link::new(tower::service_fn(move |request| {
             let link = Arc::clone(&link);
@@ -87,7 +88,8 @@ impl SimLink {
         let connection = self.connected().await.map_err(LinkError::new)?;
         let broken = || LinkError::new(Status::unavailable("the connection broke"));
         let (call, mut inbox) = self.net.call(connection, head).ok_or_else(broken)?;
-        let (net, process) = (Arc::clone(&self.net), self.process);
+        let net = Arc::clone(&self.net);
+        let process = self.process;
         let upload = tokio::spawn(body::send(body, move |piece| {
             net.send_piece(process, call, Direction::ToServer, piece);
         }));

@@ -20,7 +20,8 @@ pub fn run_seeds<T: Send>(
     run: impl Fn(u64) -> T + Sync,
     done: impl FnMut(u64, T) -> bool + Send,
 ) {
-    let (next, goes_on) = (AtomicU64::new(seeds.start), AtomicBool::new(true));
+    let next = AtomicU64::new(seeds.start);
+    let goes_on = AtomicBool::new(true);
     let done = Mutex::new(done);
     std::thread::scope(|scope| {
         for _ in 0..jobs.get() {

@@ -24,7 +24,8 @@ impl Trace {
 
     pub(crate) fn note(&mut self, now: Duration, what: fmt::Arguments<'_>) {
         self.line.clear();
-        let (seconds, micros) = (now.as_secs(), now.subsec_micros());
+        let seconds = now.as_secs();
+        let micros = now.subsec_micros();
         // Writing to a string does not fail.
         let _ = write!(self.line, "{seconds}.{micros:06} {what}");
         self.hash = xxh3_64_with_seed(self.line.as_bytes(), self.hash);

@@ -276,7 +276,9 @@ impl Drop for World {
         if std::thread::panicking() {
             eprintln!("the world of seed {} ends at {:?}", self.seed, self.now);
         }
-        self.hosts.iter_mut().for_each(Host::abandon);
+        for host in self.hosts.iter_mut() {
+            host.abandon();
+        }
     }
 }
 

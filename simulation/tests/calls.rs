@@ -24,8 +24,10 @@ fn two(seed: u64) -> (World, HostId, HostId, Counts) {
 }
 
 fn two_with(config: WorldConfig) -> (World, HostId, HostId, Counts) {
-    let (mut world, counts) = (World::with(config), Counts::default());
-    let (server, client) = (world.add_host("server"), world.add_host("client"));
+    let mut world = World::with(config);
+    let counts = Counts::default();
+    let server = world.add_host("server");
+    let client = world.add_host("client");
     world.start(server, serve(counts.clone()));
     world.start(client, idle);
     (world, server, client, counts)
@@ -145,9 +147,8 @@ fn break_stream(world: &mut World, client: HostId, break_it: impl FnOnce(&mut Wo
 fn a_cut_breaks_streams_on_both_ends_after_four_seconds_and_new_calls_pass_once_it_heals() {
     for one_way in [false, true] {
         let (mut world, server, client, counts) = two(4);
-        let (status, took) = break_stream(&mut world, client, |world| match one_way {
-            false => world.cut(&[server], &[client]),
-            true => world.cut_one_way(&[server], &[client]),
+        let (status, took) = break_stream(&mut world, client, |world| {
+            if one_way { world.cut_one_way(&[server], &[client]) } else { world.cut(&[server], &[client]) }
         });
         assert_eq!(status.code(), Code::Unavailable, "{status}");
         assert!((3900..4300).contains(&took.as_millis()), "{took:?}");
@@ -166,14 +167,22 @@ fn a_short_cut_only_delays_and_nothing_is_lost_or_overtakes() {
     let (mut world, server, client, _) = two(5);
     let open = |context: HostContext| open_echo(link(&context, SERVER));
     let (sender, mut acks) = world.call(client, LIMIT, open).unwrap();
-    (2..100).for_each(|seq| sender.send(batch(seq)).unwrap());
+    for seq in 2..100 {
+        sender.send(batch(seq)).unwrap();
+    }
     world.run_for(Duration::from_millis(10));
     world.cut(&[server], &[client]);
-    (100..200).for_each(|seq| sender.send(batch(seq)).unwrap());
+    for seq in 100..200 {
+        sender.send(batch(seq)).unwrap();
+    }
     world.run_for(Duration::from_secs(3));
-    (200..300).for_each(|seq| sender.send(batch(seq)).unwrap());
+    for seq in 200..300 {
+        sender.send(batch(seq)).unwrap();
+    }
     world.heal();
-    (300..400).for_each(|seq| sender.send(batch(seq)).unwrap());
+    for seq in 300..400 {
+        sender.send(batch(seq)).unwrap();
+    }
     drop(sender);
     let read = world.call(client, LIMIT, move |_| async move {
         let mut seqs = Vec::new();

@@ -13,8 +13,10 @@ const COUNT: u32 = 2000;
 
 /// Starts a host that records numbers, and one that sends them, 100 a second.
 fn two(seed: u64, quality: LinkQuality) -> (World, HostId, HostId, Received) {
-    let (mut world, received) = (World::new(seed), Received::default());
-    let (to, from) = (world.add_host("to"), world.add_host("from"));
+    let mut world = World::new(seed);
+    let received = Received::default();
+    let to = world.add_host("to");
+    let from = world.add_host("from");
     world.set_link(to, from, quality);
     let noted = Arc::clone(&received);
     world.start(to, |context| async move {
@@ -72,9 +74,10 @@ fn a_cut_drops_datagrams_in_its_direction_only() {
     for (one_way, expected) in [(false, 1900), (true, 2000)] {
         let (mut world, to, from, received) = two(5, LinkQuality::default());
         world.run_for(Duration::from_secs(1));
-        match one_way {
-            false => world.cut(&[from], &[to]),
-            true => world.cut_one_way(&[to], &[from]),
+        if one_way {
+            world.cut_one_way(&[to], &[from])
+        } else {
+            world.cut(&[from], &[to])
         }
         world.run_for(Duration::from_secs(1));
         world.heal();

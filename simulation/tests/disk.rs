@@ -20,7 +20,8 @@ fn block(seq: u64) -> (BlockId, v1::Block) {
     let producer = ProducerId::from_u128(1);
     let id = BlockId { producer, shard: SHARDS.shard(2).unwrap(), seq };
     let columns = vec![seq as u8; 300].into();
-    let (producer, shard) = (producer.to_wire(), 2);
+    let producer = producer.to_wire();
+    let shard = 2;
     (id, v1::Block { producer, shard, seq, sealed_at_ms: 5, event_count: 1, columns })
 }
 
@@ -55,7 +56,8 @@ fn recovered(world: &mut World, host: HostId) -> Vec<u64> {
 
 /// Starts a host that appends several blocks at a time, and records the acknowledged ones.
 fn appending(seed: u64, sync: SyncPolicy) -> (World, HostId, Arc<Mutex<Vec<u64>>>) {
-    let (mut world, kept) = (World::new(seed), Arc::new(Mutex::new(Vec::new())));
+    let mut world = World::new(seed);
+    let kept = Arc::new(Mutex::new(Vec::new()));
     let host = world.add_host("host");
     let noted = Arc::clone(&kept);
     world.start(host, move |context| async move {

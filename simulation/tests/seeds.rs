@@ -46,8 +46,12 @@ fn a_complete_answer_has_every_event_while_nodes_return_without_the_others() {
 
 /// Simulates the schedules of these seeds, and checks that none fails.
 fn add_up(schedule_of: fn(u64) -> Schedule, seeds: Range<u64>) {
-    let (first, count) = (seeds.start, seeds.end - seeds.start);
-    let (began, mut done, mut failed, mut simulated) = (Instant::now(), 0, Vec::new(), Duration::ZERO);
+    let first = seeds.start;
+    let count = seeds.end - seeds.start;
+    let began = Instant::now();
+    let mut done = 0;
+    let mut failed = Vec::new();
+    let mut simulated = Duration::ZERO;
     let run = |seed| {
         let schedule = schedule_of(seed);
         let outcome = simulate(&schedule, Options::default());

@@ -70,7 +70,8 @@ fn life(seed: u64) -> (u64, Vec<String>) {
         let mut world = chatty(seed, 5, every);
         let hosts: Vec<HostId> = world.hosts().collect();
         for _ in 0..20 {
-            let (one, other) = (hosts[world.draw() as usize % 5], hosts[world.draw() as usize % 5]);
+            let one = hosts[world.draw() as usize % 5];
+            let other = hosts[world.draw() as usize % 5];
             match world.draw() % 6 {
                 0 => world.cut(&[one], &[other]),
                 1 => world.heal(),
@@ -147,10 +148,12 @@ fn timers_fire_in_order_and_at_their_time() {
 #[test]
 fn a_paused_hosts_timers_fire_when_it_goes_on_and_its_clock_has_jumped() {
     let mut world = World::new(1);
-    let (host, seen) = (world.add_host("host"), Arc::new(Mutex::new(Vec::new())));
+    let host = world.add_host("host");
+    let seen = Arc::new(Mutex::new(Vec::new()));
     let noted = Arc::clone(&seen);
     world.start(host, |context| async move {
-        let (clock, began) = (context.clock(), context.clock().now().as_unix_ms());
+        let clock = context.clock();
+        let began = context.clock().now().as_unix_ms();
         loop {
             sleep(Duration::from_millis(500)).await;
             noted.lock().unwrap().push(clock.now().as_unix_ms() - began);
@@ -167,11 +170,13 @@ fn a_paused_hosts_timers_fire_when_it_goes_on_and_its_clock_has_jumped() {
 #[test]
 fn a_slow_host_runs_only_at_intervals() {
     let mut world = World::new(1);
-    let (host, seen) = (world.add_host("host"), Arc::new(Mutex::new(Vec::new())));
+    let host = world.add_host("host");
+    let seen = Arc::new(Mutex::new(Vec::new()));
     world.slow(host, Duration::from_millis(200));
     let noted = Arc::clone(&seen);
     world.start(host, |context| async move {
-        let (clock, began) = (context.clock(), context.clock().now().as_unix_ms());
+        let clock = context.clock();
+        let began = context.clock().now().as_unix_ms();
         loop {
             sleep(Duration::from_millis(50)).await;
             noted.lock().unwrap().push(clock.now().as_unix_ms() - began);
@@ -203,7 +208,9 @@ fn a_clock_can_be_skewed_and_corrected() {
 fn hosts_share_a_store_that_one_of_them_may_be_cut_off_from() {
     let mut world = World::new(1);
     let hosts = [world.add_host("a"), world.add_host("b")];
-    hosts.iter().for_each(|&host| world.start(host, idle));
+    for &host in hosts.iter() {
+        world.start(host, idle);
+    }
     // The contents differ, because a host that finds its own content again counts it as created.
     let write = |path: &'static str| {
         move |context: HostContext| async move {

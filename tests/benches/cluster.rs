@@ -44,7 +44,8 @@ async fn cost(nodes: usize, replication: u32) {
     // Excludes connections, tables and the first files from the measurement.
     producer.send(batches[0].clone(), SystemClock.now()).await.unwrap();
     producer.flush().await.unwrap();
-    let (before, started) = (cluster.cpu_seconds(), Instant::now());
+    let before = cluster.cpu_seconds();
+    let started = Instant::now();
     let mut events = 0;
     for _ in 0..5 {
         for batch in &batches {
@@ -53,7 +54,8 @@ async fn cost(nodes: usize, replication: u32) {
         }
     }
     producer.flush().await.unwrap();
-    let (took, used) = (started.elapsed().as_secs_f64(), cluster.cpu_seconds() - before);
+    let took = started.elapsed().as_secs_f64();
+    let used = cluster.cpu_seconds() - before;
     let latency = producer.latency_us();
     println!(
         "cost: {nodes} nodes, R={replication}: {:.2} CPU-seconds per million events ({:.2} M events per CPU-second), {:.0} events/s with the sender on the same cores, block acknowledged after p50 {:.1} ms, p99 {:.1} ms",
@@ -79,7 +81,9 @@ async fn kill() {
         let process = cluster.take_node(1 + (round as usize % 2));
         let killed = Instant::now();
         process.kill().await;
-        let (mut asked, mut incomplete, mut slowest) = (0, 0, Duration::ZERO);
+        let mut asked = 0;
+        let mut incomplete = 0;
+        let mut slowest = Duration::ZERO;
         let first = loop {
             let began = Instant::now();
             let (is_complete, views) = cluster.views().await;
@@ -137,7 +141,9 @@ async fn join() {
     cluster.start_node().await;
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", cluster.node(0))).unwrap();
     let mut admin = AdminClient::new(channel.connect().await.unwrap());
-    let (mut asked, mut incomplete, mut slowest) = (0, 0, Duration::ZERO);
+    let mut asked = 0;
+    let mut incomplete = 0;
+    let mut slowest = Duration::ZERO;
     let took = loop {
         let began = Instant::now();
         let (is_complete, _) = cluster.views().await;

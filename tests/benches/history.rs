@@ -160,7 +160,8 @@ async fn journal() {
     let events = producer.finish().await.unwrap().accepted as f64;
     let wall = started.elapsed().as_secs_f64();
     let after = cpu_seconds(node.id(), "journal");
-    let (all, thread) = (after.0 - before.0, after.1 - before.1);
+    let all = after.0 - before.0;
+    let thread = after.1 - before.1;
     println!(
         "journal: {events} events in {wall:.1} s ({:.0}/s), {:.2} CPU-s, of these {thread:.2} in the journal's thread: {:.2} M events per CPU-second, {:.2} M without that thread ({:.0} %)",
         events / wall,
@@ -233,9 +234,12 @@ async fn cold_and_warm(cluster: &mut Cluster, what: &str, question: serde_json::
 
 fn history_bytes(folder: &Path, of: &str) -> u64 {
     let Ok(entries) = std::fs::read_dir(folder.join(of)) else { return 0 };
-    let sizes = entries.flatten().map(|entry| match entry.path().is_dir() {
-        true => history_bytes(&entry.path(), ""),
-        false => entry.metadata().map_or(0, |metadata| metadata.len()),
+    let sizes = entries.flatten().map(|entry| {
+        if entry.path().is_dir() {
+            history_bytes(&entry.path(), "")
+        } else {
+            entry.metadata().map_or(0, |metadata| metadata.len())
+        }
     });
     sizes.sum()
 }
@@ -258,7 +262,8 @@ async fn week() {
         bytes as f64 / events as f64
     );
     let at = |ms: i64| EventTime::from_unix_ms(ms).to_string();
-    let (from, to) = (at(TODAY_MS - 7 * DAY_MS), at(TODAY_MS));
+    let from = at(TODAY_MS - 7 * DAY_MS);
+    let to = at(TODAY_MS);
     let site = json!({"site": "site7.example", "from": from, "to": to, "granularity": "5m", "measures": ["views", "visitors"], "limit": 10_000});
     let url = json!({"site": "site7.example", "from": from, "to": to, "granularity": "5m", "measures": ["views", "visitors"],
         "filters": [{"dimension": "url", "in": ["/articles/30/a-title-of-some-words"]}], "limit": 10_000});
@@ -299,7 +304,8 @@ async fn days() {
         .await;
     println!("days: {events} events in 730 days");
     let at = |ms: i64| EventTime::from_unix_ms(ms).to_string();
-    let (from, to) = (at(TODAY_MS - 730 * DAY_MS), at(TODAY_MS));
+    let from = at(TODAY_MS - 730 * DAY_MS);
+    let to = at(TODAY_MS);
     let question = json!({"site": "site7.example", "from": from, "to": to, "granularity": "1d", "measures": ["views", "visitors"], "limit": 10_000});
     cold_and_warm(&mut cluster, "a site's two years of days", question).await;
 }

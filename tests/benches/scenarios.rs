@@ -96,7 +96,8 @@ async fn main() {
     print_table(&results, &baseline);
     print_notes(&results);
     println!("Measured on {machine}.");
-    let (on, was_on) = (machine.to_json(), &baseline["machine"]);
+    let on = machine.to_json();
+    let was_on = &baseline["machine"];
     if !baseline.is_null() && *was_on != on {
         println!("THE BASELINE IS OF ANOTHER MACHINE, or does not name it: {was_on}");
     }
@@ -166,15 +167,13 @@ fn scenarios() -> [(&'static str, Scenario); 11] {
 
 impl Scenario {
     async fn measure(&self) -> Value {
-        let found = match self.finds_rate {
-            true => Some(self.highest_rate().await),
-            false => None,
-        };
+        let found = if self.finds_rate { Some(self.highest_rate().await) } else { None };
         let cluster = self.filled_cluster().await;
         let rate = found.map(|highest| (highest * SHARE).round().max(1.0).to_string());
         let mut flags = self.load.to_vec();
         flags.extend(rate.iter().flat_map(|rate| ["--rate", rate, "--for", PACED_FOR]));
-        let (before, core_time) = (cluster.cpu_seconds(), CoreTime::now());
+        let before = cluster.cpu_seconds();
+        let core_time = CoreTime::now();
         let (report, generator) = load(&members(&cluster), &flags).await;
         let server = cluster.cpu_seconds() - before;
         let stolen_percent = CoreTime::now().stolen_percent_since(core_time);
@@ -250,7 +249,8 @@ const DAY: &str = "24 h, 10 million views";
 /// longer than their age, the memory budget is high, and commits are delayed.
 async fn measure_day() -> Value {
     let folder = tempfile::tempdir().unwrap();
-    let (data, address) = (folder.path().to_str().unwrap(), format!("127.0.0.1:{}", free_port()));
+    let data = folder.path().to_str().unwrap();
+    let address = format!("127.0.0.1:{}", free_port());
     let keeps_all = ["--keep", "48h", "--memory-budget", "16GiB", "--settle", "5min"];
     let shards = SHARDS.to_string();
     let serves = ["node", "--listen", &address, "--data", data, "--shards", &shards];
@@ -259,11 +259,13 @@ async fn measure_day() -> Value {
     until_ready(std::slice::from_ref(&address)).await;
     let to = ["--to", &address];
     load(&to, WARM).await;
-    let (cpu_before, memory_before) = (cpu_seconds(node.id()), resident_bytes(node.id()));
+    let cpu_before = cpu_seconds(node.id());
+    let memory_before = resident_bytes(node.id());
     let site = ["--sites", "1", "--urls", "20000", "--late", "1", "--late-by", "24h"];
     let fast = ["--rate", "2000000", "--for", "5s", "--retry-for", "10min"];
     let (report, generator) = load(&to, &[&site[..], &fast].concat()).await;
-    let (cpu, memory) = (cpu_seconds(node.id()) - cpu_before, resident_bytes(node.id()));
+    let cpu = cpu_seconds(node.id()) - cpu_before;
+    let memory = resident_bytes(node.id());
     let mut figures = figures_of(&report, cpu, generator, memory);
     let millions = report["accepted"].as_f64().unwrap_or(0.0) / 1e6;
     figures["shards"] = json!(SHARDS);
@@ -283,7 +285,8 @@ async fn load(to: &[&str], flags: &[&str]) -> (Value, f64) {
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../bench/beside.sh"));
     command.arg(program()).args(["loadgen", "--json"]).args(to).args(flags);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-    let (pid, mut out) = (child.id().unwrap(), child.stdout.take().unwrap());
+    let pid = child.id().unwrap();
+    let mut out = child.stdout.take().unwrap();
     let read = tokio::spawn(async move {
         let mut text = String::new();
         out.read_to_string(&mut text).await.unwrap();
@@ -300,7 +303,9 @@ async fn load(to: &[&str], flags: &[&str]) -> (Value, f64) {
 
 fn print_table(results: &Map<String, Value>, baseline: &Value) {
     print!("{:<34}", "");
-    FIGURES.iter().for_each(|(_, unit, _)| print!("{unit:>19}"));
+    for (_, unit, _) in FIGURES.iter() {
+        print!("{unit:>19}");
+    }
     println!();
     for (name, result) in results {
         print!("{name:<34}");
@@ -311,10 +316,12 @@ fn print_table(results: &Map<String, Value>, baseline: &Value) {
                 (Some(is), None) => number(is),
                 (Some(is), Some(was)) => {
                     let change = (is / was - 1.0) * 100.0;
-                    let mark = match (change > 0.0) == is_better {
-                        _ if change.abs() < 0.5 => "",
-                        true => "+",
-                        false => "-",
+                    let mark = if change.abs() < 0.5 {
+                        ""
+                    } else if (change > 0.0) == is_better {
+                        "+"
+                    } else {
+                        "-"
                     };
                     format!("{} ({change:+.0} %{mark})", number(is))
                 }

@@ -76,7 +76,8 @@ impl Sample {
 /// Sends an hour of events, the range of later queries. Otherwise the range would fill up during the run, and queries would read more and
 /// more data.
 async fn fill(cluster: &Cluster) {
-    let (to, at) = (format!("http://{}", cluster.node(0)), format!("http://{}", cluster.coordinator()));
+    let to = format!("http://{}", cluster.node(0));
+    let at = format!("http://{}", cluster.coordinator());
     let load = [
         "loadgen", "--to", &to, "--at", &at, "--rate", "20000", "--for", "60s", "--sites", "5", "--urls",
         "20000",
@@ -90,7 +91,8 @@ async fn fill(cluster: &Cluster) {
 /// Runs one generator after the other. Returns the number of runs by result.
 async fn generate(cluster: &Cluster, until: Instant) -> BTreeMap<String, u32> {
     let mut ends = BTreeMap::new();
-    let (to, at) = (format!("http://{}", cluster.node(0)), format!("http://{}", cluster.coordinator()));
+    let to = format!("http://{}", cluster.node(0));
+    let at = format!("http://{}", cluster.coordinator());
     for seed in 1.. {
         if Instant::now() >= until {
             break;
@@ -161,7 +163,8 @@ fn means(samples: &[(Duration, Sample)], warm_up: Duration, lasts: Duration) -> 
     let windows = ((lasts - warm_up).as_secs() / WINDOW.as_secs()).max(2) as u32;
     let each = WINDOW.min((lasts - warm_up) / windows);
     let window = |at: u32| {
-        let (from, to) = (warm_up + each * at, warm_up + each * (at + 1));
+        let from = warm_up + each * at;
+        let to = warm_up + each * (at + 1);
         let within: Vec<[f64; 5]> = samples
             .iter()
             .filter(|(time, _)| (from..to).contains(time))

@@ -33,7 +33,8 @@ async fn main() {
     let part = std::env::args().find_map(|argument| argument.parse().ok()).map_or(PART, Duration::from_secs);
     println!("{} cores", std::thread::available_parallelism().map_or(1, usize::from));
     let cluster = Cluster::start(3, 1).await;
-    let (stop, sent) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let sent = Arc::new(AtomicU64::new(0));
     let load = tokio::spawn(load(cluster.producer(1).await, Arc::clone(&stop), Arc::clone(&sent)));
 
     let without = measure(&cluster, &sent, part).await;
@@ -75,9 +76,11 @@ impl std::fmt::Display for Used {
 
 async fn measure(cluster: &Cluster, sent: &AtomicU64, part: Duration) -> Used {
     let cpu = || (cluster.cpu_seconds(), cluster.coordinator_cpu_seconds(), sent.load(Ordering::Relaxed));
-    let (started, before) = (Instant::now(), cpu());
+    let started = Instant::now();
+    let before = cpu();
     tokio::time::sleep(part).await;
-    let (after, seconds) = (cpu(), started.elapsed().as_secs_f64());
+    let after = cpu();
+    let seconds = started.elapsed().as_secs_f64();
     Used {
         nodes: (after.0 - before.0) / seconds,
         coordinator: (after.1 - before.1) / seconds,
@@ -130,13 +133,15 @@ fn questions() -> Vec<v1::Query> {
 }
 
 async fn subscribe(cluster: &Cluster, updates: &Arc<AtomicU64>) -> JoinSet<()> {
-    let (questions, mut subscribers) = (questions(), JoinSet::new());
+    let questions = questions();
+    let mut subscribers = JoinSet::new();
     for connection in 0..SUBSCRIBERS / PER_CONNECTION {
         let endpoint = Endpoint::from_shared(format!("http://{}", cluster.coordinator())).unwrap();
         let client = AnalyticsClient::new(endpoint.connect().await.unwrap());
         for at in 0..PER_CONNECTION {
             let query = questions[(connection * PER_CONNECTION + at) % questions.len()].clone();
-            let (mut client, updates) = (client.clone(), Arc::clone(updates));
+            let mut client = client.clone();
+            let updates = Arc::clone(updates);
             subscribers.spawn(async move {
                 let subscription = v1::Subscription { query: Some(query), ..v1::Subscription::default() };
                 let request = v1::SubscribeRequest { subscriptions: vec![subscription] };

@@ -51,7 +51,8 @@ impl Cluster {
         let folder = tempfile::tempdir().unwrap();
         let addresses: Vec<String> = (0..nodes).map(|_| format!("127.0.0.1:{}", free_port())).collect();
         let coordinator = format!("127.0.0.1:{}", free_port());
-        let (owners, count) = (replication.to_string(), shards.to_string());
+        let owners = replication.to_string();
+        let count = shards.to_string();
         let of_cluster = ["--seeds", &addresses[0], "--replication", &owners, "--shards", &count];
         let arguments = [&["coordinator", "--http", &coordinator][..], &of_cluster].concat();
         let process = Process::start(&arguments, "coordinator is listening").await.unwrap();
@@ -79,8 +80,11 @@ impl Cluster {
             self.addresses.push(format!("127.0.0.1:{}", free_port()));
         }
         let folder = |name: String| self.folder.path().join(name).to_str().unwrap().to_owned();
-        let (data, store) = (folder(format!("n{at}")), folder("history".into()));
-        let (id, owners, shards) = (format!("n{at}"), self.replication.to_string(), self.shards.to_string());
+        let data = folder(format!("n{at}"));
+        let store = folder("history".into());
+        let id = format!("n{at}");
+        let owners = self.replication.to_string();
+        let shards = self.shards.to_string();
         let arguments = [
             "node",
             "--id",

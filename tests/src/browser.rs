@@ -41,11 +41,10 @@ pub fn ready(tests: &Path, temporary: &Path) -> Result<PathBuf, String> {
 fn run(command: &mut Command) -> Result<(), String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command.stdin(Stdio::null()).output().map_err(|why| format!("{name}: {why}"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            Err(format!("{name}: {}", said.trim().lines().last().unwrap_or("failed")))
-        }
+    if output.status.success() {
+        Ok(())
+    } else {
+        let said = String::from_utf8_lossy(&output.stderr);
+        Err(format!("{name}: {}", said.trim().lines().last().unwrap_or("failed")))
     }
 }

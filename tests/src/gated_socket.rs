@@ -36,10 +36,11 @@ impl Datagrams for GatedSocket {
     }
 
     fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
-        match self.is_open.load(Ordering::SeqCst) {
+        if self.is_open.load(Ordering::SeqCst) {
             // The socket's own `send` is for connected sockets.
-            true => Datagrams::send(&self.socket, bytes, to),
-            false => Ok(()),
+            Datagrams::send(&self.socket, bytes, to)
+        } else {
+            Ok(())
         }
     }
 

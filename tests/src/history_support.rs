@@ -303,7 +303,8 @@ pub async fn verify(store: &Store, shards: u32) -> VerifyReport {
 /// Compares all of a catalog with the raw events.
 pub async fn verify_catalog(store: &Store, catalog: Arc<Catalog>, shards: u32) -> VerifyReport {
     let verifier = Verifier::new(store.clone(), catalog, &compactor_settings(shards));
-    let (from, to) = (EventTime::EPOCH, EventTime::from_unix_ms(4_000_000_000_000));
+    let from = EventTime::EPOCH;
+    let to = EventTime::from_unix_ms(4_000_000_000_000);
     verifier.verify(BucketStart::containing(from), BucketStart::containing(to)).await.unwrap()
 }
 
@@ -343,9 +344,10 @@ pub fn files(folder: &Path) -> Vec<String> {
     fn add(root: &Path, folder: &Path, out: &mut Vec<String>) {
         let Ok(entries) = std::fs::read_dir(folder) else { return };
         for path in entries.flatten().map(|entry| entry.path()) {
-            match path.is_dir() {
-                true => add(root, &path, out),
-                false => out.push(path.strip_prefix(root).unwrap().to_str().unwrap().to_owned()),
+            if path.is_dir() {
+                add(root, &path, out)
+            } else {
+                out.push(path.strip_prefix(root).unwrap().to_str().unwrap().to_owned())
             }
         }
     }

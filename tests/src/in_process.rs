@@ -107,8 +107,8 @@ impl Cluster {
         // The nodes share a registry, as in one process. The coordinator has its own, as in another process.
         let mut registry = Registry::default();
         let telemetry = Telemetry::new(&mut registry, VERSION);
-        let (metrics, membership_metrics) =
-            (NodeMetrics::new(&mut registry), MembershipMetrics::new(&mut registry));
+        let metrics = NodeMetrics::new(&mut registry);
+        let membership_metrics = MembershipMetrics::new(&mut registry);
         let registry = Arc::new(Mutex::new(registry));
         let stop = CancellationToken::new();
         let shards = ShardCount::new(shards).unwrap();

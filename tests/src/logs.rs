@@ -75,7 +75,8 @@ impl KnownLog {
 
     fn page_views(&self, site: &str) -> &PageViews {
         self.page_views.get_or_init(|| {
-            let (options, mut page_views) = (ParseOptions::new(self.format, site), PageViews::default());
+            let options = ParseOptions::new(self.format, site);
+            let mut page_views = PageViews::default();
             let mut reader = LogReader::open(&self.path).unwrap();
             while let Some(line) = reader.next_line().unwrap() {
                 let Ok(Some(event)) = line.and_then(|line| parse_line(line, &options)) else { continue };

@@ -41,9 +41,10 @@ impl Machine {
 impl std::fmt::Display for Machine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} cores of {}", self.cores, self.processor)?;
-        match self.guards.is_empty() {
-            true => Ok(()),
-            false => write!(f, ", where each system call is dearer for {}", self.guards.join(" and ")),
+        if self.guards.is_empty() {
+            Ok(())
+        } else {
+            write!(f, ", where each system call is dearer for {}", self.guards.join(" and "))
         }
     }
 }

@@ -116,7 +116,8 @@ impl ManyUrls {
         let hour = *self;
         let written = (0..BUCKETS).map(|at| tokio::task::spawn_blocking(move || hour.segment(at, shards)));
         for (at, written) in (0..BUCKETS).zip(written.collect::<Vec<_>>()) {
-            let (start, written) = (self.bucket(at), written.await.unwrap());
+            let start = self.bucket(at);
+            let written = written.await.unwrap();
             let name = BucketSegment { bucket: start, writer: NodeId::new("writer").unwrap(), attempt: 1 };
             let path = ObjectPath::BucketRollup(name).to_string();
             store.put(&path, written.bytes.clone()).await.unwrap();

@@ -159,7 +159,8 @@ impl Process {
 
     /// Sends a signal, for example `STOP`.
     pub async fn signal(&self, name: &str) {
-        let (signal, id) = (format!("-{name}"), self.id().to_string());
+        let signal = format!("-{name}");
+        let id = self.id().to_string();
         assert!(Command::new("kill").args([signal, id]).status().await.unwrap().success());
     }
 

@@ -37,9 +37,10 @@ impl Sender {
         self.seq += 1;
         let event = |at: u64| v1::Event {
             site: self.site.into(),
-            url: match self.distinct_urls {
-                true => format!("/{}/{at}", self.seq).into(),
-                false => format!("/{}", at % 10).into(),
+            url: if self.distinct_urls {
+                format!("/{}/{at}", self.seq).into()
+            } else {
+                format!("/{}", at % 10).into()
             },
             time_ms: now_ms(),
             kind: "view".into(),

@@ -59,7 +59,9 @@ impl Secured {
         let folder = tempfile::tempdir().unwrap();
         let certs = folder.path().join("certs");
         let mut arguments = vec!["certs", "--out", certs.to_str().unwrap()];
-        names.iter().for_each(|name| arguments.extend(["--name", name]));
+        for name in names.iter() {
+            arguments.extend(["--name", name]);
+        }
         run(&arguments);
         Self { folder, token: String::new() }
     }

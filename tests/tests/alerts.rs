@@ -39,7 +39,8 @@ async fn post_all(cluster: &Cluster, events: Vec<Value>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_seconds() {
-    let (clock, (url, mut messages)) = (noon(), receiver().await);
+    let clock = noon();
+    let (url, mut messages) = receiver().await;
     let alert = AlertConfig {
         name: "editors".to_owned(),
         site: SITE.to_owned(),

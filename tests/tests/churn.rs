@@ -62,7 +62,8 @@ impl Cluster {
     }
 
     async fn until_settled(&self, after: &str) {
-        let (present, begun) = (self.present(), Instant::now());
+        let present = self.present();
+        let begun = Instant::now();
         until(&format!("peace after {after}"), SETTLED_WITHIN, || find_unsettled(&present)).await;
         let total = self.begun.elapsed().as_secs_f32();
         print_notice(&format!(
@@ -88,8 +89,8 @@ impl Cluster {
     }
 
     async fn kill_and_restart(&mut self, node: usize) {
-        let (others, survivor) =
-            (self.names_without(node), self.nodes[(node + 1) % self.nodes.len()].address.clone());
+        let others = self.names_without(node);
+        let survivor = self.nodes[(node + 1) % self.nodes.len()].address.clone();
         let at = Instant::now();
         self.nodes[node].kill().await;
         let taken_over = until_owners(&survivor, &others, at).await;
@@ -112,8 +113,8 @@ impl Cluster {
     }
 
     async fn pause(&mut self, node: usize, pause: Duration) {
-        let (others, survivor) =
-            (self.names_without(node), self.nodes[(node + 1) % self.nodes.len()].address.clone());
+        let others = self.names_without(node);
+        let survivor = self.nodes[(node + 1) % self.nodes.len()].address.clone();
         let at = Instant::now();
         self.nodes[node].signal("STOP").await;
         let mut taken_over = Duration::ZERO;
@@ -174,7 +175,8 @@ impl Cluster {
         print_notice(&format!("the slowest answer took {slowest:.2?}"));
         let at = |when: Instant| (when - self.begun).as_secs_f32();
         for probe in failed.iter().take(20) {
-            let (from, to) = (at(probe.asked), at(probe.answered));
+            let from = at(probe.asked);
+            let to = at(probe.answered);
             print_notice(&format!(
                 "not complete: c{} at {from:.2}-{to:.2} s: {:.300}",
                 probe.coordinator, probe.why

@@ -125,7 +125,9 @@ async fn stream(mut producer: Producer, stop: Arc<AtomicBool>) -> u64 {
 
 fn expected(events: u64) -> BTreeMap<String, u64> {
     let mut expected = BTreeMap::new();
-    (0..events).for_each(|n| *expected.entry(format!("/{}", n % URLS)).or_default() += 1);
+    for n in 0..events {
+        *expected.entry(format!("/{}", n % URLS)).or_default() += 1;
+    }
     expected
 }
 
@@ -165,7 +167,8 @@ async fn a_kill_between_upload_and_commit_and_one_between_commit_and_trim_lose_a
     for round in 0..6_u64 {
         // A file in place of the folder of commits: segments are uploaded, but commits fail.
         let history = folder.path().join("history");
-        let (commits, aside) = (history.join("commits"), history.join("aside"));
+        let commits = history.join("commits");
+        let aside = history.join("aside");
         if commits.exists() {
             std::fs::rename(&commits, &aside).unwrap();
         }

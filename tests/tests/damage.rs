@@ -177,7 +177,8 @@ async fn a_damaged_commit_makes_answers_about_its_bucket_partial_and_no_others()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_replacement_may_be_of_any_day_and_makes_all_answers_partial() {
     let mut site = Site::new().await;
-    let (path, days) = (site.object("replacements/"), site.days);
+    let path = site.object("replacements/");
+    let days = site.days;
     site.go_through(&path, &[Damage::Truncate, Damage::Flip], &days, None).await;
     // The node knows the days of a replacement that it has read before.
     site.go_through(&path, &[Damage::Delete], &days[..1], None).await;
@@ -196,7 +197,8 @@ async fn a_damaged_coverage_of_a_day_matters_to_late_events_and_is_named_by_answ
     site.stream.send(40, &[2 * DAY]).await;
     site.stream.acknowledged().await;
     site.assert_only(&[day], None, &path).await;
-    let (from, to) = (site.clock.now().minus(3 * DAY), site.clock.now());
+    let from = site.clock.now().minus(3 * DAY);
+    let to = site.clock.now();
     let views = ask(&site.cluster.http, from, to).await;
     views.assert_honest(&site.stream.all());
     assert!(!views.is_complete() && views.missing().contains(&path), "{}", views.facts);
@@ -236,7 +238,8 @@ async fn a_running_node_notices_damage_and_restoration() {
 async fn the_command_verify_exits_with_one_and_names_what_is_damaged() {
     let site = Site::new().await;
     let folder = site.folder();
-    let (data, shards) = (site.data(), SHARDS.to_string());
+    let data = site.data();
+    let shards = SHARDS.to_string();
     let arguments = [
         "verify",
         "--from",
@@ -296,7 +299,8 @@ async fn a_damaged_journal_loses_only_the_damaged_block_and_reports_it() {
     let journal = cluster.folder.path().join("n0").join("journal");
     harm_journal(&journal);
     cluster.start_node(0).await;
-    let (from, to): (EventTime, EventTime) = (clock.now().minus(DAY), clock.now().plus(MINUTE));
+    let from: EventTime = clock.now().minus(DAY);
+    let to: EventTime = clock.now().plus(MINUTE);
     let deadline = tokio::time::Instant::now() + 2 * MINUTE;
     let views = loop {
         // Shards answer after they have read the journal.
@@ -305,7 +309,8 @@ async fn a_damaged_journal_loses_only_the_damaged_block_and_reports_it() {
             break views;
         }
     };
-    let (found, sent) = (views.by_url.values().sum::<u64>(), stream.len());
+    let found = views.by_url.values().sum::<u64>();
+    let sent = stream.len();
     // A block contains one shard's part of forty events.
     assert!(found < sent && found + 40 >= sent, "{found} of {sent} events are there");
     assert!(files(&journal).iter().any(|path| path.contains("quarantine")), "{:?}", files(&journal));

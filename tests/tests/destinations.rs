@@ -71,7 +71,8 @@ async fn hand_on_through_kills(events: u64, buckets: u64, kills: u32, within: Du
     tokio::spawn(async move { axum::serve(listener, app).await });
 
     let folder = tempfile::tempdir().unwrap();
-    let (data, secret) = (folder.path().join("data"), folder.path().join("secret"));
+    let data = folder.path().join("data");
+    let secret = folder.path().join("secret");
     std::fs::write(&secret, "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA\n").unwrap();
     let config = folder.path().join("tidemark.toml");
     let lines = format!(
@@ -80,7 +81,8 @@ async fn hand_on_through_kills(events: u64, buckets: u64, kills: u32, within: Du
     );
     std::fs::write(&config, lines).unwrap();
     let [listen, http] = [0, 1].map(|_| format!("127.0.0.1:{}", free_port()));
-    let (data, config) = (data.to_str().unwrap(), config.to_str().unwrap());
+    let data = data.to_str().unwrap();
+    let config = config.to_str().unwrap();
     let arguments =
         ["node", "--single", "--listen", &listen, "--http", &http, "--data", data, "--config", config];
     let arguments = [&arguments[..], &["--settle", "100ms", "--keep", "0s", "--shards", "8"]].concat();

@@ -37,8 +37,11 @@ struct Sender {
 
 impl Sender {
     fn to(coordinator: &str) -> Self {
-        let (acknowledged, is_over) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-        let (http, count, over) = (Http::new(coordinator), Arc::clone(&acknowledged), Arc::clone(&is_over));
+        let acknowledged = Arc::new(AtomicU64::new(0));
+        let is_over = Arc::new(AtomicBool::new(false));
+        let http = Http::new(coordinator);
+        let count = Arc::clone(&acknowledged);
+        let over = Arc::clone(&is_over);
         let task = tokio::spawn(async move {
             for seq in 0.. {
                 if over.load(Ordering::SeqCst) {
@@ -63,7 +66,8 @@ impl Sender {
 
     /// Waits until more events are acknowledged, and returns the time that it took.
     async fn next_acknowledgement(&self) -> Duration {
-        let (began, before) = (Instant::now(), self.acknowledged.load(Ordering::SeqCst));
+        let began = Instant::now();
+        let before = self.acknowledged.load(Ordering::SeqCst);
         // One post may have been in flight already.
         while self.acknowledged.load(Ordering::SeqCst) < before + 5 * EVENTS {
             assert!(began.elapsed() < WAIT_TIMEOUT, "nothing is acknowledged any more");
@@ -88,9 +92,12 @@ struct Cluster {
 }
 
 fn arguments(folder: &Path, addresses: &[String], me: usize) -> Vec<String> {
-    let (seeds, store) = (addresses[..3].join(","), folder.join("store"));
+    let seeds = addresses[..3].join(",");
+    let store = folder.join("store");
     let data = if me == 2 { folder.join("disk/data") } else { folder.join(format!("n{me}")) };
-    let (id, data, store) = (format!("n{me}"), data.to_str().unwrap(), store.to_str().unwrap());
+    let id = format!("n{me}");
+    let data = data.to_str().unwrap();
+    let store = store.to_str().unwrap();
     let all = [
         "node",
         "--id",

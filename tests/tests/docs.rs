@@ -89,7 +89,8 @@ fn a_broken_link_is_found() {
 
 #[test]
 fn documents_mention_only_existing_commands_and_flags() {
-    let (program, mut wrong) = (flags::Program::ask(), Vec::new());
+    let program = flags::Program::ask();
+    let mut wrong = Vec::new();
     for file in documents() {
         let page = Page::of(&fs::read_to_string(&file).unwrap());
         wrong.extend(program.wrong(&page).iter().map(|finding| at(&file, finding)));
@@ -146,7 +147,9 @@ fn packages_and_images_have_the_version_of_the_program() {
 
 #[test]
 fn comments_open_with_their_subject() {
-    let (mut files, mut comments, mut wrong) = (Vec::new(), 0, Vec::new());
+    let mut files = Vec::new();
+    let mut comments = 0;
+    let mut wrong = Vec::new();
     collect(&repository(), "rs", &mut files);
     for file in files {
         let (count, found) = words::question_openings(&fs::read_to_string(&file).unwrap());
@@ -207,7 +210,8 @@ fn every_page_is_linked_from_the_readme() {
 
 #[test]
 fn paths_in_documents_exist() {
-    let (mut files, mut missing) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut missing = Vec::new();
     collect(&repository(), "rs", &mut files);
     let names: Vec<String> =
         files.iter().map(|file| file.file_name().unwrap().to_string_lossy().into_owned()).collect();

@@ -118,7 +118,8 @@ async fn clocks_apart_late_and_rejected_events_and_a_journal_that_is_not_trimmed
     let faulty = FaultyStore::new(Arc::new(InMemory::new()), 7);
     let store = Store::of(Arc::new(faulty.clone()));
     let cluster = Cluster::start_on(Some(store), 2, 4, clock.clone(), |_, _| {}).await;
-    let (to, at) = (cluster.url(0), at_of(&cluster));
+    let to = cluster.url(0);
+    let at = at_of(&cluster);
     until_found(&to, &at, "clocks-apart", "n1").await;
 
     let now_ms = clock.now().as_unix_ms();
@@ -166,7 +167,9 @@ async fn a_silent_node_few_owners_partial_answers_and_foreign_members_are_found(
     let (addresses, processes) = start_all(4, &ready, |addresses| {
         let seeds = addresses[..2].join(",");
         let node = |me: usize| {
-            let (id, data, store) = (format!("n{me}"), format!("{folder}/{me}"), format!("{folder}/history"));
+            let id = format!("n{me}");
+            let data = format!("{folder}/{me}");
+            let store = format!("{folder}/history");
             let settings = ["node", "--id", &id, "--listen", &addresses[me], "--seeds", &seeds];
             settings
                 .iter()
@@ -179,7 +182,8 @@ async fn a_silent_node_few_owners_partial_answers_and_foreign_members_are_found(
     })
     .await;
     until_ready(&addresses[..3]).await;
-    let (to, at) = (format!("http://{}", addresses[0]), format!("http://{}", addresses[2]));
+    let to = format!("http://{}", addresses[0]);
+    let at = format!("http://{}", addresses[2]);
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         let (code, report) = examine(&to, &at, "1s").await;
@@ -258,14 +262,17 @@ async fn a_certificate_that_expires_soon_is_found() {
     let token = secured.make_token(&["--site", "*", "--scope", "query,admin"]);
     let token_file = secured.folder().join("token");
     std::fs::write(&token_file, token).unwrap();
-    let (listen, http) = (format!("127.0.0.1:{}", free_port()), format!("127.0.0.1:{}", free_port()));
+    let listen = format!("127.0.0.1:{}", free_port());
+    let http = format!("127.0.0.1:{}", free_port());
     let data = secured.folder().join("data").to_str().unwrap().to_owned();
     let serves = ["node", "--single", "--id", "n1", "--listen", &listen, "--http", &http, "--data", &data];
     let flags = secured.flags();
     let arguments: Vec<&str> = serves.into_iter().chain(flags.iter().map(String::as_str)).collect();
     let _node = Process::start(&arguments, "coordinator is listening").await.unwrap();
-    let (to, at) = (format!("https://{listen}"), format!("https://{http}"));
-    let (ca, token_file) = (secured.ca(), token_file.to_str().unwrap().to_owned());
+    let to = format!("https://{listen}");
+    let at = format!("https://{http}");
+    let ca = secured.ca();
+    let token_file = token_file.to_str().unwrap().to_owned();
     let found = async || {
         let shown = ["--ca", ca.to_str().unwrap(), "--token-file", &token_file];
         let asks = ["doctor", "--to", &to, "--at", &at, "--for", "100ms", "--json"];

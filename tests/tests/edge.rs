@@ -55,7 +55,8 @@ impl TestWorld {
     }
 
     async fn start_edge_with(&self, settings: &[&str]) -> Process {
-        let (to, spool) = (format!("http://{}", self.node), self.path("edge"));
+        let to = format!("http://{}", self.node);
+        let spool = self.path("edge");
         let at = ["edge", "--listen", &self.edge, "--to", &to, "--spool", &spool, "--sites", SITE];
         let arguments: Vec<&str> =
             at.iter().chain(&["--address-rate", "0"]).chain(settings).copied().collect();
@@ -75,7 +76,8 @@ impl TestWorld {
 /// Posts events one at a time, each with a URL of its own, until the edge is gone. Returns the accepted events and the latency of each.
 async fn post(edge: String, next: Arc<AtomicU64>, stop: Arc<AtomicU64>) -> (Vec<u64>, Vec<Duration>) {
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    let (mut taken, mut times) = (Vec::new(), Vec::new());
+    let mut taken = Vec::new();
+    let mut times = Vec::new();
     loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
         if number >= stop.load(Ordering::Relaxed) {
@@ -98,7 +100,8 @@ async fn post_all(edge: &str, next: &Arc<AtomicU64>, stop: &Arc<AtomicU64>) -> (
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| tokio::spawn(post(edge.to_owned(), Arc::clone(next), Arc::clone(stop))))
         .collect();
-    let (mut taken, mut times) = (Vec::new(), Vec::new());
+    let mut taken = Vec::new();
+    let mut times = Vec::new();
     for client in clients {
         let (its, took) = client.await.unwrap();
         taken.extend(its);
@@ -180,14 +183,16 @@ async fn accepted_events_count_once_although_the_cluster_is_down_and_the_edge_is
     let _alone = ALONE.lock().await;
     install_tls();
     let world = TestWorld::new();
-    let (next, never) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(u64::MAX)));
+    let next = Arc::new(AtomicU64::new(0));
+    let never = Arc::new(AtomicU64::new(u64::MAX));
     let node = world.start_node().await;
     let mut taken = BTreeSet::new();
     let mut node = Some(node);
     for life in 0..4 {
         let edge = world.start_edge().await;
-        let (address, clients_next, clients_stop) =
-            (world.edge.clone(), Arc::clone(&next), Arc::clone(&never));
+        let address = world.edge.clone();
+        let clients_next = Arc::clone(&next);
+        let clients_stop = Arc::clone(&never);
         let posting = tokio::spawn(async move { post_all(&address, &clients_next, &clients_stop).await.0 });
         // Some events go to a running node. Then the node is killed, and the edge still accepts more.
         let seen = next.load(Ordering::Relaxed);
@@ -235,7 +240,9 @@ async fn the_edge_responds_quickly_with_and_without_its_cluster_and_loses_nothin
     for (what, times) in [("there", &mut present), ("away", &mut away)] {
         times.sort();
         let at = |share: f64| times[((times.len() as f64 * share) as usize).min(times.len() - 1)];
-        let (p50, p90, p99) = (at(0.5), at(0.9), at(0.99));
+        let p50 = at(0.5);
+        let p90 = at(0.9);
+        let p99 = at(0.99);
         // Written to the terminal directly, because the test runner hides the output of passing tests.
         let _ = writeln!(
             std::io::stderr().lock(),

@@ -75,7 +75,8 @@ impl TestEdge {
         change(&mut config);
         let file =
             Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("edge/tests/data/countries.mmdb");
-        let (mut registry, stop) = (Registry::default(), CancellationToken::new());
+        let mut registry = Registry::default();
+        let stop = CancellationToken::new();
         let parts = EdgeParts {
             access: tidemark_server::access::Access::OPEN,
             tls: None,

@@ -90,7 +90,8 @@ fn python(folder: &Path) -> Result<PathBuf, String> {
     run(Command::new("openssl").arg("version"))?;
     let venv = cache().join("examples-venv");
     let wanted = fs::read_to_string(folder.join("requirements.txt")).map_err(|why| why.to_string())?;
-    let (python, installed) = (venv.join("bin/python"), venv.join("installed"));
+    let python = venv.join("bin/python");
+    let installed = venv.join("installed");
     let _lock = lock("examples-venv.lock")?;
     if !fs::read_to_string(&installed).is_ok_and(|what| what == wanted) || !python.exists() {
         run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
@@ -132,11 +133,10 @@ fn lock(name: &str) -> Result<File, String> {
 fn run(command: &mut Command) -> Result<(), String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command.stdin(Stdio::null()).output().map_err(|why| format!("{name}: {why}"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            Err(format!("{name}: {}", said.trim().lines().last().unwrap_or("failed")))
-        }
+    if output.status.success() {
+        Ok(())
+    } else {
+        let said = String::from_utf8_lossy(&output.stderr);
+        Err(format!("{name}: {}", said.trim().lines().last().unwrap_or("failed")))
     }
 }

@@ -160,7 +160,8 @@ async fn every_url_of_the_dashboards_is_answered_and_every_selector_finds_values
             assert_eq!(columns.len(), target["columns"].as_array().unwrap().len(), "{url}: {columns:?}");
         }
         for (at, column) in target["columns"].as_array().unwrap().iter().enumerate() {
-            let (name, kind) = (text(column, "text"), text(column, "type"));
+            let name = text(column, "text");
+            let kind = text(column, "type");
             let values: Vec<&Value> =
                 rows.iter().map(|row| row[at]).filter(|value| !value.is_null()).collect();
             assert!(!values.is_empty(), "{url}: nothing is at {} ({name}): {body}", column["selector"]);
@@ -199,7 +200,8 @@ fn metrics_of(expression: &str) -> BTreeSet<String> {
 
 /// Returns all metrics that dashboards and alerts use, and the metric of the list of nodes.
 fn wanted() -> BTreeSet<String> {
-    let (dashboards, alerts) = (dashboards(), yaml("alerts.yml"));
+    let dashboards = dashboards();
+    let alerts = yaml("alerts.yml");
     let all = dashboards.iter().chain([&alerts]).flat_map(objects);
     let expressions: Vec<&str> = all.filter_map(|object| object.get("expr")?.as_str()).collect();
     assert!(expressions.len() > 30, "only {} expressions were found", expressions.len());

@@ -46,7 +46,8 @@ pub(super) async fn restart(cluster: &mut Cluster, nodes: usize, change: impl Fn
 
 /// Runs a command on a cluster's history, over all time.
 pub(super) async fn on_history(cluster: &Cluster, shards: u32, command: &[&str]) -> Output {
-    let (store, shards) = (cluster.folder.path().join("history"), shards.to_string());
+    let store = cluster.folder.path().join("history");
+    let shards = shards.to_string();
     let range = ["--from", "2010-01-01T00:00:00Z", "--to", "2026-01-01T00:00:00Z"];
     let store = ["--store", store.to_str().unwrap(), "--shards", &shards];
     let arguments: Vec<&str> = command.iter().copied().chain(range).chain(store).collect();
@@ -151,7 +152,8 @@ async fn the_real_logs_give_their_answers_in_every_stage_of_storage() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuild_adds_a_dimension_and_a_measure_to_the_past() {
-    let (clock, log) = (clock(), KnownLog::sample());
+    let clock = clock();
+    let log = KnownLog::sample();
     let old = Schema::new(vec!["status".to_owned()], vec!["views=count(view)".parse().unwrap()]).unwrap();
     let old = Arc::new(old);
     let mut before = Cluster::start(1, 8, clock.clone(), |node, coordinator| {

@@ -9,7 +9,8 @@ use std::path::Path;
 #[test]
 fn every_test_file_belongs_to_a_program() {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let (mut named, mut left_out) = (0, Vec::new());
+    let mut named = 0;
+    let mut left_out = Vec::new();
     for package in fs::read_dir(workspace).unwrap() {
         let package = package.unwrap().path();
         let Ok(all) = fs::read_to_string(package.join("tests/all.rs")) else { continue };
@@ -22,10 +23,12 @@ fn every_test_file_belongs_to_a_program() {
                 continue;
             }
             let name = file.file_stem().unwrap().to_str().unwrap();
-            let (module, program) = (format!("mod {name};"), format!("name = \"{name}\""));
-            match all.lines().any(|line| line == module) || manifest.lines().any(|line| line == program) {
-                true => named += 1,
-                false => left_out.push(file),
+            let module = format!("mod {name};");
+            let program = format!("name = \"{name}\"");
+            if all.lines().any(|line| line == module) || manifest.lines().any(|line| line == program) {
+                named += 1;
+            } else {
+                left_out.push(file)
             }
         }
     }

@@ -134,7 +134,8 @@ async fn a_run_that_is_stopped_early_is_verified() {
     cluster.until("some are counted", |_| monitor.timeline().total().accepted > 300).await;
     stop.cancel();
     let report = report.await.unwrap();
-    let (total, per_second) = (report.total(), report.offered_per_second());
+    let total = report.total();
+    let per_second = report.offered_per_second();
     assert!(report.is_good() && total.due > 300 && total.due < 30_000, "{}", report::text(&report));
     assert!((100.0..510.0).contains(&per_second), "{per_second} are due per second");
 }
@@ -210,7 +211,9 @@ async fn a_run_reports_failures_during_an_outage_and_reconnects_of_subscribers()
     until("blocks are given up", &|total| total.undelivered > 0 && total.failed_queries > 0).await;
     let node = Process::start(&arguments, "coordinator is listening").await.unwrap();
     let report = run.await.unwrap();
-    let (total, failures, text) = (report.total(), &report.failures, report::text(&report));
+    let total = report.total();
+    let failures = &report.failures;
+    let text = report::text(&report);
     assert!(!report.is_good() && failures.blocks.total() > 0, "{text}");
     assert!(
         failures.blocks.most_often_first().iter().any(|(why, _)| why.starts_with("given up: ")),
@@ -226,11 +229,14 @@ async fn a_run_reports_failures_during_an_outage_and_reconnects_of_subscribers()
 #[tokio::test]
 async fn loadgen_prints_json_writes_a_page_and_ends_with_1_where_counts_differ() {
     let folder = tempfile::tempdir().unwrap();
-    let (data, page) = (folder.path().join("data"), folder.path().join("run.html"));
-    let (data, page) = (data.to_str().unwrap(), page.to_str().unwrap());
+    let data = folder.path().join("data");
+    let page = folder.path().join("run.html");
+    let data = data.to_str().unwrap();
+    let page = page.to_str().unwrap();
     let arguments = ["node", "--single", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data", data];
     let node = Process::start(&arguments, "coordinator is listening").await.unwrap();
-    let (to, at) = (node.address("the node serves"), node.address("coordinator is listening"));
+    let to = node.address("the node serves");
+    let at = node.address("coordinator is listening");
     let base =
         ["loadgen", "--to", &to, "--at", &at, "--rate", "400", "--for", "2s", "--run", "r", "--urls", "500"];
     let with = |more: &[&'static str]| base.iter().copied().chain(more.iter().copied()).collect::<Vec<_>>();
@@ -250,7 +256,8 @@ async fn loadgen_prints_json_writes_a_page_and_ends_with_1_where_counts_differ()
     );
 
     let second = run_program(&with(&["--verify", "--seed", "2"])).await;
-    let (out, err) = (String::from_utf8_lossy(&second.stdout), String::from_utf8_lossy(&second.stderr));
+    let out = String::from_utf8_lossy(&second.stdout);
+    let err = String::from_utf8_lossy(&second.stderr);
     assert_eq!(second.status.code(), Some(1), "{out} {err}");
     assert!(out.contains("NOT VERIFIED") && err.contains("differ from what was sent"), "{out} {err}");
     for (flag, value, message) in [("--late", "2", "give 0 to 1"), ("--linger", "2s", "give 1ms to 1s")] {

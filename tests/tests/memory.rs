@@ -24,7 +24,8 @@ fn peak_bytes(process: u32) -> u64 {
 /// Sends new URLs as fast as they are accepted, and continues for a while after the first refusal. Returns the number of counted events,
 /// and of refusals because of the memory budget.
 async fn flood(mut sender: Sender) -> (u64, u64) {
-    let (mut counted, mut refused) = (0, 0);
+    let mut counted = 0;
+    let mut refused = 0;
     let mut until = Instant::now() + WAIT_TIMEOUT;
     while Instant::now() < until {
         let batch = sender.batch(2_000);
@@ -83,7 +84,8 @@ fn threads(process: u32) -> usize {
 async fn many_concurrent_queries_for_history_do_not_exceed_the_limit_of_threads() {
     let settings = ["--keep", "0s", "--settle", "1s", "--cache-memory", "1MiB", "--max-queries", "256"];
     let single = SingleNode::start(&settings).await;
-    let (to, http) = (single.node(), single.http());
+    let to = single.node();
+    let http = single.http();
     let load = ["loadgen", "--to", &to, "--rate", "4000", "--for", "2s", "--run", "past", "--sites", "1"];
     let output = run(&[&load[..], &["--late", "1", "--late-by", "1h"]].concat()).await;
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

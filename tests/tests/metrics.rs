@@ -117,7 +117,8 @@ async fn page(http: &Http) -> String {
 
 /// Returns the metrics of a page by the name that queries use, and the values of labels.
 fn exported(page: &str) -> (BTreeMap<String, Metric>, BTreeMap<String, BTreeSet<String>>) {
-    let (mut metrics, mut values) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<String>>::new());
+    let mut metrics = BTreeMap::new();
+    let mut values = BTreeMap::<_, BTreeSet<String>>::new();
     let mut family: Option<(String, String, String)> = None;
     for line in page.lines() {
         let words: Vec<&str> = line.splitn(4, ' ').collect();
@@ -202,7 +203,8 @@ async fn exercise(cluster: &Cluster, stem: &str, count: u64) {
     }
     for n in 0..count.min(40) {
         let odd = hostile[n as usize % hostile.len()];
-        let (site, name) = (format!("{stem}-{n}.example"), format!("{stem}{odd}{n}"));
+        let site = format!("{stem}-{n}.example");
+        let name = format!("{stem}{odd}{n}");
         for body in [
             json!({ "site": site }),
             json!({ "site": site, "group_by": [name] }),
@@ -337,7 +339,9 @@ async fn what_is_exported_is_documented_and_what_is_documented_is_exported() {
             |name: &&String| !exported.contains_key(*name) && *name != "tidemark_access_refused_total";
         let lacking: Vec<&String> = documented.keys().filter(is_lacking).collect();
         assert!(lacking.is_empty(), "{lacking:?} are documented, and a {server} does not export them");
-        of_labels.into_iter().for_each(|(label, of)| values.entry(label).or_default().extend(of));
+        for (label, of) in of_labels {
+            values.entry(label).or_default().extend(of);
+        }
     }
     let labels = labels();
     for (name, values) in &values {

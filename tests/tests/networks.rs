@@ -125,7 +125,8 @@ fn partition() -> Duration {
 }
 
 fn assert_none_wrong(probes: &Probes) {
-    let (wrong, began) = (probes.wrong(), probes.all().first().map(|probe| probe.asked));
+    let wrong = probes.wrong();
+    let began = probes.all().first().map(|probe| probe.asked);
     for probe in wrong.iter().take(10) {
         let after = began.map(|began| probe.asked - began).unwrap_or_default();
         print_notice(&format!("wrong after {after:.2?}: {probe:?}"));
@@ -229,7 +230,10 @@ async fn on_lossy_links_every_event_counts_once_even_if_a_node_is_killed() {
     }
     let folder = tempfile::tempdir().unwrap();
     // Nodes 0 to 4, coordinator 5, clients 6. Host 7 forwards the packets.
-    let (nodes, coordinator, clients, middle) = ([0, 1, 2, 3, 4], 5, 6, 7);
+    let nodes = [0, 1, 2, 3, 4];
+    let coordinator = 5;
+    let clients = 6;
+    let middle = 7;
     let net = Net::new(4, 4);
     let faults = LinkFaults { lost_per_mille: 50, delay: Duration::from_millis(50) };
     let mut wires = FaultyLinks::lay(&net, middle, faults, 7);

@@ -102,8 +102,8 @@ async fn a_dead_node_makes_answers_partial_and_they_state_the_missing_share() {
     assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
     let facts = &partial["facts"];
     assert_eq!(facts["complete"], false);
-    let (asked, answered) =
-        (facts["shardsAsked"].as_u64().unwrap(), facts["shardsAnswered"].as_u64().unwrap());
+    let asked = facts["shardsAsked"].as_u64().unwrap();
+    let answered = facts["shardsAnswered"].as_u64().unwrap();
     assert!(asked == 64 && (20..64).contains(&answered), "{facts}");
     let missing = facts["missing"].as_array().unwrap();
     assert_eq!(missing.len(), 1);

@@ -37,7 +37,9 @@ async fn a_site_that_sends_twenty_times_its_quota_does_not_affect_another_one() 
     let mut loud = Sender::open(single.node(), "loud.example", 2).await;
     // The first batches of a connection are slower.
     let warm_up = calm.send(turn.0, 2, turn.1).await;
-    let (mut alone, mut beside, mut floods) = (Vec::new(), Vec::new(), Vec::new());
+    let mut alone = Vec::new();
+    let mut beside = Vec::new();
+    let mut floods = Vec::new();
     let start = Instant::now();
     for _ in 0..TURNS {
         let quiet = calm.send(turn.0, 2, turn.1).await;
@@ -51,7 +53,8 @@ async fn a_site_that_sends_twenty_times_its_quota_does_not_affect_another_one() 
         assert_eq!((&ack.refused, ack.accepted), (&None, 2));
     }
     let calm_events = accepted(&warm_up) + accepted(&alone) + accepted(&beside);
-    let (alone, beside) = (median(&alone), median(&beside));
+    let alone = median(&alone);
+    let beside = median(&beside);
     println!(
         "median until a batch of the calm site is acknowledged: {alone:?} alone, {beside:?} beside the flood"
     );

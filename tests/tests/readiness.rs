@@ -116,7 +116,9 @@ async fn a_node_is_not_ready_while_it_joins_and_leaves() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
     let node = |me: usize, addresses: &[String]| -> Vec<String> {
-        let (id, data, store) = (format!("n{me}"), format!("{folder}/{me}"), format!("{folder}/history"));
+        let id = format!("n{me}");
+        let data = format!("{folder}/{me}");
+        let store = format!("{folder}/history");
         let seeds = addresses[..2].join(",");
         let settings =
             ["node", "--id", &id, "--listen", &addresses[me], "--seeds", &seeds, "--replication", "1"];

@@ -35,7 +35,8 @@ async fn a_log_replayed_into_a_single_node_gives_its_answers_on_the_command_line
     let node = Process::start(&arguments, READY_COORDINATOR).await.unwrap();
     let to = format!("http://{}", node.address(READY_NODE));
     let at = format!("http://{}", node.address(READY_COORDINATOR));
-    let (site, log) = ("sample.example", KnownLog::sample());
+    let site = "sample.example";
+    let log = KnownLog::sample();
     let path = log.path.to_str().unwrap();
     json_of(&run(&["replay", path, "--site", site, "--to", &to, "--keep-time", "--json"]).await);
     assert_answers(&log, site, &at).await;
@@ -58,7 +59,8 @@ async fn three_nodes_with_one_owner_per_shard_pass_blocks_on_and_say_when_one_is
         let seeds = addresses[..3].join(",");
         let node = |me: usize| {
             let id = format!("n{me}");
-            let (data, store) = (format!("{folder}/{me}"), format!("{folder}/history"));
+            let data = format!("{folder}/{me}");
+            let store = format!("{folder}/history");
             let settings = ["node", "--id", &id, "--listen", &addresses[me], "--seeds", &seeds];
             let kept = ["--data", &data, "--store", &store, "--replication", "1"];
             settings.iter().chain(&kept).chain(&KEEP_ALL).map(|&text| text.to_owned()).collect()
@@ -73,7 +75,8 @@ async fn three_nodes_with_one_owner_per_shard_pass_blocks_on_and_say_when_one_is
     until_ready(&addresses).await;
 
     let log = KnownLog::sample();
-    let (to, at) = (format!("http://{}", addresses[1]), format!("http://{}", addresses[3]));
+    let to = format!("http://{}", addresses[1]);
+    let at = format!("http://{}", addresses[3]);
     let path = log.path.to_str().unwrap();
     json_of(&run(&["replay", path, "--site", "log.example", "--to", &to, "--keep-time", "--json"]).await);
     assert_answers(&log, "log.example", &at).await;

@@ -74,8 +74,10 @@ async fn refused_events_are_listed_and_count_once_after_a_correction() {
     let mut acks = client.send_rows(futures::stream::iter([batch])).await.unwrap().into_inner();
     assert_eq!(acks.message().await.unwrap().unwrap().rejected.len(), 2);
 
-    let (edge, spool) = (format!("127.0.0.1:{}", free_port()), cluster.folder.path().join("edge"));
-    let (node, spool) = (cluster.url(0), spool.to_str().unwrap().to_owned());
+    let edge = format!("127.0.0.1:{}", free_port());
+    let spool = cluster.folder.path().join("edge");
+    let node = cluster.url(0);
+    let spool = spool.to_str().unwrap().to_owned();
     let arguments = ["edge", "--listen", &edge, "--to", &node, "--spool", &spool, "--sites", SITE];
     let _edge = Process::start(&arguments, "the edge is listening").await.unwrap();
     until_ready(std::slice::from_ref(&edge)).await;

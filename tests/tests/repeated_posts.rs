@@ -61,7 +61,8 @@ async fn post_all(cluster: &Cluster, clock: &Arc<TestClock>) -> PostResults {
 }
 
 async fn views(cluster: &Cluster, now: EventTime) -> u64 {
-    let (from, to) = (now.minus(2 * DAY).to_string(), now.plus(MINUTE).to_string());
+    let from = now.minus(2 * DAY).to_string();
+    let to = now.plus(MINUTE).to_string();
     let rows =
         cluster.http.rows(json!({ "site": SITE, "from": from, "to": to, "measures": ["views"] })).await;
     rows[0][0].as_u64().unwrap()
@@ -170,7 +171,8 @@ async fn counts_once_after_an_upgrade(release: EarlierRelease, files: &[&str]) {
     }
     cluster.until_history_is_read().await;
 
-    let (old, new) = (batch_of_odd_urls(1, clock.now()), batch_of_odd_urls(2, clock.now()));
+    let old = batch_of_odd_urls(1, clock.now());
+    let new = batch_of_odd_urls(2, clock.now());
     let encoded = EncodedBatch::decode(old.encode_to_vec().as_slice()).unwrap();
     let shards = ShardCount::new(16).unwrap();
     let keep_params = &KeepParams::default();

@@ -275,7 +275,8 @@ async fn assert_never_lacking(cluster: &Cluster, before: u64, all: u64) {
     loop {
         let has_met = are_active(&cluster.seen_by_coordinator.borrow());
         let answer = answer(cluster).await;
-        let (is_complete, views) = (answer["facts"]["complete"] == true, answer["rows"][0][0].as_u64());
+        let is_complete = answer["facts"]["complete"] == true;
+        let views = answer["rows"][0][0].as_u64();
         let least = if has_met { all } else { before };
         assert!(!is_complete || views >= Some(least), "{least} were acknowledged: {answer}");
         if has_met && is_complete && cluster.metric("tidemark_shards_ready") == 16 {

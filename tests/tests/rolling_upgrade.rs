@@ -96,7 +96,8 @@ struct PostedEdge {
 
 impl PostedEdge {
     async fn start(program: &Path, site: &'static str, nodes: &[String], folder: &Path) -> Self {
-        let (listen, spool) = (address(), folder.join(site));
+        let listen = address();
+        let spool = folder.join(site);
         let to = nodes.join(",");
         let arguments = ["edge", "--listen", &listen, "--to", &to, "--spool", spool.to_str().unwrap()];
         let arguments = [&arguments[..], &["--sites", site, "--address-rate", "0"]].concat();

@@ -61,7 +61,8 @@ impl TestWorld {
         tokens.insert("made up", "tmk_0123456789ab_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA".to_owned());
         tokens.insert("no token", "hunter2".to_owned());
         revoke(&secured, &tokens["revoked"]).await;
-        let (listen, http) = (format!("127.0.0.1:{}", free_port()), format!("127.0.0.1:{}", free_port()));
+        let listen = format!("127.0.0.1:{}", free_port());
+        let http = format!("127.0.0.1:{}", free_port());
         let data = secured.folder().join("data").to_str().unwrap().to_owned();
         let mut arguments = vec!["node", "--single", "--listen", &listen, "--http", &http, "--data", &data];
         let flags = secured.flags();
@@ -327,7 +328,8 @@ async fn a_token_for_one_site_neither_counts_nor_sees_another() {
 
     // A refusal does not reveal the existence of a site.
     let of = async |site: &str| world.post("/v1/query", "query", &question(site)).await;
-    let (there, not_there) = (of(THEIRS).await, of("nowhere.example").await);
+    let there = of(THEIRS).await;
+    let not_there = of("nowhere.example").await;
     assert_eq!(there.0, 403);
     assert_eq!(there, not_there);
     assert_eq!(of("*").await.0, 403);
@@ -439,8 +441,10 @@ async fn status_of_member(address: &str, dial: &Dialer) -> Result<(), String> {
 async fn members_need_a_valid_member_certificate_of_the_same_ca() {
     let world = TestWorld::start().await;
     let make = |out: &str, ca: &str, flags: &[&str]| {
-        let (out, ca) = (world.secured.folder().join(out), world.secured.folder().join(ca));
-        let (out, ca) = (out.to_str().unwrap().to_owned(), ca.to_str().unwrap().to_owned());
+        let out = world.secured.folder().join(out);
+        let ca = world.secured.folder().join(ca);
+        let out = out.to_str().unwrap().to_owned();
+        let ca = ca.to_str().unwrap().to_owned();
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         async move {
             let mut arguments = vec!["certs", "--out", &out, "--ca", &ca, "--name", "127.0.0.1"];

@@ -112,7 +112,8 @@ async fn slow_clients_are_disconnected_and_others_are_served() {
     let flags = secured.flags();
     arguments.extend(flags.iter().map(String::as_str));
     let process = Process::start(&arguments, READY_COORDINATOR).await.unwrap();
-    let (node, http) = (process.address(READY_NODE), process.address(READY_COORDINATOR));
+    let node = process.address(READY_NODE);
+    let http = process.address(READY_COORDINATOR);
 
     let all: Vec<(&String, Slow)> =
         [&node, &http].into_iter().flat_map(|at| ALL.map(|how| (at, how))).collect();
@@ -127,7 +128,8 @@ async fn slow_clients_are_disconnected_and_others_are_served() {
     let client = secured.http();
     let served = async {
         let start = Instant::now();
-        let (mut asked, mut slowest) = (0, Duration::ZERO);
+        let mut asked = 0;
+        let mut slowest = Duration::ZERO;
         while start.elapsed() < Duration::from_secs(20) {
             let sent = Instant::now();
             let post = client.post(format!("https://{http}/v1/events")).bearer_auth(secured.token());
@@ -158,7 +160,8 @@ async fn slow_clients_are_disconnected_and_others_are_served() {
 #[tokio::test]
 async fn idle_connections_do_not_block_events_queries_or_health_checks() {
     let single = SingleNode::start(&["--max-connections", "6"]).await;
-    let (node, http) = (single.process.address(READY_NODE), single.process.address(READY_COORDINATOR));
+    let node = single.process.address(READY_NODE);
+    let http = single.process.address(READY_COORDINATOR);
     let mut first = Sender::open(single.node(), "a.example", 1).await;
     let mut idle = Vec::new();
     for address in [&node, &http].repeat(50) {

@@ -50,7 +50,8 @@ async fn collector() -> (String, Arc<Mutex<Vec<ReceivedSpan>>>) {
                     other => panic!("{other:?}"),
                 }
             };
-            let (service, instance) = (attribute("service.name"), attribute("service.instance.id"));
+            let service = attribute("service.name");
+            let instance = attribute("service.instance.id");
             for span in spans.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                 told.lock().unwrap().push(ReceivedSpan {
                     service: service.clone(),
@@ -120,7 +121,9 @@ async fn one_trace_spans_a_coordinator_and_two_nodes_with_the_right_parents() {
         // The sampling rate is so low that only traces with an explicit flag are collected.
         let traced = ["--otlp", &collector, "--otlp-one-in", "1000000000"];
         let node = |me: usize| {
-            let (id, data, store) = (format!("n{me}"), format!("{folder}/{me}"), format!("{folder}/history"));
+            let id = format!("n{me}");
+            let data = format!("{folder}/{me}");
+            let store = format!("{folder}/history");
             let settings = ["node", "--id", &id, "--listen", &addresses[me], "--seeds", &seeds];
             let kept = ["--data", &data, "--store", &store];
             settings.iter().chain(&kept).chain(&traced).map(|&text| text.to_owned()).collect()
@@ -133,7 +136,8 @@ async fn one_trace_spans_a_coordinator_and_two_nodes_with_the_right_parents() {
     until_ready(&addresses).await;
 
     // A query.
-    let (id, parent) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+    let id = "0af7651916cd43dd8448eb211c80319c";
+    let parent = "b7ad6b7169203331";
     let question = json!({ "site": "example.com" }).to_string();
     ask(&addresses[2], "/v1/query", &format!("00-{id}-{parent}-01"), question.clone()).await;
     // Within a node, the trace shows the steps of the query. Each process sends its spans in batches.

@@ -13,7 +13,8 @@ use tidemark_tests::in_process::Cluster;
 
 /// Returns all events of a search, page by page, and asserts that the answers are complete and in order.
 async fn find_all(http: &Http, parameters: &str, limit: usize) -> Vec<Value> {
-    let (mut all, mut before) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut before = String::new();
     loop {
         let path = format!("/v1/events?site={SITE}&from=-3d&limit={limit}{parameters}{before}");
         let (status, body) = http.get(&path).await;
@@ -42,9 +43,9 @@ async fn find(http: &Http, parameters: &str) -> Value {
 
 fn counts(events: &[Value]) -> Counts {
     let mut counts = Counts::new();
-    events
-        .iter()
-        .for_each(|event| *counts.entry(event["url"].as_str().unwrap().to_owned()).or_default() += 1);
+    for event in events.iter() {
+        *counts.entry(event["url"].as_str().unwrap().to_owned()).or_default() += 1;
+    }
     counts
 }
 

@@ -136,8 +136,11 @@ fn lines(random: &mut Random, count: u64, late: bool, clock: &TestClock) -> Stri
             _ => random.below(20_000),
         };
         let site = if random.below(4) == 0 { "other.org" } else { SITE };
-        let (time, url, visitor) = (now_ms - age_ms as i64, random.below(12), random.below(60));
-        let (country, device) = (random.below(7), ["desktop", "mobile", ""][random.below(3) as usize]);
+        let time = now_ms - age_ms as i64;
+        let url = random.below(12);
+        let visitor = random.below(60);
+        let country = random.below(7);
+        let device = ["desktop", "mobile", ""][random.below(3) as usize];
         let load_ms = random.below(3_000);
         lines.push_str(&format!(
             r#"{{"site":"{site}","url":"/{url}","time":{time},"visitor":"v{visitor}","dimensions":{{"country":"c{country}","device":"{device}"}},"values":{{"load_ms":{load_ms},"bytes":7}}}}"#
@@ -156,7 +159,8 @@ async fn post(cluster: &Cluster, path: &str, lines: String) {
 async fn subscribers_always_converge_to_a_new_answer() {
     let questions = questions();
     for seed in seeds("subscriptions").into_iter().take(2) {
-        let (clock, mut random) = (noon(), Random(seed));
+        let clock = noon();
+        let mut random = Random(seed);
         let cluster = Cluster::start(3, 8, Arc::clone(&clock) as _, |node, coordinator| {
             quick(node, coordinator);
             node.replication = Replication::DEFAULT;
@@ -173,7 +177,8 @@ async fn subscribers_always_converge_to_a_new_answer() {
                 clock.now().as_unix_ms()
             );
             // Late events are committed immediately, and then all answers are computed again.
-            let (count, late) = (1 + random.below(60), random.below(3) == 0);
+            let count = 1 + random.below(60);
+            let late = random.below(3) == 0;
             let events = lines(&mut random, count, late, &clock);
             post(&cluster, &repeatable, events.clone()).await;
             if random.below(4) == 0 {

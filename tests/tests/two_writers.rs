@@ -160,7 +160,8 @@ async fn two_write(seed: u64, fails: bool, compacts: bool) {
     faulty.set_hook(|_, _| Action::AsSet);
     advance(&clock, 10 * MINUTE);
 
-    let (from, to) = (clock.now().minus(3 * DAY), clock.now());
+    let from = clock.now().minus(3 * DAY);
+    let to = clock.now();
     let union = dealer.counts();
     // Each node answers with the other's commits after it has loaded them.
     for cluster in [&one, &two] {
@@ -208,7 +209,8 @@ async fn a_day_that_two_compact_at_once_is_replaced_as_a_whole_and_answers_stay(
     let [mine, theirs] = dealer.deal(40, clock.now());
     send_blocks(&one.url(0), mine.into_iter().chain(theirs).collect()).await;
     advance(&clock, 20 * MINUTE);
-    let (from, to) = (clock.now().minus(3 * DAY), clock.now());
+    let from = clock.now().minus(3 * DAY);
+    let to = clock.now();
     one.until("it commits", |one| one.metric("tidemark_commits_total") > 0).await;
     one.until_committed().await;
 

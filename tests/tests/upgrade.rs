@@ -157,7 +157,8 @@ async fn by_colour(coordinator: &Member, site: &str) -> Counts {
 
 /// Sends events from number 0 on, with the times that `at` returns, and waits until all are acknowledged.
 async fn send(to: &Member, site: &'static str, events: u64, at: impl Fn(u64) -> EventTime) {
-    let (config, id) = (ProducerConfig::new(format!("http://{}", to.address)), site.len() as u128);
+    let config = ProducerConfig::new(format!("http://{}", to.address));
+    let id = site.len() as u128;
     let mut producer = Producer::connect(config, ProducerId::from_u128(id)).await.unwrap();
     producer.send((0..events).map(|n| event(site, n, at(n))).collect(), now()).await.unwrap();
     assert_eq!(producer.finish().await.unwrap().accepted, events);
@@ -166,7 +167,8 @@ async fn send(to: &Member, site: &'static str, events: u64, at: impl Fn(u64) -> 
 /// Sends events as rows, which the nodes convert to blocks under their own schema.
 async fn post(coordinator: &Member, site: &str, events: u64, time: EventTime) {
     let line = |n: u64| {
-        let (url, colour) = (format!("/{}", n % 97), COLOURS[n as usize % 3]);
+        let url = format!("/{}", n % 97);
+        let colour = COLOURS[n as usize % 3];
         let kind = if n.is_multiple_of(5) { "like" } else { "view" };
         let values = json!({"bytes": 1, "read_ms": n % 1000});
         let dimensions = json!({"colour": colour});
@@ -207,7 +209,8 @@ impl Streaming {
         let config = ProducerConfig { retry_for: WAIT_TIMEOUT, ..ProducerConfig::new(urls.next().unwrap()) };
         let config = ProducerConfig { more_addresses: urls.collect(), ..config };
         let producer = Producer::connect(config, ProducerId::from_u128(7)).await.unwrap();
-        let (sent, acknowledged) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
+        let sent = Arc::<AtomicU64>::default();
+        let acknowledged = Arc::<AtomicU64>::default();
         let stop = CancellationToken::new();
         let producing = stream(producer, Arc::clone(&sent), Arc::clone(&acknowledged), stop.clone());
         Self { producing: tokio::spawn(producing), sent, acknowledged, stop }
@@ -232,7 +235,8 @@ async fn stream(
 ) -> Totals {
     let mut ticks = tokio::time::interval(Duration::from_millis(100));
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-        let (first, now) = (sent.fetch_add(60, Ordering::SeqCst), now());
+        let first = sent.fetch_add(60, Ordering::SeqCst);
+        let now = now();
         let ago_ms =
             |n: u64| if n.is_multiple_of(4) { (2 + now.as_unix_ms() / 3_000 % 8) * 300_000 } else { 0 };
         let at = |n| EventTime::from_unix_ms(now.as_unix_ms() - ago_ms(n));
@@ -270,8 +274,10 @@ async fn ask_all_the_time(
     (sent, acknowledged): (Arc<AtomicU64>, Arc<AtomicU64>),
     stop: CancellationToken,
 ) -> u64 {
-    let (mut answers, mut most) = (0, 0);
-    let (views, likes) = (EVENTS * 4 / 5, EVENTS / 5);
+    let mut answers = 0;
+    let mut most = 0;
+    let views = EVENTS * 4 / 5;
+    let likes = EVENTS / 5;
     while !stop.is_cancelled() {
         let least = acknowledged.load(Ordering::SeqCst).max(most);
         let answer = http.query(question(ROLLING, &["bytes"], &[])).await;
@@ -290,7 +296,8 @@ async fn ask_all_the_time(
 /// Subscribes to likes, and keeps the latest answer.
 fn subscribe(coordinator: &Member) -> (Arc<std::sync::Mutex<v1::Answer>>, JoinHandle<()>) {
     let newest = Arc::new(std::sync::Mutex::new(v1::Answer::default()));
-    let (kept, url) = (Arc::clone(&newest), format!("http://{}", coordinator.address));
+    let kept = Arc::clone(&newest);
+    let url = format!("http://{}", coordinator.address);
     let listening = tokio::spawn(async move {
         let likes = v1::Query {
             site: ROLLING.into(),
@@ -369,7 +376,8 @@ async fn a_dimension_and_a_measure_are_added_node_by_node_while_events_stream() 
     assert_new_data_has_the_new_columns(&cluster).await;
     assert_old_history_reads_as_empty_in_them(&cluster).await;
     // Only events that nodes with the old schema committed may lack the new columns, and nothing counts twice.
-    let (told, sent) = (by_colour(&cluster.coordinator, ROLLING).await, total(&counts(events)));
+    let told = by_colour(&cluster.coordinator, ROLLING).await;
+    let sent = total(&counts(events));
     let [all, likes, read_ms] = total(&told);
     assert_eq!(all, events, "sums by the new dimension are the total: {told:?}");
     assert!(likes > 0 && likes <= sent[1] && read_ms <= sent[2] && told.len() == 3, "{told:?} of {sent:?}");

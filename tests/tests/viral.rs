@@ -123,7 +123,8 @@ async fn restart(cluster: &mut Cluster, change: impl Fn(&mut NodeConfig)) {
 }
 
 async fn verify(cluster: &Cluster) {
-    let (store, shards) = (cluster.folder.path().join("history"), SHARDS.to_string());
+    let store = cluster.folder.path().join("history");
+    let shards = SHARDS.to_string();
     let range = ["--from", "2026-01-01T00:00:00Z", "--to", "2026-12-31T00:00:00Z"];
     let place = ["--store", store.to_str().unwrap(), "--shards", &shards];
     let output = run(&[&["verify", "--json"][..], &range, &place].concat()).await;

@@ -52,14 +52,17 @@ async fn receipts(cluster: &Cluster) -> (BTreeMap<String, u64>, usize) {
     let mut outcomes = BTreeMap::new();
     for receipt in &reply.receipts {
         *outcomes.entry("counted".to_owned()).or_default() += receipt.counted;
-        receipt.rejected.iter().for_each(|of| *outcomes.entry(of.reason().name()).or_default() += of.events);
+        for of in receipt.rejected.iter() {
+            *outcomes.entry(of.reason().name()).or_default() += of.events;
+        }
     }
     (outcomes, reply.receipts.len())
 }
 
 #[tokio::test]
 async fn events_of_two_thousand_wrong_days_take_one_commit_and_leave_nothing_in_the_journal() {
-    let (clock, (_, store)) = (noon(), faulty_store(1));
+    let clock = noon();
+    let (_, store) = faulty_store(1);
     let cluster = Cluster::start_on(Some(store.clone()), 1, SHARDS, clock.clone(), quick).await;
     let now = clock.now();
     let ahead = (0..6).map(|n| event(n, now.plus(400 * DAY)));
@@ -84,12 +87,16 @@ async fn events_of_two_thousand_wrong_days_take_one_commit_and_leave_nothing_in_
 
 #[tokio::test]
 async fn a_bucket_that_an_older_version_opened_years_ahead_is_committed_soon_and_verifies() {
-    let (clock, (_, store)) = (noon(), faulty_store(1));
+    let clock = noon();
+    let (_, store) = faulty_store(1);
     let mut cluster = Cluster::start_on(Some(store.clone()), 1, SHARDS, clock.clone(), quick).await;
-    let (now, then) = (clock.now(), clock.now().plus(400 * DAY));
+    let now = clock.now();
+    let then = clock.now().plus(400 * DAY);
     let events: Vec<v1::Event> = (0..6).map(|n| event(n, then)).collect();
     let mut blocks = blocks(7, &events, then);
-    blocks.iter_mut().for_each(|block| block.sealed_at_ms = now.as_unix_ms());
+    for block in blocks.iter_mut() {
+        block.sealed_at_ms = now.as_unix_ms();
+    }
     // Blocks that a node of an older version forwards, and that its journal contains.
     let writers = v1::Writers { nodes: vec![NodeId::new("n0").unwrap().key()], again: false };
     let request = v1::ApplyRequest { shard_count: SHARDS, writers: vec![writers; blocks.len()], blocks };

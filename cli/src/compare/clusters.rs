@@ -42,7 +42,9 @@ pub(super) async fn run(options: &CompareOptions, other: &String) -> anyhow::Res
     } else {
         output::print(&tables(&comparison, options.top, output::terminal_width()))?;
     }
-    notes(&comparison).iter().for_each(|note| output::note(note));
+    for note in notes(&comparison).iter() {
+        output::note(note);
+    }
     let different = comparison.different_percent();
     match options.fail_over {
         Some(_) if !comparison.missing.is_empty() || !comparison.left_out.is_empty() => {
@@ -56,7 +58,8 @@ pub(super) async fn run(options: &CompareOptions, other: &String) -> anyhow::Res
 }
 
 fn tables(comparison: &ClusterComparison, top: usize, width: Option<usize>) -> String {
-    let (compared, different) = (thousands(comparison.compared), thousands(comparison.different));
+    let compared = thousands(comparison.compared);
+    let different = thousands(comparison.different);
     let mut text = format!("rows: {compared} compared, {different} different\n");
     if !comparison.rows.is_empty() {
         text += &rows(comparison, top).draw(width);
@@ -98,8 +101,10 @@ fn one_sided(events: &EventComparison, top: usize) -> Grid {
     let mut grid = Grid::new(columns.to_vec());
     for event in events.listed.iter().take(top) {
         let side = if event.is_ours { "here" } else { "there" };
-        let (time, kind, url, id) =
-            (event.time.to_string(), event.kind.clone(), event.url.clone(), event.id.clone());
+        let time = event.time.to_string();
+        let kind = event.kind.clone();
+        let url = event.url.clone();
+        let id = event.id.clone();
         grid.push(vec![time, side.to_owned(), kind, url, id]);
     }
     grid
@@ -127,6 +132,8 @@ fn notes(comparison: &ClusterComparison) -> Vec<String> {
         notes.extend(events.missing.iter().cloned());
     }
     notes.extend(comparison.missing.iter().map(|reason| format!("INCOMPLETE: {reason}")));
-    notes.iter_mut().for_each(clean);
+    for text in notes.iter_mut() {
+        clean(text);
+    }
     notes
 }

@@ -71,7 +71,8 @@ pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Ex
         MEASURES[0].0
     ))?;
     if posted.duplicate > 0 {
-        let (all, known) = (thousands(posted.accepted), thousands(posted.duplicate));
+        let all = thousands(posted.accepted);
+        let known = thousands(posted.duplicate);
         output::note(&format!(
             "{known} of {all} pages and days had been imported before, and stay as they were"
         ));

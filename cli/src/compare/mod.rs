@@ -171,7 +171,9 @@ pub(crate) async fn run(options: &CompareOptions) -> anyhow::Result<()> {
     } else {
         output::print(&show::tables(&comparison, &export, &numbers, options.top, output::terminal_width()))?;
     }
-    show::notes(&comparison, &export, &numbers).iter().for_each(|note| output::note(note));
+    for note in show::notes(&comparison, &export, &numbers).iter() {
+        output::note(note);
+    }
     if options.fail_over.is_some() && !numbers.complete {
         anyhow::bail!("the comparison is incomplete");
     }
@@ -190,9 +192,10 @@ fn read_export(file: &Path) -> anyhow::Result<Export> {
     let mut bytes = Vec::new();
     // One byte more than the limit shows that a file is too large.
     let limit = MAX_EXPORT_BYTES as u64 + 1;
-    let read = match file.as_os_str() == "-" {
-        true => std::io::stdin().lock().take(limit).read_to_end(&mut bytes),
-        false => std::fs::File::open(file).and_then(|file| file.take(limit).read_to_end(&mut bytes)),
+    let read = if file.as_os_str() == "-" {
+        std::io::stdin().lock().take(limit).read_to_end(&mut bytes)
+    } else {
+        std::fs::File::open(file).and_then(|file| file.take(limit).read_to_end(&mut bytes))
     };
     read.with_context(|| format!("cannot read {}", file.display()))?;
     let export = Export::read(&bytes);

@@ -48,7 +48,9 @@ pub(super) fn notes(comparison: &Comparison, export: &Export, numbers: &Numbers)
     if others > 0 {
         notes.push(format!("{} cannot be used", count_of(others, "more line")));
     }
-    notes.iter_mut().for_each(clean);
+    for text in notes.iter_mut() {
+        clean(text);
+    }
     notes
 }
 

@@ -58,12 +58,13 @@ impl DemoCluster {
         let nothing = AccessSettings::default();
         nothing.check("--http", http)?;
         let secured = process.secured(&nothing, true)?;
-        let (metrics, membership_metrics) = (process.node_metrics(), process.membership_metrics());
+        let metrics = process.node_metrics();
+        let membership_metrics = process.membership_metrics();
         let gossip = CancellationToken::new();
         let node_stop = CancellationToken::new();
         let stop_nodes = node_stop.clone().drop_guard();
-        let (of_node, of_coordinator) =
-            (DEFAULT_MAX_CONNECTIONS, CoordinatorConfig::default().max_connections);
+        let of_node = DEFAULT_MAX_CONNECTIONS;
+        let of_coordinator = CoordinatorConfig::default().max_connections;
         let [of_node, .., of_coordinator] = open_files::fit([of_node, of_node, of_node, of_coordinator]);
         let mut nodes = Vec::new();
         let mut seeds = Vec::new();

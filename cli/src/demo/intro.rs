@@ -13,10 +13,7 @@ use std::time::Duration;
 pub(super) fn text(addresses: &ClusterAddresses, folder: &Path, past: Duration, program: &str) -> String {
     let nodes: Vec<String> = addresses.nodes.iter().map(ToString::to_string).collect();
     let coordinator = addresses.coordinator;
-    let at = match coordinator == DEFAULT_HTTP {
-        true => String::new(),
-        false => format!(" --at http://{coordinator}"),
-    };
+    let at = if coordinator == DEFAULT_HTTP { String::new() } else { format!(" --at http://{coordinator}") };
     format!(
         "\
 Tidemark demo: {past}a newspaper's readers, on three nodes

@@ -109,9 +109,10 @@ impl DemoRange {
     fn new(now: EventTime, days: u32, rate: f64) -> Self {
         let longest = |events: f64| Duration::from_secs_f64(events / rate);
         let past = (DAY * days).min(longest(MAX_HISTORY_EVENTS));
-        let from = match days > 0 && past == DAY * days {
-            true => DayStart::containing(now.minus(past)).time(),
-            false => now.minus(past),
+        let from = if days > 0 && past == DAY * days {
+            DayStart::containing(now.minus(past)).time()
+        } else {
+            now.minus(past)
         };
         let until = BucketStart::containing(now.minus(BACKFILL.min(longest(MAX_BACKFILL_EVENTS))));
         Self { from: BucketStart::containing(from).min(until), until }
@@ -128,7 +129,8 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
     drop((listen(settings.listen, "--listen").await?, listen(settings.http, "--http").await?));
     let folder = tempfile::Builder::new().prefix("tidemark-demo-").tempdir();
     let folder = folder.context("cannot create a folder for the demo")?;
-    let (now, schema) = (SystemClock.now(), Arc::new(schema()?));
+    let now = SystemClock.now();
+    let schema = Arc::new(schema()?);
     let range = DemoRange::new(now, settings.days, settings.rate);
     let mut newsroom = Newsroom::new(settings.seed, SITE, range.from.time(), now, settings.rate);
     if range.has_history() {

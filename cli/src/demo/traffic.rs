@@ -83,7 +83,8 @@ impl TrafficGenerator {
                 continue;
             }
             self.schedule.until = until;
-            let (events, backfilled) = (self.producer.totals().accepted, self.schedule.backfilled());
+            let events = self.producer.totals().accepted;
+            let backfilled = self.schedule.backfilled();
             self.progress.send_replace(TrafficProgress { events, backfilled });
             if until == now {
                 tokio::time::sleep(TICK).await;

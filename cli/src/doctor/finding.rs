@@ -39,7 +39,9 @@ impl Finding {
         what: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
-        let (subject, what, remedy) = (subject.into(), what.into(), remedy.into());
+        let subject = subject.into();
+        let what = what.into();
+        let remedy = remedy.into();
         Self { severity: Severity::Critical, check, subject, what, remedy }
     }
 

@@ -45,7 +45,8 @@ pub(crate) struct DoctorOptions {
 
 /// Checks the cluster and prints the findings.
 pub(crate) async fn run(options: &DoctorOptions) -> anyhow::Result<()> {
-    let (to, at) = (&options.node.address, &options.coordinator.at);
+    let to = &options.node.address;
+    let at = &options.coordinator.at;
     let dial = options.node.connection.dial([to, at])?;
     let observed = gather::gather(to, at, &dial, options.watch_for, &SystemClock).await;
     if !observed.has_replies() {
@@ -59,10 +60,8 @@ pub(crate) async fn run(options: &DoctorOptions) -> anyhow::Result<()> {
         .into());
     }
     let findings = checks::all(&observed);
-    let text = match options.json {
-        true => report::json(&observed, &findings),
-        false => report::text(&observed, &findings),
-    };
+    let text =
+        if options.json { report::json(&observed, &findings) } else { report::text(&observed, &findings) };
     output::print(&text)?;
     match findings.len() {
         0 => Ok(()),

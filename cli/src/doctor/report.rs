@@ -25,7 +25,8 @@ fn summary(observed: &Observation) -> String {
     let members = observed.members();
     let of = |role: &str| members.iter().filter(|member| member.role == role).count();
     let placed = observed.placement().map_or_else(String::new, |placement| {
-        let (shards, owners) = (placement.shard_count as usize, placement.replication as usize);
+        let shards = placement.shard_count as usize;
+        let owners = placement.replication as usize;
         let owners = if observed.is_single() { 1 } else { owners };
         format!(", {}, {} each", counted(shards, "shard"), counted(owners, "owner"))
     });

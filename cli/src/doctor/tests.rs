@@ -205,7 +205,9 @@ fn shards_without_their_owners_are_found() {
     is_found(Critical, "owners-too-few", "cluster", |of| {
         let report = of.node.as_mut().unwrap();
         report.after.members.remove(1);
-        report.placement.owners.iter_mut().for_each(|owners| owners.writers.truncate(1));
+        for owners in report.placement.owners.iter_mut() {
+            owners.writers.truncate(1);
+        }
         report_of(of).members.remove(1);
         of.views.clear();
     });
@@ -216,7 +218,9 @@ fn a_node_that_is_alone_on_purpose_needs_no_other_owners() {
     let alone = |of: &mut Observation| {
         let report = of.node.as_mut().unwrap();
         report.after.members.truncate(1);
-        report.placement.owners.iter_mut().for_each(|owners| owners.writers.truncate(1));
+        for owners in report.placement.owners.iter_mut() {
+            owners.writers.truncate(1);
+        }
         report_of(of).members.truncate(1);
         of.views.clear();
     };

@@ -91,7 +91,9 @@ pub(super) async fn run(options: &EventsOptions) -> anyhow::Result<()> {
     if options.json {
         output::print_json(&format!("{}\n", refused_to_json(&reply)))?;
     } else if options.csv {
-        reply.missing.iter().for_each(|missing| output::note(&format!("INCOMPLETE: {missing}")));
+        for missing in reply.missing.iter() {
+            output::note(&format!("INCOMPLETE: {missing}"));
+        }
         output::print_csv(&refused_to_csv(&reply))?;
     } else {
         output::print(&table(&reply, output::terminal_width()))?;
@@ -129,11 +131,14 @@ fn table(reply: &v1::ListRefusedReply, max_width: Option<usize>) -> String {
         text += "There are more: raise --limit, or select a --site, --reason or shorter --since.\n";
     }
     for of in &reply.left_out {
-        let (events, reason) = (of.events, of.reason().name());
+        let events = of.events;
+        let reason = of.reason().name();
         let site = if of.site.is_empty() { "no valid site" } else { &of.site };
         _ = writeln!(text, "Without a copy, because there were too many: {events} {reason} of {site}");
     }
-    reply.missing.iter().for_each(|missing| _ = writeln!(text, "INCOMPLETE: {missing}"));
+    for missing in reply.missing.iter() {
+        let _ = writeln!(text, "INCOMPLETE: {missing}");
+    }
     text
 }
 
@@ -152,7 +157,9 @@ fn resent(reply: &v1::ResendReply) -> String {
     if reply.has_more {
         text += "There are more: repeat the command.\n";
     }
-    reply.missing.iter().for_each(|missing| _ = writeln!(text, "INCOMPLETE: {missing}"));
+    for missing in reply.missing.iter() {
+        let _ = writeln!(text, "INCOMPLETE: {missing}");
+    }
     text
 }
 

@@ -58,10 +58,8 @@ impl BucketRange {
         let read = |flag: &str, text: &str| {
             EventTime::parse(text, now).map_err(|error| UsageError::new(format!("{flag}: {error}")))
         };
-        let (from, to) = (
-            read("--from", self.since.as_ref().or(self.from.as_ref()).map_or("", String::as_str))?,
-            read("--to", &self.to)?,
-        );
+        let from = read("--from", self.since.as_ref().or(self.from.as_ref()).map_or("", String::as_str))?;
+        let to = read("--to", &self.to)?;
         let last = BucketStart::containing(to);
         let to = if last.time() < to { last.next() } else { last };
         let from = BucketStart::containing(from);
@@ -88,7 +86,8 @@ pub(crate) struct MaintenanceOptions {
 impl MaintenanceOptions {
     fn compactor_settings(&self, writer: &str) -> anyhow::Result<CompactorSettings> {
         let writer = NodeId::new(writer)?;
-        let (shards, limit) = (self.cluster.shards, self.cluster.dimension_values);
+        let shards = self.cluster.shards;
+        let limit = self.cluster.dimension_values;
         let settings = CompactorSettings::new(shards, limit, writer, random::seed()?);
         let old_events = self.cluster.site_old_events.iter().cloned().collect();
         Ok(CompactorSettings { calendars: self.cluster.calendars(), old_events, ..settings })

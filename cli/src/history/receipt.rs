@@ -65,10 +65,9 @@ impl Receipt {
         self.counted += other.counted;
         self.duplicate += other.duplicate;
         self.late += other.late;
-        other
-            .rejected
-            .iter()
-            .for_each(|(reason, events)| *self.rejected.entry(reason.clone()).or_default() += events);
+        for (reason, events) in other.rejected.iter() {
+            *self.rejected.entry(reason.clone()).or_default() += events;
+        }
     }
 }
 
@@ -78,15 +77,13 @@ type Receipts = BTreeMap<(u32, String), Receipt>;
 pub(crate) async fn run(options: &ReceiptOptions) -> anyhow::Result<()> {
     let ReceiptOptions { site, node, connection, .. } = options;
     let (receipts, gaps) = collect(site, options.range.buckets()?, node, connection).await?;
-    let text = match options.json {
-        true => to_json(&receipts, &gaps),
-        false => table(&receipts, &gaps, options.site == "*", output::terminal_width()),
+    let text = if options.json {
+        to_json(&receipts, &gaps)
+    } else {
+        table(&receipts, &gaps, options.site == "*", output::terminal_width())
     };
     output::print(&text)?;
-    match gaps.is_empty() {
-        true => Ok(()),
-        false => anyhow::bail!("the receipts are incomplete"),
-    }
+    if gaps.is_empty() { Ok(()) } else { anyhow::bail!("the receipts are incomplete") }
 }
 
 /// Returns the number of duplicates of a site.
@@ -119,7 +116,8 @@ async fn collect(
     let mut first = members::connect(node, &dial).await?.max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
     let placement = first.placement(v1::PlacementRequest {}).await;
     let placement = placement.map_err(|status| not_a_node(node, "does not report the placement", &status))?;
-    let (mut receipts, mut gaps) = (Receipts::new(), BTreeSet::new());
+    let mut receipts = Receipts::new();
+    let mut gaps = BTreeSet::new();
     for (node, shards) in first_owners(placement.get_ref()) {
         let request = v1::ReceiptsRequest {
             site: site.to_owned(),
@@ -135,7 +133,9 @@ async fn collect(
             Ok(reply) => {
                 let reply = reply.into_inner();
                 gaps.extend(reply.gaps);
-                reply.receipts.iter().for_each(|receipt| add(&mut receipts, receipt));
+                for receipt in reply.receipts.iter() {
+                    add(&mut receipts, receipt);
+                }
             }
             Err(error) => _ = gaps.insert(format!("{}: {error:#}", node.id)),
         }
@@ -173,7 +173,9 @@ fn add(receipts: &mut Receipts, wire: &v1::Receipt) {
 
 fn total(receipts: &Receipts) -> Receipt {
     let mut total = Receipt::default();
-    receipts.values().for_each(|receipt| total.add(receipt));
+    for receipt in receipts.values() {
+        total.add(receipt);
+    }
     total
 }
 
@@ -228,7 +230,9 @@ fn table(receipts: &Receipts, gaps: &BTreeSet<String>, with_site: bool, max_widt
         row.push(reasons.join(", "));
         grid.push(row);
     };
-    receipts.iter().for_each(|((seconds, site), receipt)| push(time_of(*seconds), site, receipt));
+    for ((seconds, site), receipt) in receipts.iter() {
+        push(time_of(*seconds), site, receipt);
+    }
     push("total".to_owned(), "", &total(receipts));
     let mut text = format!(
         "{}\nreceived = counted + duplicate + rejected; late events are counted\n",

@@ -33,20 +33,19 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
     let (store, catalog) = open(&tool.store, tool.cluster.shards).await?;
     let expired = plan(&catalog.current(), SystemClock.now(), &retention);
     let compactor = Compactor::new(store, catalog, tool.compactor_settings("retain")?, Arc::new(SystemClock));
-    let garbage = match options.delete {
-        true => {
-            compactor.expire(&retention).await?;
-            compactor.merge_months(&retention).await?;
-            compactor.collect_garbage(GARBAGE_AFTER).await?
-        }
-        false => compactor.garbage(GARBAGE_AFTER).await?,
+    let garbage = if options.delete {
+        compactor.expire(&retention).await?;
+        compactor.merge_months(&retention).await?;
+        compactor.collect_garbage(GARBAGE_AFTER).await?
+    } else {
+        compactor.garbage(GARBAGE_AFTER).await?
     };
     let mut text: String = expired.iter().map(format_expiry).collect();
-    garbage.paths.iter().for_each(|path| text += &format!("{path}\n"));
-    let (expired_by, deleted) = match options.delete {
-        true => ("expired", "deleted"),
-        false => ("would expire", "would be deleted"),
-    };
+    for path in garbage.paths.iter() {
+        text += &format!("{path}\n");
+    }
+    let (expired_by, deleted) =
+        if options.delete { ("expired", "deleted") } else { ("would expire", "would be deleted") };
     text += &format!(
         "{} days have data that {expired_by}; {} unused objects of {} bytes {deleted}\n",
         expired.len(),

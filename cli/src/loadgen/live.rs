@@ -35,7 +35,8 @@ pub(super) fn show(
     let mut terminal = Terminal::with_options(backend, options).ok()?;
     Some(tokio::spawn(async move {
         loop {
-            let (timeline, elapsed) = (monitor.timeline(), monitor.elapsed());
+            let timeline = monitor.timeline();
+            let elapsed = monitor.elapsed();
             if terminal.draw(|frame| draw(frame, &timeline, elapsed, &schedule)).is_err() {
                 return;
             }
@@ -59,16 +60,18 @@ fn draw(frame: &mut Frame<'_>, timeline: &Timeline, elapsed: Duration, schedule:
     ]);
     let [progress, rates, spark, latencies] = rows.areas(frame.area());
     let part = (elapsed.as_secs_f64() / schedule.duration.as_secs_f64()).clamp(0.0, 1.0);
-    let label = match elapsed < schedule.duration {
-        true => format!("{:.0} of {:.0} s", elapsed.as_secs_f64(), schedule.duration.as_secs_f64()),
-        false => "waiting for acknowledgements".to_owned(),
+    let label = if elapsed < schedule.duration {
+        format!("{:.0} of {:.0} s", elapsed.as_secs_f64(), schedule.duration.as_secs_f64())
+    } else {
+        "waiting for acknowledgements".to_owned()
     };
     frame.render_widget(
         Gauge::default().ratio(part).label(label).gauge_style(Style::new().fg(Color::Cyan)),
         progress,
     );
 
-    let (total, part_s) = (timeline.total(), timeline.part().as_secs_f64());
+    let total = timeline.total();
+    let part_s = timeline.part().as_secs_f64();
     // The last part is incomplete, so the one before it is shown.
     let last = timeline.parts().iter().rev().nth(1);
     let acknowledged = last.map_or(0.0, |part| part.accepted as f64 / part_s);

@@ -181,9 +181,10 @@ pub(crate) async fn run(options: &LoadgenOptions) -> anyhow::Result<()> {
                 let write = std::fs::write(path, report::html(&report));
                 write.with_context(|| format!("cannot write {}", path.display()))?;
             }
-            match options.json {
-                true => output::print(&format!("{}\n", report::json(&report)))?,
-                false => output::print(&report::text(&report))?,
+            if options.json {
+                output::print(&format!("{}\n", report::json(&report)))?
+            } else {
+                output::print(&report::text(&report))?
             }
             verdict(&report)
         }

@@ -73,13 +73,16 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
         skip_older: command.skip_old,
         producer: random::producer_id,
     };
-    let (mut unreadable, mut imported) = (Vec::new(), Vec::new());
+    let mut unreadable = Vec::new();
+    let mut imported = Vec::new();
     for (at, name) in logs.files.iter().enumerate() {
         let report = import_file(&options, name, logs.json).await?;
-        let text = match logs.json {
-            true => format!("{}\n", report::import_json(name, &report)),
-            false if at > 0 => format!("\n{}", report::import_text(name, &report)),
-            false => report::import_text(name, &report),
+        let text = if logs.json {
+            format!("{}\n", report::import_json(name, &report))
+        } else if at > 0 {
+            format!("\n{}", report::import_text(name, &report))
+        } else {
+            report::import_text(name, &report)
         };
         output::print(&text)?;
         let too_old = report.oldest.filter(|_| !command.skip_old);

@@ -65,7 +65,8 @@ impl LogProgress {
 /// Returns an error if most lines of a file cannot be used. It has the first of them, and what to do.
 fn unreadable_file(file: &Path, tally: &Tally) -> Option<String> {
     let (fault, LineSample { numbers, text }) = tally.first_fault().filter(|_| tally.is_unreadable())?;
-    let (file, number) = (file.display(), numbers.first()?);
+    let file = file.display();
+    let number = numbers.first()?;
     let formats = "Supported formats: common and combined (Apache, nginx), JSON (nginx, Caddy, Traefik), W3C with #Fields (IIS, CloudFront), \
                    load balancers of AWS, and HAProxy.\nFor another format, copy its definition from the server's configuration: \
                    --log-format '$remote_addr [$time_local] ...'";

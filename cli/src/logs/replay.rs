@@ -53,24 +53,31 @@ fn speed(text: &str) -> Result<Speed, String> {
 /// Replays the logs and prints a report of each.
 pub(crate) async fn run(command: &ReplayCommand) -> anyhow::Result<()> {
     let mut copies = Vec::new();
-    let mut opened = |file: &PathBuf| match file == Path::new("-") {
-        true if command.keep_time => Ok(PathBuf::from("/dev/stdin")),
-        _ if command.keep_time => Ok(file.clone()),
-        // Finding the newest time needs a pass of its own.
-        _ => readable_twice(file, &mut copies),
+    let mut opened = |file: &PathBuf| {
+        if !command.keep_time {
+            // Finding the newest time needs a pass of its own.
+            readable_twice(file, &mut copies)
+        } else if file == Path::new("-") {
+            Ok(PathBuf::from("/dev/stdin"))
+        } else {
+            Ok(file.clone())
+        }
     };
     let files: Vec<PathBuf> = command.logs.files.iter().map(&mut opened).collect::<anyhow::Result<_>>()?;
-    let shift_ms = match command.keep_time {
-        true => 0,
-        false => shift_lines_to_end_now(&files, command.logs.parse_options()?, &SystemClock)?,
+    let shift_ms = if command.keep_time {
+        0
+    } else {
+        shift_lines_to_end_now(&files, command.logs.parse_options()?, &SystemClock)?
     };
     let mut unreadable = Vec::new();
     for (at, (name, file)) in std::iter::zip(&command.logs.files, &files).enumerate() {
         let report = replay_file(command, file, shift_ms).await?;
-        let text = match command.logs.json {
-            true => format!("{}\n", report::json(name, &report)),
-            false if at > 0 => format!("\n{}", report::text(name, &report)),
-            false => report::text(name, &report),
+        let text = if command.logs.json {
+            format!("{}\n", report::json(name, &report))
+        } else if at > 0 {
+            format!("\n{}", report::text(name, &report))
+        } else {
+            report::text(name, &report)
         };
         output::print(&text)?;
         let hints = [hint(&report), proxy_hint(&report.tally), host_hint(&command.logs.site, &report.hosts)];
@@ -92,9 +99,10 @@ fn readable_twice(file: &Path, copies: &mut Vec<NamedTempFile>) -> anyhow::Resul
         return Ok(file.to_owned());
     }
     let mut copy = NamedTempFile::new().context("cannot create a temporary file")?;
-    let mut input: Box<dyn Read> = match is_input {
-        true => Box::new(std::io::stdin().lock()),
-        false => Box::new(File::open(file).with_context(failed)?),
+    let mut input: Box<dyn Read> = if is_input {
+        Box::new(std::io::stdin().lock())
+    } else {
+        Box::new(File::open(file).with_context(failed)?)
     };
     std::io::copy(&mut input, &mut copy).with_context(failed)?;
     let path = copy.path().to_owned();

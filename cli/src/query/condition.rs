@@ -33,9 +33,12 @@ pub(crate) fn format(filter: &v1::Filter) -> String {
     let text = texts.into_iter().find_map(|(operator, text)| Some(format!("{operator}{}", text.as_ref()?)));
     let list =
         |values: &[String]| values.iter().map(|value| format_value(value)).collect::<Vec<_>>().join(",");
-    let values = || match filter.not_in.is_empty() {
-        true => format!("={}", list(&filter.r#in)),
-        false => format!("!={}", list(&filter.not_in)),
+    let values = || {
+        if filter.not_in.is_empty() {
+            format!("={}", list(&filter.r#in))
+        } else {
+            format!("!={}", list(&filter.not_in))
+        }
     };
     format!("{}{}", filter.dimension, text.unwrap_or_else(values))
 }

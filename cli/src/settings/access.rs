@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn ports_beyond_loopback_need_both_flags() {
-        let (here, everywhere) = ("127.0.0.1:7100".parse().unwrap(), "0.0.0.0:7100".parse().unwrap());
+        let here = "127.0.0.1:7100".parse().unwrap();
+        let everywhere = "0.0.0.0:7100".parse().unwrap();
         let settings = |tls: bool, tokens: bool| AccessSettings {
             tls: tls.then(|| "certs".into()),
             tokens: tokens.then(|| "tokens.toml".into()),

@@ -50,9 +50,10 @@ impl fmt::Display for ConfigFileError {
             Self::Syntax(message) => write!(f, "{message}"),
             Self::UnknownKey { key, valid } => {
                 let similar = similar(key, valid.iter().map(String::as_str));
-                match similar.is_empty() {
-                    true => write!(f, "{key} is not a setting; valid are: {}", valid.join(", ")),
-                    false => write!(f, "{key} is not a setting: did you mean {}?", similar.join(" or ")),
+                if similar.is_empty() {
+                    write!(f, "{key} is not a setting; valid are: {}", valid.join(", "))
+                } else {
+                    write!(f, "{key} is not a setting: did you mean {}?", similar.join(" or "))
                 }
             }
             Self::BadValue { key, value, message } => write!(f, "{key} = {value}: {message}"),

@@ -421,9 +421,10 @@ fn destination(text: &str) -> Result<DestinationSettings, String> {
 
 /// Derives a node's name from its address.
 fn id_of(address: SocketAddr) -> Result<NodeId, UsageError> {
-    let name = match address.ip().is_unspecified() {
-        true => format!("node-{}", address.port()),
-        false => format!("{}-{}", address.ip(), address.port()),
+    let name = if address.ip().is_unspecified() {
+        format!("node-{}", address.port())
+    } else {
+        format!("{}-{}", address.ip(), address.port())
     };
     NodeId::new(name).map_err(|error| UsageError::new(format!("{error}; give --id")))
 }

@@ -65,9 +65,10 @@ pub(crate) fn size(text: &str) -> Result<ByteSize, String> {
 pub(crate) fn size_of_batches(text: &str) -> Result<ByteSize, String> {
     let bytes = size(text)?;
     let least = tidemark_proto::MAX_BATCH_BYTES as u64;
-    match bytes.0 >= least {
-        true => Ok(bytes),
-        false => Err(format!("{text} is less than one batch: give at least {}MiB", least >> 20)),
+    if bytes.0 >= least {
+        Ok(bytes)
+    } else {
+        Err(format!("{text} is less than one batch: give at least {}MiB", least >> 20))
     }
 }
 
@@ -81,19 +82,21 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 /// Parses a time limit: more than 0, and at most an hour.
 pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
     let timeout = duration(text)?;
-    match !timeout.is_zero() && timeout <= MAX_TIMEOUT {
-        true => Ok(timeout),
-        false => Err(format!("{text:?} is not a time limit: give more than 0s and at most 1h")),
+    if !timeout.is_zero() && timeout <= MAX_TIMEOUT {
+        Ok(timeout)
+    } else {
+        Err(format!("{text:?} is not a time limit: give more than 0s and at most 1h"))
     }
 }
 
 /// Formats a duration as a setting.
 pub(crate) fn duration_text(duration: Duration) -> String {
     let hours = duration.as_secs() / 3600;
-    match hours > 0 && duration == Duration::from_secs(hours * 3600) {
+    if hours > 0 && duration == Duration::from_secs(hours * 3600) {
         // humantime would print 48h as 2days.
-        true => format!("{hours}h"),
-        false => humantime::format_duration(duration).to_string(),
+        format!("{hours}h")
+    } else {
+        humantime::format_duration(duration).to_string()
     }
 }
 
@@ -166,11 +169,12 @@ pub(crate) fn server(text: &str) -> Result<String, String> {
 /// Parses the address of a collector for trace spans.
 pub(crate) fn collector(text: &str) -> Result<String, String> {
     let is_plain = text.strip_prefix("http://").is_some_and(|rest| !rest.trim_end_matches('/').contains('/'));
-    match is_plain && text.len() > "http://".len() {
-        true => Ok(text.trim_end_matches('/').to_owned()),
-        false => Err(format!(
+    if is_plain && text.len() > "http://".len() {
+        Ok(text.trim_end_matches('/').to_owned())
+    } else {
+        Err(format!(
             "{text:?} is not a collector: give http://host:port, of a collector on this machine or near it"
-        )),
+        ))
     }
 }
 
@@ -192,9 +196,10 @@ pub(crate) fn host_port(text: &str) -> Result<String, String> {
     let (host, port) = text.rsplit_once(':').ok_or_else(error)?;
     let in_brackets = host.starts_with('[') && host.ends_with(']');
     let host_is_plain = !host.is_empty() && (in_brackets || !host.contains([':', '/', ' ']));
-    match host_is_plain && port.parse::<u16>().is_ok_and(|port| port > 0) {
-        true => Ok(text.to_owned()),
-        false => Err(error()),
+    if host_is_plain && port.parse::<u16>().is_ok_and(|port| port > 0) {
+        Ok(text.to_owned())
+    } else {
+        Err(error())
     }
 }
 
@@ -205,9 +210,10 @@ pub(crate) fn zone(text: &str) -> Result<Zone, String> {
 
 /// Checks the secret of a cluster.
 pub(crate) fn cluster_key(text: &str) -> Result<String, String> {
-    match text.chars().count() >= 16 {
-        true => Ok(text.to_owned()),
-        false => Err("is too short: give at least 16 characters".to_owned()),
+    if text.chars().count() >= 16 {
+        Ok(text.to_owned())
+    } else {
+        Err("is too short: give at least 16 characters".to_owned())
     }
 }
 
@@ -223,10 +229,12 @@ pub(crate) fn edge_site(text: &str) -> Result<String, String> {
 
 /// Parses the largest size of a post.
 pub(crate) fn body_size(text: &str) -> Result<ByteSize, String> {
-    let (bytes, most) = (size(text)?, tidemark_proto::MAX_BATCH_BYTES as u64);
-    match (1..=most).contains(&bytes.0) {
-        true => Ok(bytes),
-        false => Err(format!("{text} is out of range: give 1B to {}MiB", most >> 20)),
+    let bytes = size(text)?;
+    let most = tidemark_proto::MAX_BATCH_BYTES as u64;
+    if (1..=most).contains(&bytes.0) {
+        Ok(bytes)
+    } else {
+        Err(format!("{text} is out of range: give 1B to {}MiB", most >> 20))
     }
 }
 

@@ -38,7 +38,9 @@ pub(crate) fn table(answer: &v1::Answer, shape: &QueryShape, max_width: Option<u
     }
     let TableCells { titles, rows } = cells(answer, shape);
     let mut grid = Grid::new(titles);
-    rows.into_iter().for_each(|row| grid.push(row));
+    for row in rows {
+        grid.push(row);
+    }
     grid.draw(max_width)
 }
 

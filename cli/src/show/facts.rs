@@ -77,9 +77,8 @@ fn freshness(facts: &v1::Facts) -> String {
 fn exactness(facts: &v1::Facts) -> Option<String> {
     let mut errors: Vec<(&String, &f64)> = facts.errors.iter().collect();
     errors.sort_by_key(|(name, _)| name.as_str());
-    let errors = errors.into_iter().map(|(name, &error)| match error > 0.0 {
-        true => format!("{name} ±{}", percentage(error)),
-        false => format!("{name} exact"),
+    let errors = errors.into_iter().map(|(name, &error)| {
+        if error > 0.0 { format!("{name} ±{}", percentage(error)) } else { format!("{name} exact") }
     });
     let errors: Vec<String> = errors.collect();
     (!errors.is_empty()).then(|| errors.join(", "))

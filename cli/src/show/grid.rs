@@ -44,7 +44,9 @@ impl Grid {
 
     /// Formats the table, one line per row, at most `max_width` wide if possible.
     pub(crate) fn draw(mut self, max_width: Option<usize>) -> String {
-        self.rows.iter_mut().flatten().for_each(clean);
+        for text in self.rows.iter_mut().flatten() {
+            clean(text);
+        }
         if let Some(max_width) = max_width {
             self.fit(max_width);
         }

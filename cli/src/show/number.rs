@@ -76,7 +76,8 @@ fn bytes(number: f64) -> String {
     if number < 1024.0 {
         return format!("{number:.0} B");
     }
-    let (mut left, mut unit) = (number / 1024.0, 0);
+    let mut left = number / 1024.0;
+    let mut unit = 0;
     // 1,023.96 would be formatted as 1,024.0.
     while left >= 1023.95 && unit + 1 < UNITS.len() {
         left /= 1024.0;
@@ -94,11 +95,10 @@ pub(crate) fn change(now: f64, then: f64) -> String {
         return "new".to_owned();
     }
     let percent = (now - then) / then * 100.0;
-    match percent.abs() < 999.95 {
-        true => format!("{percent:+.1}%"),
-        false => {
-            format!("{}{}%", if percent < 0.0 { '-' } else { '+' }, thousands(percent.abs().round() as u64))
-        }
+    if percent.abs() < 999.95 {
+        format!("{percent:+.1}%")
+    } else {
+        format!("{}{}%", if percent < 0.0 { '-' } else { '+' }, thousands(percent.abs().round() as u64))
     }
 }
 

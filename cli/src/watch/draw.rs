@@ -119,7 +119,9 @@ fn draw_table(
     has_trends = keeps_trends;
     widths.truncate(shown);
     titles.truncate(shown);
-    rows.iter_mut().for_each(|row| row.truncate(shown));
+    for row in rows.iter_mut() {
+        row.truncate(shown);
+    }
     if shown < all {
         widths.push(Constraint::Length(HIDDEN));
     }
@@ -227,7 +229,8 @@ fn keys_line(model: &WatchModel) -> Line<'static> {
 
 fn draw_help(frame: &mut Frame<'_>) {
     let area = frame.area();
-    let (width, height) = (area.width.min(84), area.height.min(HELP.len() as u16 + 2));
+    let width = area.width.min(84);
+    let height = area.height.min(HELP.len() as u16 + 2);
     let area = Rect::new((area.width - width) / 2, (area.height - height) / 2, width, height);
     frame.render_widget(Clear, area);
     let text: Vec<Line<'_>> = HELP.iter().map(|&line| Line::from(line)).collect();
@@ -332,7 +335,8 @@ mod tests {
             let screen = screen(&model, width, 10);
             let row = screen.lines().nth(2).unwrap();
             // After the URL, which may be cut, the first numbers follow unchanged.
-            let (mut rest, mut shown) = (row, 0);
+            let mut rest = row;
+            let mut shown = 0;
             for number in &whole {
                 let Some(at) = rest.find(number.as_str()) else { break };
                 assert_eq!(rest[..at].chars().filter(char::is_ascii_digit).count(), 0, "{width}:\n{screen}");

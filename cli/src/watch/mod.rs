@@ -58,10 +58,7 @@ pub(crate) async fn run(options: &WatchOptions) -> anyhow::Result<()> {
     }
     let on_screen = output::terminal_size().is_some() && !options.query.json && !options.query.csv;
     let watching = WatchSession { options, shape: options.query.shape() };
-    match on_screen {
-        true => watching.on_screen().await,
-        false => watching.to_pipe().await,
-    }
+    if on_screen { watching.on_screen().await } else { watching.to_pipe().await }
 }
 
 struct WatchSession<'a> {
@@ -80,9 +77,11 @@ impl WatchSession<'_> {
     }
 
     async fn to_pipe(&self) -> anyhow::Result<()> {
-        let (json, csv) = (self.options.query.json, self.options.query.csv);
+        let json = self.options.query.json;
+        let csv = self.options.query.csv;
         let mut subscription = self.subscribe(vec![self.options.query.query()])?;
-        let (mut is_first, mut was_complete) = (true, true);
+        let mut is_first = true;
+        let mut was_complete = true;
         loop {
             let event = tokio::select! {
                 biased;
@@ -148,7 +147,8 @@ impl WatchSession<'_> {
     ) -> anyhow::Result<()> {
         let mut keys = keys();
         // Signals end the command in an orderly way, so that the terminal is restored.
-        let (mut terminate, mut hang_up) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut hang_up = signal(SignalKind::hangup())?;
         let mut ticks = interval(Duration::from_secs(1));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -209,7 +209,8 @@ impl WatchModel {
         if self.input.is_some() {
             return self.typed(key);
         }
-        let (before, effect) = (self.selected, self.command(key));
+        let before = self.selected;
+        let effect = self.command(key);
         if self.selected != before {
             let row = self.answer.as_ref().and_then(|answer| answer.rows.get(self.selected));
             // At the top the selection stays at the top.

@@ -119,7 +119,9 @@ fn a_row_that_changed_is_marked_for_a_while() {
     let answer = answer(&[("/a", 3)]);
     model.set_answer(&answer, ["/a".to_owned()].into_iter());
     assert!(model.is_marked(&answer.rows[0]));
-    (0..MARK_TICKS).for_each(|_| model.tick());
+    for _ in 0..MARK_TICKS {
+        model.tick();
+    }
     assert!(!model.is_marked(&answer.rows[0]));
 }
 

@@ -63,7 +63,9 @@ impl Server {
             let sender = sender.clone();
             thread::spawn(move || {
                 let lines = BufReader::new(pipe).lines().map_while(Result::ok);
-                lines.for_each(|line| _ = sender.send(line));
+                for line in lines {
+                    let _ = sender.send(line);
+                }
             });
         }
         Self { child, lines, seen: Vec::new() }

@@ -231,11 +231,10 @@ impl DeliveryScheduler {
     /// [`loaded`](Self::loaded).
     pub(crate) fn blocks_to_load(&self) -> Vec<BlockKey> {
         let window = self.config.spool.map_or(0, |spool| spool.window);
-        match self.closing {
-            true => Vec::new(),
-            false => {
-                self.only_on_disk.keys().take(window.saturating_sub(self.also_on_disk)).copied().collect()
-            }
+        if self.closing {
+            Vec::new()
+        } else {
+            self.only_on_disk.keys().take(window.saturating_sub(self.also_on_disk)).copied().collect()
         }
     }
 
@@ -270,7 +269,8 @@ impl DeliveryScheduler {
             Ok(()) => {
                 pending.on_disk = OnDisk::Yes;
                 self.unwritten.remove(&key);
-                let (bytes, events) = (pending.bytes, pending.block.event_count);
+                let bytes = pending.bytes;
+                let events = pending.block.event_count;
                 self.also_on_disk += 1;
                 self.cancel_check(key);
                 self.actions.push(Action::Spooled { key, bytes, events });
@@ -282,9 +282,10 @@ impl DeliveryScheduler {
                 pending.last_error = Arc::clone(&self.write_error);
                 self.unwritten.insert(key);
                 self.disk_full_until = Some(now + CHECK_INTERVAL);
-                match self.closing {
-                    true => self.give_up(key, now),
-                    false => self.schedule_check(key, now + CHECK_INTERVAL),
+                if self.closing {
+                    self.give_up(key, now)
+                } else {
+                    self.schedule_check(key, now + CHECK_INTERVAL)
                 }
             }
         }
@@ -298,18 +299,17 @@ impl DeliveryScheduler {
     /// Replaces the routes after a change of the placement. Each block starts again with the first node in its new order.
     pub(crate) fn set_routes(&mut self, routes: Arc<Routes>) {
         self.routes = routes;
-        self.streams.unpark_all().into_iter().for_each(|key| self.make_ready(key));
+        for key in self.streams.unpark_all() {
+            self.make_ready(key);
+        }
         for pending in self.pending.values_mut() {
             pending.skipped_nodes = 0;
         }
         // Blocks that were never sent found no node that was up. The new routes may have one.
         let delayed: Vec<BlockKey> = self.delayed.iter().map(|&(_, key)| key).collect();
-        delayed
-            .into_iter()
-            .filter(|key| self.pending[key].sends == 0)
-            .collect::<Vec<_>>()
-            .into_iter()
-            .for_each(|key| self.make_ready(key));
+        for key in delayed.into_iter().filter(|key| self.pending[key].sends == 0).collect::<Vec<_>>() {
+            self.make_ready(key);
+        }
         for address in self.streams.remove_unrouted(&self.routes) {
             self.actions.push(Action::CloseStream { address });
         }
@@ -329,7 +329,9 @@ impl DeliveryScheduler {
             self.last_progress = now;
             self.room_wanted = false;
             let waited = self.pending.get(&key).map_or(Duration::ZERO, |pending| now - pending.added_at);
-            let (accepted, duplicate, rejected) = (ack.accepted, ack.duplicate, ack.rejected);
+            let accepted = ack.accepted;
+            let duplicate = ack.duplicate;
+            let rejected = ack.rejected;
             return self.complete(key, BlockOutcome::Acknowledged { accepted, duplicate, rejected, waited });
         };
         if refusal.retry_after_ms == 0 {
@@ -359,12 +361,16 @@ impl DeliveryScheduler {
             stream.failures = stream.failures.saturating_add(1);
             stream.down_until = Some(now + self.config.backoff.delay(stream.failures, self.random.random()));
         }
-        parked.into_iter().for_each(|key| self.make_ready(key));
+        for key in parked {
+            self.make_ready(key);
+        }
         let in_flight = self.pending.iter().filter(|(_, pending)| pending.is_in_flight_to(address));
         let lost: Vec<BlockKey> = in_flight.map(|(&key, _)| key).collect();
         let error = Arc::from(format!("{address}: {reason}"));
         self.last_error = Arc::clone(&error);
-        lost.into_iter().for_each(|key| self.retry_later(key, &error, true, Duration::ZERO, now));
+        for key in lost {
+            self.retry_later(key, &error, true, Duration::ZERO, now);
+        }
     }
 
     /// Handles everything that is due. The results are in [`take_actions`](Self::take_actions).
@@ -384,10 +390,14 @@ impl DeliveryScheduler {
         if self.room_wanted && self.stalled_at() <= now {
             self.room_wanted = false;
             let keys: Vec<BlockKey> = self.pending.keys().copied().collect();
-            keys.into_iter().for_each(|key| self.spool(key, now));
+            for key in keys {
+                self.spool(key, now);
+            }
         }
         self.is_blocked = !self.unwritten.is_empty() && self.stalled_at() <= now;
-        self.streams.unpark().into_iter().for_each(|key| self.make_ready(key));
+        for key in self.streams.unpark() {
+            self.make_ready(key);
+        }
         for key in std::mem::take(&mut self.ready) {
             self.dispatch(key, now);
         }

@@ -55,10 +55,12 @@ impl StreamState {
 
     /// Returns the number of further blocks that the stream accepts.
     fn room(&self, limits: StreamLimits) -> usize {
-        match self.failures > 0 {
-            true => usize::from(self.blocks == 0),
-            false if self.bytes >= limits.bytes => 0,
-            false => limits.blocks.saturating_sub(self.blocks),
+        if self.failures > 0 {
+            usize::from(self.blocks == 0)
+        } else if self.bytes >= limits.bytes {
+            0
+        } else {
+            limits.blocks.saturating_sub(self.blocks)
         }
     }
 }
@@ -99,7 +101,8 @@ impl Streams {
     /// its load to other nodes.
     pub(super) fn choose(&self, routes: &Routes, shard: u32, skipped_nodes: u32, now: Instant) -> Choice {
         let count = routes.count();
-        let (mut probing, mut earliest) = (None, None::<Instant>);
+        let mut probing = None;
+        let mut earliest = None::<Instant>;
         for step in 0..count {
             let Some(address) = routes.at(shard, (skipped_nodes as usize + step) % count) else { continue };
             let stream = self.states.get(address);
@@ -171,7 +174,9 @@ impl Streams {
             .filter(|(address, stream)| is_unrouted(address, stream))
             .map(|(address, _)| Arc::clone(address))
             .collect();
-        unrouted.iter().for_each(|address| _ = self.states.remove(address));
+        for address in unrouted.iter() {
+            self.states.remove(address);
+        }
         unrouted
     }
 }

@@ -153,7 +153,9 @@ fn blocks_go_to_the_first_owner_of_their_shard() {
 #[test]
 fn a_full_stream_delays_only_its_own_blocks_and_continues_in_order() {
     let mut fixture = Fixture::new(config());
-    (0..4).for_each(|seq| fixture.add(block(seq, 0)));
+    for seq in 0..4 {
+        fixture.add(block(seq, 0));
+    }
     fixture.add(block(9, 1));
     assert_eq!(fixture.after(MS), ["send 0/0 a:1", "send 1/0 a:1", "send 9/1 b:1"]);
     fixture.acknowledge("a:1", 1, 0);
@@ -233,7 +235,9 @@ fn a_silent_stream_is_closed_and_a_single_late_block_moves_alone() {
 #[test]
 fn a_new_placement_moves_waiting_blocks() {
     let mut fixture = Fixture::new(config());
-    (0..3).for_each(|seq| fixture.add(block(seq, 0)));
+    for seq in 0..3 {
+        fixture.add(block(seq, 0));
+    }
     assert_eq!(fixture.after(MS), ["send 0/0 a:1", "send 1/0 a:1"]);
     let node = |address: &str| v1::Member { address: address.to_owned(), ..Default::default() };
     let owners = v1::Owners { writers: vec![1], settled: 1 };
@@ -303,12 +307,16 @@ fn a_block_that_is_acknowledged_while_it_is_written_is_deleted_afterwards() {
 #[test]
 fn if_callers_wait_for_room_without_acknowledgements_all_blocks_are_spooled_oldest_first() {
     let mut fixture = Fixture::new(with_spool(1));
-    (0..4).for_each(|seq| fixture.add(block(seq, 0)));
+    for seq in 0..4 {
+        fixture.add(block(seq, 0));
+    }
     fixture.after(MS);
     fixture.scheduler.request_room();
     assert!(fixture.after(100 * MS).is_empty());
     assert_eq!(fixture.after(100 * MS), ["spool 0/0", "spool 1/0", "spool 2/0", "spool 3/0"]);
-    (0..4).for_each(|seq| fixture.scheduler.spooled(key(seq, 0), Ok(()), fixture.now));
+    for seq in 0..4 {
+        fixture.scheduler.spooled(key(seq, 0), Ok(()), fixture.now);
+    }
     // Two are still in flight. Of the others, one may stay in memory.
     assert!(fixture.scheduler.blocks_to_load().is_empty());
     fixture.acknowledge("a:1", 0, 0);
@@ -322,7 +330,9 @@ fn if_callers_wait_for_room_without_acknowledgements_all_blocks_are_spooled_olde
 #[test]
 fn with_a_full_disk_further_blocks_stay_in_memory() {
     let mut fixture = Fixture::new(with_spool(0));
-    (0..3).for_each(|seq| fixture.add(block(seq, 0)));
+    for seq in 0..3 {
+        fixture.add(block(seq, 0));
+    }
     fixture.after(MS);
     fixture.close_stream("a:1");
     fixture.scheduler.request_room();

@@ -99,7 +99,8 @@ impl DeliveryScheduler {
 
     pub(super) fn give_up(&mut self, key: BlockKey, now: Instant) {
         let Some(pending) = self.pending.get(&key) else { return };
-        let (waited, last) = (now - pending.added_at, pending.last_error.to_string());
+        let waited = now - pending.added_at;
+        let last = pending.last_error.to_string();
         self.complete(key, BlockOutcome::Undelivered(DeliveryError::GivenUp { waited, last }));
     }
 
@@ -119,7 +120,8 @@ impl DeliveryScheduler {
             self.also_on_disk -= 1;
             self.actions.push(Action::Unspool { key });
         }
-        let (events, bytes) = (pending.block.event_count, pending.bytes);
+        let events = pending.block.event_count;
+        let bytes = pending.bytes;
         self.actions.push(Action::Completed { key, events, bytes, on_disk, outcome });
     }
 
@@ -150,7 +152,8 @@ impl DeliveryScheduler {
         pending.last_error = Arc::clone(error);
         pending.failures = pending.failures.saturating_add(1);
         pending.skipped_nodes = pending.skipped_nodes.wrapping_add(u32::from(next_node));
-        let (failures, is_expired) = (pending.failures, now - pending.added_at > self.config.retry_for);
+        let failures = pending.failures;
+        let is_expired = now - pending.added_at > self.config.retry_for;
         self.last_error = Arc::clone(error);
         if is_expired && self.config.spool.is_none() {
             return self.give_up(key, now);
@@ -188,7 +191,9 @@ impl DeliveryScheduler {
         let Some(pending) = self.pending.get(&key) else { return };
         match self.streams.choose(&self.routes, key.shard, pending.skipped_nodes, now) {
             Choice::Send(address) => {
-                let (bytes, is_retry, block) = (pending.bytes, pending.sends > 0, pending.block.clone());
+                let bytes = pending.bytes;
+                let is_retry = pending.sends > 0;
+                let block = pending.block.clone();
                 let deadline = now + self.config.timeout;
                 self.set_state(key, BlockState::InFlight { address: Arc::clone(&address), deadline });
                 self.streams.add_block(&address, bytes, now);

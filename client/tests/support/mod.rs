@@ -125,7 +125,9 @@ impl Cluster {
     }
 
     pub fn set_all(&self, behavior: &NodeBehavior) {
-        self.0.behaviors.values().for_each(|of| _ = of.send_replace(behavior.clone()));
+        for of in self.0.behaviors.values() {
+            of.send_replace(behavior.clone());
+        }
     }
 
     pub fn place(&self, placement: v1::PlacementReply) {
@@ -159,7 +161,9 @@ impl Cluster {
         for &(_, shard, seq) in self.0.counted.lock().unwrap().keys() {
             by_shard.entry(shard).or_default().push(seq);
         }
-        by_shard.values_mut().for_each(|seqs| seqs.sort_unstable());
+        for seqs in by_shard.values_mut() {
+            seqs.sort_unstable();
+        }
         by_shard
     }
 
@@ -221,13 +225,14 @@ impl Connect for Cluster {
             .add_service(AdminServer::new(node.clone()))
             .prepare();
         let call = move |request: http::Request<tonic::body::Body>| {
-            let (routes, is_down) =
-                (routes.clone(), *node.cluster.behavior(&node.address).borrow() == NodeBehavior::Down);
+            let routes = routes.clone();
+            let is_down = *node.cluster.behavior(&node.address).borrow() == NodeBehavior::Down;
             async move {
                 let refused = LinkError::new("connection refused");
-                match is_down {
-                    true => Err(refused),
-                    false => routes.oneshot(request).await.map_err(|never| match never {}),
+                if is_down {
+                    Err(refused)
+                } else {
+                    routes.oneshot(request).await.map_err(|never| match never {})
                 }
             }
         };
@@ -308,7 +313,8 @@ impl Node {
                 () = acks.closed() => return,
             };
             let Some(Ok(block)) = block else { return };
-            let (node, after) = (self.address.clone(), self.cluster.0.started.elapsed());
+            let node = self.address.clone();
+            let after = self.cluster.0.started.elapsed();
             let received = ReceivedBlock { node, shard: block.shard, seq: block.seq, after };
             self.cluster.0.received.lock().unwrap().push(received);
             if now == NodeBehavior::Hang {
@@ -328,7 +334,8 @@ impl Node {
     ) -> bool {
         let ack = match behavior {
             NodeBehavior::Refuse(reason, retry_after_ms) => {
-                let (reason, retry_after_ms) = ((*reason).into(), *retry_after_ms);
+                let reason = (*reason).into();
+                let retry_after_ms = *retry_after_ms;
                 let refused = Some(v1::Refusal {
                     reason,
                     retry_after_ms,
@@ -347,7 +354,8 @@ impl Node {
         match behavior {
             NodeBehavior::LoseAcks => return false,
             NodeBehavior::Slow(by) => {
-                let (acks, by) = (acks.clone(), *by);
+                let acks = acks.clone();
+                let by = *by;
                 tokio::spawn(async move {
                     tokio::time::sleep(by).await;
                     _ = acks.send(Ok(ack)).await;

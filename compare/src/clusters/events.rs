@@ -67,7 +67,9 @@ impl EventComparison {
             ours.into_iter().partition(|event| by_id.remove(&event.id).is_some());
         self.same += same.len() as u64;
         let mut by_content: HashMap<Content, Vec<v1::StoredEvent>> = HashMap::new();
-        by_id.into_values().for_each(|event| by_content.entry(content(&event)).or_default().push(event));
+        for event in by_id.into_values() {
+            by_content.entry(content(&event)).or_default().push(event);
+        }
         for event in ours {
             if by_content.get_mut(&content(&event)).and_then(Vec::pop).is_some() {
                 self.same += 1;
@@ -80,14 +82,17 @@ impl EventComparison {
         let mut theirs: Vec<v1::StoredEvent> = by_content.into_values().flatten().collect();
         theirs.sort_by(|a, b| a.id.cmp(&b.id));
         self.only_theirs += theirs.len() as u64;
-        theirs.iter().for_each(|event| self.list(event, false));
+        for event in theirs.iter() {
+            self.list(event, false);
+        }
     }
 
     fn list(&mut self, stored: &v1::StoredEvent, is_ours: bool) {
         if self.listed.len() < MAX_LISTED {
             let (url, kind, _) = content(stored);
             let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-            let (id, time) = (stored.id.clone(), time(stored));
+            let id = stored.id.clone();
+            let time = time(stored);
             self.listed.push(OneSidedEvent { id, time, url: text(url), kind: text(kind), is_ours });
         }
     }
@@ -130,7 +135,8 @@ pub(super) async fn compare<C: ComparedCluster>(
             comparison.read_from = Some(newest);
             break;
         }
-        let (ours, theirs) = (ours.take(newest).await?, theirs.take(newest).await?);
+        let ours = ours.take(newest).await?;
+        let theirs = theirs.take(newest).await?;
         comparison.add(ours, theirs);
     }
     comparison.missing = ours.missing;

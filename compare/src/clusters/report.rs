@@ -116,7 +116,8 @@ pub fn clusters_to_csv(comparison: &ClusterComparison) -> Vec<u8> {
     let events = comparison.events.iter().flatten().flat_map(|events| &events.listed);
     for event in events {
         let (ours, theirs) = if event.is_ours { ("1", "0") } else { ("0", "1") };
-        let (time, kind) = (calendar.format(event.time), as_text(&event.kind));
+        let time = calendar.format(event.time);
+        let kind = as_text(&event.kind);
         let _ = writer.write_record([&time, "event", &event.id, &kind, ours, theirs]);
     }
     writer.into_inner().unwrap_or_default()

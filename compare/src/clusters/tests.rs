@@ -33,7 +33,8 @@ impl Coordinator for Fake {
     async fn answer(&self, query: v1::Query) -> Result<v1::Answer, AnswerError<Infallible>> {
         let calendar = Calendar::default();
         let time = |text: &str| EventTime::parse_in(text, now(), &calendar).unwrap();
-        let (from, to) = (time(if query.from.is_empty() { "-1h" } else { &query.from }), time("now"));
+        let from = time(if query.from.is_empty() { "-1h" } else { &query.from });
+        let to = time("now");
         let to = if query.to.is_empty() { to } else { time(&query.to) };
         let step: Granularity =
             if query.granularity.is_empty() { "all" } else { &query.granularity }.parse().unwrap();
@@ -107,7 +108,8 @@ impl ComparedCluster for Fake {
             ..v1::StoredEvent::default()
         });
         let next = if at + 1 < events.len() { (at + 1).to_string() } else { String::new() };
-        let (events, missing) = (stored.into_iter().collect(), missing.into_iter().collect());
+        let events = stored.into_iter().collect();
+        let missing = missing.into_iter().collect();
         Ok(Ok(v1::EventsReply { events, next, missing, ..v1::EventsReply::default() }))
     }
 }

@@ -29,7 +29,8 @@ impl Site {
         let start: Timestamp = "2026-12-10T00:00:00Z".parse().unwrap();
         let hours = (0..DAYS * 24).flat_map(|hour| {
             let time = start + hour.hours();
-            let (day, hour) = (hour / 24, hour % 24);
+            let day = hour / 24;
+            let hour = hour % 24;
             let views = if hour < 15 { 10 * (1 + day % 3) as u64 } else { 60 * (1 + day % 2) as u64 };
             [
                 Hour { time, url: "/news", views, bots: u64::from(hour == 3) },
@@ -56,7 +57,9 @@ impl Site {
             *rows.entry((day, hour.url)).or_default() += hour.views + if bots { hour.bots } else { 0 };
         }
         let mut text = String::from("date,page,views\n");
-        rows.iter().for_each(|((day, url), views)| writeln!(text, "{day},{url},{views}").unwrap());
+        for ((day, url), views) in rows.iter() {
+            writeln!(text, "{day},{url},{views}").unwrap();
+        }
         Export::read((text + further).as_bytes()).unwrap()
     }
 
@@ -79,7 +82,8 @@ impl Coordinator for Site {
     async fn answer(&self, query: v1::Query) -> Result<v1::Answer, AnswerError<Infallible>> {
         let name = if query.timezone.is_empty() { TOKYO } else { &query.timezone };
         let zone = TimeZone::get(name).unwrap();
-        let (by_day, by_url) = (query.granularity == "1d", !query.group_by.is_empty());
+        let by_day = query.granularity == "1d";
+        let by_url = !query.group_by.is_empty();
         let of_bots = !query.filters.is_empty();
         let mut sums: BTreeMap<Vec<String>, u64> = BTreeMap::new();
         for hour in &self.0 {

@@ -118,7 +118,8 @@ impl Columns {
         let names: Vec<String> = record.iter().map(normal).collect();
         let find =
             |known: &[&str]| known.iter().find_map(|known| names.iter().position(|name| name == known));
-        let (page, views) = (find(&PAGE)?, find(&VIEWS)?);
+        let page = find(&PAGE)?;
+        let views = find(&VIEWS)?;
         let product = Product::of(&names);
         Some(Self {
             product,
@@ -134,10 +135,12 @@ impl Columns {
     /// Returns the address of a record's page.
     pub(super) fn page(&self, record: &StringRecord) -> Result<String, String> {
         let field = |at: usize| record.get(at).map(str::trim).unwrap_or_default();
-        let (page, host) = (field(self.page), self.host.map(field).unwrap_or_default());
-        let is_folder = match self.has_labels {
-            true => !page.starts_with('/') && !page.contains("://"),
-            false => self.product == Product::Matomo && page.is_empty(),
+        let page = field(self.page);
+        let host = self.host.map(field).unwrap_or_default();
+        let is_folder = if self.has_labels {
+            !page.starts_with('/') && !page.contains("://")
+        } else {
+            self.product == Product::Matomo && page.is_empty()
         };
         if is_folder {
             let label = record.get(0).unwrap_or_default();

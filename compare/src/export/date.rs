@@ -37,7 +37,8 @@ pub(super) enum DateOrder {
 impl DateOrder {
     /// Returns the order that the dates of a file prove.
     pub(super) fn of<'a>(dates: impl Iterator<Item = &'a str>) -> Self {
-        let (mut day_first, mut month_first) = (false, false);
+        let mut day_first = false;
+        let mut month_first = false;
         for [first, second, year] in dates.filter_map(with_slashes) {
             if year >= 1000 {
                 day_first |= first > 12 && second <= 12;
@@ -117,7 +118,8 @@ fn numbers(text: &str, separator: char) -> Option<[u32; 3]> {
 
 /// Reads year, month and day of a date with the name of its month: `Dec 21, 2026`, `Monday, 21 December 2026`.
 fn with_name(text: &str) -> Option<(u32, u32, u32)> {
-    let (mut month, mut numbers) = (None, Vec::new());
+    let mut month = None;
+    let mut numbers = Vec::new();
     for word in text.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty()) {
         let word = word.to_lowercase();
         match word.parse::<u32>() {

@@ -17,7 +17,8 @@ pub(super) fn parse(text: &str, delimiter: u8) -> Result<u64, String> {
     let is_separator = |letter: char| matches!(letter, ',' | '.' | '\'' | '’') || letter.is_whitespace();
     let mut groups = whole.split(is_separator);
     let first = groups.next().unwrap_or_default();
-    let (mut digits, mut is_grouped) = (first.to_owned(), false);
+    let mut digits = first.to_owned();
+    let mut is_grouped = false;
     for group in groups {
         if group.len() != 3 {
             return Err(error());

@@ -17,10 +17,11 @@ pub(super) fn decode(bytes: &[u8]) -> String {
         [0, second, 0, _, ..] if *second != 0 => utf16(bytes, u16::from_be_bytes),
         _ => utf8(bytes),
     };
-    match text.contains('\r') {
+    if text.contains('\r') {
         // Old spreadsheets end lines with a carriage return only.
-        true => text.replace("\r\n", "\n").replace('\r', "\n"),
-        false => text,
+        text.replace("\r\n", "\n").replace('\r', "\n")
+    } else {
+        text
     }
 }
 

@@ -101,7 +101,8 @@ impl Delivery {
                 Ok(()) => DeliveryOutcome::Delivered,
                 Err(error) => {
                     let Self { alert, sender, .. } = &self;
-                    let (id, error) = (&message.id, error.message);
+                    let id = &message.id;
+                    let error = error.message;
                     tracing::warn!(alert, to = %sender, id, error, "cannot deliver a message: dropped");
                     DeliveryOutcome::Undelivered
                 }

@@ -115,7 +115,8 @@ fn line(incident: &Incident, calendar: &Calendar) -> String {
         let minute = calendar.minute_of_day(until);
         return format!("{subject}: as usual again since {:02}:{:02}", minute / 60, minute % 60);
     }
-    let (views, seconds) = (thousands(incident.views), incident.length.as_secs());
+    let views = thousands(incident.views);
+    let seconds = incident.length.as_secs();
     let usual = match (incident.direction, incident.usual) {
         (Direction::More, 0.0) => "hardly viewed before".to_owned(),
         (_, usual) if usual < 9.95 => format!("usually {usual:.1}"),

@@ -83,7 +83,8 @@ impl Summary {
             })
             .collect();
         let title = format!("{}, {length}{date}: {}", site_name(&alert.site), described.join(", "));
-        let (mut lines, mut top) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut top = Vec::new();
         for row in &self.top.rows {
             let subject = text(row);
             let views = number(&self.top, row, VIEWS).unwrap_or(0);

@@ -97,7 +97,9 @@ impl AlertTask {
             for watched in &mut self.watched {
                 let read = watched.read(now).await;
                 watched.log(&self.alert.name, read.err());
-                watched.detector.judge().into_iter().for_each(|incident| self.outbox.push(incident));
+                for incident in watched.detector.judge() {
+                    self.outbox.push(incident);
+                }
             }
             if let Some(report) = self.outbox.due(now) {
                 tracing::info!(alert = self.alert.name, incidents = report.incidents.len(), "alert");
@@ -113,7 +115,9 @@ impl AlertTask {
 
     fn send(&self, message: AlertMessage) {
         let message = Arc::new(message);
-        self.queues.iter().for_each(|queue| queue.push(Arc::clone(&message)));
+        for queue in self.queues.iter() {
+            queue.push(Arc::clone(&message));
+        }
     }
 
     async fn due_summary(&mut self, now: EventTime) -> Option<AlertMessage> {

@@ -106,7 +106,8 @@ async fn a_webhook_gets_a_message_in_json_again_if_it_is_unavailable() {
     let (queues, registry) = queues(&Destination::Webhook(url));
     let message = message_of(vec![incident("/news/a", None)]);
     queues[0].push(Arc::new(message.clone()));
-    let (first, second) = (next(&mut requests).await, next(&mut requests).await);
+    let first = next(&mut requests).await;
+    let second = next(&mut requests).await;
     assert_eq!(first, second);
     assert_eq!(first.0, message.id);
     let expected = json!({
@@ -154,7 +155,9 @@ async fn mail_server() -> (Secret, mpsc::UnboundedReceiver<String>) {
 
 async fn accept_mail(mut stream: TcpStream) -> String {
     let (reader, mut writer) = stream.split();
-    let (mut lines, mut mail, mut is_text) = (BufReader::new(reader).lines(), String::new(), false);
+    let mut lines = BufReader::new(reader).lines();
+    let mut mail = String::new();
+    let mut is_text = false;
     writer.write_all(b"220 ready\r\n").await.unwrap();
     while let Ok(Some(line)) = lines.next_line().await {
         mail.push_str(&line);

@@ -140,9 +140,10 @@ impl ViewsReader {
 }
 
 fn complete(answer: v1::Answer) -> Result<v1::Answer, ReadError> {
-    match answer.facts.as_ref().is_some_and(|facts| facts.complete) {
-        true => Ok(answer),
-        false => Err(ReadError::Incomplete),
+    if answer.facts.as_ref().is_some_and(|facts| facts.complete) {
+        Ok(answer)
+    } else {
+        Err(ReadError::Incomplete)
     }
 }
 

@@ -122,7 +122,8 @@ impl UnacknowledgedPosts {
         if self.lock().by_hash.is_empty() {
             return None;
         }
-        let (hash, now) = (key.hash(), self.clock.now());
+        let hash = key.hash();
+        let now = self.clock.now();
         let mut cache = self.lock();
         loop {
             let (&(_, number), _) = cache.by_hash.range((hash, 0)..=(hash, u64::MAX)).next()?;
@@ -247,8 +248,10 @@ mod tests {
     #[test]
     fn a_post_that_was_acknowledged_with_its_identity_is_not_resumed_again() {
         let test = TestPosts::new();
-        let (one, two) = (test.begin("a"), test.begin("a"));
-        let (first, second) = (one.identity, two.identity);
+        let one = test.begin("a");
+        let two = test.begin("a");
+        let first = one.identity;
+        let second = two.identity;
         drop((one, two));
         test.posts.forget(&DedupKey::Body(Caller::Anyone, Bytes::from_static(b"a")), first);
         let again = test.begin("a");
@@ -258,11 +261,14 @@ mod tests {
     #[test]
     fn equal_posts_at_the_same_time_have_one_identity_each_and_resume_one_each() {
         let test = TestPosts::new();
-        let (one, two) = (test.begin("a"), test.begin("a"));
+        let one = test.begin("a");
+        let two = test.begin("a");
         let mut first = [one.identity.seq, two.identity.seq];
         assert_ne!(first[0], first[1]);
         drop((one, two));
-        let (one, two, three) = (test.begin("a"), test.begin("a"), test.begin("a"));
+        let one = test.begin("a");
+        let two = test.begin("a");
+        let three = test.begin("a");
         let mut again = [one.identity.seq, two.identity.seq];
         first.sort_unstable();
         again.sort_unstable();

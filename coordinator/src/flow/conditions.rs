@@ -217,7 +217,9 @@ impl<'a> ClusterStatus<'a> {
         let shards: u32 = statuses.iter().map(|status| lacks(status)).sum();
         let behind: u64 = statuses.iter().map(|status| status.blocks_behind).sum();
         (!ids.is_empty()).then(|| {
-            let (who, shards, behind) = (names(&ids), thousands(shards.into()), thousands(behind));
+            let who = names(&ids);
+let shards = thousands(shards.into());
+let behind = thousands(behind);
             (Questionable, format!("{who} still compares {shards} shards with their other owners, and is {behind} blocks behind. Other owners answer for these shards meanwhile. If this does not end by itself, see the log."))
         })
     }
@@ -271,7 +273,8 @@ impl<'a> ClusterStatus<'a> {
         // All nodes know the same commits.
         stage.count = stage.parts.iter().map(|part| part.count).max().unwrap_or_default();
         let newest = self.nodes.iter().map(|(id, _, flow)| (flow.newest_committed_s, *id));
-        let (ahead, behind) = (newest.clone().max().unwrap_or_default(), newest.min().unwrap_or_default());
+        let ahead = newest.clone().max().unwrap_or_default();
+        let behind = newest.min().unwrap_or_default();
         let waits = self.nodes.iter().any(|(_, status, _)| status.journal_blocks > 0);
         let lag = (ahead.0 > 0 && waits).then(|| millis(self.since(ahead.0)));
         let mut findings = Vec::new();
@@ -329,7 +332,9 @@ impl ClusterStatus<'_> {
     fn delivered(&self, recent: &RecentChanges) -> Option<v1::Stage> {
         let all = || self.nodes.iter().flat_map(|(.., flow)| &flow.destinations);
         let mut by_name: BTreeMap<&str, u64> = BTreeMap::new();
-        all().for_each(|of| *by_name.entry(&of.name).or_default() += of.delivered_events);
+        for of in all() {
+            *by_name.entry(&of.name).or_default() += of.delivered_events;
+        }
         if by_name.is_empty() {
             return None;
         }
@@ -349,7 +354,8 @@ impl ClusterStatus<'_> {
         };
         let mut findings: Vec<Finding> = Vec::new();
         for of in all() {
-            let (name, lag) = (&of.name, lag_of(of));
+            let name = &of.name;
+            let lag = lag_of(of);
             if !of.error.is_empty() {
                 let condition = if lag > DELIVERY_LAG.1 { OnFire } else { Questionable };
                 findings.push((condition, format!("The destination {name} does not accept events ({}). Events of the last {} wait in history, until --keep-raw ends: check the destination and its settings.", of.error, duration(lag))));

@@ -130,18 +130,22 @@ mod tests {
 
     #[tokio::test]
     async fn changes_cover_the_last_ten_seconds() {
-        let (mut window, start) = (SampleWindow::default(), Instant::now());
+        let mut window = SampleWindow::default();
+        let start = Instant::now();
         assert_eq!(window.recent_changes(), RecentChanges::default());
         // A thousand events at once, then ten per second.
         window.push(start, &[node(1, 0)]);
-        (1..=30).for_each(|second| window.push(after(start, second), &[node(1, 1000 + 10 * second)]));
+        for second in 1..=30 {
+            window.push(after(start, second), &[node(1, 1000 + 10 * second)]);
+        }
         assert_eq!(window.recent_changes().received, CounterChange { count: 100, per_second: 10.0 });
         assert_eq!(window.samples.len(), 11);
     }
 
     #[tokio::test]
     async fn a_restarted_node_does_not_decrease_counters() {
-        let (mut window, start) = (SampleWindow::default(), Instant::now());
+        let mut window = SampleWindow::default();
+        let start = Instant::now();
         window.push(start, &[node(1, 5000)]);
         window.push(after(start, 1), &[node(2, 100)]);
         assert_eq!(window.recent_changes().received.count, 0);
@@ -151,7 +155,8 @@ mod tests {
 
     #[tokio::test]
     async fn occasional_samples_are_compared_over_the_time_between_them() {
-        let (mut window, start) = (SampleWindow::default(), Instant::now());
+        let mut window = SampleWindow::default();
+        let start = Instant::now();
         window.push(start, &[node(1, 0)]);
         window.push(after(start, 30), &[node(1, 60)]);
         assert_eq!(window.recent_changes().received, CounterChange { count: 60, per_second: 2.0 });

@@ -113,7 +113,8 @@ fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Request, A
             |_| ApiError::invalid_field(field, format!("{text:?} is not a day: write it like 2026-12-21"));
         (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
     };
-    let (from, end) = (day("from", from)?, day("to", to)?);
+    let from = day("from", from)?;
+    let end = day("to", to)?;
     if from.zip(end).is_some_and(|(from, end)| from >= end) {
         return Err(ApiError::invalid_field("to", "is not after from: the day of to is not compared"));
     }

@@ -103,7 +103,8 @@ mod tests {
             let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]);
             format.csv(&headers).map(|csv| csv.map(|csv| csv.begin(b"url".to_vec())))
         };
-        let (marked, plain) = ("\u{feff}url".as_bytes().to_vec(), b"url".to_vec());
+        let marked = "\u{feff}url".as_bytes().to_vec();
+        let plain = b"url".to_vec();
         assert_eq!(csv(&[("format", "csv")], "text/html,*/*"), Ok(Some(marked.clone())));
         assert_eq!(csv(&[("format", "csv"), ("bom", "false")], "*/*"), Ok(Some(plain.clone())));
         assert_eq!(csv(&[], "text/csv"), Ok(Some(plain)));

@@ -80,7 +80,9 @@ pub(super) async fn post(
         Ok(reply) => {
             app.metrics.posted(PostOutcome::Taken);
             app.metrics.accepted(reply.accepted, reply.duplicate);
-            reply.rejected.iter().for_each(|rejected| app.metrics.rejected(rejected.reason, 1));
+            for rejected in reply.rejected.iter() {
+                app.metrics.rejected(rejected.reason, 1);
+            }
         }
         Err(error) if error.retry_after.is_some() => app.metrics.posted(PostOutcome::Unavailable),
         Err(_) => app.metrics.posted(PostOutcome::Invalid),
@@ -155,7 +157,8 @@ async fn accept(
                 running.settle();
                 return Err(ApiError::of(Code::Unavailable, post.error, Some(RETRY)));
             }
-            let (may_be_counted, error) = (post.may_be_counted, not_acknowledged(post, running.identity));
+            let may_be_counted = post.may_be_counted;
+            let error = not_acknowledged(post, running.identity);
             if !may_be_counted || error.retry_after.is_none() {
                 running.settle();
             }

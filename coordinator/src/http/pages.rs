@@ -75,9 +75,10 @@ fn serve(asset: &'static Asset, headers: &HeaderMap) -> Response {
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (CONTENT_SECURITY_POLICY, DASHBOARD_POLICY),
     ];
-    match is_gzip {
-        true => (head, about, [(CONTENT_ENCODING, "gzip")], asset.gzip).into_response(),
-        false => (head, about, asset.plain).into_response(),
+    if is_gzip {
+        (head, about, [(CONTENT_ENCODING, "gzip")], asset.gzip).into_response()
+    } else {
+        (head, about, asset.plain).into_response()
     }
 }
 
@@ -104,7 +105,8 @@ mod tests {
             let response = serve(&ASSET, &headers.collect());
             (response.status(), response.headers()[ETAG].to_str().unwrap().to_owned())
         };
-        let ((_, plain), (_, gzip)) = (get(&[]), get(&[(ACCEPT_ENCODING, "gzip, br")]));
+        let (_, plain) = get(&[]);
+        let (_, gzip) = get(&[(ACCEPT_ENCODING, "gzip, br")]);
         assert_ne!(plain, gzip);
         assert_eq!(get(&[(IF_NONE_MATCH, plain.as_str())]), (StatusCode::NOT_MODIFIED, plain.clone()));
         let known = [(ACCEPT_ENCODING, "gzip"), (IF_NONE_MATCH, gzip.as_str())];

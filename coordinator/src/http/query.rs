@@ -52,7 +52,9 @@ pub(super) async fn get(
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Response, ApiError> {
-    let (mut format, mut others, mut wants_all) = (FormatParameters::default(), Vec::new(), false);
+    let mut format = FormatParameters::default();
+    let mut others = Vec::new();
+    let mut wants_all = false;
     for (name, value) in Pairs::of(&uri)? {
         match format.take(name, value)? {
             Some((name, value)) if name == "limit" && value == "all" => wants_all = true,

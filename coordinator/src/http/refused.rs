@@ -27,7 +27,8 @@ pub(super) async fn get(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (mut format, mut others) = (FormatParameters::default(), Vec::new());
+    let mut format = FormatParameters::default();
+    let mut others = Vec::new();
     for (name, value) in Pairs::of(&uri)? {
         others.extend(format.take(name, value)?);
     }
@@ -58,7 +59,8 @@ fn parse(
     now: EventTime,
 ) -> Result<v1::ListRefusedRequest, ApiError> {
     let mut request = v1::ListRefusedRequest::default();
-    let (mut since, mut limit) = (String::new(), String::new());
+    let mut since = String::new();
+    let mut limit = String::new();
     for (name, value) in pairs {
         let parts = value.split(',').filter(|part| !part.is_empty());
         match name.as_str() {

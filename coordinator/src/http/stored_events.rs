@@ -93,7 +93,8 @@ async fn open(
 /// Parses the parameters, and returns the form of the file if the answer is to be CSV.
 fn parse(pairs: Pairs, headers: &HeaderMap) -> Result<(v1::EventsRequest, Option<CsvFormat>), ApiError> {
     let mut request = v1::EventsRequest::default();
-    let (mut limit, mut format) = (String::new(), FormatParameters::default());
+    let mut limit = String::new();
+    let mut format = FormatParameters::default();
     for (name, value) in pairs {
         let Some((name, value)) = format.take(name, value)? else { continue };
         match name.as_str() {

@@ -112,7 +112,8 @@ pub(super) fn last_event(error: &ApiError) -> Bytes {
 
 /// Parses the parameters of the query, `every` and `resume`.
 fn subscription(pairs: Pairs) -> Result<v1::Subscription, ApiError> {
-    let (mut every, mut resume) = (String::new(), String::new());
+    let mut every = String::new();
+    let mut resume = String::new();
     let mut others = Vec::new();
     for (name, value) in pairs {
         match name.as_str() {

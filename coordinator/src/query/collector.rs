@@ -59,7 +59,9 @@ impl PartialCollector<'_> {
     pub(super) async fn run(&self) -> Result<CollectedPartials, AnswerError> {
         let first = self.first_round().await;
         if !self.query.is_part() {
-            first.latencies.iter().for_each(|&latency| self.latencies.record(latency));
+            for &latency in first.latencies.iter() {
+                self.latencies.record(latency);
+            }
         }
         let mut collected = collected(first)?;
         if self.shares_totals() && !collected.agree_on_history() {
@@ -142,11 +144,14 @@ impl PartialCollector<'_> {
         dimensions: &[v1::DimensionOfBucket],
         censuses: Vec<NodeReply<Vec<BottomKSketch>>>,
     ) -> Vec<v1::Fold> {
-        let (dimensions, limit) = (dimensions.to_vec(), self.value_limit);
+        let dimensions = dimensions.to_vec();
+        let limit = self.value_limit;
         // Runs off the runtime's threads, because a census of many buckets has megabytes of hashes.
         work::run(move || {
             let mut union = CensusUnion::new(dimensions.len(), limit);
-            censuses.iter().for_each(|census| union.add(&census.content));
+            for census in censuses.iter() {
+                union.add(&census.content);
+            }
             union.cutoffs(&dimensions)
         })
         .await
@@ -193,7 +198,8 @@ impl PartialCollector<'_> {
             nodes: self.peers.plan().settled_nodes().to_vec(),
             shares_totals,
         });
-        let (ShardRequest { peer, shards, .. }, query) = (request.clone(), Arc::clone(self.query));
+        let ShardRequest { peer, shards, .. } = request.clone();
+        let query = Arc::clone(self.query);
         async move {
             let mut reply = client?.query_partial(message).await?.into_inner();
             reply.answered.sort_unstable();
@@ -234,7 +240,8 @@ impl PartialCollector<'_> {
         deadline: Deadline,
     ) -> BoxFuture<'static, Result<NodeReply<Vec<BottomKSketch>>, NodeFailure>> {
         let client = self.peers.cluster(&request.peer.address);
-        let (ShardRequest { peer, shards, .. }, of) = (request.clone(), dimensions.to_vec());
+        let ShardRequest { peer, shards, .. } = request.clone();
+        let of = dimensions.to_vec();
         let message = deadline.request(v1::CensusRequest {
             of: of.clone(),
             shards: shards.clone(),
@@ -244,7 +251,8 @@ impl PartialCollector<'_> {
             let reply = client?.take_census(message).await?.into_inner();
             let read = work::run(move || cardinality::read_census(&reply, &of)).await;
             let content = read.ok_or_else(unreadable)?;
-            let (answered, data) = (shards.clone(), ReplyData::Complete);
+            let answered = shards.clone();
+            let data = ReplyData::Complete;
             Ok(NodeReply { peer, answered, requested: shards, data, content })
         }
         .boxed()
@@ -270,8 +278,9 @@ fn collected(round: RoundResult<NodePartial>) -> Result<CollectedPartials, Answe
 }
 
 pub(super) fn refused(refusal: NodeRefusal) -> AnswerError {
-    match refusal.is_over_limit() {
-        true => AnswerError::OverLimit { message: refusal.message },
-        false => AnswerError::Refused { code: refusal.code, message: refusal.message },
+    if refusal.is_over_limit() {
+        AnswerError::OverLimit { message: refusal.message }
+    } else {
+        AnswerError::Refused { code: refusal.code, message: refusal.message }
     }
 }

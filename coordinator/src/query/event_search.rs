@@ -40,7 +40,8 @@ impl QueryService {
         request: &v1::EventsRequest,
         caller: &Caller,
     ) -> Result<CheckedSearch, AnswerError> {
-        let (site, timezone) = (request.site.clone(), request.timezone.clone());
+        let site = request.site.clone();
+        let timezone = request.timezone.clone();
         let query = v1::Query { site, timezone, ..v1::Query::default() };
         let calendar = parse_calendar(&with_site_calendar(&query, &self.calendars))?;
         let search = EventSearch::parse(request, &self.schema, &calendar, self.clock.now())?;

@@ -49,11 +49,15 @@ mod tests {
     fn the_hedge_delay_is_the_95th_percentile_of_recent_latencies() {
         let latencies = LatencyTracker::default();
         let ms = Duration::from_millis;
-        (1..20).for_each(|latency| latencies.record(ms(latency)));
+        for latency in 1..20 {
+            latencies.record(ms(latency));
+        }
         assert_eq!(latencies.hedge_delay(), DEFAULT_HEDGE_DELAY);
         latencies.record(ms(20));
         assert_eq!(latencies.hedge_delay(), ms(19));
-        (0..MAX_SAMPLES).for_each(|_| latencies.record(ms(7)));
+        for _ in 0..MAX_SAMPLES {
+            latencies.record(ms(7));
+        }
         assert_eq!(latencies.hedge_delay(), ms(7));
     }
 }

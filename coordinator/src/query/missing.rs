@@ -18,7 +18,9 @@ const MAX_UNCOMMITTED_AGE: Duration = DEFAULT_ACCEPT_LATE;
 /// Returns an entry per node and reason.
 pub(super) fn shard_entries(plan: &ReadPlan, missing: &BTreeMap<u32, MissingShard>) -> Vec<v1::Missing> {
     let mut counts: BTreeMap<&MissingShard, usize> = BTreeMap::new();
-    missing.values().for_each(|shard| *counts.entry(shard).or_default() += 1);
+    for shard in missing.values() {
+        *counts.entry(shard).or_default() += 1;
+    }
     let entry = |(shard, count): (&MissingShard, usize)| {
         let (node, reason) = match shard {
             MissingShard::NoReader if plan.view().nodes().next().is_none() => {

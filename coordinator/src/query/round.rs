@@ -159,10 +159,13 @@ where
             }
         }
         if request.reason != RequestReason::First {
-            let (node, shards, reason) = (&request.peer.id, request.shards.len(), request.reason);
+            let node = &request.peer.id;
+            let shards = request.shards.len();
+            let reason = request.reason;
             tracing::debug!(%node, shards, ?reason, "asking another owner");
         }
-        let (id, reply) = (request.id, (self.send)(request));
+        let id = request.id;
+        let reply = (self.send)(request);
         self.pending.push(async move { (id, reply.await) }.boxed());
     }
 

@@ -324,7 +324,8 @@ impl FanoutScheduler {
     }
 
     fn mark_failed<'a>(&mut self, id: RequestId, shards: impl Iterator<Item = &'a u32>, reason: &str) {
-        let (peer, reason): (_, Arc<str>) = (&self.requests[id.0].peer, reason.into());
+        let peer = &self.requests[id.0].peer;
+        let reason: Arc<str> = reason.into();
         for number in shards {
             if let Some(shard) = self.shards.get_mut(number) {
                 shard.failed.push(Arc::clone(peer));

@@ -47,7 +47,9 @@ struct EventJson {
 
 impl EventJson {
     fn of(copy: &v1::RefusedEvent) -> Self {
-        let (mut event, mut text, mut base64) = (None, None, None);
+        let mut event = None;
+        let mut text = None;
+        let mut base64 = None;
         match &copy.content {
             Some(Content::Event(bytes)) => {
                 let (fields, is_text) = fields(bytes);

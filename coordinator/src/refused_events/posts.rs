@@ -46,7 +46,8 @@ impl RefusedEventService {
 
     /// Copies the start of a body that is not JSON.
     pub(crate) fn add_malformed(&self, body: &[u8], identity: BatchIdentity, message: String) {
-        let (producer, refused_at) = (identity.producer.to_wire(), self.forwarder.now());
+        let producer = identity.producer.to_wire();
+        let refused_at = self.forwarder.now();
         let batch = RefusedBatch {
             producer: &producer,
             seq: identity.seq,

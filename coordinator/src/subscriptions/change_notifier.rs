@@ -90,7 +90,8 @@ async fn follow(peers: Arc<Peers>, listeners: Arc<ChangeListeners>) {
             peers.plan().view().nodes().map(|node| node.address.clone()).collect();
         for address in &addresses {
             if followed.insert(address.clone()) {
-                let (peers, listeners) = (Arc::clone(&peers), Arc::clone(&listeners));
+                let peers = Arc::clone(&peers);
+                let listeners = Arc::clone(&listeners);
                 streams.push(Box::pin(follow_node(peers, address.clone(), listeners)));
             }
         }

@@ -74,7 +74,8 @@ impl Feed {
         let mut state = upstream.state.clone();
         // An existing answer is new to this subscriber.
         state.mark_changed();
-        let (updated_at, shutdown) = (Instant::now(), shutdown.clone());
+        let updated_at = Instant::now();
+        let shutdown = shutdown.clone();
         Self { upstream, state, current: None, resume_token, updated_at, shutdown, _permits: permits }
     }
 

@@ -395,7 +395,9 @@ impl Ingest for FakeNodeState {
         if matches!(behavior, Behavior::HalfOverloaded)
             && split.blocks.iter().any(|block| block.shard >= half)
         {
-            split.blocks.iter().filter(|block| block.shard < half).for_each(|block| _ = self.apply(block));
+            for block in split.blocks.iter().filter(|block| block.shard < half) {
+                self.apply(block);
+            }
             let reason = v1::RefusalReason::Overloaded.into();
             ack.refused = Some(v1::Refusal { reason, retry_after_ms: 100, ..v1::Refusal::default() });
             return Ok(Response::new(tokio_stream::once(Ok(ack)).boxed()));

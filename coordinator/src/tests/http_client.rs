@@ -26,7 +26,8 @@ impl Reply {
 impl Reply {
     /// Returns the text of a body that was sent in chunks.
     pub(super) fn unchunked(&self) -> String {
-        let (mut rest, mut text) = (self.body.as_slice(), Vec::new());
+        let mut rest = self.body.as_slice();
+        let mut text = Vec::new();
         loop {
             let end = rest.windows(2).position(|window| window == b"\r\n").expect("the size of a chunk");
             let size = usize::from_str_radix(std::str::from_utf8(&rest[..end]).unwrap(), 16).unwrap();

@@ -16,8 +16,9 @@ fn small() -> CoordinatorConfig {
 /// Returns views from this number of countries on 40 URLs, so that every shard has some.
 fn views_by_country(countries: usize) -> Vec<v1::Event> {
     let visit = |at: usize| {
-        let (url, visitor, country) =
-            (format!("/{}", at % 40), format!("v{at}"), format!("c{}", at % countries));
+        let url = format!("/{}", at % 40);
+        let visitor = format!("v{at}");
+        let country = format!("c{}", at % countries);
         event("s.de", &url, &visitor, &[("country", &country)])
     };
     (0..600).map(visit).collect()
@@ -46,7 +47,8 @@ async fn two_nodes_agree_on_the_cutoff_of_a_single_node() {
         json!({"site": "s.de", "measures": ["visitors"], "filters": [{"dimension": "country", "in": ["(other)", "c1"]}]}),
         json!({"site": "*", "groupBy": ["country"], "granularity": "5m", "versus": "5m"}),
     ] {
-        let (one, two) = (one.query(&query).await, two.query(&query).await);
+        let one = one.query(&query).await;
+        let two = two.query(&query).await;
         assert_eq!(one["rows"], two["rows"], "{query}");
         assert_eq!((&two["facts"]["complete"], &two["facts"]["capped"]), (&json!(true), &json!(["country"])));
     }

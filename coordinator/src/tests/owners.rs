@@ -87,7 +87,9 @@ async fn fast_replies_are_not_hedged() {
 async fn the_hedge_delay_follows_the_latency_of_replies() {
     let cluster = PausedCluster::of(3).await;
     cluster.ingest(traffic());
-    cluster.nodes.iter().for_each(|node| node.set_behavior(Behavior::Slow(30 * MS)));
+    for node in cluster.nodes.iter() {
+        node.set_behavior(Behavior::Slow(30 * MS));
+    }
     for _ in 0..20 {
         assert_complete(&query_totals(&cluster).await.0);
     }
@@ -155,7 +157,9 @@ async fn an_unreadable_reply_is_replaced_by_the_next_owner() {
 async fn a_shard_that_becomes_ready_during_the_query_completes_the_answer() {
     let cluster = PausedCluster::of(2).await;
     cluster.ingest(traffic());
-    cluster.nodes.iter().for_each(|node| node.set_behavior(Behavior::NotReadyFor(vec![7, 8])));
+    for node in cluster.nodes.iter() {
+        node.set_behavior(Behavior::NotReadyFor(vec![7, 8]));
+    }
     let query = totals();
     let start = Instant::now();
     let ready = async {
@@ -173,12 +177,15 @@ async fn a_change_of_the_view_during_a_query_takes_effect_at_once() {
     let cluster = PausedCluster::of(3).await;
     let all = Arc::clone(&cluster.view.borrow());
     let view = |nodes: &[Member]| Arc::new(View::new(nodes.to_vec()).unwrap());
-    let (two, third) = (view(&all.members()[..2]), view(&all.members()[2..]));
+    let two = view(&all.members()[..2]);
+    let third = view(&all.members()[2..]);
     cluster.view.send_replace(Arc::clone(&third));
     cluster.ingest(traffic());
     // The view has two nodes, and both are unreachable.
     cluster.view.send_replace(two);
-    [0, 1].into_iter().for_each(|node| cluster.kill(node));
+    for node in [0, 1] {
+        cluster.kill(node);
+    }
     let start = Instant::now();
     let changed = async {
         sleep(123 * MS).await;
@@ -268,7 +275,8 @@ async fn a_node_that_fails_in_a_later_round_is_replaced_with_the_same_cutoff() {
     for call in [NodeCall::Census, NodeCall::FoldedPartial] {
         for hanging in 0..3 {
             cluster.nodes[hanging].set_behavior(Behavior::HangsOn(call));
-            let (start, answer) = (Instant::now(), cluster.query(&query).await);
+            let start = Instant::now();
+            let answer = cluster.query(&query).await;
             assert!(start.elapsed() <= HEDGE, "{:?}", start.elapsed());
             assert_eq!(answer["rows"], well["rows"]);
             assert_eq!(answer["facts"]["complete"], true, "{}", answer["facts"]);
@@ -284,7 +292,9 @@ async fn a_post_goes_on_while_members_disagree_about_owners() {
         for reason in
             [RefusalReason::OwnersDiffer, RefusalReason::OwnerUnavailable, RefusalReason::TooFewOwners]
         {
-            cluster.nodes.iter().for_each(|node| node.set_behavior(Behavior::RefusesRows(reason)));
+            for node in cluster.nodes.iter() {
+                node.set_behavior(Behavior::RefusesRows(reason));
+            }
             sleep(300 * MS).await;
         }
         cluster.nodes[1].set_behavior(Behavior::Healthy);
@@ -295,10 +305,9 @@ async fn a_post_goes_on_while_members_disagree_about_owners() {
     assert_eq!(status, 200);
     assert!((900 * MS..1100 * MS).contains(&start.elapsed()), "{:?}", start.elapsed());
 
-    cluster
-        .nodes
-        .iter()
-        .for_each(|node| node.set_behavior(Behavior::RefusesRows(RefusalReason::OwnersDiffer)));
+    for node in cluster.nodes.iter() {
+        node.set_behavior(Behavior::RefusesRows(RefusalReason::OwnersDiffer));
+    }
     let start = Instant::now();
     let (status, reply) = cluster.request(Method::POST, "/v1/events", body).await;
     let reply = String::from_utf8(reply).unwrap();
@@ -350,7 +359,9 @@ async fn a_query_fails_over_if_the_schema_of_an_owner_lacks_a_measure() {
 async fn owners_are_reported_at_once_if_all_their_schemas_lack_a_measure() {
     let cluster = PausedCluster::of(3).await;
     cluster.ingest(traffic());
-    cluster.nodes[..2].iter().for_each(|node| node.set_behavior(lacks("visitors")));
+    for node in cluster.nodes[..2].iter() {
+        node.set_behavior(lacks("visitors"));
+    }
     let (answer, took) = query_totals(&cluster).await;
     // Waiting is pointless, because schemas do not change during a query.
     assert_eq!(took, Duration::ZERO);

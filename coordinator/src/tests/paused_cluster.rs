@@ -37,7 +37,8 @@ impl std::fmt::Debug for Net {
 
 impl Connect for Net {
     fn connect(&self, address: &str) -> Result<Link, AddressError> {
-        let (net, address) = (Arc::clone(&self.0), address.to_owned());
+        let net = Arc::clone(&self.0);
+        let address = address.to_owned();
         Ok(Link::new(tower::service_fn(move |request: Request<tonic::body::Body>| {
             let router = net.lock().unwrap().get(&address).cloned();
             async move {
@@ -79,7 +80,9 @@ impl PausedCluster {
     }
 
     pub(super) async fn with(nodes: usize, config: CoordinatorConfig) -> Self {
-        let (net, rules, replication) = (Net::default(), rules(&config), config.replication);
+        let net = Net::default();
+        let rules = rules(&config);
+        let replication = config.replication;
         let node = |at| FakeNode::new(&format!("n{at}"), format!("n{at}:1"), &rules, now());
         let nodes: Vec<FakeNode> = (0..nodes).map(node).collect();
         let (view, receiver) = watch::channel(Arc::new(view_of(&nodes)));
@@ -95,7 +98,9 @@ impl PausedCluster {
         let router = taken.lock().unwrap().take().expect("given away");
         let batches = AtomicU64::new(0);
         let cluster = Self { nodes, view, running, stop, batches, net, router, rules, replication };
-        (0..cluster.nodes.len()).for_each(|node| cluster.restart(node));
+        for node in 0..cluster.nodes.len() {
+            cluster.restart(node);
+        }
         cluster
     }
 
@@ -115,7 +120,8 @@ impl PausedCluster {
 
     /// Returns the shards of which a node is the first reader.
     pub(super) fn first_of(&self, node: usize) -> Vec<u32> {
-        let (placement, id) = (self.placement(), &self.nodes[node].member.id);
+        let placement = self.placement();
+        let id = &self.nodes[node].member.id;
         let is_first = |&shard: &_| placement.readers(shard).next().is_some_and(|reader| reader.id == *id);
         placement.shards().filter(is_first).map(|shard| shard.get()).collect()
     }

@@ -17,7 +17,8 @@ use tonic::Status;
 fn traffic() -> Vec<v1::Event> {
     let devices = ["mobile", "desktop", "tablet"];
     let visit = |at: usize| {
-        let (url, visitor) = (format!("/{}", at % 37), format!("v{}", at % 101));
+        let url = format!("/{}", at % 37);
+        let visitor = format!("v{}", at % 101);
         event("s.de", &url, &visitor, &[("device", devices[at % 3])])
     };
     (0..1000).map(visit).collect()
@@ -29,7 +30,8 @@ fn by_url() -> Value {
 
 #[tokio::test]
 async fn several_nodes_answer_as_one_would() {
-    let (one, three) = (TestCluster::of(1).await, TestCluster::of(3).await);
+    let one = TestCluster::of(1).await;
+    let three = TestCluster::of(3).await;
     one.ingest(traffic());
     three.ingest(traffic());
     for query in [
@@ -37,7 +39,8 @@ async fn several_nodes_answer_as_one_would() {
         json!({"site": "s.de", "measures": ["views", "visitors"]}),
         json!({"site": "*", "groupBy": ["device", "site"], "measures": ["visitors", "views"], "granularity": "5m"}),
     ] {
-        let (one, three) = (one.query(&query).await, three.query(&query).await);
+        let one = one.query(&query).await;
+        let three = three.query(&query).await;
         assert_eq!(one["rows"], three["rows"], "{query}");
         assert!(!one["rows"].as_array().unwrap().is_empty());
         let facts = &three["facts"];

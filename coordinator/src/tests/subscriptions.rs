@@ -105,7 +105,8 @@ async fn under_steady_events_updates_are_four_fifths_of_the_cadence_apart() {
     let cluster = PausedCluster::of(2).await;
     let mut subscriber = Subscriber::of(&cluster, by_url(10)).await;
     subscriber.settle().await;
-    let (start, before) = (Instant::now(), subscriber.updates);
+    let start = Instant::now();
+    let before = subscriber.updates;
     for page in 0..100 {
         cluster.ingest(views([page % 5]));
         let _ = timeout(Duration::from_millis(80), subscriber.next()).await;
@@ -201,11 +202,15 @@ async fn a_slow_subscriber_goes_straight_to_the_newest_answer() {
 async fn a_partial_answer_is_marked_and_completed_automatically() {
     let cluster = PausedCluster::of(2).await;
     cluster.ingest(views(0..40));
-    cluster.nodes.iter().for_each(|node| node.set_behavior(Behavior::Fails(Status::internal("broken"))));
+    for node in cluster.nodes.iter() {
+        node.set_behavior(Behavior::Fails(Status::internal("broken")));
+    }
     let mut subscriber = Subscriber::of(&cluster, by_url(100)).await;
     subscriber.next().await;
     assert_eq!(subscriber.json()["facts"]["complete"], false);
-    cluster.nodes.iter().for_each(|node| node.set_behavior(Behavior::Healthy));
+    for node in cluster.nodes.iter() {
+        node.set_behavior(Behavior::Healthy);
+    }
     timeout(Duration::from_secs(5), subscriber.next()).await.expect("retried");
     assert_eq!(subscriber.json()["facts"]["complete"], true);
     assert_eq!(subscriber.has.as_ref().unwrap().rows.len(), 40);
@@ -380,7 +385,9 @@ async fn answers_in_csv_have_a_header_for_completeness() {
     for (behavior, complete) in
         [(Behavior::Healthy, "true"), (Behavior::Fails(Status::internal("broken")), "false")]
     {
-        cluster.nodes.iter().for_each(|node| node.set_behavior(behavior.clone()));
+        for node in cluster.nodes.iter() {
+            node.set_behavior(behavior.clone());
+        }
         let reply = cluster.get(path, &[("accept", "text/csv")]).await;
         assert_eq!(reply.headers()["x-tidemark-complete"], complete);
         assert!(reply.headers()["content-type"].to_str().unwrap().starts_with("text/csv"));

@@ -71,7 +71,8 @@ impl TestCluster {
 
     /// Starts fake nodes and a coordinator, with further members in the view and other settings.
     pub(super) async fn with(nodes: usize, others: Vec<Member>, config: CoordinatorConfig) -> Self {
-        let (rules, replication) = (rules(&config), config.replication);
+        let rules = rules(&config);
+        let replication = config.replication;
         let mut started = Vec::new();
         for at in 0..nodes {
             started.push(FakeNode::start(&format!("n{at}"), &rules, now()).await);

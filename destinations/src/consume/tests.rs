@@ -87,7 +87,8 @@ fn config(broker: &Broker, coordinator: Url, folder: &std::path::Path) -> Consum
 
 #[tokio::test]
 async fn each_message_counts_once_however_often_the_consumer_is_killed() {
-    let (broker, (coordinator, address)) = (Broker::start(&[]).await, Coordinator::start().await);
+    let broker = Broker::start(&[]).await;
+    let (coordinator, address) = Coordinator::start().await;
     for partition in 0..PARTITIONS as usize {
         for batch in 0..4 {
             produce(&broker, partition, (0..50).map(|at| format!("{partition} {batch} {at}"))).await;
@@ -125,7 +126,8 @@ async fn each_message_counts_once_however_often_the_consumer_is_killed() {
 
 #[tokio::test]
 async fn unusable_messages_are_reported_and_do_not_stop_the_others() {
-    let (broker, (_, address)) = (Broker::start(&[]).await, Coordinator::start().await);
+    let broker = Broker::start(&[]).await;
+    let (_, address) = Coordinator::start().await;
     produce(&broker, 1, ["old", "", "new"].into_iter().map(str::to_owned)).await;
     let folder = tempfile::tempdir().unwrap();
     let consumer = Consumer::new(config(&broker, address, folder.path()), Arc::new(FixedClock)).unwrap();
@@ -138,7 +140,8 @@ async fn unusable_messages_are_reported_and_do_not_stop_the_others() {
 
 #[tokio::test]
 async fn partitions_that_are_added_later_are_read_without_a_restart() {
-    let (broker, (coordinator, address)) = (Broker::start(&[]).await, Coordinator::start().await);
+    let broker = Broker::start(&[]).await;
+    let (coordinator, address) = Coordinator::start().await;
     let folder = tempfile::tempdir().unwrap();
     let config = ConsumerConfig { until_end: false, ..config(&broker, address, folder.path()) };
     let consumer = Consumer::new(config, Arc::new(FixedClock)).unwrap();
@@ -165,7 +168,8 @@ async fn partitions_that_are_added_later_are_read_without_a_restart() {
 
 #[tokio::test]
 async fn a_topic_that_was_created_again_needs_another_name() {
-    let (broker, (_, address)) = (Broker::start(&[]).await, Coordinator::start().await);
+    let broker = Broker::start(&[]).await;
+    let (_, address) = Coordinator::start().await;
     let folder = tempfile::tempdir().unwrap();
     let mut config = config(&broker, address, folder.path());
     let consumer = Consumer::new(config.clone(), Arc::new(FixedClock)).unwrap();

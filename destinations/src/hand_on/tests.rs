@@ -189,16 +189,19 @@ const KEY: [u8; 24] = [7; 24];
 fn judge_webhook(most_bytes: usize) -> Judge {
     Box::new(move |request| {
         let header = |name: &str| request.headers[name].to_str().unwrap().to_owned();
-        let (id, timestamp) = (header("webhook-id"), header("webhook-timestamp"));
+        let id = header("webhook-id");
+        let timestamp = header("webhook-timestamp");
         let mut mac = Hmac::<sha2::Sha256>::new_from_slice(&KEY).unwrap();
         mac.update(format!("{id}.{timestamp}.").as_bytes());
         mac.update(&request.body);
         let signature = format!("v1,{}", BASE64_STANDARD.encode(mac.finalize().into_bytes()));
         let is_now = timestamp == (FixedClock.now().as_unix_ms() / 1000).to_string();
-        match signature == header("webhook-signature") && is_now {
-            false => (401, None, "wrong signature".to_owned()),
-            true if request.body.len() > most_bytes => (413, None, String::new()),
-            true => (204, None, String::new()),
+        if signature != header("webhook-signature") || !is_now {
+            (401, None, "wrong signature".to_owned())
+        } else if request.body.len() > most_bytes {
+            (413, None, String::new())
+        } else {
+            (204, None, String::new())
         }
     })
 }
@@ -218,7 +221,8 @@ fn webhook(server: &Server, folder: &Path, more: &str) -> String {
 fn urls(bodies: &[Value]) -> BTreeMap<String, String> {
     let mut urls = BTreeMap::new();
     for event in bodies.iter().flat_map(|body| body["data"].as_array().unwrap()) {
-        let (id, url) = (event["id"].as_str().unwrap(), event["url"].as_str().unwrap());
+        let id = event["id"].as_str().unwrap();
+        let url = event["url"].as_str().unwrap();
         let before = urls.insert(id.to_owned(), url.to_owned());
         assert!(before.is_none_or(|before| before == url), "{id}");
     }
@@ -227,7 +231,8 @@ fn urls(bodies: &[Value]) -> BTreeMap<String, String> {
 
 #[tokio::test]
 async fn a_webhook_gets_every_event_whatever_it_responds_at_first() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     archive.commit(1_500).await;
     archive.commit(20).await;
     let script = [(500, None), (429, Some("120")), (302, None), (503, Some("Sun, 22 Nov 2026 10:13:30 GMT"))];
@@ -257,7 +262,8 @@ async fn a_webhook_gets_every_event_whatever_it_responds_at_first() {
 
 #[tokio::test]
 async fn a_node_that_takes_over_repeats_events_with_the_same_ids() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     archive.commit(2_500).await;
     let server = Server::start(&[(200, None), (0, None)], judge_webhook(usize::MAX)).await;
     let settings = webhook(&server, folder.path(), "");
@@ -274,7 +280,8 @@ async fn a_node_that_takes_over_repeats_events_with_the_same_ids() {
 
 #[tokio::test]
 async fn a_marked_part_of_a_segment_is_not_repeated() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     let path = archive.commit(2_500).await;
     let Ok(ObjectPath::Raw(segment)) = path.parse() else { panic!("{path}") };
     mark(&archive.store, &"crm".parse().unwrap(), &segment, Some(2_400)).await.unwrap();
@@ -286,7 +293,8 @@ async fn a_marked_part_of_a_segment_is_not_repeated() {
 
 #[tokio::test]
 async fn only_events_that_pass_the_filter_go_out() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     archive.commit(3_000).await;
     let server = Server::start(&[], judge_webhook(usize::MAX)).await;
     let more = r#", filter=["url=/7,/2999", "device=mobile"], mapping={id="id", url="url"}"#;
@@ -299,7 +307,8 @@ async fn only_events_that_pass_the_filter_go_out() {
 
 #[tokio::test]
 async fn after_410_a_webhook_gets_nothing_more() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     archive.commit(10).await;
     let server = Server::start(&[(410, None)], judge_webhook(usize::MAX)).await;
     let (mut hand_on, _) = begin(&archive, &webhook(&server, folder.path(), ""));
@@ -311,7 +320,8 @@ async fn after_410_a_webhook_gets_nothing_more() {
 
 #[tokio::test]
 async fn an_event_that_is_too_large_alone_is_refused_and_holds_up_no_other() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     archive.commit(5).await;
     let judge = judge_webhook(usize::MAX);
     let has_3 = |request: &Request| String::from_utf8_lossy(&request.body).contains("\"/3\"");
@@ -325,7 +335,8 @@ async fn an_event_that_is_too_large_alone_is_refused_and_holds_up_no_other() {
 
 #[tokio::test]
 async fn a_damaged_segment_does_not_hold_up_the_others() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     let damaged = archive.commit(10).await;
     archive.commit(20).await;
     archive.store.put(&damaged, "no segment".into()).await.unwrap();
@@ -344,12 +355,11 @@ async fn a_damaged_segment_does_not_hold_up_the_others() {
 fn files(folder: &Path) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(folder).unwrap().flatten() {
-        match entry.path().is_dir() {
-            true => found.append(&mut files(&entry.path())),
-            false => {
-                let name = entry.path().display().to_string();
-                found.insert(name, std::fs::read_to_string(entry.path()).unwrap());
-            }
+        if entry.path().is_dir() {
+            found.append(&mut files(&entry.path()))
+        } else {
+            let name = entry.path().display().to_string();
+            found.insert(name, std::fs::read_to_string(entry.path()).unwrap());
         }
     }
     found
@@ -357,7 +367,8 @@ fn files(folder: &Path) -> BTreeMap<String, String> {
 
 #[tokio::test]
 async fn files_have_one_line_per_event_and_a_repetition_replaces_them() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     archive.commit(300).await;
     archive.commit(1).await;
     let settings = format!(r#"out={{kind="file", address="{}"}}"#, folder.path().display());
@@ -410,18 +421,19 @@ fn judge_mixpanel(request: &Request) -> Response {
     let failed: Vec<Value> =
         (0..).zip(&events).filter(|(_, event)| is_bad(event)).map(|(at, _)| at.into()).collect();
     let imported = events.len() - failed.len();
-    match failed.is_empty() {
-        true => (200, None, format!(r#"{{"code":200,"num_records_imported":{imported},"status":"OK"}}"#)),
-        false => {
-            let body = serde_json::json!({ "code": 400, "num_records_imported": imported, "failed_records": failed });
-            (400, None, body.to_string())
-        }
+    if failed.is_empty() {
+        (200, None, format!(r#"{{"code":200,"num_records_imported":{imported},"status":"OK"}}"#))
+    } else {
+        let body =
+            serde_json::json!({ "code": 400, "num_records_imported": imported, "failed_records": failed });
+        (400, None, body.to_string())
     }
 }
 
 #[tokio::test]
 async fn mixpanel_gets_events_with_their_ids_and_may_refuse_some() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     archive.commit(2_300).await;
     let server = Server::start(&[(429, None), (502, None)], Box::new(judge_mixpanel)).await;
     let (mut hand_on, counts) = begin(&archive, &service("mixpanel", &server, folder.path(), ""));
@@ -436,14 +448,16 @@ async fn mixpanel_gets_events_with_their_ids_and_may_refuse_some() {
 
 #[tokio::test]
 async fn datadog_gets_counts_at_the_start_of_their_bucket_and_a_repetition_changes_nothing() {
-    let (mut archive, folder) = (Archive::new().await, tempfile::tempdir().unwrap());
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
     archive.commit(700).await;
     archive.commit(50).await;
-    let judge = |request: &Request| match request.headers["dd-api-key"] == "token-1"
-        && request.body.len() <= 512_000
-    {
-        true => (202, None, r#"{"errors":[]}"#.to_owned()),
-        false => (403, None, r#"{"errors":["Forbidden"]}"#.to_owned()),
+    let judge = |request: &Request| {
+        if request.headers["dd-api-key"] == "token-1" && request.body.len() <= 512_000 {
+            (202, None, r#"{"errors":[]}"#.to_owned())
+        } else {
+            (403, None, r#"{"errors":["Forbidden"]}"#.to_owned())
+        }
     };
     let server = Server::start(&[(500, None)], Box::new(judge)).await;
     let settings = service("datadog", &server, folder.path(), r#", mapping={site="site", type="device"}"#);

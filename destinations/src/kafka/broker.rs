@@ -50,7 +50,8 @@ fn put_string(out: &mut Vec<u8>, text: &str) {
 
 /// Reads a number in zigzag encoding, 7 bits per byte.
 fn varint(bytes: &mut &[u8]) -> i64 {
-    let (mut value, mut shift) = (0_u64, 0);
+    let mut value = 0_u64;
+    let mut shift = 0;
     loop {
         let byte = bytes.get_u8();
         value |= u64::from(byte & 0x7f) << shift;
@@ -91,7 +92,9 @@ impl Broker {
             let mut request = vec![0; length as usize];
             stream.read_exact(&mut request).await.unwrap();
             let mut request = request.as_slice();
-            let (key, version, correlation) = (request.get_i16(), request.get_i16(), request.get_i32());
+            let key = request.get_i16();
+            let version = request.get_i16();
+            let correlation = request.get_i32();
             let mut response = Vec::new();
             response.put_i32(correlation);
             string(&mut request);
@@ -123,7 +126,9 @@ impl Broker {
         out.put_i32(partitions);
         for partition in 0..partitions {
             out.put_i16(0);
-            [partition, 7, 1, 7, 1, 7].into_iter().for_each(|number| out.put_i32(number));
+            for number in [partition, 7, 1, 7, 1, 7] {
+                out.put_i32(number);
+            }
         }
     }
 
@@ -133,7 +138,8 @@ impl Broker {
         request.get_i32();
         assert_eq!((request.get_i32(), string(&mut request).as_deref()), (1, Some(TOPIC)));
         assert_eq!(request.get_i32(), 1);
-        let (partition, length) = (request.get_i32(), request.get_i32() as usize);
+        let partition = request.get_i32();
+        let length = request.get_i32() as usize;
         let scripted = self.errors.lock().unwrap().pop();
         let too_large = (length > MAX_BYTES).then_some(10);
         let error = scripted.or(too_large).unwrap_or_default();
@@ -171,7 +177,8 @@ impl Broker {
         request.get_i32();
         assert_eq!((request.get_i32(), string(&mut request).as_deref()), (1, Some(TOPIC)));
         assert_eq!(request.get_i32(), 1);
-        let (partition, is_latest) = (request.get_i32(), request.get_i64() == -1);
+        let partition = request.get_i32();
+        let is_latest = request.get_i64() == -1;
         out.put_i32(1);
         put_string(out, TOPIC);
         out.put_i32(1);
@@ -188,7 +195,8 @@ impl Broker {
         request.advance(9);
         assert_eq!((request.get_i32(), string(&mut request).as_deref()), (1, Some(TOPIC)));
         assert_eq!(request.get_i32(), 1);
-        let (partition, offset) = (request.get_i32(), request.get_i64());
+        let partition = request.get_i32();
+        let offset = request.get_i64();
         let end = self.end(partition);
         if offset >= end {
             tokio::time::sleep(wait).await;
@@ -220,7 +228,8 @@ impl Broker {
             batch.get_u8();
             let timestamp_ms = first_ms + varint(&mut batch);
             varint(&mut batch);
-            let (key, value) = (text(&mut batch), text(&mut batch));
+            let key = text(&mut batch);
+            let value = text(&mut batch);
             let headers = (0..varint(&mut batch)).map(|_| (text(&mut batch), text(&mut batch))).collect();
             records.insert((partition, key), StoredRecord { timestamp_ms, value, headers });
             *self.produced.lock().unwrap() += 1;
@@ -232,7 +241,9 @@ fn versions(out: &mut Vec<u8>) {
     out.put_i16(0);
     out.put_u8(6);
     for (key, least, most) in [(0, 3, 3), (1, 4, 4), (2, 1, 1), (3, 1, 1), (18, 0, 3)] {
-        [key, least, most].into_iter().for_each(|number| out.put_i16(number));
+        for number in [key, least, most] {
+            out.put_i16(number);
+        }
         out.put_u8(0);
     }
     out.put_i32(0);

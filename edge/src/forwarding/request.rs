@@ -52,7 +52,9 @@ impl StoredRequest {
     ) -> Self {
         let mut passed = HeaderMap::new();
         for name in PASSED {
-            headers.get_all(&name).iter().for_each(|value| _ = passed.append(name.clone(), value.clone()));
+            for value in headers.get_all(&name).iter() {
+                passed.append(name.clone(), value.clone());
+            }
         }
         if let Ok(address) = HeaderValue::from_str(&address.to_string()) {
             passed.insert(FORWARDED_FOR, address);
@@ -81,7 +83,8 @@ impl StoredRequest {
             Some(line)
         };
         let (method, path) = std::str::from_utf8(line()?).ok()?.split_once(' ')?;
-        let (method, path) = (method.parse().ok()?, path.to_owned());
+        let method = method.parse().ok()?;
+        let path = path.to_owned();
         let mut headers = HeaderMap::new();
         loop {
             let line = line()?;

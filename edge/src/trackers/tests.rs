@@ -284,8 +284,12 @@ fn described(event: Result<TrackedEvent, String>) -> String {
         (Some(time), None) => add("time", time.to_string()),
         _ => {}
     }
-    event.values.into_iter().for_each(|(name, value)| add(&name, value.to_string()));
-    event.dimensions.into_iter().for_each(|(name, value)| add(&name, value));
+    for (name, value) in event.values {
+        add(&name, value.to_string());
+    }
+    for (name, value) in event.dimensions {
+        add(&name, value);
+    }
     text
 }
 

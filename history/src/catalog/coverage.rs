@@ -53,9 +53,10 @@ impl CoverageCache {
         let Some(replacement) = history.day(day).and_then(|day| day.replacement()) else { return Ok(None) };
         let Some(segment) = &replacement.day.coverage else {
             let fault = RecordFault::Invalid(format!("it names no coverage of {day}"));
-            return match replacement.day.buckets.is_empty() {
-                true => Ok(None),
-                false => Err(fault.at(replacement.path()).into()),
+            return if replacement.day.buckets.is_empty() {
+                Ok(None)
+            } else {
+                Err(fault.at(replacement.path()).into())
             };
         };
         if let Some(kept) = self.kept(&segment.path) {

@@ -183,7 +183,8 @@ pub struct DayHistory {
 
 impl DayHistory {
     pub(super) fn new(start: DayStart) -> Self {
-        let (buckets, reopened) = (BTreeMap::new(), BTreeMap::new());
+        let buckets = BTreeMap::new();
+        let reopened = BTreeMap::new();
         Self { start, replacement: None, buckets, reopened, missing_replacement: None, is_damaged: false }
     }
 
@@ -248,8 +249,8 @@ impl DayHistory {
             commits.damage(bucket, self.through(bucket), &mut damage);
         }
         if let Some(number) = self.missing_replacement {
-            let (path, scope) =
-                (ObjectPath::Replacement { number }.to_string(), DamageScope::Day(self.start));
+            let path = ObjectPath::Replacement { number }.to_string();
+            let scope = DamageScope::Day(self.start);
             damage.push(Damage { path, scope, fault: HistoryFault::Missing });
         }
         let Some(replacement) = &self.replacement else { return damage };

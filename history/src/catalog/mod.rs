@@ -141,7 +141,8 @@ impl Catalog {
     /// # Errors
     /// As [`refresh`](Self::refresh).
     pub async fn read_back(&self, record: &Arc<CommitRecord>) -> Result<(), CatalogError> {
-        let (path, day) = (record.path().to_string(), DayStart::of(record.bucket()));
+        let path = record.path().to_string();
+        let day = DayStart::of(record.bucket());
         // The order matters: an object that is read after the check is in the expected store.
         let read = || async {
             self.store.check_identity().await?;

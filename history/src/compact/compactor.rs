@@ -80,7 +80,8 @@ impl Compactor {
         clock: Arc<dyn Clock>,
     ) -> Self {
         let segment_store = SegmentStore::new(store, settings.shards, settings.seed);
-        let (limit, parallel) = (settings.dimension_values, settings.parallel.max(1));
+        let limit = settings.dimension_values;
+        let parallel = settings.parallel.max(1);
         // A member may start again with the same seed. The time keeps names unique.
         let seed = settings.seed ^ xxh3_64(&clock.now().as_unix_ms().to_le_bytes());
         let random = Mutex::new(SplitMix64::new(seed));

@@ -75,12 +75,16 @@ impl Compactor {
         };
         for (bucket, packed) in before.iter().flat_map(|before| before.buckets()) {
             let shards = coverage.entry(bucket).or_default();
-            packed.shards().for_each(|shard| shards.entry(shard).or_default().merge(&packed.of(shard)));
+            for shard in packed.shards() {
+                shards.entry(shard).or_default().merge(&packed.of(shard));
+            }
         }
         let commits = history.day(day.start()).into_iter().flat_map(|day| day.commits());
         for commit in commits {
             let shards = coverage.entry(commit.bucket()).or_default();
-            commit.shards().for_each(|shard| shards.entry(shard).or_default().merge(&commit.coverage(shard)));
+            for shard in commit.shards() {
+                shards.entry(shard).or_default().merge(&commit.coverage(shard));
+            }
         }
         Ok(coverage)
     }

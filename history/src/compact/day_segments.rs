@@ -157,12 +157,14 @@ impl Compactor {
             let encoder = self.encoder(schema, shards);
             let name = |n| DaySegment { day, writer: self.settings.writer.clone(), attempt, n };
             if keep_five_minutes {
-                let (encoder, loaded) = (encoder.clone(), Arc::clone(&loaded));
+                let encoder = encoder.clone();
+                let loaded = Arc::clone(&loaded);
                 let written = work::run_on_own_thread(move || encoder.five_minutes(&loaded)).await?;
                 let path = ObjectPath::DayFiveMinutes(name(made.five_minutes.len() as u32));
                 self.store(&mut made.five_minutes, path, written).await?;
             }
-            let (cutoffs, day_rows) = (Arc::clone(&cutoffs), day_rows.clone());
+            let cutoffs = Arc::clone(&cutoffs);
+            let day_rows = day_rows.clone();
             let written = work::run_on_own_thread(move || encoder.days(&loaded, &cutoffs, &day_rows)).await?;
             let path = ObjectPath::DayRollup(name(made.days.len() as u32));
             self.store(&mut made.days, path, written).await?;

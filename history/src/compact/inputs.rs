@@ -120,9 +120,10 @@ pub(crate) struct LoadedInputs {
 
 impl LoadedInputs {
     fn add(&mut self, part: LoadedPart) {
-        let (buckets, facts) = match part.of_days {
-            true => (&mut self.days, &mut self.day_facts),
-            false => (&mut self.buckets, &mut self.facts),
+        let (buckets, facts) = if part.of_days {
+            (&mut self.days, &mut self.day_facts)
+        } else {
+            (&mut self.buckets, &mut self.facts)
         };
         buckets.extend(part.buckets);
         for (key, more) in part.facts {
@@ -317,7 +318,8 @@ impl Recount {
 }
 
 fn part_of_site(raw: &RawInput, recount: Recount) -> Result<LoadedPart, CompactError> {
-    let (rules, shards) = (recount.rules.clone(), recount.shards.clone());
+    let rules = recount.rules.clone();
+    let shards = recount.shards.clone();
     let made = recount.finish();
     let expected = raw.coverage.iter().filter(|(shard, _)| shards.contains(&shard.get()));
     let nothing = Coverage::default();

@@ -120,13 +120,14 @@ impl SegmentStore {
     pub(crate) async fn footer(&self, segment: &v1::Segment) -> Result<Footer, ObjectError> {
         let path = &segment.path;
         let footer = Footer::parse(segment, &self.tail(segment).await?)?;
-        match footer.shard_count() == self.shards {
-            true => Ok(footer),
-            false => Err(ObjectError::Shards {
+        if footer.shard_count() == self.shards {
+            Ok(footer)
+        } else {
+            Err(ObjectError::Shards {
                 path: path.clone(),
                 found: footer.shard_count().get(),
                 expected: self.shards.get(),
-            }),
+            })
         }
     }
 
@@ -137,7 +138,8 @@ impl SegmentStore {
         selection: &Selection,
     ) -> Result<SegmentRows, ObjectError> {
         let plan = footer.plan(selection);
-        let (path, ranges) = (footer.path().to_owned(), plan.ranges());
+        let path = footer.path().to_owned();
+        let ranges = plan.ranges();
         let fetched = retry(&self.retry(&path), pending(), || self.store.get_ranges(&path, &ranges)).await?;
         Ok(work::run_on_own_thread(move || plan.read(fetched)).await?)
     }

@@ -47,7 +47,9 @@ fn slice_rows(rows: &SegmentRows, of: Range<usize>, facts: &[FactsRow]) -> Segme
 /// Returns the texts of these ids, ascending, and the new position of each id.
 fn dictionary(ids: impl Iterator<Item = u32>, texts: &[String]) -> (Vec<String>, BTreeMap<u32, u32>) {
     let mut at: BTreeMap<u32, u32> = ids.map(|id| (id, 0)).collect();
-    at.values_mut().zip(0..).for_each(|(position, next)| *position = next);
+    for (position, next) in at.values_mut().zip(0..) {
+        *position = next;
+    }
     (at.keys().map(|&id| texts[id as usize].clone()).collect(), at)
 }
 

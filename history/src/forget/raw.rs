@@ -36,9 +36,12 @@ impl Compactor {
     ) -> Result<BTreeSet<i64>, CompactError> {
         let Ok(ObjectPath::Raw(name)) = segment.path.parse() else { return Ok(BTreeSet::new()) };
         let store = &self.loader.segment_store;
-        let (blocks, shards, request) = (store.blocks(segment).await?, store.shards, request.clone());
+        let blocks = store.blocks(segment).await?;
+        let shards = store.shards;
+        let request = request.clone();
         let find = move || {
-            let (mut block, mut times) = (DecodedBlock::default(), BTreeSet::new());
+            let mut block = DecodedBlock::default();
+            let mut times = BTreeSet::new();
             for encoded in &blocks {
                 let damaged = |source| CompactError::Block { bucket: name.bucket, source };
                 block.read(encoded, shards).map_err(damaged)?;
@@ -58,7 +61,9 @@ impl Compactor {
     ) -> Result<Option<Rewritten>, CompactError> {
         let Ok(ObjectPath::Raw(name)) = segment.path.parse() else { return Ok(None) };
         let store = &self.loader.segment_store;
-        let (blocks, shards, request) = (store.blocks(&segment).await?, store.shards, request.clone());
+        let blocks = store.blocks(&segment).await?;
+        let shards = store.shards;
+        let request = request.clone();
         let bucket = name.bucket;
         let encode = move || encode_without(&blocks, (bucket, shards), &request, &times);
         let (encoded, removed) = work::run_on_own_thread(encode).await?;
@@ -69,7 +74,8 @@ impl Compactor {
         let segment = match encoded {
             None => segment,
             Some(encoded) => {
-                let (writer, attempt) = (self.settings.writer.clone(), self.attempt());
+                let writer = self.settings.writer.clone();
+                let attempt = self.attempt();
                 let path = ObjectPath::Raw(BucketSegment { bucket, writer, attempt }).to_string();
                 let new = v1::Segment { removed_events, ..encoded.to_segment(&path) };
                 store.put(&path, encoded.bytes).await?;
@@ -86,7 +92,8 @@ impl Compactor {
                 (Ok(ObjectPath::Raw(old)), Ok(ObjectPath::Raw(name))) => Some((old, (name, &*new.removed))),
                 _ => None,
             });
-        let (renamed, store) = (renamed.collect(), &self.loader.segment_store);
+        let renamed = renamed.collect();
+        let store = &self.loader.segment_store;
         let policy = store.retry("destinations");
         Ok(retry(&policy, pending(), || copy_markers(&store.store, &renamed)).await?)
     }
@@ -106,7 +113,9 @@ fn encode_without(
         found.sort_unstable();
         found
     };
-    let (mut block, mut removed, mut position) = (DecodedBlock::default(), Vec::new(), 0);
+    let mut block = DecodedBlock::default();
+    let mut removed = Vec::new();
+    let mut position = 0;
     for encoded in blocks {
         block.read(encoded, shards).map_err(damaged)?;
         removed.extend(of_visitor(&block).into_iter().map(|at| position + u64::from(at)));

@@ -62,7 +62,8 @@ impl OpenSegment {
     /// more than the segment has equals one for the whole segment. So its cache key stays the same while the range of a
     /// query moves.
     pub(super) fn times(&self, request: &ScanRequest) -> Option<(BucketStart, BucketStart)> {
-        let (mut from, mut to) = (request.from, request.to);
+        let mut from = request.from;
+        let mut to = request.to;
         if from >= to {
             return None;
         }
@@ -81,9 +82,10 @@ impl OpenSegment {
         shard_filter: &'a ShardFilter,
         times: (BucketStart, BucketStart),
     ) -> Option<SegmentFilter<'a>> {
-        match self.is_of_days() {
-            true => SegmentFilter::of_days(&self.shards, shard_filter, times),
-            false => SegmentFilter::of(&self.shards, shard_filter, times),
+        if self.is_of_days() {
+            SegmentFilter::of_days(&self.shards, shard_filter, times)
+        } else {
+            SegmentFilter::of(&self.shards, shard_filter, times)
         }
     }
 
@@ -141,7 +143,8 @@ impl RollupDecoder {
     /// Decodes the rollups from all bytes of the segment, which must be verified.
     pub(super) fn read_whole(&self, bytes: &Bytes) -> Result<LoadedRollups, SegmentError> {
         let slice = |range: &Range<u64>| {
-            let (from, to) = (usize::try_from(range.start).ok()?, usize::try_from(range.end).ok()?);
+            let from = usize::try_from(range.start).ok()?;
+            let to = usize::try_from(range.end).ok()?;
             (to <= bytes.len()).then(|| bytes.slice(from..to))
         };
         let parts: Option<Vec<Bytes>> = self.plan.ranges().iter().map(slice).collect();
@@ -204,8 +207,5 @@ fn day_of(bucket: BucketStart) -> BucketStart {
 
 /// Returns the first day that does not begin before `to`.
 fn end_of_days(to: BucketStart) -> BucketStart {
-    match DayStart::of(to).time() == to.time() {
-        true => to,
-        false => BucketStart::containing(DayStart::of(to).end()),
-    }
+    if DayStart::of(to).time() == to.time() { to } else { BucketStart::containing(DayStart::of(to).end()) }
 }

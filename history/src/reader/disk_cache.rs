@@ -57,11 +57,10 @@ impl DiskCache {
         });
         let mut index = DiskIndex { files: Lru::new(limit), by_object: HashMap::new(), paused_until: None };
         for piece in found.ok()? {
-            let gone = match index.files.admits(piece.file_bytes()) {
-                true => index.insert(piece),
-                false => vec![piece],
-            };
-            gone.iter().for_each(|piece| delete(folder, piece));
+            let gone = if index.files.admits(piece.file_bytes()) { index.insert(piece) } else { vec![piece] };
+            for piece in gone.iter() {
+                delete(folder, piece);
+            }
         }
         Some(Self {
             folder: folder.to_owned(),
@@ -114,7 +113,9 @@ impl DiskCache {
     pub(super) fn discard(&self, object: u128, ranges: &[Range<u64>]) {
         let mut pieces = self.index().by_object.get(&object).cloned().unwrap_or_default();
         pieces.retain(|piece| ranges.iter().any(|range| piece.start < range.end && range.start < piece.end));
-        pieces.iter().for_each(|piece| self.forget(piece));
+        for piece in pieces.iter() {
+            self.forget(piece);
+        }
     }
 
     /// Deletes a file. Blocks.
@@ -156,7 +157,9 @@ impl DiskCache {
             return;
         }
         let gone = self.index().make_room(piece.file_bytes());
-        gone.iter().for_each(|piece| delete(&self.folder, piece));
+        for piece in gone.iter() {
+            delete(&self.folder, piece);
+        }
         match self.try_write(piece, content) {
             Ok(()) => _ = self.index().insert(*piece),
             Err(error) => {
@@ -192,7 +195,9 @@ impl DiskIndex {
 
     fn make_room(&mut self, bytes: u64) -> Vec<Piece> {
         let gone: Vec<Piece> = self.files.make_room(bytes).into_iter().map(|(piece, ())| piece).collect();
-        gone.iter().for_each(|piece| self.unlist(piece));
+        for piece in gone.iter() {
+            self.unlist(piece);
+        }
         gone
     }
 
@@ -219,9 +224,10 @@ fn scan(folder: &Path) -> io::Result<Vec<Piece>> {
         let Some(piece) = entry.file_name().to_str().and_then(Piece::parse) else { continue };
         // Another process may delete the file at this moment.
         let Ok(metadata) = entry.metadata() else { continue };
-        match metadata.len() == piece.file_bytes() {
-            true => found.push((metadata.modified().ok(), piece.object, piece.start, piece)),
-            false => delete(folder, &piece),
+        if metadata.len() == piece.file_bytes() {
+            found.push((metadata.modified().ok(), piece.object, piece.start, piece))
+        } else {
+            delete(folder, &piece)
         }
     }
     found.sort_unstable_by_key(|&(modified, object, start, _)| (modified, object, start));

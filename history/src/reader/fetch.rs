@@ -114,7 +114,9 @@ impl Fetcher {
     /// be unverified.
     pub(super) fn cache(&self, fetched: &mut FetchedBytes) {
         let Some(disk) = &self.disk else { return };
-        fetched.fresh.drain(..).for_each(|(piece, bytes)| disk.save(piece, bytes));
+        for (piece, bytes) in fetched.fresh.drain(..) {
+            disk.save(piece, bytes);
+        }
     }
 
     async fn room_for(&self, ranges: &[Range<u64>]) -> Option<OwnedSemaphorePermit> {
@@ -157,6 +159,7 @@ async fn read_disk(disk: &Arc<DiskCache>, object: u128, ranges: &[Range<u64>]) -
 
 /// Removes the ranges from the disk cache.
 async fn discard(disk: &Arc<DiskCache>, object: u128, ranges: &[Range<u64>]) {
-    let (disk, ranges) = (Arc::clone(disk), ranges.to_vec());
+    let disk = Arc::clone(disk);
+    let ranges = ranges.to_vec();
     tidemark_server::work::run(move || disk.discard(object, &ranges)).await;
 }

@@ -245,7 +245,9 @@ impl Inner {
         let range = if is_small(segment) { 0..segment.size_bytes } else { body..segment.size_bytes };
         let mut fetched = self.fetcher.fetch(segment, std::slice::from_ref(&range), source).await?;
         let bytes = fetched.parts.pop().unwrap_or_default();
-        let (wanted, shards, of) = (segment.clone(), self.shards, bytes.clone());
+        let wanted = segment.clone();
+        let shards = self.shards;
+        let of = bytes.clone();
         let opened = self.work(move || OpenSegment::read(&wanted, &of, shards)).await?;
         self.fetcher.cache(&mut fetched);
         Ok((Arc::new(opened), is_small(segment).then_some(bytes)))
@@ -330,7 +332,8 @@ impl RollupLoad<'_> {
         if plan.is_empty() {
             return Ok(LoadedRollups::default());
         }
-        let (decoder, segment) = (self.decoder(plan), self.segment.clone());
+        let decoder = self.decoder(plan);
+        let segment = self.segment.clone();
         let whole = 0..segment.size_bytes;
         let mut fetched = self.inner.fetcher.fetch(&segment, std::slice::from_ref(&whole), source).await?;
         let bytes = fetched.parts.pop().unwrap_or_default();
@@ -347,7 +350,8 @@ impl RollupLoad<'_> {
             return Ok(LoadedRollups::default());
         }
         let mut fetched = self.inner.fetcher.fetch(self.segment, &plan.ranges(), source).await?;
-        let (decoder, parts) = (self.decoder(plan), std::mem::take(&mut fetched.parts));
+        let decoder = self.decoder(plan);
+        let parts = std::mem::take(&mut fetched.parts);
         let rollups = self.inner.work(move || decoder.read(parts)).await?;
         self.inner.fetcher.cache(&mut fetched);
         Ok(rollups)
@@ -359,11 +363,13 @@ impl RollupLoad<'_> {
 
     /// Plans the read of a large segment. Uses bloom filters to exclude row groups, if they are worth their own fetch.
     async fn large_plan(&self, source: ByteSource) -> Result<ReadPlan, ReadError> {
-        let (opened, request) = (Arc::clone(self.opened), self.lookup.request.at(self.lookup.times));
+        let opened = Arc::clone(self.opened);
+        let request = self.lookup.request.at(self.lookup.times);
         let filter = self.lookup.filter.cloned();
         let plan = self.inner.work(move || Ok(opened.plan(&request, filter.as_ref()))).await?;
         let blooms = plan.bloom_ranges();
-        let (data, of_blooms) = (total(&plan.ranges()), total(&blooms));
+        let data = total(&plan.ranges());
+        let of_blooms = total(&blooms);
         if blooms.is_empty() || data < MIN_BLOOM_SAVING_BYTES.max(2 * of_blooms) {
             return Ok(plan);
         }
@@ -389,6 +395,7 @@ fn total(ranges: &[Range<u64>]) -> u64 {
 }
 
 fn unreadable(segment: &v1::Segment, what: &str) -> ReadError {
-    let (path, what) = (segment.path.clone(), what.to_owned());
+    let path = segment.path.clone();
+    let what = what.to_owned();
     ReadError::Damaged(SegmentError::Unreadable { path, what })
 }

@@ -109,7 +109,9 @@ impl FromIterator<ShardId> for ShardSet {
 
 impl Extend<ShardId> for ShardSet {
     fn extend<I: IntoIterator<Item = ShardId>>(&mut self, shards: I) {
-        shards.into_iter().for_each(|shard| self.insert(shard));
+        for shard in shards {
+            self.insert(shard);
+        }
     }
 }
 

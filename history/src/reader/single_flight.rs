@@ -83,7 +83,9 @@ mod tests {
 
     #[tokio::test]
     async fn one_of_many_concurrent_callers_works_and_all_get_its_result() {
-        let (flights, worked, go) = (SingleFlight::new(), AtomicU32::new(0), Notify::new());
+        let flights = SingleFlight::new();
+        let worked = AtomicU32::new(0);
+        let go = Notify::new();
         let work = async || {
             go.notified().await;
             worked.fetch_add(1, Ordering::Relaxed)

@@ -112,13 +112,12 @@ fn damaged(history: &History) -> Result<(), GarbageError> {
 }
 
 fn refuse(wrong: Vec<String>) -> Result<(), GarbageError> {
-    match wrong.is_empty() {
-        true => Ok(()),
-        false => {
-            let total = wrong.len();
-            let first = wrong.into_iter().take(MAX_TEXTS).collect();
-            Err(GarbageError::Damaged(DamageSummary { total, first }))
-        }
+    if wrong.is_empty() {
+        Ok(())
+    } else {
+        let total = wrong.len();
+        let first = wrong.into_iter().take(MAX_TEXTS).collect();
+        Err(GarbageError::Damaged(DamageSummary { total, first }))
     }
 }
 

@@ -37,7 +37,8 @@ impl Chunk {
         let Some(end) = wanted.last().map(|range| range.end) else { return Ok(()) };
         let mut unpacker = self.unpacker.borrow_mut();
         let mut rest: &[u8] = &self.bytes;
-        let (mut row, mut wanted) = (0_u32, wanted);
+        let mut row = 0_u32;
+        let mut wanted = wanted;
         let mut picks = Vec::new();
         while row < end {
             let header = take_header(&mut rest).ok_or("the header of a page is malformed")?;

@@ -41,6 +41,7 @@ impl ChunkLocation {
 }
 
 pub(super) fn range_of(start: i64, len: i64) -> Option<Range<u64>> {
-    let (start, len) = (u64::try_from(start).ok()?, u64::try_from(len).ok()?);
+    let start = u64::try_from(start).ok()?;
+    let len = u64::try_from(len).ok()?;
     Some(start..start.checked_add(len)?)
 }

@@ -94,7 +94,8 @@ impl ChunkWriter {
             };
             chunk.push(CompressedPage::new(page, buffer.1), 0)?;
         }
-        let (mut row, mut value) = (0, 0);
+        let mut row = 0;
+        let mut value = 0;
         let mut body = Vec::new();
         while row < present.len() {
             let mut rows = row..present.len().min(row + PAGE_ROWS);
@@ -268,7 +269,9 @@ impl<'a> PageContent<'a> {
     }
 
     fn of_ids(dictionary: Dictionary<'a>, mut ids: Vec<u32>, positions: &[u32]) -> Self {
-        ids.iter_mut().for_each(|id| *id = positions[*id as usize]);
+        for id in ids.iter_mut() {
+            *id = positions[*id as usize];
+        }
         let width = u32::BITS - (dictionary.len().saturating_sub(1) as u32).leading_zeros();
         Self::Ids { dictionary, ids, width }
     }
@@ -317,7 +320,9 @@ impl<'a> PageContent<'a> {
             _ => &[],
         };
         let mut filter = Sbbf::new_with_ndv_fpp(texts.len().max(1) as u64, BLOOM_ERROR)?;
-        texts.iter().for_each(|text| filter.insert(text));
+        for text in texts.iter() {
+            filter.insert(text);
+        }
         Ok(filter)
     }
 
@@ -379,7 +384,9 @@ impl Dictionary<'_> {
 /// Returns the ids that occur, ascending, and the position of each id among them. All ids are less than `len`.
 fn used_ids(ids: &[u32], len: usize) -> (Vec<u32>, Vec<u32>) {
     let mut positions = vec![0; len];
-    ids.iter().for_each(|&id| positions[id as usize] = 1);
+    for &id in ids.iter() {
+        positions[id as usize] = 1;
+    }
     let mut used = Vec::new();
     for (position, id) in positions.iter_mut().zip(0..).filter(|(position, _)| **position == 1) {
         *position = used.len() as u32;
@@ -465,7 +472,8 @@ fn statistics(bounds: Option<Bounds>, nulls: u64, physical: Physical) -> Statist
             Statistics::int64(least.and_then(value), most.and_then(value), None, nulls, false)
         }
         _ => {
-            let (least, most) = (least.map(ByteArray::from), most.map(ByteArray::from));
+            let least = least.map(ByteArray::from);
+            let most = most.map(ByteArray::from);
             let bounds = ValueStatistics::new(least, most, None, nulls, false);
             bounds.with_min_is_exact(is_exact).with_max_is_exact(is_exact).into()
         }

@@ -9,7 +9,8 @@ use super::hybrid::pack;
 pub(super) fn read<'a>(mut input: &'a [u8], len: usize, out: &mut Vec<u64>) -> Option<&'a [u8]> {
     let block = usize::try_from(varint(&mut input)?).ok()?;
     let parts = usize::try_from(varint(&mut input)?).ok()?;
-    let (total, first) = (varint(&mut input)?, zigzag(&mut input)?);
+    let total = varint(&mut input)?;
+    let first = zigzag(&mut input)?;
     let part = block.checked_div(parts)?;
     if u64::try_from(len) != Ok(total) || part == 0 || part % 8 != 0 || parts > MAX_PARTS {
         return None;
@@ -93,7 +94,9 @@ pub(super) fn write(values: &[u64], out: &mut Vec<u8>) {
         let widths_at = out.len();
         out.extend([0; BLOCK / PART]);
         for (at, part) in differences[..block.len()].chunks_mut(PART).enumerate() {
-            part.iter_mut().for_each(|difference| *difference = difference.wrapping_sub(least as u64));
+            for difference in part.iter_mut() {
+                *difference = difference.wrapping_sub(least as u64);
+            }
             let width = u64::BITS - part.iter().fold(0, |all, &difference| all | difference).leading_zeros();
             out[widths_at + at] = width as u8;
             // A part is always whole.
@@ -125,7 +128,9 @@ mod tests {
             bytes.push(64);
             let padded =
                 block.iter().map(|difference| difference.wrapping_sub(7)).chain(std::iter::repeat(0));
-            padded.take(8).for_each(|difference| bytes.extend(difference.to_le_bytes()));
+            for difference in padded.take(8) {
+                bytes.extend(difference.to_le_bytes());
+            }
         }
         bytes
     }

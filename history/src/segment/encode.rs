@@ -33,8 +33,10 @@ struct SiteRanges {
 impl<'a> RowGroupEncoder<'a> {
     /// Creates an encoder for a slice of rows that [`check`] has accepted.
     pub(super) fn new(rows: &'a SegmentRows, slice: RowSlice) -> Self {
-        let (mut facts, mut row) = (slice.facts.start, slice.rows.start);
-        let (of_facts, of_rows) = (&rows.facts[..slice.facts.end], &rows.site[..slice.rows.end]);
+        let mut facts = slice.facts.start;
+        let mut row = slice.rows.start;
+        let of_facts = &rows.facts[..slice.facts.end];
+        let of_rows = &rows.site[..slice.rows.end];
         let mut sites = Vec::new();
         loop {
             let next = [of_facts.get(facts).map(|facts| facts.site), of_rows.get(row).copied()];
@@ -146,14 +148,15 @@ impl<'a> RowGroupEncoder<'a> {
         mut of_row: impl FnMut(usize) -> Option<T>,
     ) -> (Vec<bool>, Vec<T>) {
         let len = self.slice.rows.len() + self.slice.facts.len();
-        let (mut present, mut values) = (Vec::with_capacity(len), Vec::with_capacity(len));
+        let mut present = Vec::with_capacity(len);
+        let mut values = Vec::with_capacity(len);
         let mut of_facts = of_facts;
         for of in &self.sites {
             let facts = self.rows.facts[of.facts.clone()].iter();
-            facts.map(&mut of_facts).chain(of.rows.clone().map(&mut of_row)).for_each(|value| {
+            for value in facts.map(&mut of_facts).chain(of.rows.clone().map(&mut of_row)) {
                 present.push(value.is_some());
                 values.extend(value);
-            });
+            }
         }
         (present, values)
     }
@@ -230,7 +233,8 @@ fn derive(derived: DerivedNumber, values: &Distribution) -> Option<u64> {
         DerivedNumber::Sum => Some(values.sum()),
         DerivedNumber::Max => values.max(),
         DerivedNumber::Percentile(percent) => {
-            let (quantile, count) = (f64::from(percent) / 100.0, values.count() as f64);
+            let quantile = f64::from(percent) / 100.0;
+            let count = values.count() as f64;
             // Of few values, the percentile is the largest. Most rows have few, and need no sorting.
             let is_largest = !values.is_estimated() && quantile * count > count - 1.0;
             if is_largest { values.max() } else { values.quantile(quantile) }

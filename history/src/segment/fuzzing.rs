@@ -84,7 +84,8 @@ pub fn read_column(
 ) -> Option<(usize, Vec<u8>)> {
     let unpacker = Unpacker::shared().ok()?;
     let chunk = Chunk { bytes, unpacked_bytes, nullable, unpacker: Rc::clone(&unpacker) };
-    let (mut rows, mut said) = (0, Vec::new());
+    let mut rows = 0;
+    let mut said = Vec::new();
     let read = match holds {
         ColumnContent::Integers(width) => read_integers(&chunk, width, wanted, |value| {
             rows += 1;
@@ -94,7 +95,9 @@ pub fn read_column(
             let mut texts = Dictionary::default();
             read_texts(&chunk, wanted, &mut texts, NULL).map(|ids| {
                 rows = ids.len();
-                ids.iter().filter(|&&id| id != NULL).for_each(|&id| said.extend(texts.get(id).as_bytes()));
+                for &id in ids.iter().filter(|&&id| id != NULL) {
+                    said.extend(texts.get(id).as_bytes());
+                }
             })
         }
         ColumnContent::Uniques => read_binaries(&chunk, wanted, |bytes| {

@@ -59,7 +59,9 @@ pub(super) fn encode(set: &Unique, out: &mut Vec<u8>) {
         out.extend([3, SERIAL_VERSION, FAMILY, REGISTER_BITS as u8, array_bits, flags, 0, TARGET | 1]);
         out.extend((count as u32).to_le_bytes());
     }
-    coupons.iter().for_each(|coupon| out.extend(coupon.to_le_bytes()));
+    for coupon in coupons.iter() {
+        out.extend(coupon.to_le_bytes());
+    }
 }
 
 /// Returns the coupon of a hash. The register and its value are those of [`Unique`].
@@ -73,7 +75,8 @@ fn coupon(hash: u64) -> u32 {
 fn encode_registers(registers: &[u8], out: &mut Vec<u8>) {
     let empty = registers.iter().filter(|&&value| value == 0).count() as u32;
     // Sums of 2^-value for values under 32, and for the others.
-    let (mut small, mut large) = (0.0, 0.0);
+    let mut small = 0.0;
+    let mut large = 0.0;
     for &value in registers {
         let sum = if value < 32 { &mut small } else { &mut large };
         *sum += 0.5_f64.powi(value.into());
@@ -95,7 +98,9 @@ mod tests {
 
     fn encoded(hashes: u64) -> Vec<u8> {
         let mut set = Unique::default();
-        (0..hashes).for_each(|at| set.insert(xxh3_64(&at.to_le_bytes())));
+        for at in 0..hashes {
+            set.insert(xxh3_64(&at.to_le_bytes()));
+        }
         let mut bytes = Vec::new();
         encode(&set, &mut bytes);
         bytes

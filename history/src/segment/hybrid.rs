@@ -12,7 +12,8 @@ pub(super) fn read(mut input: &[u8], width: u32, len: usize, out: &mut Vec<u32>)
     out.reserve(len);
     while out.len() < end {
         let header = prost::encoding::decode_varint(&mut input).ok()?;
-        let (count, left) = (header >> 1, end - out.len());
+        let count = header >> 1;
+        let left = end - out.len();
         if header & 1 == 1 {
             let packed = usize::try_from(count.checked_mul(u64::from(width))?).ok()?;
             let (packed, rest) = input.split_at_checked(packed)?;
@@ -48,7 +49,8 @@ const MIN_RUN: usize = 16;
 /// Appends the encoding of integers of `width` bits.
 pub(super) fn write<T: Copy + PartialEq + Into<u64>>(values: &[T], width: u32, out: &mut Vec<u8>) {
     // Packed integers come in groups of eight, so a run begins after a whole group.
-    let (mut packed_from, mut at) = (0, 0);
+    let mut packed_from = 0;
+    let mut at = 0;
     while let Some(&value) = values.get(at) {
         let run = values[at..].iter().take_while(|&&other| other == value).count();
         if run < MIN_RUN {
@@ -75,7 +77,8 @@ fn write_packed<T: Copy + Into<u64>>(values: &[T], width: u32, out: &mut Vec<u8>
 pub(super) fn pack(values: impl Iterator<Item = u64>, len: usize, width: u32, out: &mut Vec<u8>) {
     let end = out.len() + len.div_ceil(8) * width as usize;
     out.reserve(end - out.len() + 8);
-    let (mut word, mut bits) = (0_u128, 0);
+    let mut word = 0_u128;
+    let mut bits = 0;
     for value in values {
         word |= u128::from(value) << bits;
         bits += width;

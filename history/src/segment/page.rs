@@ -63,7 +63,10 @@ impl Unpacker {
     /// Creates an unpacker that several columns share.
     pub(super) fn shared() -> Result<Rc<RefCell<Self>>, FormatError> {
         let zstd = zstd::bulk::Decompressor::new().map_err(|error| error.to_string())?;
-        let (body, slots, ids, integers) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let body = Vec::new();
+        let slots = Vec::new();
+        let ids = Vec::new();
+        let integers = Vec::new();
         Ok(Rc::new(RefCell::new(Self { zstd, body, slots, ids, integers })))
     }
 

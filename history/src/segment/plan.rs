@@ -233,7 +233,9 @@ impl ReadPlan {
                 ruled_out.push(at);
             }
         }
-        ruled_out.into_iter().for_each(|at| self.groups[at].rows.clear());
+        for at in ruled_out {
+            self.groups[at].rows.clear();
+        }
         self.groups.retain(|plan| !plan.is_empty());
         Ok(self)
     }
@@ -322,7 +324,8 @@ impl GroupPlan {
             && (!selection.filters_urls()
                 || group.urls.as_ref().is_none_or(|urls| selection.meets_urls(urls)));
         for (site, of_site) in selected_sites(&group.sites, selection) {
-            let (first, facts) = (of_site.first, of_site.first + of_site.facts);
+            let first = of_site.first;
+            let facts = of_site.first + of_site.facts;
             if selection.facts && of_site.facts > 0 {
                 plan.facts.push(RowSpan { site, rows: first..facts });
             }
@@ -365,7 +368,8 @@ fn meets_shards(group: &RowGroupInfo, selection: &Selection) -> bool {
 }
 
 fn meets_times(group: &RowGroupInfo, selection: &Selection) -> bool {
-    let (from, to) = (selection.from.time().as_unix_ms(), selection.to.time().as_unix_ms());
+    let from = selection.from.time().as_unix_ms();
+    let to = selection.to.time().as_unix_ms();
     from < to && group.times.is_none_or(|(first, last)| first < to && last >= from)
 }
 

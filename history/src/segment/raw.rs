@@ -146,8 +146,12 @@ fn read_group(
         chunk(at)?.read(wanted, &mut sink)?;
         Ok(sink.found)
     };
-    let (producers, columns) = (bytes(0, Some(PRODUCER_BYTES))?, bytes(5, None)?);
-    let (shards, seqs, sealed, events) = (integers(1, 4)?, integers(2, 8)?, integers(3, 8)?, integers(4, 4)?);
+    let producers = bytes(0, Some(PRODUCER_BYTES))?;
+    let columns = bytes(5, None)?;
+    let shards = integers(1, 4)?;
+    let seqs = integers(2, 8)?;
+    let sealed = integers(3, 8)?;
+    let events = integers(4, 4)?;
     let lengths = [producers.len(), columns.len(), shards.len(), seqs.len(), sealed.len(), events.len()];
     if lengths.iter().any(|&found| found != len as usize) {
         return Err("its columns have different lengths".into());

@@ -250,7 +250,8 @@ impl<'a> RowCollector<'a> {
             return table.rows(group);
         }
         let mut rows = self.pick(group)?;
-        let (group, wanted) = (group.group, row_ranges(&rows.spans));
+        let group = group.group;
+        let wanted = row_ranges(&rows.spans);
         for &dimension in &self.columns.plan.projection.dimensions {
             let chunk = self.columns.chunk(group, ColumnKind::Dimension(dimension))?;
             let mut values = TextRows::unset(0);
@@ -355,16 +356,24 @@ impl<'a> RowCollector<'a> {
         let (sites, site_rank) = ranked(&self.sites);
         let (urls, url_rank) = ranked(&self.urls);
         (rows.sites, rows.urls) = (sites, urls);
-        rows.site.iter_mut().for_each(|id| *id = site_rank[*id as usize]);
-        rows.url.iter_mut().for_each(|id| *id = url_rank[*id as usize]);
+        for id in rows.site.iter_mut() {
+            *id = site_rank[*id as usize];
+        }
+        for id in rows.url.iter_mut() {
+            *id = url_rank[*id as usize];
+        }
         for ((column, dictionary), values) in
             rows.dimensions.iter_mut().zip(&self.values).zip(&mut rows.values)
         {
             let (texts, rank) = ranked(dictionary);
             *values = texts;
-            column.iter_mut().for_each(|id| *id = rank[*id as usize]);
+            for id in column.iter_mut() {
+                *id = rank[*id as usize];
+            }
         }
-        rows.facts.iter_mut().for_each(|facts| facts.site = site_rank[facts.site as usize]);
+        for facts in rows.facts.iter_mut() {
+            facts.site = site_rank[facts.site as usize];
+        }
         rows.facts.sort_by_key(|facts| (facts.site, facts.bucket, facts.shard));
         rows
     }
@@ -375,7 +384,9 @@ fn ranked(texts: &Dictionary) -> (Vec<String>, Vec<u32>) {
     let mut ids: Vec<u32> = (0..texts.len() as u32).collect();
     ids.sort_unstable_by_key(|&id| texts.get(id));
     let mut rank = vec![0; ids.len()];
-    ids.iter().zip(0..).for_each(|(&id, position)| rank[id as usize] = position);
+    for (&id, position) in ids.iter().zip(0..) {
+        rank[id as usize] = position;
+    }
     (ids.iter().map(|&id| texts.get(id).to_owned()).collect(), rank)
 }
 

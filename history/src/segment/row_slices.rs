@@ -19,7 +19,8 @@ pub(super) struct RowSlice {
 pub(super) fn slices(rows: &SegmentRows, max: usize) -> Vec<RowSlice> {
     let max = max.max(1);
     let mut slicer = Slicer { max, facts: 0..0, rows: 0..0, slices: Vec::new() };
-    let (mut fact, mut row) = (0, 0);
+    let mut fact = 0;
+    let mut row = 0;
     for site in 0..rows.sites.len() as u32 {
         while rows.facts.get(fact).is_some_and(|facts| facts.site == site) {
             slicer.make_room(1);
@@ -56,7 +57,8 @@ impl Slicer {
     }
 
     fn close(&mut self) {
-        let (facts, rows) = (self.facts.clone(), self.rows.clone());
+        let facts = self.facts.clone();
+        let rows = self.rows.clone();
         if !facts.is_empty() || !rows.is_empty() {
             (self.facts, self.rows) = (facts.end..facts.end, rows.end..rows.end);
             self.slices.push(RowSlice { facts, rows });

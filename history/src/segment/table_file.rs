@@ -113,7 +113,9 @@ impl FileWriter {
             if matches!(descriptor.logical_type_ref(), Some(LogicalType::Timestamp { .. }))
                 && let Values::Integers(times) = &mut values.values
             {
-                times.iter_mut().for_each(|time| *time *= 1000);
+                for time in times.iter_mut() {
+                    *time *= 1000;
+                }
             }
             let (bytes, close) = self.chunks.write(values, descriptor, ChunkIndex::None)?;
             group.append_column(&bytes, close)?;
@@ -190,7 +192,8 @@ pub(crate) fn write_rows(rows: &SegmentRows, period: &str) -> Result<TableFile, 
     let mut file = FileWriter::new(columns.iter().map(|(column, _)| column))?;
     let period = [period.to_owned()];
     for slice in slices(rows, GROUP_ROWS) {
-        let (range, encoder) = (slice.rows.clone(), RowGroupEncoder::new(rows, slice));
+        let range = slice.rows.clone();
+        let encoder = RowGroupEncoder::new(rows, slice);
         file.push(columns.iter().map(|&(_, column)| match column {
             RowsColumn::OfSegment(kind) => encoder.column(kind),
             RowsColumn::Period => Ok(ColumnValues {
@@ -201,7 +204,8 @@ pub(crate) fn write_rows(rows: &SegmentRows, period: &str) -> Result<TableFile, 
                 let MeasureColumn::Uniques(sets) = &rows.measures[at] else {
                     return Err(WriteError::Rows("a measure has another type"));
                 };
-                let (mut bytes, mut ends) = (Vec::new(), Vec::with_capacity(range.len()));
+                let mut bytes = Vec::new();
+                let mut ends = Vec::with_capacity(range.len());
                 for row in range.clone() {
                     hll::encode(sets.get(row).unwrap_or(&Default::default()), &mut bytes);
                     ends.push(bytes.len());
@@ -256,7 +260,9 @@ pub(crate) fn write_receipts(
         ColumnValues { present, values: Values::Integers(numbers.into_iter().flatten().collect()) }
     };
     let facts_of = |of: fn(&SiteFacts) -> Option<u64>| numbers(facts.values().map(of).collect());
-    let (mut reasons, mut ends, mut has_reasons) = (Vec::new(), Vec::new(), Vec::new());
+    let mut reasons = Vec::new();
+    let mut ends = Vec::new();
+    let mut has_reasons = Vec::new();
     for of_site in facts.values() {
         let text = format_reasons(&of_site.rejected);
         has_reasons.push(text.is_some());

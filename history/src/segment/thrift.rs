@@ -42,7 +42,9 @@ pub(super) struct PageHeader {
 /// Removes a header from the front of the input. Returns `None` if there is no valid one.
 pub(super) fn take_header(input: &mut &[u8]) -> Option<PageHeader> {
     let mut reader = ThriftReader(input);
-    let (mut kind, mut unpacked, mut packed) = (None, None, None);
+    let mut kind = None;
+    let mut unpacked = None;
+    let mut packed = None;
     let mut values = None;
     reader.each_field(0, |reader, id, wire| {
         match (id, wire) {
@@ -151,7 +153,8 @@ impl<'a> ThriftReader<'a> {
 
     /// Reads the number of values of a page, and their encoding.
     fn values(&mut self) -> Option<(u32, Encoding)> {
-        let (mut len, mut encoding) = (None, None);
+        let mut len = None;
+        let mut encoding = None;
         self.each_field(1, |reader, id, wire| {
             match (id, wire) {
                 (1, I32) => len = u32::try_from(reader.int()?).ok(),

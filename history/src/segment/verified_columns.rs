@@ -75,7 +75,8 @@ impl<'a> VerifiedColumns<'a> {
                 times.resize(row_count(spans), start);
             }
             None => {
-                let (mut error, mut last) = (None, None);
+                let mut error = None;
+                let mut last = None;
                 let each = |time: Option<u64>| {
                     // Rows are sorted, so most have the time of the previous one.
                     match last.filter(|&(known, _)| Some(known) == time) {

@@ -232,7 +232,8 @@ pub(super) fn checksums(group: &RowGroupMetaData, file: &[u8]) -> Vec<u64> {
 
 fn bloom_checksum(group: &RowGroupMetaData, file: &[u8]) -> u64 {
     let range = group.columns().iter().find_map(|column| {
-        let (start, len) = (column.bloom_filter_offset()?, column.bloom_filter_length()?);
+        let start = column.bloom_filter_offset()?;
+        let len = column.bloom_filter_length()?;
         Some((u64::try_from(start).ok()?, u64::try_from(len).ok()?))
     });
     range.map_or(0, |(start, len)| checksum(file, start, len))

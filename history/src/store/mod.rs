@@ -116,7 +116,8 @@ impl Store {
 
     /// Wraps an existing client.
     pub fn of(inner: Arc<dyn ObjectStore>) -> Self {
-        let (name, pin) = (inner.to_string().into(), Arc::new(IdentityPin::new(IDENTITY_LIFETIME)));
+        let name = inner.to_string().into();
+        let pin = Arc::new(IdentityPin::new(IDENTITY_LIFETIME));
         Self { backend: Backend::Open(inner), name, timeout: TIMEOUT, pin }
     }
 
@@ -205,10 +206,7 @@ impl Store {
 
     /// Replaces the error if this is not the expected store. In another store, an absent object means nothing.
     async fn unless_other_store(&self, error: StoreError) -> StoreError {
-        match error.is_not_found() {
-            true => self.check_identity().await.err().unwrap_or(error),
-            false => error,
-        }
+        if error.is_not_found() { self.check_identity().await.err().unwrap_or(error) } else { error }
     }
 
     /// Reads several ranges of an object at once. Returns the parts in the order of `ranges`, and requests no empty ones.
@@ -219,9 +217,8 @@ impl Store {
         let asked: Vec<Range<u64>> = ranges.iter().filter(|range| !range.is_empty()).cloned().collect();
         let bytes = asked.iter().map(|range| range.end - range.start).sum();
         let store = self.opened(Operation::Get, path)?;
-        let read = async |path: Path| match asked.is_empty() {
-            true => Ok(Vec::new()),
-            false => store.get_ranges(&path, &asked).await,
+        let read = async |path: Path| {
+            if asked.is_empty() { Ok(Vec::new()) } else { store.get_ranges(&path, &asked).await }
         };
         let parts = match self.call(Operation::Get, path, self.limit(bytes), read).await {
             Ok(parts) => parts,
@@ -233,9 +230,10 @@ impl Store {
         let mut parts = parts.into_iter();
         let part = |range: &Range<u64>| {
             let part = if range.is_empty() { Bytes::new() } else { parts.next().unwrap_or_default() };
-            match range.is_empty() || part.len() as u64 == range.end - range.start {
-                true => Ok(part),
-                false => Err(self.short(path, range, part.len() as u64)),
+            if range.is_empty() || part.len() as u64 == range.end - range.start {
+                Ok(part)
+            } else {
+                Err(self.short(path, range, part.len() as u64))
             }
         };
         ranges.iter().map(part).collect()

@@ -66,7 +66,8 @@ fn write_actions(
     state: &TableState,
     group: SerializedRowGroupWriter<'_, Vec<u8>>,
 ) -> Result<(), ParquetError> {
-    let (files, removed) = (2..2 + state.files.len(), state.removed.len());
+    let files = 2..2 + state.files.len();
+    let removed = state.removed.len();
     let mut columns = ColumnsWriter { group, rows: files.end + removed };
 
     let one = 0..1;
@@ -175,7 +176,9 @@ mod tests {
             ..TableState::default()
         };
         let mut read_again = TableState::default();
-        read(write(&state).unwrap()).unwrap().iter().for_each(|action| read_again.apply(action));
+        for action in read(write(&state).unwrap()).unwrap().iter() {
+            read_again.apply(action);
+        }
         assert_eq!((&read_again.id, &read_again.columns), (&state.id, &state.columns));
         assert_eq!((read_again.files, read_again.removed), (state.files, state.removed));
     }

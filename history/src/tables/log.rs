@@ -109,7 +109,8 @@ impl TableLog<'_> {
 
     /// Reads the newest version.
     pub(super) async fn read(&self) -> Result<TableState, RetryError<StoreError>> {
-        let (mut versions, mut checkpoints) = (Vec::new(), Vec::new());
+        let mut versions = Vec::new();
+        let mut checkpoints = Vec::new();
         for object in self.objects().await? {
             match LogObject::parse(&object.path) {
                 Some(LogObject::Version(number)) => versions.push(number),
@@ -132,7 +133,11 @@ impl TableLog<'_> {
                 Err(error) => return Err(error),
             };
             match actions {
-                Ok(actions) => actions.iter().for_each(|action| state.apply(action)),
+                Ok(actions) => {
+                    for action in actions.iter() {
+                        state.apply(action);
+                    }
+                }
                 Err(what) => return Ok(damaged(what)),
             }
         }
@@ -151,15 +156,16 @@ impl TableLog<'_> {
             };
             let lines = bytes.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
             match lines.map(serde_json::from_slice).collect::<Result<Vec<Value>, _>>() {
-                Ok(actions) => actions.iter().for_each(|action| state.apply(action)),
+                Ok(actions) => {
+                    for action in actions.iter() {
+                        state.apply(action);
+                    }
+                }
                 Err(error) => return Ok(damaged(format!("version {number}: {error}"))),
             }
             state.version = Some(number);
         }
-        match state.columns.is_empty() {
-            true => Ok(damaged("it has no columns".to_owned())),
-            false => Ok(state),
-        }
+        if state.columns.is_empty() { Ok(damaged("it has no columns".to_owned())) } else { Ok(state) }
     }
 
     /// Adds the next version. Returns its state; `None` if another writer has taken the number.
@@ -180,13 +186,16 @@ impl TableLog<'_> {
         actions.extend(change.removed.iter().map(|path| removal(path, now_ms)));
         actions.extend(change.added.iter().map(|(path, file)| addition(path, file)));
         let text: String = actions.iter().map(|action| format!("{action}\n")).collect();
-        let (path, bytes) = (self.path(&version_name(number)), Bytes::from(text));
+        let path = self.path(&version_name(number));
+        let bytes = Bytes::from(text);
         let create = || self.store.store.create(&path, bytes.clone());
         if let CreateOutcome::Taken(_) = retry(&self.store.retry(&path), pending(), create).await? {
             return Ok(None);
         }
         let mut after = before.clone();
-        actions.iter().for_each(|action| after.apply(action));
+        for action in actions.iter() {
+            after.apply(action);
+        }
         after.version = Some(number);
         after.is_damaged = false;
         if before.is_damaged || number > 0 && number.is_multiple_of(CHECKPOINT_EVERY) {

@@ -226,7 +226,8 @@ impl Compactor {
         tables: &BTreeSet<TableName>,
         schema: &Arc<Schema>,
     ) -> Result<BTreeMap<TableName, TableReport>, TableError> {
-        let (mut reports, mut written) = (BTreeMap::new(), WrittenUnits::new());
+        let mut reports = BTreeMap::new();
+        let mut written = WrittenUnits::new();
         for &table in tables {
             reports.insert(table, self.update_table(table, schema, &mut written).await?);
         }
@@ -293,7 +294,8 @@ impl Compactor {
             let (folder, day) = unit_of(table, path);
             present.entry(day).or_default().entry(folder).or_default().push(path);
         }
-        let (mut change, mut failed) = (TableChange::default(), None);
+        let mut change = TableChange::default();
+        let mut failed = None;
         for day in self.catalog.current().all_days() {
             let mut obsolete = present.remove(&*day.start().to_string()).unwrap_or_default();
             let mut added = BTreeMap::new();
@@ -373,7 +375,8 @@ impl Compactor {
             for segment in &unit.segments {
                 let store = &self.loader.segment_store;
                 let blocks = store.blocks(segment).await.map_err(CompactError::from)?;
-                let (schema, shards) = (Arc::clone(schema), store.shards);
+                let schema = Arc::clone(schema);
+                let shards = store.shards;
                 let encode = move || write_events(&blocks, &schema, shards);
                 let file = work::run_on_own_thread(encode).await.map_err(CompactError::from)?;
                 files.entry(table).or_default().push(file);
@@ -499,7 +502,9 @@ impl RowsEncoder {
                 self.hot.insert(shards.shard_of(page_hash(&rows.sites[*site as usize], url)));
             }
         }
-        rows.urls.iter_mut().for_each(|url| *url = url_of(url).to_owned());
+        for url in rows.urls.iter_mut() {
+            *url = url_of(url).to_owned();
+        }
         let hot = std::mem::take(&mut self.hot);
         self.waiting.extend(of_shards(&rows, &|_, shard| hot.contains(&shard)));
         let others = of_shards(&rows, &|_, shard| !hot.contains(&shard));

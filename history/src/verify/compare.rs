@@ -24,7 +24,8 @@ pub(super) struct RowComparison<'a> {
 impl RowComparison<'_> {
     /// Compares every row and every value.
     pub(super) fn compare(&self, report: &mut VerifyReport) {
-        let (mut stored, mut recomputed) = (0, 0);
+        let mut stored = 0;
+        let mut recomputed = 0;
         loop {
             let order = match (stored < self.stored.len(), recomputed < self.recomputed.len()) {
                 (false, false) => return,
@@ -67,7 +68,8 @@ impl RowComparison<'_> {
         let columns = self.stored.measures.iter().zip(&self.recomputed.measures);
         for ((mine, theirs), measure) in columns.zip(self.stored.schema.measures()) {
             report.cells += 1;
-            let (mine, theirs) = (Cell::of(mine, stored), Cell::of(theirs, recomputed));
+            let mine = Cell::of(mine, stored);
+            let theirs = Cell::of(theirs, recomputed);
             if mine.bytes != theirs.bytes {
                 let differs = DifferenceKind::Measure(measure.name.clone());
                 report.add(self.difference(self.stored, stored, differs, mine.text, theirs.text));
@@ -161,7 +163,8 @@ pub(super) fn compare_facts(
     };
     let sites: BTreeSet<&String> = stored.keys().chain(recomputed.keys()).collect();
     for site in sites {
-        let (mine, theirs) = (plain(stored.get(site)), plain(recomputed.get(site)));
+        let mine = plain(stored.get(site));
+        let theirs = plain(recomputed.get(site));
         if mine != theirs {
             report.add(Difference::of(at, DifferenceKind::Facts, text(&mine), text(&theirs)).on(site));
         }

@@ -82,7 +82,8 @@ pub(super) async fn compare_days(
         let (loaded, schema, shards) = batches.get(at).await?;
         let of = &days[batches.batch(at).group];
         let stored = loader.load(of, &batches.batch(at).shards).await?;
-        let (cutoffs, count) = (Arc::clone(&cutoffs), loader.segment_store.shards);
+        let cutoffs = Arc::clone(&cutoffs);
+        let count = loader.segment_store.shards;
         let Some(&shard) = shards.first() else { continue };
         let day_rows = DayRows::of_record(day.start(), &replacement.day);
         let at = ComparedPart::Day(day.start());

@@ -81,7 +81,8 @@ impl Verifier {
     /// Creates a verifier for `store` and its catalog. It writes nothing.
     pub fn new(store: Store, catalog: Arc<Catalog>, settings: &CompactorSettings) -> Self {
         let segment_store = SegmentStore::new(store, settings.shards, settings.seed);
-        let (limit, parallel) = (settings.dimension_values, settings.parallel.max(1));
+        let limit = settings.dimension_values;
+        let parallel = settings.parallel.max(1);
         let loader = InputLoader { segment_store, limit, parallel };
         Self { catalog, loader, rows_at_once: settings.rows_at_once }
     }
@@ -274,7 +275,8 @@ impl Verifier {
         report: &mut VerifyReport,
     ) -> Result<(), VerifyError> {
         let (Some(first), Some(last)) = (buckets.first(), buckets.last()) else { return Ok(()) };
-        let (from, to) = (first.0, BucketStart::containing(last.0.end()));
+        let from = first.0;
+        let to = BucketStart::containing(last.0.end());
         let mut stored = Vec::new();
         for group in groups {
             let mut narrowed = InputGroup::new(Arc::clone(&group.schema));

@@ -142,8 +142,10 @@ impl Difference {
         stored: impl fmt::Display,
         recomputed: impl fmt::Display,
     ) -> Self {
-        let (site, url) = (String::new(), String::new());
-        let (stored, recomputed) = (stored.to_string(), recomputed.to_string());
+        let site = String::new();
+        let url = String::new();
+        let stored = stored.to_string();
+        let recomputed = recomputed.to_string();
         Self { at, site, url, dimensions: Vec::new(), differs, stored, recomputed }
     }
 

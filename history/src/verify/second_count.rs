@@ -114,6 +114,8 @@ fn visitors(rows: &SegmentRows, site: u32, measure: &Measure) -> Unique {
     let column = rows.schema.measures().iter().position(|known| known == measure);
     let Some(MeasureColumn::Uniques(values)) = column.map(|at| &rows.measures[at]) else { return all };
     let of = rows.site.partition_point(|&of| of < site)..rows.site.partition_point(|&of| of <= site);
-    of.filter_map(|row| values.get(row)).for_each(|value| all.merge(value));
+    for value in of.filter_map(|row| values.get(row)) {
+        all.merge(value);
+    }
     all
 }

@@ -95,7 +95,8 @@ async fn a_damaged_file_is_deleted_and_fetched_again() {
 
 #[tokio::test]
 async fn a_file_of_another_piece_or_another_length_is_deleted() {
-    let (one, two) = (small(&path(1)), large(&path(2), 90));
+    let one = small(&path(1));
+    let two = large(&path(2), 90);
     let (_, store) = store_of(&[&one, &two]).await;
     let folder = TempDir::new().unwrap();
     rows(&reader_at(folder.path(), &store, &one).await, &one, &all()).await;

@@ -52,7 +52,8 @@ fn naive(made: &TestSegment, want: &ScanRequest, keep: &ShardFilter) -> Vec<Buck
         };
         let at: Vec<usize> = (0..rows.len())
             .filter(|&row| {
-                let (site, url) = (&rows.sites[rows.site[row] as usize], &rows.urls[rows.url[row] as usize]);
+                let site = &rows.sites[rows.site[row] as usize];
+                let url = &rows.urls[rows.url[row] as usize];
                 want.rows
                     && wanted(rows.site[row], rows.bucket[row])
                     && want.urls.as_ref().is_none_or(|urls| urls.contains(url))

@@ -33,7 +33,8 @@ async fn memory_holds_no_more_than_it_may_and_what_was_used_last() {
 
 #[tokio::test]
 async fn rollups_that_are_too_large_are_not_cached_and_evict_nothing() {
-    let (big, little) = (large(&path(1), 5_000), small(&path(2)));
+    let big = large(&path(1), 5_000);
+    let little = small(&path(2));
     let (_, store) = store_of(&[&big, &little]).await;
     let keep = keep_all(big.shards);
     let config = ReaderConfig { memory_bytes: 1 << 20, ..config(big.shards) };

@@ -44,7 +44,9 @@ pub(crate) fn made(
     let mut cluster = Cluster::new(1, shards, LIMIT);
     for batch in batches(events, 1000) {
         let blocks = cluster.split(&batch).blocks;
-        blocks.iter().for_each(|block| cluster.apply(block));
+        for block in blocks.iter() {
+            cluster.apply(block);
+        }
     }
     let start = |bucket: BucketStart| match row_seconds {
         DAY => seconds(bucket.as_unix_seconds() / DAY * DAY),

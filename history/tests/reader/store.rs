@@ -27,7 +27,8 @@ async fn a_burst_of_the_same_question_reads_once() {
     faulty
         .set(Faults { slow: Some(Duration::from_millis(2)..Duration::from_millis(3)), ..Faults::default() });
     let reader = reader_of(&store, &made).await;
-    let (want, keep) = (all(), keep_all(made.shards));
+    let want = all();
+    let keep = keep_all(made.shards);
     let asked = (0..50).map(|_| reader.rollups(&made.segment, &want, &keep));
     let came = futures::future::join_all(asked).await;
     assert!(came.into_iter().all(|came| came.unwrap().len() == 1));
@@ -57,7 +58,9 @@ async fn a_burst_on_other_threads_reads_a_large_segment_once() {
     let (faulty, store) = store_of(&[&made]).await;
     let reader = reader_of(&store, &made).await;
     let asked = (0..8).map(|_| {
-        let (reader, segment, keep) = (reader.clone(), made.segment.clone(), keep_all(made.shards));
+        let reader = reader.clone();
+        let segment = made.segment.clone();
+        let keep = keep_all(made.shards);
         tokio::spawn(async move { reader.rollups(&segment, &all(), &keep).await })
     });
     for came in futures::future::join_all(asked).await {
@@ -188,7 +191,8 @@ async fn a_bad_copy_is_fetched_again() {
         let faulty = FaultyStore::new(Arc::clone(&inner) as Arc<dyn ObjectStore>, 7);
         let store = Store::of(Arc::new(faulty.clone()));
         store.put(&made.segment.path, bad.into()).await.unwrap();
-        let (asked, good) = (AtomicU32::new(0), made.bytes.clone());
+        let asked = AtomicU32::new(0);
+        let good = made.bytes.clone();
         faulty.set_hook(move |_, path| {
             if asked.fetch_add(1, Ordering::Relaxed) == 1 {
                 let path = Path::from(path);

@@ -83,7 +83,9 @@ pub fn rows_of(keys: &BTreeMap<Key, Numbers>, facts: &Facts) -> SegmentRows {
         for (dimension, value) in values.iter().enumerate() {
             rows.dimensions[dimension].push(position(&rows.values[dimension], value));
         }
-        rows.measures.iter_mut().enumerate().for_each(|(at, column)| push(column, at, numbers));
+        for (at, column) in rows.measures.iter_mut().enumerate() {
+            push(column, at, numbers);
+        }
     }
     for ((site, at, of), facts) in facts {
         rows.facts.push(FactsRow {
@@ -113,12 +115,16 @@ fn push(column: &mut MeasureColumn, at: usize, numbers: &Numbers) {
         MeasureColumn::Integers(values) => values.push(numbers.integers[[0, 1, 2, 2, 2][at]]),
         MeasureColumn::Uniques(values) => {
             let mut unique = Unique::default();
-            (0..numbers.visitors).for_each(|number| unique.insert(random(number)));
+            for number in 0..numbers.visitors {
+                unique.insert(random(number));
+            }
             values.push(unique);
         }
         MeasureColumn::Distributions(values) => {
             let mut distribution = Distribution::default();
-            (0..numbers.values).for_each(|number| distribution.record(random(number) >> 40));
+            for number in 0..numbers.values {
+                distribution.record(random(number) >> 40);
+            }
             values.push(distribution);
         }
     }
@@ -136,7 +142,8 @@ pub fn expected(rows: &SegmentRows, selection: &Selection) -> Vec<String> {
     let of_site = |site: &String| selection.sites.as_ref().is_none_or(|sites| sites.contains(site));
     let in_time = |start: BucketStart| selection.from <= start && start < selection.to;
     for row in 0..rows.len() {
-        let (site, url) = (&rows.sites[rows.site[row] as usize], &rows.urls[rows.url[row] as usize]);
+        let site = &rows.sites[rows.site[row] as usize];
+        let url = &rows.urls[rows.url[row] as usize];
         let listed = selection.urls.as_ref().is_none_or(|urls| urls.contains(url));
         let prefixed = selection.url_prefix.as_ref().is_none_or(|prefix| url.starts_with(prefix.as_str()));
         if selection.rows && of_site(site) && in_time(rows.bucket[row]) && listed && prefixed {
@@ -304,7 +311,8 @@ pub fn blocks_of(seq: u64, events: Vec<v1::Event>) -> Vec<v1::Block> {
     let now = EventTime::from_unix_ms(i64::from(START_S) * 1000 + 900_000);
     let producer = vec![seq as u8 % 3; 16].into();
     let batch = v1::EventBatch { producer, seq, sealed_at_ms: now.as_unix_ms(), events };
-    let (keep_params, times) = (KeepParams::default(), TimeRules::default());
+    let keep_params = KeepParams::default();
+    let times = TimeRules::default();
     let rules = SplitRules { schema: None, keep_params: &keep_params, times, shards: shards() };
     split(&batch, &rules, now).unwrap().blocks
 }

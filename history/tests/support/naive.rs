@@ -91,10 +91,7 @@ pub fn naive(events: &[TestEvent], schema: &Schema, limit: u32, of_days: bool) -
             if cut { "(other)".to_owned() } else { value }
         };
         let dimensions = schema.dimensions().iter().map(value).collect();
-        let start = match of_days {
-            true => bucket(DayStart::of(start_of(event)), 0),
-            false => start_of(event),
-        };
+        let start = if of_days { bucket(DayStart::of(start_of(event)), 0) } else { start_of(event) };
         rows.entry((event.site.clone(), event.url.clone(), start, dimensions)).or_default().push(event);
     }
     let mut lines: Vec<String> = rows
@@ -119,12 +116,14 @@ pub fn naive(events: &[TestEvent], schema: &Schema, limit: u32, of_days: bool) -
                             values[0] = events.filter_map(|event| value(event)).sum()
                         }
                         (MeasureColumn::Uniques(values), _) => {
-                            events.filter_map(|event| event.visitor).for_each(|visitor| {
-                                values[0].insert(visitor_hash(format!("v{visitor}").as_bytes()))
-                            })
+                            for visitor in events.filter_map(|event| event.visitor) {
+                                values[0].insert(visitor_hash(format!("v{visitor}").as_bytes()));
+                            }
                         }
                         (MeasureColumn::Distributions(values), _) => {
-                            events.filter_map(|event| value(event)).for_each(|value| values[0].record(value));
+                            for value in events.filter_map(|event| value(event)) {
+                                values[0].record(value);
+                            }
                         }
                     }
                     cell(&column, 0)
@@ -140,7 +139,8 @@ pub fn naive(events: &[TestEvent], schema: &Schema, limit: u32, of_days: bool) -
 /// Fails with the first lines that differ.
 #[track_caller]
 pub fn assert_same(found: &[String], expected: &[String]) {
-    let (a, b): (BTreeSet<_>, BTreeSet<_>) = (found.iter().collect(), expected.iter().collect());
+    let a: BTreeSet<_> = found.iter().collect();
+    let b: BTreeSet<_> = expected.iter().collect();
     let extra: Vec<_> = a.difference(&b).take(3).collect();
     let missing: Vec<_> = b.difference(&a).take(3).collect();
     assert!(extra.is_empty() && missing.is_empty(), "extra {extra:#?}\nmissing {missing:#?}");

@@ -458,7 +458,9 @@ impl Flush {
                 .map(|(_, bucket)| RollupPart { shard: shards[0], bucket, start: bucket.start() })
                 .collect();
             let mut rows = SegmentRows::of(schema, &parts, &CardinalityCutoffs::default());
-            rows.facts.iter_mut().for_each(|facts| facts.facts.duplicate = 2);
+            for facts in rows.facts.iter_mut() {
+                facts.facts.duplicate = 2;
+            }
             (shards, rows)
         };
         let mut groups: Vec<_> = self.rollups.chunks(2).map(group).collect();
@@ -471,8 +473,8 @@ impl Flush {
 
 /// Returns the part of a block that a bucket's archive has.
 fn archived(block: &v1::Block, bucket: BucketStart, rules: &ShardRules) -> v1::Block {
-    let (mut decoded, mut table) =
-        (DecodedBlock::default(), EventTableBuilder::new(Arc::clone(&rules.schema)));
+    let mut decoded = DecodedBlock::default();
+    let mut table = EventTableBuilder::new(Arc::clone(&rules.schema));
     decoded.read(block, rules.shards).unwrap();
     let id = BlockId::of(block, rules.shards).unwrap();
     table.push_part(id, &decoded, BlockPart::of(&decoded, bucket, rules));

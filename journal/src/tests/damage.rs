@@ -16,7 +16,9 @@ fn written(blocks: u64, segment_bytes: u64) -> (TempDir, Vec<RecordLocation>) {
     let (journal, _) = open(config(dir.path(), segment_bytes));
     let outcomes: Vec<_> =
         (0..blocks).map(|seq| append_later(&journal, seq, &[1], 20 + seq as usize % 7)).collect();
-    outcomes.iter().for_each(|outcome| outcome.recv_timeout(PATIENCE).unwrap().unwrap());
+    for outcome in outcomes.iter() {
+        outcome.recv_timeout(PATIENCE).unwrap().unwrap();
+    }
     let places = journal.blocks(shard(2)).iter().map(|entry| entry.at).collect();
     (dir, places)
 }
@@ -179,7 +181,8 @@ impl Corruption {
         let position = |at: u16| usize::from(at) * bytes.len() / 65536;
         match self {
             Self::Truncate { at } => {
-                let (at, len) = (position(*at), bytes.len());
+                let at = position(*at);
+                let len = bytes.len();
                 bytes.truncate(at);
                 at..len
             }

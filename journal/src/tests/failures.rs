@@ -12,7 +12,8 @@ const FILE_HEADER: u64 = crate::record::FILE_HEADER_BYTES as u64;
 const RECORD: u64 = 184;
 
 fn journal(segment_bytes: u64) -> (TempDir, TestDisk, Journal) {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let journal = reopen(&disk, config(dir.path(), segment_bytes)).0;
     (dir, disk, journal)
 }
@@ -123,7 +124,8 @@ fn a_batch_over_several_files_keeps_what_was_synced_before_the_error() {
 
 #[test]
 fn a_failed_sync_after_an_interval_loses_nothing_that_was_acknowledged() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let sync = SyncPolicy::Interval(Duration::from_millis(1));
     let (journal, _) = reopen(&disk, JournalConfig { sync, ..config(dir.path(), 1 << 20) });
     disk.change(|plan| plan.fail_syncs = true);
@@ -137,7 +139,8 @@ fn a_failed_sync_after_an_interval_loses_nothing_that_was_acknowledged() {
 
 #[test]
 fn blocks_are_refused_while_free_space_is_below_the_minimum() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let (journal, _) = reopen(&disk, JournalConfig { min_free_bytes: 1000, ..config(dir.path(), 1 << 20) });
     let free = |bytes| disk.change(|plan: &mut FaultPlan| plan.free_bytes = Some(bytes));
     free(1500);
@@ -155,9 +158,11 @@ fn blocks_are_refused_while_free_space_is_below_the_minimum() {
 
 #[test]
 fn free_space_is_not_measured_for_each_block_and_accepted_blocks_count_in_between() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     disk.change(|plan| plan.free_bytes = Some(1000));
-    let (config, shards) = (config(dir.path(), 1 << 20), ShardCount::DEFAULT);
+    let config = config(dir.path(), 1 << 20);
+    let shards = ShardCount::DEFAULT;
     let (journal, _) = Journal::open_on(config, shards, Arc::new(disk.clone()), PATIENCE).unwrap();
     let taken = (0..10).filter(|&seq| append(&journal, seq, &[1], 100).is_ok()).count();
     assert_eq!((taken, disk.plan().asked_for_space), (5, 1), "five records of 184 bytes");
@@ -165,7 +170,8 @@ fn free_space_is_not_measured_for_each_block_and_accepted_blocks_count_in_betwee
 
 #[test]
 fn the_size_limit_holds_and_trimming_frees_space() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let (journal, _) = reopen(&disk, JournalConfig { limit_bytes: Some(900), ..config(dir.path(), 1 << 20) });
     let taken = (0..10).take_while(|&seq| append(&journal, seq, &[1], 100).is_ok()).count();
     assert_eq!((taken, journal.usage().blocks), (4, 4));
@@ -183,7 +189,8 @@ fn the_size_limit_holds_and_trimming_frees_space() {
 
 #[test]
 fn a_block_fits_into_its_reservation_whatever_is_appended_meanwhile() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let (journal, _) = reopen(&disk, JournalConfig { limit_bytes: Some(900), ..config(dir.path(), 1 << 20) });
     for seq in 0..3 {
         append(&journal, seq, &[1], 100).unwrap();
@@ -203,7 +210,8 @@ fn a_block_fits_into_its_reservation_whatever_is_appended_meanwhile() {
 
 #[test]
 fn a_reservation_that_is_not_used_frees_its_space() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let (journal, _) = reopen(&disk, JournalConfig { limit_bytes: Some(300), ..config(dir.path(), 1 << 20) });
     let space = journal.reserve(id(1, 2, 0), &block(1, 2, 0, 100)).unwrap();
     append(&journal, 1, &[1], 100).unwrap_err();
@@ -213,7 +221,8 @@ fn a_reservation_that_is_not_used_frees_its_space() {
 
 #[test]
 fn a_journal_with_less_space_than_the_last_refused_block_needs_is_full() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let (journal, _) = reopen(&disk, JournalConfig { limit_bytes: Some(900), ..config(dir.path(), 1 << 20) });
     for seq in 0..4 {
         append(&journal, seq, &[1], 100).unwrap();

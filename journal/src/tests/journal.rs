@@ -29,7 +29,8 @@ fn kept_blocks_survive_reopening() {
 
 #[test]
 fn blocks_that_are_queued_together_share_a_sync() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let journal = open_on(&disk, config(dir.path(), 1 << 20));
     disk.change(|plan| plan.hold_syncs = true);
     let first = append_later(&journal, 0, &[1], 100);
@@ -48,7 +49,8 @@ fn blocks_that_are_queued_together_share_a_sync() {
 
 #[test]
 fn a_full_file_is_followed_by_a_new_one_and_large_blocks_get_their_own() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let journal = open_on(&disk, config(dir.path(), 1000));
     for (seq, bytes) in [(0, 300), (1, 300), (2, 300), (3, 5000), (4, 300)] {
         append(&journal, seq, &[1], bytes).unwrap();
@@ -134,7 +136,8 @@ fn threads_can_append_and_trim_concurrently() {
 
 #[test]
 fn a_barrier_waits_for_a_block_in_flight() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let journal = open_on(&disk, config(dir.path(), 1 << 20));
     disk.change(|plan| plan.hold_syncs = true);
     let first = append_later(&journal, 1, &[1], 100);
@@ -155,7 +158,8 @@ fn a_barrier_waits_for_a_block_in_flight() {
 
 #[test]
 fn a_failed_block_fails_its_barrier_and_its_copies_and_can_be_appended_again() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let journal = open_on(&disk, config(dir.path(), 1 << 20));
     disk.change(|plan| (plan.hold_syncs, plan.fail_syncs) = (true, true));
     let first = append_later(&journal, 1, &[1], 100);
@@ -174,7 +178,8 @@ fn a_failed_block_fails_its_barrier_and_its_copies_and_can_be_appended_again() {
 
 #[test]
 fn appending_a_kept_block_again_writes_nothing() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let journal = open_on(&disk, config(dir.path(), 1 << 20));
     append(&journal, 1, &[1], 100).unwrap();
     // Other processes may change the free space in the meantime.
@@ -219,7 +224,8 @@ fn after_trimming_live_blocks_can_be_read_and_others_are_reported_as_trimmed() {
 
 #[test]
 fn an_interval_is_synced_later_and_by_closing() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let hour = JournalConfig {
         sync: SyncPolicy::Interval(Duration::from_secs(3600)),
         ..config(dir.path(), 1 << 20)
@@ -236,7 +242,8 @@ fn an_interval_is_synced_later_and_by_closing() {
 
 #[test]
 fn an_interval_is_synced_at_its_end_without_further_blocks() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let short =
         JournalConfig { sync: SyncPolicy::Interval(Duration::from_millis(1)), ..config(dir.path(), 1 << 20) };
     let journal = open_on(&disk, short);
@@ -246,7 +253,8 @@ fn an_interval_is_synced_at_its_end_without_further_blocks() {
 
 #[test]
 fn an_interval_is_synced_before_the_next_file_begins() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let hour =
         JournalConfig { sync: SyncPolicy::Interval(Duration::from_secs(3600)), ..config(dir.path(), 1) };
     let journal = open_on(&disk, hour);
@@ -258,7 +266,8 @@ fn an_interval_is_synced_before_the_next_file_begins() {
 
 #[test]
 fn closing_keeps_queued_blocks_and_later_appends_fail() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let journal = open_on(&disk, config(dir.path(), 1 << 20));
     let queued: Vec<_> = (0..20).map(|seq| append_later(&journal, seq, &[1], 100)).collect();
     journal.close();
@@ -284,7 +293,8 @@ fn a_callback_can_drop_the_last_handle() {
 
 #[test]
 fn a_callback_that_panics_leaves_no_caller_waiting() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let journal = open_on(&disk, config(dir.path(), 1 << 20));
     disk.change(|plan| plan.hold_syncs = true);
     let panics: AppendCallback = Box::new(|_| panic!("on purpose"));

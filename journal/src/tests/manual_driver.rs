@@ -11,7 +11,8 @@ fn open_driven(config: JournalConfig, disk: &TestDisk) -> (Journal, Recovered, M
 }
 
 fn driven() -> (TempDir, TestDisk, Journal, ManualDriver) {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let (journal, _, driver) = open_driven(config(dir.path(), 1 << 20), &disk);
     (dir, disk, journal, driver)
 }
@@ -27,7 +28,9 @@ fn a_step_writes_queued_blocks_and_acknowledged_ones_survive() {
     let outcomes: Vec<_> = (0..3).map(|seq| append_later(&journal, seq, &[1], 100)).collect();
     assert!(outcomes.iter().all(|outcome| outcome.try_recv().is_err()));
     assert!(driver.step());
-    outcomes.iter().for_each(|outcome| outcome.try_recv().unwrap().unwrap());
+    for outcome in outcomes.iter() {
+        outcome.try_recv().unwrap().unwrap();
+    }
     drop(journal);
     drop(driver);
     assert_eq!(reopened(&dir), [0, 1, 2]);
@@ -89,7 +92,8 @@ fn a_crash_between_writing_and_syncing_acknowledges_nothing() {
 #[test]
 fn a_callback_can_append_and_add_barriers() {
     let (_dir, _, journal, driver) = driven();
-    let (inner, outer) = (Arc::new(Mutex::new(None)), journal.clone());
+    let inner = Arc::new(Mutex::new(None));
+    let outer = journal.clone();
     let slot = Arc::clone(&inner);
     let done = Box::new(move |_| {
         let (done, passed) = done();
@@ -115,7 +119,8 @@ fn a_shard_barrier_waits_for_queued_blocks_although_a_kept_one_was_appended_agai
         journal.barrier_for_shard(shard(number), done);
         passed
     };
-    let (of_shard, of_another) = (barrier(2), barrier(3));
+    let of_shard = barrier(2);
+    let of_another = barrier(3);
     of_another.try_recv().unwrap().unwrap();
     assert!(of_shard.try_recv().is_err(), "block 1 is not written yet");
     driver.step();
@@ -125,7 +130,8 @@ fn a_shard_barrier_waits_for_queued_blocks_although_a_kept_one_was_appended_agai
 
 #[test]
 fn an_interval_is_measured_with_the_disks_clock() {
-    let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+    let dir = tempdir().unwrap();
+    let disk = TestDisk::default();
     let interval = SyncPolicy::Interval(Duration::from_secs(3600));
     let settings = JournalConfig { sync: interval, ..config(dir.path(), 1 << 20) };
     let (journal, _, driver) = open_driven(settings, &disk);
@@ -153,7 +159,8 @@ fn a_file_without_live_blocks_is_deleted_by_the_next_step() {
 #[test]
 fn the_disk_draws_the_salts() {
     let contents = |salt| {
-        let (dir, disk) = (tempdir().unwrap(), TestDisk::default());
+        let dir = tempdir().unwrap();
+        let disk = TestDisk::default();
         disk.change(|plan| plan.salt = Some(salt));
         let (journal, _, driver) = open_driven(config(dir.path(), 1 << 20), &disk);
         append_and_forget(&journal, 0);

@@ -69,7 +69,8 @@ impl Model {
     fn new(segment_bytes: u64) -> Self {
         let dir = tempdir().unwrap();
         let (journal, _) = open(config(dir.path(), segment_bytes));
-        let (made, written) = (Vec::new(), Vec::new());
+        let made = Vec::new();
+        let written = Vec::new();
         Self { dir, journal, made, written, live: BTreeMap::new(), covered: BTreeSet::new() }
     }
 
@@ -91,7 +92,8 @@ impl Model {
     fn append(&mut self, seq: u64) {
         let (shard_number, buckets, bytes) = self.made[seq as usize].clone();
         let (done, outcome) = done();
-        let (id, block) = (id(1, shard_number, seq), block(1, shard_number, seq, bytes));
+        let id = id(1, shard_number, seq);
+        let block = block(1, shard_number, seq, bytes);
         self.journal.append(id, buckets.iter().map(|&number| bucket(number)).collect(), block, done);
         outcome.recv_timeout(PATIENCE).unwrap().unwrap();
         if !self.live.contains_key(&(shard_number, seq)) {

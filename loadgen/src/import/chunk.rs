@@ -144,7 +144,9 @@ impl LogChunk {
         let Some(&(start, _)) = lines.checked_sub(1).and_then(|last| self.ends.get(last)) else { return };
         self.text.drain(..start);
         self.ends.drain(..lines);
-        self.ends.iter_mut().for_each(|(end, _)| *end -= start);
+        for (end, _) in self.ends.iter_mut() {
+            *end -= start;
+        }
     }
 
     pub(super) fn clear(&mut self) {

@@ -185,7 +185,8 @@ impl KnownLogs {
     /// If the file cannot be read.
     pub(super) fn find(&self, path: &Path, first_line: &[u8]) -> anyhow::Result<Option<KnownLog>> {
         let mut candidates = self.beginning_with(first_line)?;
-        let (mut found, mut lines) = (None, Fingerprint::default());
+        let mut found = None;
+        let mut lines = Fingerprint::default();
         let mut reader = LogReader::open(path)?;
         while !candidates.is_empty() {
             let Some(line) = reader.next_line()? else {
@@ -236,7 +237,8 @@ mod tests {
         let path = folder.join(format!("{}-{counted}.log", lines.len()));
         fs::write(&path, lines.join("\n")).unwrap();
         if counted > 0 {
-            let (mut log, mut read) = (logs.new_log(lines[0].as_bytes()), Fingerprint::default());
+            let mut log = logs.new_log(lines[0].as_bytes());
+            let mut read = Fingerprint::default();
             for line in &lines[..counted] {
                 read.add(line.as_bytes());
                 log.note(&read);
@@ -285,7 +287,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let logs = KnownLogs::open(folder.path()).unwrap();
         let lines: Vec<String> = (0..50).map(|number| format!("line {number}")).collect();
-        let (mut log, mut read) = (logs.new_log(b"line 0"), Fingerprint::default());
+        let mut log = logs.new_log(b"line 0");
+        let mut read = Fingerprint::default();
         for line in &lines[..30] {
             read.add(line.as_bytes());
             log.note(&read);

@@ -243,8 +243,10 @@ impl Import<'_> {
             self.log.note(&self.read);
         }
         self.report.hosts.look_ahead_again();
-        let (mut events, mut sender) = (Vec::with_capacity(BATCH_EVENTS), None);
-        let (mut too_old, mut has_checked_zone) = (0, self.log.pending.is_some());
+        let mut events = Vec::with_capacity(BATCH_EVENTS);
+        let mut sender = None;
+        let mut too_old = 0;
+        let mut has_checked_zone = self.log.pending.is_some();
         for (at, line) in chunk.lines().enumerate() {
             let number = earlier + at as u64 + 1;
             let parsed = line.and_then(|line| self.parser.parse(line));

@@ -62,7 +62,8 @@ impl Batch {
 
     /// Splits the batch by the parts of the timeline in which its events were due. A delayed batch may span several.
     pub(super) fn parts(&self, timeline: &Timeline) -> Vec<Range<u64>> {
-        let (mut parts, mut begin) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut begin = 0;
         let part_of = |place| timeline.part_of(self.due.at(place));
         while begin < self.count() {
             let part = part_of(begin);
@@ -75,7 +76,8 @@ impl Batch {
 
     /// Returns a function that builds the events as rows, once per attempt.
     pub(super) fn rows(&self, names: &Arc<TrafficNames>) -> Rows {
-        let (made, names) = (Arc::clone(&self.made), Arc::clone(names));
+        let made = Arc::clone(&self.made);
+        let names = Arc::clone(names);
         Arc::new(move || made.iter().map(|made| made.to_event(&names)).collect())
     }
 }
@@ -111,7 +113,8 @@ mod tests {
 
     /// Returns the largest batch of such events.
     fn largest(form: WireFormat, profile: &Profile) -> v1::EventBatch {
-        let (names, traffic) = (TrafficNames::new(profile, &"r".repeat(40)), Traffic::new(profile, 7, 0));
+        let names = TrafficNames::new(profile, &"r".repeat(40));
+        let traffic = Traffic::new(profile, 7, 0);
         let made = (0..most_events(form, false)).map(|number| traffic.event(number, false, NOW)).collect();
         let batch = Batch { made: Arc::new(made), due: DueTimes::between(Duration::ZERO, Duration::ZERO, 1) };
         v1::EventBatch {
@@ -132,7 +135,8 @@ mod tests {
     fn the_largest_block_is_small_enough_for_a_node_although_there_are_few_shards() {
         for (shards, profile) in [(1, Profile::default()), (2, extreme())] {
             let shards = ShardCount::new(shards).unwrap();
-            let (keep_params, times) = (KeepParams::default(), TimeRules::default());
+            let keep_params = KeepParams::default();
+            let times = TimeRules::default();
             let rules = SplitRules { schema: None, keep_params: &keep_params, times, shards };
             let split = split(&largest(WireFormat::Blocks, &profile), &rules, NOW).unwrap();
             let bytes: Vec<usize> = split.blocks.iter().map(v1::Block::encoded_len).collect();

@@ -96,7 +96,9 @@ impl Verdict {
     fn merge(&mut self, other: Self) {
         self.compared += other.compared;
         self.differing += other.differing;
-        other.differences.into_iter().for_each(|difference| self.keep(difference));
+        for difference in other.differences {
+            self.keep(difference);
+        }
     }
 }
 
@@ -198,7 +200,9 @@ impl SiteCheck<'_> {
         let beyond: Vec<(String, Option<f64>)> = beyond
             .map(|(time, row)| (format!("bucket={time}"), row.values.get(1).and_then(number)))
             .collect();
-        beyond.into_iter().for_each(|(of, value)| self.compare(&of, "views", value, (0.0, 0.0)));
+        for (of, value) in beyond {
+            self.compare(&of, "views", value, (0.0, 0.0));
+        }
         Ok(())
     }
 

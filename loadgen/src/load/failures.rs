@@ -35,7 +35,9 @@ impl ReasonCounts {
 
     /// Adds the counts of another set.
     pub fn merge(&mut self, other: &Self) {
-        other.0.iter().for_each(|(reason, &count)| self.add_all(reason, count));
+        for (reason, &count) in other.0.iter() {
+            self.add_all(reason, count);
+        }
     }
 
     /// Returns the sum of all counts.
@@ -54,7 +56,8 @@ impl ReasonCounts {
 
 /// Removes long numbers and limits the length.
 fn shortened(reason: &str) -> String {
-    let (mut out, mut rest) = (String::new(), reason);
+    let mut out = String::new();
+    let mut rest = reason;
     while let Some(begin) = rest.find(|char: char| char.is_ascii_digit()) {
         let (before, number) = rest.split_at(begin);
         let end = number.find(|char: char| !char.is_ascii_digit()).unwrap_or(number.len());
@@ -122,7 +125,8 @@ mod tests {
 
     #[test]
     fn reasons_beyond_the_limit_count_together() {
-        let (mut reasons, mut merged) = (ReasonCounts::default(), ReasonCounts::default());
+        let mut reasons = ReasonCounts::default();
+        let mut merged = ReasonCounts::default();
         for number in 0..100 {
             reasons.add(&format!("reason {number}"));
             merged.merge(&reasons);

@@ -75,9 +75,10 @@ impl RunOptions {
         if self.producers.is_empty() {
             return wrong("producers", &0, "at least 1");
         }
-        match LINGER.contains(&self.linger) {
-            true => self.profile.check(),
-            false => wrong("linger", &self.linger, "1ms to 1s"),
+        if LINGER.contains(&self.linger) {
+            self.profile.check()
+        } else {
+            wrong("linger", &self.linger, "1ms to 1s")
         }
     }
 }

@@ -63,7 +63,8 @@ impl QueryLoad {
     /// If the coordinator is not reachable, or the system has no thread or timer left.
     pub(super) async fn connect(coordinator: &str, dial: &Dialer) -> Result<Self, RunError> {
         let runtime = DedicatedRuntime::new().map_err(RunError::NoThread)?;
-        let (coordinator, dial) = (coordinator.to_owned(), dial.clone());
+        let coordinator = coordinator.to_owned();
+        let dial = dial.clone();
         let connecting = runtime.run(async move { QueryClient::connect_with(&coordinator, &dial).await });
         let client = connecting.await.map_err(RunError::NoThread)??;
         let timer = runtime
@@ -139,7 +140,8 @@ async fn send_queries(
     while let Some(Some(due)) = stop.run_until_cancelled(ticks.next()).await.transpose()? {
         // The semaphore is never closed.
         let Ok(turn) = Arc::clone(&room).acquire_owned().await else { break };
-        let (client, recorder) = (client.clone(), Arc::clone(&recorder));
+        let client = client.clone();
+        let recorder = Arc::clone(&recorder);
         let (kind, query) = random_query(&names, &mut random);
         queries.spawn(async move {
             let answer = client.query(query).await;

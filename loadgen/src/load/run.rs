@@ -52,7 +52,9 @@ impl RunMonitor {
     /// Returns the measurements so far.
     pub fn timeline(&self) -> Timeline {
         let mut all = Timeline::of(self.duration);
-        self.parts.iter().for_each(|part| all.merge(&part.records().timeline));
+        for part in self.parts.iter() {
+            all.merge(&part.records().timeline);
+        }
         all
     }
 
@@ -88,7 +90,8 @@ pub async fn run(
         _ => None,
     };
     let options = Arc::new(options);
-    let (mut senders, mut parts) = (Vec::new(), Vec::new());
+    let mut senders = Vec::new();
+    let mut parts = Vec::new();
     for producer in (0_u32..).zip(options.producers.iter().copied()) {
         let recorder = Arc::new(Recorder::new(&options, Arc::clone(&names)));
         parts.push(Arc::clone(&recorder));
@@ -101,20 +104,26 @@ pub async fn run(
     let query_records = Arc::new(Recorder::new(&options, Arc::clone(&names)));
     parts.push(Arc::clone(&query_records));
 
-    let (started, over) = (Instant::now(), CancellationToken::new());
+    let started = Instant::now();
+    let over = CancellationToken::new();
     on_start(RunMonitor { parts: parts.clone(), started, duration: options.schedule.duration });
     let mut tasks = JoinSet::new();
-    senders.into_iter().for_each(|sender| _ = tasks.spawn(sender.run(started)));
+    for sender in senders {
+        tasks.spawn(sender.run(started));
+    }
     if let Some(query_load) = query_load {
-        let (options, names, query_records) =
-            (Arc::clone(&options), Arc::clone(&names), Arc::clone(&query_records));
+        let options = Arc::clone(&options);
+        let names = Arc::clone(&names);
+        let query_records = Arc::clone(&query_records);
         tasks.spawn(query_load.run(options, names, query_records, started, stop));
     }
     let mut subscribers = JoinSet::new();
     for number in 0..options.subscribers {
         let coordinator = options.coordinator.clone().unwrap_or_default();
-        let (options, names) = (Arc::clone(&options), Arc::clone(&names));
-        let (query_records, over) = (Arc::clone(&query_records), over.clone());
+        let options = Arc::clone(&options);
+        let names = Arc::clone(&names);
+        let query_records = Arc::clone(&query_records);
+        let over = over.clone();
         subscribers.spawn(run_subscriber(options, coordinator, number, names, query_records, started, over));
     }
     while tasks.join_next().await.is_some() {}
@@ -123,12 +132,16 @@ pub async fn run(
     while subscribers.join_next().await.is_some() {}
 
     let mut timeline = Timeline::of(options.schedule.duration);
-    let (mut sent, mut failures, mut retries) = (SentEvents::default(), Failures::default(), 0);
+    let mut sent = SentEvents::default();
+    let mut failures = Failures::default();
+    let mut retries = 0;
     for part in &parts {
         let mut records = part.records();
         timeline.merge(&records.timeline);
         failures.merge(&records.failures);
-        records.sent.take().into_iter().for_each(|of_part| sent.merge(of_part));
+        for of_part in records.sent.take() {
+            sent.merge(of_part);
+        }
         retries += part.retries.load(Ordering::Relaxed);
     }
     let verdict = match client.filter(|_| options.keeps_sent) {

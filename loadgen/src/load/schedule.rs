@@ -69,12 +69,14 @@ impl Schedule {
     /// Returns the time at which the event with this number, from 0, is due: the first one at which [`due`](Self::due) exceeds the number,
     /// to a microsecond.
     pub fn due_at(&self, number: u64) -> Duration {
-        let (mut early, mut late) = (0, self.duration.as_micros() as u64);
+        let mut early = 0;
+        let mut late = self.duration.as_micros() as u64;
         while early < late {
             let middle = early + (late - early) / 2;
-            match self.due(Duration::from_micros(middle)) > number {
-                true => late = middle,
-                false => early = middle + 1,
+            if self.due(Duration::from_micros(middle)) > number {
+                late = middle;
+            } else {
+                early = middle + 1;
             }
         }
         Duration::from_micros(early)
@@ -82,7 +84,8 @@ impl Schedule {
 
     /// Returns the rate at a given time, in events per second.
     pub fn rate_at(&self, elapsed: Duration) -> f64 {
-        let (at, total) = (elapsed.as_secs_f64(), self.duration.as_secs_f64());
+        let at = elapsed.as_secs_f64();
+        let total = self.duration.as_secs_f64();
         let part = (at / total).clamp(0.0, 1.0);
         match &self.shape {
             Shape::Constant { rate } => *rate,

@@ -38,9 +38,10 @@ impl RateSearch {
 
     /// Records the result of a rate.
     pub fn note(&mut self, rate: f64, holds: bool) {
-        match holds {
-            true => self.held = Some(self.held.map_or(rate, |held| held.max(rate))),
-            false => self.failed = Some(self.failed.map_or(rate, |failed| failed.min(rate))),
+        if holds {
+            self.held = Some(self.held.map_or(rate, |held| held.max(rate)));
+        } else {
+            self.failed = Some(self.failed.map_or(rate, |failed| failed.min(rate)));
         }
     }
 

@@ -86,8 +86,8 @@ impl Sender {
         let mut nodes = options.nodes.clone();
         let first = number as usize % nodes.len().max(1);
         nodes.rotate_left(first);
-        let (is_repeating, in_blocks) =
-            (options.profile.duplicates > 0.0, options.form == WireFormat::Blocks);
+        let is_repeating = options.profile.duplicates > 0.0;
+        let in_blocks = options.form == WireFormat::Blocks;
         let id_of_rows = if in_blocks { ProducerId::from_u128(!id.as_u128()) } else { id };
         let rows = || {
             let recorder = Arc::clone(&recorder);
@@ -277,7 +277,8 @@ impl SendLoop<'_> {
         batch: Batch,
         is_sent_twice: bool,
     ) -> Option<PendingBatch> {
-        let (sealed_at, count) = (self.clock.now(), batch.count());
+        let sealed_at = self.clock.now();
+        let count = batch.count();
         let names = Arc::clone(&self.recorder.names);
         let (seq, outcome): (_, BoxFuture<'static, BatchOutcome>) = match transport {
             Transport::Blocks(producer) => {

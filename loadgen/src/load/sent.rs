@@ -21,9 +21,10 @@ pub struct EventCount {
 
 impl EventCount {
     fn add(&mut self, is_sure: bool) {
-        match is_sure {
-            true => self.sure += 1,
-            false => self.unsure += 1,
+        if is_sure {
+            self.sure += 1;
+        } else {
+            self.unsure += 1;
         }
     }
 }
@@ -82,9 +83,13 @@ impl SentEvents {
         };
         for (number, theirs) in other.sites {
             let mine = self.sites.entry(number).or_default();
-            theirs.urls.into_iter().for_each(|(url, count)| add(mine.urls.entry(url).or_default(), count));
+            for (url, count) in theirs.urls {
+                add(mine.urls.entry(url).or_default(), count);
+            }
             for (mine, theirs) in mine.values.iter_mut().zip(theirs.values) {
-                theirs.into_iter().for_each(|(value, count)| add(mine.entry(value).or_default(), count));
+                for (value, count) in theirs {
+                    add(mine.entry(value).or_default(), count);
+                }
             }
             for (start, theirs) in theirs.buckets {
                 let mine = mine.buckets.entry(start).or_default();

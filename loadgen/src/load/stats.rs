@@ -109,7 +109,9 @@ impl LoadStats {
     /// Returns the latencies of all kinds of queries together.
     pub fn answers(&self) -> Latencies {
         let mut all = Latencies(Histogram::new_from(&self.answered[0].0));
-        self.answered.iter().for_each(|of_kind| all.merge(of_kind));
+        for of_kind in self.answered.iter() {
+            all.merge(of_kind);
+        }
         all
     }
 
@@ -122,7 +124,9 @@ impl LoadStats {
         self.rejected += other.rejected;
         self.duplicates += other.duplicates;
         self.acknowledged.merge(&other.acknowledged);
-        self.answered.iter_mut().zip(&other.answered).for_each(|(mine, theirs)| mine.merge(theirs));
+        for (mine, theirs) in self.answered.iter_mut().zip(&other.answered) {
+            mine.merge(theirs);
+        }
         self.failed_queries += other.failed_queries;
         self.partial_queries += other.partial_queries;
         self.updates += other.updates;
@@ -189,7 +193,9 @@ impl Timeline {
         while self.parts.len() < other.parts.len() {
             self.parts.push(LoadStats::coarse());
         }
-        self.parts.iter_mut().zip(&other.parts).for_each(|(mine, theirs)| mine.merge(theirs));
+        for (mine, theirs) in self.parts.iter_mut().zip(&other.parts) {
+            mine.merge(theirs);
+        }
         self.total.merge(&other.total);
     }
 }
@@ -202,7 +208,8 @@ mod tests {
     fn a_percentile_of_the_run_is_computed_from_all_values() {
         let mut timeline = Timeline::of(Duration::from_secs(10));
         let mut add = |at_ms, ms, count| {
-            let (at, latency) = (Duration::from_millis(at_ms), Duration::from_millis(ms));
+            let at = Duration::from_millis(at_ms);
+            let latency = Duration::from_millis(ms);
             timeline.note(at, |stats| stats.acknowledged.add_all(latency, count));
         };
         add(100, 1, 990);

@@ -102,7 +102,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_tick_fires_once_and_not_before_it_is_due() {
-        let (step, started) = (Duration::from_millis(3), Instant::now());
+        let step = Duration::from_millis(3);
+        let started = Instant::now();
         let mut ticks = Ticks::every(step, step * 4 + step / 2, started, PreciseTimer::new().unwrap());
         for number in 0..5 {
             let due = ticks.next().await.unwrap().unwrap();
@@ -115,7 +116,8 @@ mod tests {
     #[tokio::test]
     async fn missed_ticks_fire_at_once_and_none_is_skipped() {
         let started = Instant::now().checked_sub(Duration::from_secs(60)).unwrap();
-        let (step, minute) = (Duration::from_millis(100), Duration::from_secs(60));
+        let step = Duration::from_millis(100);
+        let minute = Duration::from_secs(60);
         let mut ticks = Ticks::every(step, minute, started, PreciseTimer::new().unwrap());
         let mut outcome = 0;
         while ticks.next().await.unwrap().is_some() {
@@ -127,7 +129,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_cancelled_wait_does_not_consume_the_tick() {
-        let (step, started) = (Duration::from_millis(50), Instant::now());
+        let step = Duration::from_millis(50);
+        let started = Instant::now();
         let mut ticks = Ticks::every(step, step * 2, started, PreciseTimer::new().unwrap());
         assert_eq!(ticks.next().await.unwrap(), Some(Duration::ZERO));
         let stopped = tokio::time::timeout(Duration::from_millis(1), ticks.next()).await;

@@ -163,10 +163,11 @@ impl Traffic {
         let mut random = self.random(number);
         let url = self.url(is_viral, &mut random);
         let is_new = random.random_bool(self.profile.new_visitors);
-        let visitor = match is_new {
+        let visitor = if is_new {
             // New visitors of different producers are different.
-            true => hash(u64::from(self.producer) << 40 | number, self.seed),
-            false => hash(random.random_range(0..self.profile.visitors), !self.seed),
+            hash(u64::from(self.producer) << 40 | number, self.seed)
+        } else {
+            hash(random.random_range(0..self.profile.visitors), !self.seed)
         };
         let referrer = random.random_range(0..self.profile.referrers) as u16;
         let values = [
@@ -200,10 +201,11 @@ impl Traffic {
 
     fn url(&self, is_viral: bool, random: &mut Xoshiro256PlusPlus) -> u32 {
         let viral = self.profile.viral.filter(|_| is_viral);
-        match viral.is_some_and(|viral| random.random_bool(viral.share)) {
+        if viral.is_some_and(|viral| random.random_bool(viral.share)) {
             // A URL of average rank, which had hardly any events before.
-            true => self.profile.urls / 2,
-            false => self.ranks.sample(random) as u32 - 1,
+            self.profile.urls / 2
+        } else {
+            self.ranks.sample(random) as u32 - 1
         }
     }
 }

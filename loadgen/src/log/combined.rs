@@ -206,7 +206,8 @@ fn unquoted_words(rest: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 fn decimal(word: &[u8]) -> Option<f64> {
     let point = word.iter().position(|&byte| byte == b'.')?;
-    let (whole, fraction) = (&word[..point], &word[point + 1..]);
+    let whole = &word[..point];
+    let fraction = &word[point + 1..];
     let digits = |part: &[u8]| !part.is_empty() && part.iter().all(u8::is_ascii_digit);
     if !digits(whole) || !digits(fraction) {
         return None;

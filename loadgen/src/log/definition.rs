@@ -182,7 +182,8 @@ fn pattern(parts: &[Part]) -> String {
     };
     let mut pattern = String::from("(?s-u)^");
     for (at, part) in parts.iter().enumerate() {
-        let (before, after) = (text_at(at.checked_sub(1)), text_at(Some(at + 1)));
+        let before = text_at(at.checked_sub(1));
+        let after = text_at(Some(at + 1));
         match part {
             Part::Text(text) => {
                 for (word, piece) in text.split(' ').enumerate() {

@@ -32,7 +32,8 @@ pub struct LogEvent<'a> {
 impl<'a> LogEvent<'a> {
     pub(super) fn new(time_ms: i64, url: Cow<'a, [u8]>, visitor_hash: u64) -> Self {
         // Capacity for every dimension that a format has.
-        let (dimensions, values) = (Vec::with_capacity(12), Vec::with_capacity(2));
+        let dimensions = Vec::with_capacity(12);
+        let values = Vec::with_capacity(2);
         Self {
             time_ms,
             has_zone: true,

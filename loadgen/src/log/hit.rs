@@ -144,7 +144,8 @@ fn unescaped(target: Cow<'_, [u8]>) -> Cow<'_, [u8]> {
     if memchr(b'\\', &target).is_none() {
         return target;
     }
-    let (mut plain, mut rest) = (Vec::with_capacity(target.len()), &target[..]);
+    let mut plain = Vec::with_capacity(target.len());
+    let mut rest = &target[..];
     while let [first, after @ ..] = rest {
         if is_escape(rest) {
             plain.push(b'%');

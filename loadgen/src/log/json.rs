@@ -49,7 +49,8 @@ pub(super) fn parse(line: &[u8], options: &ParseOptions) -> Result<JsonLine, Lin
 
 /// Escapes the backslash of `\xHH`, as nginx writes bytes without `escape=json`. The text then has them as in other logs.
 fn with_escaped_bytes(line: &[u8]) -> Vec<u8> {
-    let (mut escaped, mut rest) = (Vec::with_capacity(line.len()), line);
+    let mut escaped = Vec::with_capacity(line.len());
+    let mut rest = line;
     while let Some((first, after)) = rest.split_first() {
         let length = match (first, after.first()) {
             (b'\\', Some(b'x')) => {

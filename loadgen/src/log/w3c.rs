@@ -110,7 +110,8 @@ pub(super) fn sent_to_cloudfront(field: Field, text: &[u8]) -> Vec<u8> {
 }
 
 fn replaced(text: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
-    let (mut replaced, mut rest) = (Vec::with_capacity(text.len()), text);
+    let mut replaced = Vec::with_capacity(text.len());
+    let mut rest = text;
     while let Some((first, after)) = rest.split_first() {
         if let Some(after) = rest.strip_prefix(from) {
             replaced.extend(to);
@@ -137,7 +138,8 @@ impl<'a> Value<'a> {
 
 /// Splits a line into its values. One in quotes may contain the delimiter, and quotes that are doubled.
 fn quoted_values(line: &[u8], delimiter: u8) -> Vec<Value<'_>> {
-    let (mut values, mut rest) = (Vec::new(), line);
+    let mut values = Vec::new();
+    let mut rest = line;
     loop {
         let quoted = rest.strip_prefix(b"\"").and_then(|text| {
             let end =

@@ -73,7 +73,9 @@ impl Origin {
 
     /// Adds `referrer`, `referrer_url`, `source`, `channel` and `campaign`.
     pub(super) fn set(self, event: &mut LogEvent<'_>) {
-        self.dimensions.into_iter().for_each(|(name, value)| event.set(name, value));
+        for (name, value) in self.dimensions {
+            event.set(name, value);
+        }
     }
 }
 

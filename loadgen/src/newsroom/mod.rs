@@ -104,9 +104,10 @@ impl Newsroom {
             self.visit(time_ms, &reader, page, READS_ON_AFTER_SHARED);
         } else {
             let reader = self.readers.next(&mut self.random, &rates.by_country, time_ms);
-            let page = match reader.origin.is_to_front(&mut self.random) {
-                true => self.stories.front(),
-                false => self.stories.landing(&mut self.random),
+            let page = if reader.origin.is_to_front(&mut self.random) {
+                self.stories.front()
+            } else {
+                self.stories.landing(&mut self.random)
             };
             self.visit(time_ms, &reader, page, READS_ON);
         }

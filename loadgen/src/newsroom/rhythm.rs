@@ -104,7 +104,8 @@ impl Rhythm {
 /// Returns the visits at this local time, as a multiple of the average.
 fn hour_factor(local_ms: i64) -> f64 {
     let hours = local_ms.rem_euclid(DAY_MS) as f64 / HOUR_MS as f64;
-    let (hour, part) = (hours as usize, hours.fract());
+    let hour = hours as usize;
+    let part = hours.fract();
     HOURS[hour % 24] * (1.0 - part) + HOURS[(hour + 1) % 24] * part
 }
 
@@ -132,7 +133,8 @@ mod tests {
     #[test]
     fn a_story_goes_viral_before_now() {
         let rhythm = Rhythm::new(1, NOON_MS).with_rate(1.0, 0.1);
-        let (before, now) = (people(&rhythm.at(NOON_MS - 2 * HOUR_MS)), people(&rhythm.at(NOON_MS)));
+        let before = people(&rhythm.at(NOON_MS - 2 * HOUR_MS));
+        let now = people(&rhythm.at(NOON_MS));
         assert!(now > 1.8 * before, "{before} before, {now} now");
         let tomorrow = people(&rhythm.at(NOON_MS + DAY_MS));
         assert!(tomorrow < 0.7 * now, "{now} now, {tomorrow} a day later");

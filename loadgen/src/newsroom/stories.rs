@@ -159,7 +159,8 @@ pub(super) struct Page {
 
 impl Page {
     fn plain(url: &str, title: &str, section: Option<&'static str>) -> Self {
-        let (url, title) = (Bytes::copy_from_slice(url.as_bytes()), Bytes::copy_from_slice(title.as_bytes()));
+        let url = Bytes::copy_from_slice(url.as_bytes());
+        let title = Bytes::copy_from_slice(title.as_bytes());
         Self { url, title, section, author: None, is_article: false, engaged_ms: 11_000.0, bytes: 64_000.0 }
     }
 
@@ -240,7 +241,9 @@ impl Stories {
         self.updated_ms = time_ms;
         let today = time_ms.div_euclid(DAY_MS);
         let first = self.next_day.unwrap_or(today - OLD_MS / DAY_MS).max(today - OLD_MS / DAY_MS);
-        (first..=today).for_each(|day| self.publish(day));
+        for day in first..=today {
+            self.publish(day);
+        }
         self.next_day = Some(today + 1);
         self.recent.retain(|story| story.published_ms + OLD_MS > time_ms);
         let interest = |story: &Story| match time_ms - story.published_ms {

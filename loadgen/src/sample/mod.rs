@@ -92,7 +92,9 @@ impl SampleLog {
         let seconds = self.seconds(&page, outcome);
         let time = self.printed_time(time_ms);
         let protocol = if is_bot { "HTTP/1.1" } else { "HTTP/2.0" };
-        let (address, agent, status) = (&visitor.address, visitor.agent, outcome.status());
+        let address = &visitor.address;
+        let agent = visitor.agent;
+        let status = outcome.status();
         // Writing to a string cannot fail.
         let _ = write!(
             out,

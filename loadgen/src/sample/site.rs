@@ -177,7 +177,8 @@ fn articles(random: &mut StdRng) -> Vec<(String, PageKind)> {
 
 /// Returns a distinct tag for each number up to 24 * 24.
 fn tag(nth: usize) -> String {
-    let (first, second) = (nth % FIRST_WORDS.len(), nth / FIRST_WORDS.len());
+    let first = nth % FIRST_WORDS.len();
+    let second = nth / FIRST_WORDS.len();
     match second {
         0 => FIRST_WORDS[first].to_owned(),
         _ => format!("{}-{}", FIRST_WORDS[first], SECOND_WORDS[second]),
@@ -193,6 +194,7 @@ fn page(path: String, kind: PageKind, random: &mut StdRng) -> Page {
         PageKind::Feed => (4_000.0..40_000.0, 5.0..30.0),
         PageKind::Static => (1_500.0..180_000.0, 1.0..8.0),
     };
-    let (bytes, milliseconds): (f64, f64) = (random.random_range(bytes), random.random_range(milliseconds));
+    let bytes: f64 = random.random_range(bytes);
+    let milliseconds: f64 = random.random_range(milliseconds);
     Page { path, kind, usual_bytes: bytes, usual_seconds: milliseconds / 1_000.0 }
 }

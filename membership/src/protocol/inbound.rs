@@ -75,7 +75,8 @@ impl Protocol {
             },
             Message::Outdated { id, incarnation, gossip } => {
                 if *id == self.own().id {
-                    let (incarnation, gossip) = (*incarnation, *gossip);
+                    let incarnation = *incarnation;
+                    let gossip = *gossip;
                     self.handle_namesake(
                         &Namesake { incarnation, gossip, is_sender: false, is_up: true },
                         now,
@@ -106,7 +107,9 @@ impl Protocol {
         }
         let outcome = self.handshake.receive(message, from, self.established, now.instant);
         let HandshakeOutcome { reply, event, is_newly_compatible } = outcome;
-        event.into_iter().for_each(|event| self.roster.add_event(event));
+        for event in event {
+            self.roster.add_event(event);
+        }
         if let Some(reply) = reply {
             self.send(from, reply);
         }
@@ -184,17 +187,19 @@ impl Protocol {
     /// Returns `true` if the sender had a later identity before, and tells it. `foca` would make the sender take one new
     /// incarnation after the other: a clock that went back an hour is 3,600,000 of them.
     fn is_outdated(&mut self, sender: &Identity) -> bool {
-        let latest = match sender.id == self.own().id {
-            true => self.own(),
-            false => match self.foca.iter_membership_state().find(|member| member.id().id == sender.id) {
+        let latest = if sender.id == self.own().id {
+            self.own()
+        } else {
+            match self.foca.iter_membership_state().find(|member| member.id().id == sender.id) {
                 Some(member) => member.id(),
                 None => return false,
-            },
+            }
         };
         if latest.incarnation <= sender.incarnation {
             return false;
         }
-        let (incarnation, gossip) = (latest.incarnation, latest.gossip);
+        let incarnation = latest.incarnation;
+        let gossip = latest.gossip;
         if sender.gossip == self.own().gossip {
             return true;
         }
@@ -213,9 +218,10 @@ impl Protocol {
         }
         let is_settled = self.established.is_some_and(|at| now.instant.duration_since(at) > SETTLED_AFTER);
         let is_up_elsewhere = namesake.gossip != own.gossip && namesake.is_up;
-        match is_up_elsewhere && (namesake.is_sender || is_settled) {
-            true => self.fail(MembershipFailure::Duplicate { id: own.id.clone(), address: namesake.gossip }),
-            false => self.jump_above(namesake.incarnation, now),
+        if is_up_elsewhere && (namesake.is_sender || is_settled) {
+            self.fail(MembershipFailure::Duplicate { id: own.id.clone(), address: namesake.gossip })
+        } else {
+            self.jump_above(namesake.incarnation, now)
         }
     }
 

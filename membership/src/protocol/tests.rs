@@ -24,9 +24,11 @@ fn protocol(name: &str, port: u16, seeds: &[&str], now: Instant) -> Protocol {
 
 /// Delivers messages in both directions until there are none left. Returns the actions of both members.
 fn exchange(a: &mut Protocol, b: &mut Protocol, now: Now) -> (Vec<Action>, Vec<Action>) {
-    let (mut of_a, mut of_b) = (Vec::new(), Vec::new());
+    let mut of_a = Vec::new();
+    let mut of_b = Vec::new();
     loop {
-        let (new_a, new_b) = (a.take_actions(now.instant), b.take_actions(now.instant));
+        let new_a = a.take_actions(now.instant);
+        let new_b = b.take_actions(now.instant);
         if new_a.is_empty() && new_b.is_empty() {
             return (of_a, of_b);
         }
@@ -39,9 +41,14 @@ fn exchange(a: &mut Protocol, b: &mut Protocol, now: Now) -> (Vec<Action>, Vec<A
                 })
                 .collect::<Vec<_>>()
         };
-        let (to_b, to_a) = (sent(&new_a), sent(&new_b));
-        to_b.iter().for_each(|envelope| b.receive(envelope, a.own().gossip, now));
-        to_a.iter().for_each(|envelope| a.receive(envelope, b.own().gossip, now));
+        let to_b = sent(&new_a);
+        let to_a = sent(&new_b);
+        for envelope in to_b.iter() {
+            b.receive(envelope, a.own().gossip, now);
+        }
+        for envelope in to_a.iter() {
+            a.receive(envelope, b.own().gossip, now);
+        }
         of_a.extend(new_a);
         of_b.extend(new_b);
     }

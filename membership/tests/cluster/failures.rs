@@ -132,7 +132,8 @@ async fn the_same_seed_gives_the_same_datagrams() {
         pass(3.0).await;
         cluster.net.recorded()
     };
-    let (first, second) = (run().await, run().await);
+    let first = run().await;
+    let second = run().await;
     assert!(first.len() > 100);
     assert_eq!(first.len(), second.len());
     // Incarnations are times of day. The virtual clocks of both runs start at the same time.

@@ -98,7 +98,9 @@ impl Net {
 
     pub(crate) fn release(&self, address: SocketAddr) {
         let held = self.state(|state| state.held.remove(&address)).unwrap_or_default();
-        held.into_iter().for_each(|(from, to, bytes)| self.deliver(from, to, bytes));
+        for (from, to, bytes) in held {
+            self.deliver(from, to, bytes);
+        }
     }
 
     pub(crate) fn record(&self) {
@@ -144,7 +146,8 @@ impl Net {
             (0..copies).map(|_| Duration::from_micros(state.rng.random_range(least..=most))).collect()
         });
         for delay in delays {
-            let (net, bytes) = (self.clone(), bytes.clone());
+            let net = self.clone();
+            let bytes = bytes.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(delay).await;
                 net.deliver(from, to, bytes);

@@ -23,7 +23,8 @@ async fn start(name: &str, seed: Option<String>) -> (Membership, CancellationTok
     let mut config = node(name).config;
     config.gossip = socket.local_addr().unwrap();
     config.seeds = seed.into_iter().collect();
-    let (own, shutdown) = (format!("localhost:{}", config.gossip.port()), CancellationToken::new());
+    let own = format!("localhost:{}", config.gossip.port());
+    let shutdown = CancellationToken::new();
     let meter = MembershipMetrics::default().of(&config.id);
     let parts = MembershipParts {
         clock: Arc::new(RunningClock(Instant::now())),

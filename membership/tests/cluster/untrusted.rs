@@ -72,7 +72,8 @@ async fn replayed_and_forged_datagrams_change_nothing() {
     pass(3.0).await;
     cluster.start("n2", node("n2"));
     cluster.settle().await;
-    let (recorded, before) = (cluster.net.recorded(), cluster.member("n0").view());
+    let recorded = cluster.net.recorded();
+    let before = cluster.member("n0").view();
     let rejoins = |name: &str| cluster.member(name).metric(&["gossip_rejoins_total"]);
     for (from, to, bytes) in &recorded {
         cluster.net.deliver(*from, *to, bytes.clone());

@@ -160,11 +160,10 @@ impl Window<'_> {
 
     /// Returns the views of a subject in this time.
     pub fn views(&self, subject: &str) -> Bounds {
-        let (open, before) = (self.latest.open.of(subject), self.before.of(subject));
-        let previous = match self.has_previous {
-            true => self.latest.previous.of(subject),
-            false => Bounds { least: 0, most: 0 },
-        };
+        let open = self.latest.open.of(subject);
+        let before = self.before.of(subject);
+        let previous =
+            if self.has_previous { self.latest.previous.of(subject) } else { Bounds { least: 0, most: 0 } };
         Bounds {
             least: (open.least + previous.least).saturating_sub(before.most),
             most: (open.most + previous.most).saturating_sub(before.least),

@@ -229,7 +229,8 @@ impl Detector {
     }
 
     fn find_fewer(&mut self) -> Vec<Incident> {
-        let (mut found, mut as_usual): (HashMap<&str, Incident>, Vec<String>) = (HashMap::new(), Vec::new());
+        let mut found: HashMap<&str, Incident> = HashMap::new();
+        let mut as_usual: Vec<String> = Vec::new();
         for window in FEWER_WINDOWS.iter().filter_map(|&length| self.samples.window(length)) {
             let seconds = window.length.as_secs_f64();
             for (subject, usual, least) in self.usual.regular() {
@@ -385,7 +386,8 @@ mod tests {
 
     #[test]
     fn events_that_were_delayed_for_minutes_are_no_spike() {
-        let (from, until) = (1_000_000_200, 1_000_000_420);
+        let from = 1_000_000_200;
+        let until = 1_000_000_420;
         let mut detector = detector();
         assert_eq!(run(&mut detector, from - 300, 300, |_| [("/", 10), ("/a", 1)]), []);
         // Nothing arrives until `until`, and then everything.

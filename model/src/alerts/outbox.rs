@@ -96,9 +96,10 @@ impl Outbox {
         }
         let is_urgent = self.waiting.values().any(|incident| incident.until.is_none());
         // A message about ends does not delay the next incident.
-        let (last, pause) = match is_urgent {
-            true => (self.last_urgent, PAUSE),
-            false => (self.sent.back().copied(), PAUSE_BEFORE_ENDS),
+        let (last, pause) = if is_urgent {
+            (self.last_urgent, PAUSE)
+        } else {
+            (self.sent.back().copied(), PAUSE_BEFORE_ENDS)
         };
         let has_paused = last.is_none_or(|last| last > now || now.since(last) >= pause);
         if self.waiting.is_empty() || !has_paused || self.sent.len() >= PER_HOUR || self.is_quiet(now) {
@@ -144,7 +145,9 @@ mod tests {
         outbox.push(incident(1, start));
         assert_eq!(outbox.due(start).unwrap().incidents.len(), 1);
         assert_eq!(outbox.due(start.plus(PAUSE)), None);
-        (2..5).for_each(|id| outbox.push(incident(id, start)));
+        for id in 2..5 {
+            outbox.push(incident(id, start));
+        }
         assert_eq!(outbox.due(start.plus(PAUSE / 2)), None);
         let subjects: Vec<_> =
             outbox.due(start.plus(PAUSE)).unwrap().incidents.into_iter().map(|one| one.subject).collect();
@@ -155,7 +158,8 @@ mod tests {
     fn a_storm_causes_ten_messages_an_hour_that_lose_nothing() {
         let mut outbox = Outbox::new(None, Calendar::default());
         let start = at("2026-12-22T12:00:00Z");
-        let (mut messages, mut told) = (0, 0);
+        let mut messages = 0;
+        let mut told = 0;
         for second in 0..3_600 {
             outbox.push(incident(second, start));
             if let Some(report) = outbox.due(start.plus(Duration::from_secs(second))) {

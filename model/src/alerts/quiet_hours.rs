@@ -26,9 +26,10 @@ impl QuietHours {
     /// Returns whether messages wait at this time.
     pub fn contain(&self, time: EventTime, calendar: &Calendar) -> bool {
         let minute = calendar.minute_of_day(time);
-        match self.from_minute < self.to_minute {
-            true => (self.from_minute..self.to_minute).contains(&minute),
-            false => minute >= self.from_minute || minute < self.to_minute,
+        if self.from_minute < self.to_minute {
+            (self.from_minute..self.to_minute).contains(&minute)
+        } else {
+            minute >= self.from_minute || minute < self.to_minute
         }
     }
 }
@@ -60,7 +61,8 @@ fn minute(text: &str) -> Option<u32> {
     if !is_number(hours) || !is_number(minutes) {
         return None;
     }
-    let (hours, minutes): (u32, u32) = (hours.parse().ok()?, minutes.parse().ok()?);
+    let hours: u32 = hours.parse().ok()?;
+    let minutes: u32 = minutes.parse().ok()?;
     (hours < 24 && minutes < 60).then_some((hours * 60 + minutes) % DAY_MINUTES)
 }
 

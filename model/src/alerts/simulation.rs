@@ -61,13 +61,12 @@ fn site_rate(at: i64) -> f64 {
 /// Returns the ordinary views of a page per second.
 fn rate(page: i64, at: i64) -> f64 {
     let noise = (0.25 * normal(2, page, at / HOUR) + 0.1 * normal(3, page, at / BUCKET)).exp();
-    let share = match page >= ARTICLES {
-        false => 1.0 / (f64::from(URLS).ln() + 0.577) / (page + 1) as f64,
-        true => {
-            let age = (at - (page - ARTICLES) * ARTICLE_EVERY) as f64;
-            let peak = 0.005 * (0.5 * normal(4, page, 0)).exp();
-            peak * (age / 1800.0).clamp(0.0, 1.0) * (-age / (6.0 * HOUR as f64)).exp()
-        }
+    let share = if page >= ARTICLES {
+        let age = (at - (page - ARTICLES) * ARTICLE_EVERY) as f64;
+        let peak = 0.005 * (0.5 * normal(4, page, 0)).exp();
+        peak * (age / 1800.0).clamp(0.0, 1.0) * (-age / (6.0 * HOUR as f64)).exp()
+    } else {
+        1.0 / (f64::from(URLS).ln() + 0.577) / (page + 1) as f64
     };
     site_rate(at) * share * noise
 }
@@ -147,9 +146,13 @@ fn simulate(hours: i64, planted: usize, seed: u64) -> Outcome {
         for (at, &page) in pages.iter().enumerate() {
             let mean = rate(page, bucket) * BUCKET as f64;
             if mean > 100.0 {
-                steps.iter_mut().for_each(|step| step[at] = draw(&mut random, mean / STEPS as f64));
+                for step in steps.iter_mut() {
+                    step[at] = draw(&mut random, mean / STEPS as f64);
+                }
             } else {
-                (0..draw(&mut random, mean)).for_each(|_| steps[random.random_range(0..STEPS)][at] += 1);
+                for _ in 0..draw(&mut random, mean) {
+                    steps[random.random_range(0..STEPS)][at] += 1;
+                }
             }
             let Some(&begin) = spiking.get(&page) else { continue };
             for (step, views) in steps.iter_mut().enumerate() {
@@ -160,7 +163,9 @@ fn simulate(hours: i64, planted: usize, seed: u64) -> Outcome {
         }
         let mut open = vec![0_u64; pages.len()];
         for (step, views) in steps.iter().enumerate() {
-            open.iter_mut().zip(views).for_each(|(open, views)| *open += views);
+            for (open, views) in open.iter_mut().zip(views) {
+                *open += views;
+            }
             let now = bucket + (step as i64 + 1) * STEP;
             let answer = listed(open.iter().copied().zip(pages.iter().copied()).collect());
             if step + 1 == STEPS {
@@ -176,7 +181,9 @@ fn simulate(hours: i64, planted: usize, seed: u64) -> Outcome {
                 let days = former_days(&mut random, Some(&pages), now, DAY);
                 detector.add_usual(&unknown, &days);
             }
-            detector.judge().into_iter().for_each(|incident| outbox.push(incident));
+            for incident in detector.judge() {
+                outbox.push(incident);
+            }
             let Some(report) = outbox.due(time(now)) else { continue };
             outcome.messages += 1;
             for incident in report.incidents.iter().filter(|incident| incident.until.is_none()) {

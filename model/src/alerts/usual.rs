@@ -91,7 +91,8 @@ impl Usual {
         let Some(seconds) = past.comparable_seconds() else { return usual };
         usual.has_past = true;
         let subjects: BTreeSet<&str> = past.hours.iter().flat_map(Counts::subjects).collect();
-        let (mut noise, mut usual_rates) = (Vec::new(), Vec::new());
+        let mut noise = Vec::new();
+        let mut usual_rates = Vec::new();
         for subject in subjects {
             let views = past.hours.each_ref().map(|hour| hour.of(subject));
             let rates: Vec<f64> =

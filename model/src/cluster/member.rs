@@ -22,9 +22,10 @@ impl NodeId {
     pub fn new(name: impl Into<String>) -> Result<Self, NodeIdError> {
         let name = name.into();
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b':');
-        match (1..=Self::MAX_BYTES).contains(&name.len()) && name.bytes().all(allowed) {
-            true => Ok(Self(name)),
-            false => Err(NodeIdError(name)),
+        if (1..=Self::MAX_BYTES).contains(&name.len()) && name.bytes().all(allowed) {
+            Ok(Self(name))
+        } else {
+            Err(NodeIdError(name))
         }
     }
 

@@ -145,7 +145,9 @@ impl Ownership {
             self.state = me.state;
             if me.state == MemberState::Joining && me.incarnation != self.incarnation {
                 self.incarnation = me.incarnation;
-                self.shards.iter_mut().for_each(ShardSyncState::lose);
+                for shard in self.shards.iter_mut() {
+                    shard.lose();
+                }
             }
         }
         let is_reachable = |node: &&Member| node.id != self.me && !node.is_suspect;
@@ -183,7 +185,9 @@ impl Ownership {
                 }
                 (true, true) => {
                     sync.has_new_owners |= self.writers[shard.index()] != writers;
-                    unreconciled.iter().for_each(|peer| sync.note_unreconciled(peer, has_joined));
+                    for peer in unreconciled.iter() {
+                        sync.note_unreconciled(peer, has_joined);
+                    }
                     sync.is_ready &= has_joined || (!waits && self.peers.is_subset(&sync.compared));
                 }
                 (false, false) => {}
@@ -376,7 +380,8 @@ impl Ownership {
 
     /// Marks the shards as ready that were compared with all peers.
     fn update_ready(&mut self) {
-        let (peers, waits) = (&self.peers, self.waits_for_suspects());
+        let peers = &self.peers;
+        let waits = self.waits_for_suspects();
         for sync in self.shards.iter_mut().filter(|sync| sync.is_writer) {
             let ShardSyncState { unreconciled, compared, .. } = sync;
             unreconciled.retain(|peer| !compared.contains(peer));
@@ -435,7 +440,9 @@ impl Ownership {
 
     /// Makes all pushes due again when this node starts to leave, so that they include the last blocks.
     pub fn begin_leaving(&mut self) {
-        self.shards.iter_mut().for_each(|sync| sync.pushed.clear());
+        for sync in self.shards.iter_mut() {
+            sync.pushed.clear();
+        }
     }
 
     /// Returns whether the shard can be dropped from memory: this node does not own it, and all its owners have the blocks.

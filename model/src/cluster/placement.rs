@@ -81,7 +81,8 @@ impl Placement {
                 spread(eligible.copied(), &zones, usize::from(replication.get()))
             };
             let mut writers = pick([MemberState::Active, MemberState::Leaving]);
-            let (settled, target) = (writers.len(), pick([MemberState::Joining, MemberState::Active]));
+            let settled = writers.len();
+            let target = pick([MemberState::Joining, MemberState::Active]);
             writers.extend(
                 target.iter().filter(|node| !writers[..settled].contains(node)).copied().collect::<Vec<_>>(),
             );

@@ -254,9 +254,13 @@ mod tests {
     #[test]
     fn a_full_table_evicts_full_buckets_and_gives_new_keys_a_shared_one() {
         let rates = rates(10, 2, 3);
-        (1..=3).for_each(|who| rates.take(&who, 5.0, at(0)).unwrap());
+        for who in 1..=3 {
+            rates.take(&who, 5.0, at(0)).unwrap();
+        }
         // The three keys are known. All further ones share a bucket.
-        (4..=23).for_each(|who| rates.take(&who, 1.0, at(0)).unwrap());
+        for who in 4..=23 {
+            rates.take(&who, 1.0, at(0)).unwrap();
+        }
         assert!(rates.take(&24, 1.0, at(0)).is_err());
         assert_eq!(rates.take(&1, 1.0, at(0)), Ok(()), "known keys keep their buckets");
         assert_eq!(rates.known(), 3);

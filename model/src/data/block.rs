@@ -250,11 +250,11 @@ impl DecodedBlock {
         let of_events = (0..self.len()).map(|at| self.bucket_of(at));
         let mut buckets: Vec<BucketStart> = self.rejected.iter().map(|rejected| rejected.bucket).collect();
         // Most events have the bucket of the previous one.
-        of_events.for_each(|bucket| {
+        for bucket in of_events {
             if buckets.last() != Some(&bucket) {
                 buckets.push(bucket);
             }
-        });
+        }
         buckets.sort_unstable();
         buckets.dedup();
         buckets.len()
@@ -390,8 +390,10 @@ impl DecodedBlock {
         let mut known_site = None;
         for (site, url) in sites.into_iter().zip(urls) {
             let known = |id: u64| u32::try_from(id).ok().filter(|&id| (id as usize) < self.ends.len());
-            let (site, url) = (known(site).ok_or(error.clone())?, known(url).ok_or(error.clone())?);
-            let (site_text, url_text) = (self.text(site), self.text(url));
+            let site = known(site).ok_or(error.clone())?;
+            let url = known(url).ok_or(error.clone())?;
+            let site_text = self.text(site);
+            let url_text = self.text(url);
             let fits = |text: &str, max| (1..=max).contains(&text.len());
             let canonical = || canonical_site(site_text).is_ok_and(|canonical| canonical == site_text);
             if !fits(url_text, MAX_URL_BYTES) || (known_site != Some(site) && !canonical()) {
@@ -401,7 +403,8 @@ impl DecodedBlock {
             let hash = page_hash(site_text, url_text);
             let belongs = shards.shard_of(hash);
             if belongs.get() != shard {
-                let (site, url) = (site_text.to_owned(), url_text.to_owned());
+                let site = site_text.to_owned();
+                let url = url_text.to_owned();
                 return Err(BlockError::WrongShard { site, url, shard: belongs });
             }
             self.pages.push(Page { site, url, hash });

@@ -161,7 +161,8 @@ impl Bucket {
                 rows[id].clone_from(&all[id]);
                 sites[id].clone_from(&self.sites[id]);
             }
-            let (sites, table) = (Arc::new(sites), self.table.select(&rows));
+            let sites = Arc::new(sites);
+            let table = self.table.select(&rows);
             Self { start, sites, table, ..self.clone_without_rows() }
         };
         by_start.into_iter().map(part).collect()

@@ -151,7 +151,8 @@ impl Calendar {
             Granularity::Week => first.saturating_add(Span::new().weeks(1)),
             _ => first.saturating_add(Span::new().days(1)),
         };
-        let (mut date, mut end) = (next(first), bucket.end());
+        let mut date = next(first);
+        let mut end = bucket.end();
         // A skipped date has no length: Samoa had no 30 December 2011.
         for _ in 0..3 {
             let midnight = floor(self.midnight(date));
@@ -296,9 +297,10 @@ impl Calendar {
         let offset = self.offset(at);
         let start = at - (at + offset).rem_euclid(HOUR_SECONDS);
         // Clocks that change by half an hour end an hour early.
-        let start = match self.offset(start) == offset {
-            true => start,
-            false => self.change_before(from_seconds(at)).as_second(),
+        let start = if self.offset(start) == offset {
+            start
+        } else {
+            self.change_before(from_seconds(at)).as_second()
         };
         containing(EventTime::from_unix_ms(start * 1000))
     }
@@ -307,9 +309,10 @@ impl Calendar {
         let at = last_second(bucket);
         let offset = self.offset(at);
         let end = at + HOUR_SECONDS - (at + offset).rem_euclid(HOUR_SECONDS);
-        let end = match self.offset(end - 1) == offset {
-            true => end,
-            false => self.change_before(from_seconds(end - 1)).as_second(),
+        let end = if self.offset(end - 1) == offset {
+            end
+        } else {
+            self.change_before(from_seconds(end - 1)).as_second()
         };
         floor(EventTime::from_unix_ms(end * 1000)).max(bucket.end())
     }

@@ -44,9 +44,10 @@ pub fn site(raw: &str) -> Result<Cow<'_, str>, Reason> {
     if raw.len() > MAX_SITE_BYTES || raw.contains(bad) {
         return Err(Reason::BadSite);
     }
-    Ok(match raw.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        true => Cow::Owned(raw.to_ascii_lowercase()),
-        false => Cow::Borrowed(raw),
+    Ok(if raw.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        Cow::Owned(raw.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(raw)
     })
 }
 
@@ -67,7 +68,8 @@ impl KeepParams {
         for line in lines {
             let error = || KeepParamError(line.to_owned());
             let (site, parameter) = line.split_once(':').ok_or_else(error)?;
-            let (site, parameter) = (site.trim(), parameter.trim());
+            let site = site.trim();
+            let parameter = parameter.trim();
             if site.is_empty() || parameter.is_empty() {
                 return Err(error());
             }
@@ -196,7 +198,8 @@ fn parse(site: &str, raw: &str) -> Result<Url, ParseError> {
 
 /// Returns true if a host belongs to the site. `www.` is ignored, and international names match in both spellings.
 pub fn is_host_of(host: &str, site: &str) -> bool {
-    let (host, site) = (without_www(host), without_www(site));
+    let host = without_www(host);
+    let site = without_www(site);
     let is_plain = |name: &str| name.is_ascii() && !name.contains("xn--");
     let ascii = |name: &str| url::Host::parse(name).map(|host| host.to_string()).ok();
     host.eq_ignore_ascii_case(site)

@@ -110,7 +110,8 @@ impl Coverage {
 
 /// Encodes sequence numbers. Each range is two numbers: the distance from the end of the previous range, and its length minus one.
 fn to_wire(seqs: &SeqSet) -> Vec<u64> {
-    let (mut previous, mut wire) = (0, Vec::new());
+    let mut previous = 0;
+    let mut wire = Vec::new();
     for (start, end) in seqs.ranges() {
         wire.extend([start - previous, end - start]);
         previous = end;
@@ -123,7 +124,8 @@ fn from_wire(ranges: &[u64]) -> Option<SeqSet> {
     if pairs.is_empty() || !rest.is_empty() {
         return None;
     }
-    let (mut seqs, mut previous) = (SeqSet::default(), None::<u64>);
+    let mut seqs = SeqSet::default();
+    let mut previous = None::<u64>;
     for &[distance, length] in pairs {
         let start = match previous {
             None => distance,
@@ -162,9 +164,9 @@ mod tests {
 
     fn coverage(blocks: &BTreeSet<(u128, u64)>) -> Coverage {
         let mut coverage = Coverage::default();
-        blocks
-            .iter()
-            .for_each(|&(producer, seq)| assert!(coverage.insert(ProducerId::from_u128(producer), seq)));
+        for &(producer, seq) in blocks.iter() {
+            assert!(coverage.insert(ProducerId::from_u128(producer), seq));
+        }
         coverage
     }
 

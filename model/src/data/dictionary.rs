@@ -149,7 +149,9 @@ impl Dictionary {
         let mut ids: Vec<u32> = (0..self.len() as u32).collect();
         ids.sort_unstable_by(|&a, &b| self.get(a).cmp(self.get(b)));
         let mut ranks = vec![0; ids.len()];
-        ids.iter().zip(0..).for_each(|(&id, position)| ranks[id as usize] = position);
+        for (&id, position) in ids.iter().zip(0..) {
+            ranks[id as usize] = position;
+        }
         (ids.iter().map(|&id| self.get(id).to_owned()).collect(), ranks)
     }
 

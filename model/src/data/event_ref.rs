@@ -52,8 +52,8 @@ impl<'a> EventRef<'a> {
 
     /// Returns an empty event that reuses the lists of this one.
     fn cleared(&mut self) -> Self {
-        let (mut dimensions, mut values) =
-            (std::mem::take(&mut self.dimensions), std::mem::take(&mut self.values));
+        let mut dimensions = std::mem::take(&mut self.dimensions);
+        let mut values = std::mem::take(&mut self.values);
         dimensions.clear();
         values.clear();
         Self { dimensions, values, ..Self::default() }
@@ -86,7 +86,9 @@ impl<'a> EventRef<'a> {
     fn borrow_fields(&mut self, event: &'a v1::Event) {
         let v1::Event { site, url, time_ms, kind, visitor, visitor_hash, dimensions, values, id, properties } =
             event;
-        let (time_ms, visitor_hash, kind) = (*time_ms, *visitor_hash, trimmed(kind));
+        let time_ms = *time_ms;
+        let visitor_hash = *visitor_hash;
+        let kind = trimmed(kind);
         *self = Self { site, url, time_ms, kind, visitor, visitor_hash, id, properties, ..self.cleared() };
         self.dimensions.extend(dimensions.iter().map(|entry| (trimmed(&entry.key), trimmed(&entry.value))));
         self.values.extend(values.iter().map(|entry| (trimmed(&entry.key), entry.value)));
@@ -124,7 +126,8 @@ const NUMBER: u64 = key(2, WireType::Varint);
 
 /// Reads the site of an encoded event, and skips all other fields. `None` if the bytes are malformed.
 pub fn site_of(encoded: &[u8]) -> Option<&[u8]> {
-    let (mut input, mut site): (&[u8], &[u8]) = (encoded, &[]);
+    let mut input: &[u8] = encoded;
+    let mut site: &[u8] = &[];
     while !input.is_empty() {
         match take_varint(&mut input)? {
             SITE => site = take_bytes(&mut input)?,
@@ -234,7 +237,8 @@ mod tests {
     /// Checks that the result is the same as that of prost.
     fn read_as_prost_reads(encoded: &[u8]) -> Result<(), TestCaseError> {
         let decoded = v1::Event::decode(encoded);
-        let (mut read, mut borrowed) = (EventRef::default(), EventRef::default());
+        let mut read = EventRef::default();
+        let mut borrowed = EventRef::default();
         let outcome = read.read(encoded);
         match &decoded {
             Err(_) => prop_assert_eq!(outcome, Err(Reason::Unreadable)),

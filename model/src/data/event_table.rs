@@ -86,8 +86,10 @@ pub struct EventTableBuilder {
 impl EventTableBuilder {
     /// Creates a converter to tables with the dimensions and values of a schema.
     pub fn new(schema: Arc<Schema>) -> Self {
-        let (block, ids) = (DecodedBlock::default(), Vec::new());
-        let (texts, table) = (Dictionary::default(), EventTable::default());
+        let block = DecodedBlock::default();
+        let ids = Vec::new();
+        let texts = Dictionary::default();
+        let table = EventTable::default();
         let mut builder = Self { schema, texts, block, ids, table, property_bytes: 0 };
         builder.clear();
         builder
@@ -147,7 +149,8 @@ impl EventTableBuilder {
             }
             *id
         };
-        let (before, end) = (table.site.len(), table.site.len() + events.len());
+        let before = table.site.len();
+        let end = table.site.len() + events.len();
         // By page of the block: site, URL and salt.
         let mut pages = vec![(UNKNOWN, 0, 0); block.pages.len()];
         for &at in &events {
@@ -391,7 +394,9 @@ impl BlockEncoder<'_> {
         events: Range<usize>,
         rejected: Vec<v1::Rejected>,
     ) -> Result<v1::Columns, &'static str> {
-        self.used.drain(..).for_each(|text| self.ids[text as usize] = UNKNOWN);
+        for text in self.used.drain(..) {
+            self.ids[text as usize] = UNKNOWN;
+        }
         let table = self.table;
         let mut block = DecodedBlock::default();
         block.add_text("");
@@ -399,7 +404,8 @@ impl BlockEncoder<'_> {
         for at in events.clone() {
             let page = (table.site[at], table.url[at], table.salt[at]);
             let known = pages.get(&page).copied().unwrap_or_else(|| {
-                let (site, url) = (self.id_of(page.0, &mut block), &table.texts[page.1 as usize]);
+                let site = self.id_of(page.0, &mut block);
+                let url = &table.texts[page.1 as usize];
                 let url = match page.2.checked_sub(1) {
                     None => self.id_of(page.1, &mut block),
                     Some(salt) => block.add_text(&salted_page(url, salt as u32)),
@@ -495,7 +501,8 @@ mod tests {
     /// Returns the blocks of a batch whose frequent URLs are salted.
     fn blocks(events: Vec<v1::Event>) -> Vec<v1::Block> {
         let batch = v1::EventBatch { producer: vec![7; 16].into(), seq: 3, sealed_at_ms: NOW_MS, events };
-        let (keep_params, shards) = (KeepParams::default(), ShardCount::new(4).unwrap());
+        let keep_params = KeepParams::default();
+        let shards = ShardCount::new(4).unwrap();
         let rules =
             SplitRules { schema: None, keep_params: &keep_params, times: TimeRules::default(), shards };
         let splitting = HotKeySplitting { at_least_events: 4, times_average: 1 };
@@ -558,7 +565,7 @@ mod tests {
         fn blocks_of_a_table_say_what_they_said_before(events in prop::collection::vec(any_event(), 1..60)) {
             let (blocks, schema) = (blocks(events), Arc::new(Schema::default()));
             let mut builder = EventTableBuilder::new(Arc::clone(&schema));
-            blocks.iter().for_each(|block| builder.push(block, ShardCount::new(4).unwrap()).unwrap());
+            for block in blocks.iter() { builder.push(block, ShardCount::new(4).unwrap()).unwrap(); }
             let table = builder.take();
             prop_assert!(builder.is_empty() && table.texts.is_sorted());
             prop_assert!(table.texts.iter().all(|text| unsalted_url(text).is_none()));

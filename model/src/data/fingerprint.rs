@@ -72,7 +72,8 @@ impl SchemaFingerprint {
         let (chunks, rest) = bytes.as_chunks::<NAME_BYTES>();
         let names = chunks.iter().map(|chunk| {
             let [n0, n1, n2, n3, d0, d1, d2, d3] = *chunk;
-            let (name, definition) = ([n0, n1, n2, n3], [d0, d1, d2, d3]);
+            let name = [n0, n1, n2, n3];
+            let definition = [d0, d1, d2, d3];
             NameHash { name: u32::from_le_bytes(name), definition: u32::from_le_bytes(definition) }
         });
         let names: Vec<NameHash> = names.collect();

@@ -315,7 +315,9 @@ pub fn is_one_value(text: &str) -> bool {
 
 /// Returns the end of the first JSON value: the position after its closing bracket, or that of the next comma or bracket.
 fn end_of_value(text: &str) -> usize {
-    let (mut depth, mut in_text, mut is_escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut in_text = false;
+    let mut is_escaped = false;
     for (at, byte) in text.bytes().enumerate() {
         match byte {
             _ if in_text => {

@@ -90,7 +90,9 @@ impl MeasureColumn {
             (Self::Uniques(a), Self::Uniques(b)) => match (clip(b, range), to) {
                 (b, TargetRows::Each(rows)) => {
                     let pairs = b.iter().zip(rows).filter(|&(_, &row)| row != NO_ROW);
-                    pairs.for_each(|(set, &row)| pending.merge(a, row, set));
+                    for (set, &row) in pairs {
+                        pending.merge(a, row, set);
+                    }
                 }
                 (_, TargetRows::All(NO_ROW)) => {}
                 (b, TargetRows::All(row)) => pending.merge_into_one(a, row, b),
@@ -98,7 +100,11 @@ impl MeasureColumn {
             (Self::Distributions(a), Self::Distributions(b)) => match (clip(b, range), to) {
                 (b, TargetRows::Each(rows)) => merge_each(a, b, rows, Distribution::merge),
                 (_, TargetRows::All(NO_ROW)) => {}
-                (b, TargetRows::All(row)) => b.iter().for_each(|other| a[row as usize].merge(other)),
+                (b, TargetRows::All(row)) => {
+                    for other in b.iter() {
+                        a[row as usize].merge(other);
+                    }
+                }
             },
             (Self::Integers(_) | Self::Uniques(_) | Self::Distributions(_), _) => {
                 unreachable!("columns of one measure have one kind")

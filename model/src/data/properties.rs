@@ -105,7 +105,7 @@ mod tests {
         #[test]
         fn a_column_has_the_properties_of_each_event(all in prop::collection::vec("(|7|\"é\"|\\[1, 2\\])", 0..20)) {
             let mut column = PropertiesColumn::default();
-            all.iter().enumerate().for_each(|(at, properties)| column.set(at, properties));
+            for (at, properties) in all.iter().enumerate() { column.set(at, properties); }
             let (properties, property_lengths) = column.to_wire(all.len());
             prop_assert_eq!(column.is_empty(), property_lengths.is_empty());
             let columns = Columns { properties, property_lengths, ..Columns::default() };

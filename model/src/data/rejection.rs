@@ -15,7 +15,9 @@ pub const MAX_EXPLAINED: usize = 100;
 
 /// Explains why an event was rejected.
 pub fn explain(reason: Reason, event: &EventRef<'_>) -> String {
-    let (site, url, kind) = (shown(event.site), shown(event.url), shown(event.kind));
+    let site = shown(event.site);
+    let url = shown(event.url);
+    let kind = shown(event.kind);
     match reason {
         Reason::MissingSite => "site is missing: give a host name like example.com".to_owned(),
         Reason::BadSite => format!(

@@ -172,7 +172,9 @@ impl RankedTexts {
     /// Returns all texts ascending, and replaces ids by positions in this list.
     fn rank(&self, column: &mut [u32]) -> Vec<String> {
         let (texts, ranks) = self.0.ranked();
-        column.iter_mut().for_each(|id| *id = ranks[*id as usize]);
+        for id in column.iter_mut() {
+            *id = ranks[*id as usize];
+        }
         texts
     }
 }
@@ -227,7 +229,9 @@ impl<'a> RowConverter<'a> {
             starts: starts.into_iter().collect(),
             keys,
         };
-        parts.iter().for_each(|part| converter.read(part, start, cutoffs));
+        for part in parts.iter() {
+            converter.read(part, start, cutoffs);
+        }
         converter
     }
 
@@ -258,7 +262,8 @@ impl<'a> RowConverter<'a> {
                     .then(|| site.max_kept_hash(dimension))
                     .flatten();
                 let cutoff = agreed.into_iter().chain(own).min();
-                let (dictionary, known) = (&bucket.dictionaries[dimension], &mut value_ids[dimension]);
+                let dictionary = &bucket.dictionaries[dimension];
+                let known = &mut value_ids[dimension];
                 let column = &mut self.keys.dimensions[at];
                 column.resize(before, UNSET_ID);
                 column.extend(site.dimension_ids(dimension).iter().map(|&id| {
@@ -284,12 +289,16 @@ impl<'a> RowConverter<'a> {
             self.values.iter().zip(&mut keys.dimensions).map(|(texts, ids)| texts.rank(ids)).collect();
         let len = keys.site.len();
         // The rank of "not set" is 0, like its id.
-        keys.dimensions.iter_mut().filter(|ids| !ids.is_empty()).for_each(|ids| ids.resize(len, 0));
+        for ids in keys.dimensions.iter_mut().filter(|ids| !ids.is_empty()) {
+            ids.resize(len, 0);
+        }
         let mut columns: Vec<&[u32]> = vec![&keys.site, &keys.url, &keys.start];
         columns.extend(keys.dimensions.iter().map(Vec::as_slice));
         let order = order_by(&columns, len);
         let mut is_first = vec![false; len];
-        is_first.iter_mut().take(1).for_each(|is_first| *is_first = true);
+        for is_first in is_first.iter_mut().take(1) {
+            *is_first = true;
+        }
         for column in columns.iter().filter(|column| !column.is_empty()) {
             for (is_first, pair) in is_first.iter_mut().skip(1).zip(order.windows(2)) {
                 *is_first |= column[pair[0] as usize] != column[pair[1] as usize];

@@ -209,7 +209,8 @@ impl Aggregate {
 
 impl fmt::Display for Measure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, kind) = (&self.name, self.event_kind.as_deref());
+        let name = &self.name;
+        let kind = self.event_kind.as_deref();
         let tail = kind.map(|kind| format!(", {kind}")).unwrap_or_default();
         match &self.aggregate {
             Aggregate::Count => write!(f, "{name}=count({})", kind.unwrap_or_default()),

@@ -10,7 +10,8 @@ use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 ///
 /// Salt 0 of a hot URL has the hash of the URL itself: see [`hot_keys`](crate::data::hot_keys).
 pub fn page_hash(site: &str, url: &str) -> u64 {
-    let (site, url) = (site.as_bytes(), url.strip_suffix("#0").unwrap_or(url).as_bytes());
+    let site = site.as_bytes();
+    let url = url.strip_suffix("#0").unwrap_or(url).as_bytes();
     let mut buffer = [0_u8; 256];
     let len = site.len() + 1 + url.len();
     if len <= buffer.len() {

@@ -33,7 +33,8 @@ impl SiteEvents {
         match page_sites.first().filter(|&first| page_sites.iter().all(|site| site == first)) {
             Some(&site) => sites.push((usize::try_from(site).ok()?, block.event_count)),
             None => {
-                let (mut pages, mut by_site) = (Vec::new(), vec![0_u32; starts.len()]);
+                let mut pages = Vec::new();
+                let mut by_site = vec![0_u32; starts.len()];
                 UintColumn::of(columns.page, events)?.read_ids(events, u32::MAX, &mut pages)?;
                 for page in pages {
                     let site = usize::try_from(*page_sites.get(page as usize)?).ok()?;
@@ -94,7 +95,9 @@ mod tests {
 
     fn by_site<'a>(of: impl Iterator<Item = (&'a str, u32)>) -> BTreeMap<String, u32> {
         let mut by_site = BTreeMap::new();
-        of.for_each(|(site, events)| *by_site.entry(site.to_owned()).or_default() += events);
+        for (site, events) in of {
+            *by_site.entry(site.to_owned()).or_default() += events;
+        }
         by_site
     }
 

@@ -92,7 +92,8 @@ impl<'a> Slicer<'a> {
     pub(crate) fn columns(mut self, events: &[usize], rejected: Vec<v1::Rejected>) -> v1::Columns {
         let block = self.block;
         let first_time = events.iter().map(|&at| block.time_ms[at]).min().unwrap_or(0);
-        let (mut sites, mut urls): (Vec<u64>, Vec<u64>) = (Vec::new(), Vec::new());
+        let mut sites: Vec<u64> = Vec::new();
+        let mut urls: Vec<u64> = Vec::new();
         let mut page_ids: Vec<Option<u32>> = vec![None; block.pages.len()];
         let mut pages = Vec::with_capacity(events.len());
         for &at in events {
@@ -123,7 +124,9 @@ impl<'a> Slicer<'a> {
         let mut properties = PropertiesColumn::default();
         if !block.properties.is_empty() {
             let of_events = events.iter().map(|&at| block.properties.get(at));
-            of_events.enumerate().for_each(|(row, text)| properties.set(row, text));
+            for (row, text) in of_events.enumerate() {
+                properties.set(row, text);
+            }
         }
         let (properties, property_lengths) = properties.to_wire(events.len());
         let dimensions = named_columns(dimensions);

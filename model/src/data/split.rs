@@ -212,7 +212,9 @@ impl BatchReader<'_> {
         };
         // Counting sort: `ends` first has the number of events per shard, then their first positions, and finally their ends.
         let mut ends = vec![0_u32; self.rules.shards.get() as usize];
-        self.events.iter().enumerate().filter_map(shard_of).for_each(|shard| ends[shard] += 1);
+        for shard in self.events.iter().enumerate().filter_map(shard_of) {
+            ends[shard] += 1;
+        }
         let mut begin = 0;
         for end in &mut ends {
             begin += std::mem::replace(end, begin);

@@ -154,9 +154,13 @@ impl Table {
     /// Returns the rows of each site. This is faster than [`rows_of`](Self::rows_of) for all of them.
     pub(crate) fn rows_by_site(&self, sites: usize) -> Vec<RowSet> {
         let mut rows: Vec<RowSet> = vec![RowSet::default(); sites];
-        rows.iter_mut().zip(&self.groups).for_each(|(rows, range)| rows.range = range.clone());
+        for (rows, range) in rows.iter_mut().zip(&self.groups) {
+            rows.range = range.clone();
+        }
         let tail = self.site.ids(&self.site.all());
-        (self.grouped_len() as u32..).zip(&*tail).for_each(|(at, &site)| rows[site as usize].rest.push(at));
+        for (at, &site) in (self.grouped_len() as u32..).zip(&*tail) {
+            rows[site as usize].rest.push(at);
+        }
         rows
     }
 
@@ -203,17 +207,19 @@ impl Table {
             return;
         }
         if let Cells::Measures(measures) = &mut self.cells {
-            measures.iter_mut().for_each(|column| {
+            for column in measures.iter_mut() {
                 column.resize(order.len());
                 column.select(&order);
-            });
+            }
         }
         let order = RowSet { range: 0..0, rest: order };
         if let Cells::Events(events) = &mut self.cells {
             *events = events.select(&order);
         }
         self.url = self.url.select(&order);
-        self.dimensions.iter_mut().for_each(|column| *column = column.select(&order));
+        for column in self.dimensions.iter_mut() {
+            *column = column.select(&order);
+        }
     }
 
     /// Returns a table of events with these rows of each site.

@@ -43,7 +43,8 @@ pub fn filter_by_time(block: &v1::Block, rules: &ShardRules) -> Option<FilteredB
         let events = receipts.entry((&of.site, bucket, of.reason)).or_default();
         *events = events.saturating_add(of.events);
     }
-    let (mut kept, mut rejected) = (Vec::with_capacity(decoded.len()), BTreeMap::new());
+    let mut kept = Vec::with_capacity(decoded.len());
+    let mut rejected = BTreeMap::new();
     for event in 0..decoded.len() {
         match rules.times.check(EventTime::from_unix_ms(decoded.time_ms[event]), sealed_at) {
             Ok(()) => kept.push(event),
@@ -148,8 +149,8 @@ mod tests {
         events.push(v1::Event { url: "".into(), ..event(NOW.minus(3_000 * DAY)) });
         let batch =
             v1::EventBatch { producer: vec![1; 16].into(), seq: 1, sealed_at_ms: NOW.as_unix_ms(), events };
-        let (keep_params, times) =
-            (KeepParams::default(), TimeRules { accept_late: Duration::MAX, ..TimeRules::default() });
+        let keep_params = KeepParams::default();
+        let times = TimeRules { accept_late: Duration::MAX, ..TimeRules::default() };
         let rules = SplitRules { schema: None, keep_params: &keep_params, times, shards: rules().shards };
         split(&batch, &rules, NOW).unwrap().blocks.remove(0)
     }

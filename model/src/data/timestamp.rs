@@ -71,7 +71,8 @@ fn parse_far_year(text: &[u8]) -> Option<i64> {
 
 fn parse_epoch(text: &[u8]) -> Option<i64> {
     let mut parts = text.splitn(2, |&byte| byte == b'.');
-    let (whole, fraction) = (parts.next()?, parts.next().unwrap_or_default());
+    let whole = parts.next()?;
+    let fraction = parts.next().unwrap_or_default();
     if whole.is_empty() || !whole.iter().chain(fraction).all(u8::is_ascii_digit) || whole.len() > 19 {
         return None;
     }

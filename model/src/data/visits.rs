@@ -162,7 +162,8 @@ impl VisitTracker {
         };
         let is_view = matches!(&event.kind[..], b"" | b"view");
         let group = self.latest_group(now_ms);
-        let (mut mark, mut texts_before) = (None, None);
+        let mut mark = None;
+        let mut texts_before = None;
         let (visit, before) = match self.visits.entry(visitor) {
             // A page that was left open may send events after hours. Only a view starts a visit.
             Entry::Vacant(_) if !is_view => {
@@ -327,7 +328,8 @@ impl Visit {
 
     /// Returns source and campaign of the first view.
     fn origin(&self) -> [Bytes; 2] {
-        let (source, page) = (self.state.source_bytes as usize, self.state.page_start());
+        let source = self.state.source_bytes as usize;
+        let page = self.state.page_start();
         [self.texts.slice(..source), self.texts.slice(source..page)]
     }
 
@@ -358,7 +360,8 @@ impl VisitState {
             rest = after;
             Some(texts.slice_ref(text))
         };
-        let (site, url) = (next()?, next()?);
+        let site = next()?;
+        let url = next()?;
         let mut dimensions = Vec::with_capacity(DIMENSIONS_OF_A_VIEW);
         while let (Some(key), Some(value)) = (next(), next()) {
             dimensions.push(DimensionsEntry { key, value });
@@ -378,7 +381,9 @@ fn texts_of(origin: [&Bytes; 2], view: &v1::Event) -> Bytes {
     let page = [&view.site, &view.url].into_iter().chain(dimensions);
     let bytes: usize = origin.into_iter().chain(page.clone()).map(|text| text.len() + 2).sum();
     let mut texts = Vec::with_capacity(bytes);
-    origin.iter().for_each(|text| texts.extend_from_slice(text));
+    for text in origin.iter() {
+        texts.extend_from_slice(text);
+    }
     for text in page {
         put_varint(text.len() as u64, &mut texts);
         texts.extend_from_slice(text);
@@ -408,10 +413,7 @@ fn set_origin(event: &mut v1::Event, origin: [&Bytes; 2]) {
 
 /// Returns a key of the event's visitor within its site.
 fn visitor_of(event: &v1::Event) -> Option<u64> {
-    let hash = match event.visitor.is_empty() {
-        true => event.visitor_hash,
-        false => visitor_hash(&event.visitor),
-    };
+    let hash = if event.visitor.is_empty() { event.visitor_hash } else { visitor_hash(&event.visitor) };
     (hash != 0).then(|| mix(xxh3_64(&event.site)) ^ hash)
 }
 

@@ -56,11 +56,31 @@ impl UintColumn {
     // There is one loop per width, so that each compiles to plain loads.
     fn for_each(&self, len: usize, mut each: impl FnMut(u64)) {
         match self.width {
-            0 => (0..len).for_each(|_| each(0)),
-            1 => self.data.iter().for_each(|&byte| each(u64::from(byte))),
-            2 => chunks::<2>(&self.data).for_each(|bytes| each(u64::from(u16::from_le_bytes(bytes)))),
-            4 => chunks::<4>(&self.data).for_each(|bytes| each(u64::from(u32::from_le_bytes(bytes)))),
-            _ => chunks::<8>(&self.data).for_each(|bytes| each(u64::from_le_bytes(bytes))),
+            0 => {
+                for _ in 0..len {
+                    each(0);
+                }
+            }
+            1 => {
+                for &byte in self.data.iter() {
+                    each(u64::from(byte));
+                }
+            }
+            2 => {
+                for bytes in chunks::<2>(&self.data) {
+                    each(u64::from(u16::from_le_bytes(bytes)));
+                }
+            }
+            4 => {
+                for bytes in chunks::<4>(&self.data) {
+                    each(u64::from(u32::from_le_bytes(bytes)));
+                }
+            }
+            _ => {
+                for bytes in chunks::<8>(&self.data) {
+                    each(u64::from_le_bytes(bytes));
+                }
+            }
         }
     }
 }

@@ -30,7 +30,8 @@ pub fn answer(mut partial: Partial, query: &Query, now: EventTime) -> v1::Answer
     let keys = partial.order_keys(query);
     let mut rows: Vec<u32> = (0..partial.len() as u32).collect();
     rows.sort_by(|&a, &b| {
-        let (time_a, time_b) = (partial.time[a as usize], partial.time[b as usize]);
+        let time_a = partial.time[a as usize];
+        let time_b = partial.time[b as usize];
         let by_key = || keys[b as usize].cmp(&keys[a as usize]);
         time_a.cmp(&time_b).then_with(by_key).then_with(|| partial.compare_groups(a, b))
     });
@@ -48,7 +49,9 @@ fn may_lack_rows(partial: &Partial, query: &Query) -> bool {
         return false;
     }
     let mut rows: HashMap<u32, usize> = HashMap::new();
-    partial.time.iter().for_each(|&step| *rows.entry(step).or_default() += 1);
+    for &step in partial.time.iter() {
+        *rows.entry(step).or_default() += 1;
+    }
     rows.values().any(|&rows| rows >= query.limit)
 }
 

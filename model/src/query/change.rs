@@ -68,7 +68,8 @@ pub fn apply(answer: &mut v1::Answer, change: v1::Change) -> Result<(), ChangeEr
     let mut placed: Vec<v1::PlacedRow> = added.into_iter().chain(changed).collect();
     placed.sort_by_key(|placed| placed.at);
     let len = staying.len() + placed.len();
-    let (mut staying, mut rows) = (staying.into_iter(), Vec::with_capacity(len));
+    let mut staying = staying.into_iter();
+    let mut rows = Vec::with_capacity(len);
     for placed in placed {
         while rows.len() < placed.at as usize {
             rows.push(staying.next().ok_or(ChangeError)?);
@@ -100,7 +101,9 @@ pub fn token(query: QueryFingerprint, answer: &v1::Answer) -> String {
     let of = (answer.rows.len() as u32).clamp(1, MAX_CLASSES).next_power_of_two();
     let mut bytes = vec![TOKEN_VERSION, of as u8];
     bytes.extend(query.0.to_le_bytes());
-    digests(&answer.rows, of).iter().for_each(|digest| bytes.extend(digest.to_le_bytes()));
+    for digest in digests(&answer.rows, of).iter() {
+        bytes.extend(digest.to_le_bytes());
+    }
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
@@ -175,7 +178,9 @@ impl Eq for Key<'_> {}
 
 impl Hash for Key<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.texts().for_each(|text| text.hash(state));
+        for text in self.texts() {
+            text.hash(state);
+        }
     }
 }
 
@@ -259,7 +264,8 @@ mod tests {
     #[test]
     fn unchanged_rows_are_not_sent_again() {
         let rows: Vec<(u8, u64)> = (0..200).map(|key| (key, 3)).collect();
-        let (before, mut rows_now) = (answer(&rows), rows);
+        let before = answer(&rows);
+        let mut rows_now = rows;
         rows_now[7].1 = 4;
         let now = answer(&rows_now);
         let change = diff(&before, &now);

@@ -103,7 +103,11 @@ impl DerivedQuery {
         };
         for name in &query.measures {
             match find(name) {
-                Some(derived) => derived.inputs().for_each(&mut add),
+                Some(derived) => {
+                    for input in derived.inputs() {
+                        add(input);
+                    }
+                }
                 None => add(name),
             }
         }
@@ -168,7 +172,9 @@ impl DerivedQuery {
             let number = row.values.get(at).and_then(|value| value.kind.clone());
             (texts(row, 0..groups), Reverse(order_key(number)), texts(row, groups..keys))
         });
-        let (mut step, mut rows, found) = (None, 0, answer.rows.len());
+        let mut step = None;
+        let mut rows = 0;
+        let found = answer.rows.len();
         answer.rows.retain(|row| {
             let time = texts(row, 0..groups);
             if step.as_ref() != Some(&time) {

@@ -77,7 +77,8 @@ impl FromStr for EventCursor {
     fn from_str(text: &str) -> Result<Self, &'static str> {
         let malformed = "is not a cursor: give `next` of the previous answer";
         let (time_ms, id) = text.split_once('-').ok_or(malformed)?;
-        let (time_ms, id) = (time_ms.parse().map_err(|_| malformed)?, id.parse().map_err(|_| malformed)?);
+        let time_ms = time_ms.parse().map_err(|_| malformed)?;
+        let id = id.parse().map_err(|_| malformed)?;
         Ok(Self { time_ms, id })
     }
 }
@@ -98,7 +99,9 @@ impl EventSearch {
         };
         let from = if wire.from.is_empty() { "-1h" } else { &wire.from };
         let to = if wire.to.is_empty() { Ok(EventTime::MAX) } else { time("to", &wire.to) };
-        let (site, from, to) = (parse_site(&wire.site)?, time("from", from)?, to?);
+        let site = parse_site(&wire.site)?;
+        let from = time("from", from)?;
+        let to = to?;
         if from >= to {
             return Err(QueryError::new("to", format!("{to} is not after from, {from}")));
         }
@@ -121,7 +124,9 @@ impl EventSearch {
     pub fn add_canonical_urls(&mut self, keep: &KeepParams) {
         let SiteSelection::One(site) = &self.site else { return };
         let filters = self.filters.iter_mut().filter(|(field, _)| *field == EventField::Query(Field::Url));
-        filters.for_each(|(_, predicate)| predicate.add_canonical_urls(site, keep));
+        for (_, predicate) in filters {
+            predicate.add_canonical_urls(site, keep);
+        }
     }
 
     /// Returns whether the time of an event is in the range, and not after the cursor.

@@ -132,14 +132,18 @@ impl PartialFacts {
         self.newest_event_ms = self.newest_event_ms.max(other.newest_event_ms);
         self.rollups_from_memory += other.rollups_from_memory;
         self.rollups_from_history += other.rollups_from_history;
-        other.gaps.iter().for_each(|gap| self.note_gap(gap.clone()));
+        for gap in other.gaps.iter() {
+            self.note_gap(gap.clone());
+        }
         self.ask_another_owner |= other.ask_another_owner;
         self.late += other.late;
         self.rejected += other.rejected;
         self.capped.extend(other.capped.iter().cloned());
         self.note_missed_names(&other.missed_names);
         self.rows_scanned = self.rows_scanned.saturating_add(other.rows_scanned);
-        other.other_days.iter().for_each(|(timezone, &end_s)| self.note_other_day(timezone, end_s));
+        for (timezone, &end_s) in other.other_days.iter() {
+            self.note_other_day(timezone, end_s);
+        }
     }
 }
 
@@ -164,7 +168,9 @@ impl Partial {
 
     /// Keeps the rows of `self`, with other, empty measures. No rows can be added later.
     pub(crate) fn with_fixed_rows(mut self, mut measures: Vec<MeasureColumn>) -> Self {
-        measures.iter_mut().for_each(|measure| measure.resize(self.time.len()));
+        for measure in measures.iter_mut() {
+            measure.resize(self.time.len());
+        }
         self.measures = measures;
         self.has_fixed_rows = true;
         self
@@ -259,16 +265,18 @@ impl Partial {
     /// Id of a group's value, or `None` if no row can have it.
     pub(crate) fn intern(&mut self, group: usize, value: &str, hash: u64) -> Option<u32> {
         let values = &mut self.groups[group].values;
-        match self.has_fixed_rows {
-            true => values.find_hashed(value, hash),
-            false => Some(values.intern_hashed(value, hash)),
+        if self.has_fixed_rows {
+            values.find_hashed(value, hash)
+        } else {
+            Some(values.intern_hashed(value, hash))
         }
     }
 
     /// Returns the row of this key, which is added if it is new, or [`NO_ROW`] if it cannot be added.
     pub(crate) fn row(&mut self, time: u32, ids: &[u32]) -> u32 {
         let hash = hash_key(time, ids.iter().copied());
-        let (times, groups) = (&self.time, &self.groups);
+        let times = &self.time;
+        let groups = &self.groups;
         let same = |&row: &u32| {
             let row = row as usize;
             times[row] == time && groups.iter().zip(ids).all(|(group, &id)| group.ids[row] == id)
@@ -284,7 +292,9 @@ impl Partial {
                 let row = times.len() as u32;
                 vacant.insert(row);
                 self.time.push(time);
-                self.groups.iter_mut().zip(ids).for_each(|(group, &id)| group.ids.push(id));
+                for (group, &id) in self.groups.iter_mut().zip(ids) {
+                    group.ids.push(id);
+                }
                 row
             }
         }
@@ -293,7 +303,9 @@ impl Partial {
     /// Extends all measures to the number of rows.
     pub(crate) fn fit_measures(&mut self) {
         let len = self.time.len();
-        self.measures.iter_mut().for_each(|measure| measure.resize(len));
+        for measure in self.measures.iter_mut() {
+            measure.resize(len);
+        }
     }
 
     /// Adds another part of the answer to the same query.
@@ -306,8 +318,12 @@ impl Partial {
     pub fn merge_all<'a>(&mut self, others: impl IntoIterator<Item = &'a Self>) {
         let mut waiting = Vec::new();
         waiting.resize_with(self.measures.len(), PendingHashes::default);
-        others.into_iter().for_each(|other| self.merge_waiting(other, &mut waiting));
-        self.measures.iter_mut().zip(&mut waiting).for_each(|(column, waiting)| column.finish(waiting));
+        for other in others {
+            self.merge_waiting(other, &mut waiting);
+        }
+        for (column, waiting) in self.measures.iter_mut().zip(&mut waiting) {
+            column.finish(waiting);
+        }
     }
 
     /// Merges like [`merge`](Self::merge), but defers hashes of large sets to `waiting`, which has an entry for each measure.
@@ -414,7 +430,8 @@ impl Partial {
     pub(crate) fn compare_groups(&self, a: u32, b: u32) -> std::cmp::Ordering {
         let value = |group: &GroupColumn, row: u32| group.ids[row as usize];
         let mut orders = self.groups.iter().map(|group| {
-            let (a, b) = (value(group, a), value(group, b));
+            let a = value(group, a);
+            let b = value(group, b);
             if a == b { std::cmp::Ordering::Equal } else { group.values.get(a).cmp(group.values.get(b)) }
         });
         orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
@@ -429,13 +446,16 @@ impl Partial {
             group.ids =
                 kept.map(|id| group.values.intern_hashed(values.get(id), values.hash_of(id))).collect();
         }
-        self.measures.iter_mut().for_each(|measure| measure.select(rows));
+        for measure in self.measures.iter_mut() {
+            measure.select(rows);
+        }
         self.index_rows();
     }
 
     fn index_rows(&mut self) {
         self.index.clear();
-        let (times, groups) = (&self.time, &self.groups);
+        let times = &self.time;
+        let groups = &self.groups;
         for row in 0..times.len() {
             let hash = hash_of_row(times, groups, row);
             self.index.insert_unique(hash, row as u32, |&row| hash_of_row(times, groups, row as usize));
@@ -484,14 +504,18 @@ impl Partial {
         UintColumn::of(wire.time, len)?.read_ids(len, u32::MAX, &mut times)?;
         let mut ids = vec![Vec::new(); wire.groups.len()];
         for ((group, wire), ids) in partial.groups.iter_mut().zip(&wire.groups).zip(&mut ids) {
-            wire.values.iter().for_each(|value| _ = group.values.intern(value));
+            for value in wire.values.iter() {
+                group.values.intern(value);
+            }
             let distinct = group.values.len() == wire.values.len();
             let bound = u32::try_from(wire.values.len()).ok().filter(|_| distinct)?;
             UintColumn::of(wire.ids.clone(), len)?.read_ids(len, bound, ids)?;
         }
         let mut key = vec![0; ids.len()];
         for (row, &time) in times.iter().enumerate() {
-            key.iter_mut().zip(&ids).for_each(|(id, ids)| *id = ids[row]);
+            for (id, ids) in key.iter_mut().zip(&ids) {
+                *id = ids[row];
+            }
             if partial.row(time, &key) as usize != row {
                 return None;
             }

@@ -168,7 +168,8 @@ pub fn needs_bucket(query: &Query, start: BucketStart) -> bool {
 /// Returns a sketch of the distinct values of each of these dimensions, over the buckets of one shard.
 pub fn take_census(buckets: &[Arc<Bucket>], of: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
     let census = |bucket: &Arc<Bucket>, of: &DimensionOfBucket| {
-        let (site, dimension) = (bucket.rows_of(&of.site)?, bucket.schema.dimension_index(&of.dimension)?);
+        let site = bucket.rows_of(&of.site)?;
+        let dimension = bucket.schema.dimension_index(&of.dimension)?;
         let dictionary = &bucket.dictionaries[dimension];
         Some(site.value_set(dimension).sketch(|id| dictionary.hash_of(id)))
     };
@@ -176,7 +177,9 @@ pub fn take_census(buckets: &[Arc<Bucket>], of: &[DimensionOfBucket]) -> Vec<Bot
         .map(|of| {
             let mut all = BottomKSketch::default();
             let parts = buckets.iter().filter(|bucket| bucket.start() == of.bucket);
-            parts.filter_map(|bucket| census(bucket, of)).for_each(|part| all.merge(&part, u32::MAX));
+            for part in parts.filter_map(|bucket| census(bucket, of)) {
+                all.merge(&part, u32::MAX);
+            }
             all
         })
         .collect()
@@ -218,7 +221,9 @@ fn scan_part(
 
 /// Adds the deferred hashes at the end of a scan.
 fn finish(partial: &mut Partial, mut waiting: Vec<PendingHashes>) {
-    partial.measures.iter_mut().zip(&mut waiting).for_each(|(column, waiting)| column.finish(waiting));
+    for (column, waiting) in partial.measures.iter_mut().zip(&mut waiting) {
+        column.finish(waiting);
+    }
 }
 
 /// Merges a measure of a site's rows into a column of the answer.

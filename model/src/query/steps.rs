@@ -118,7 +118,8 @@ impl Query {
 
     /// Range to compare with, or `None` if nothing is compared.
     pub fn versus_range(&self) -> Option<(EventTime, EventTime)> {
-        let (offset, end) = (self.versus?, self.to.min(self.running()));
+        let offset = self.versus?;
+        let end = self.to.min(self.running());
         if self.from >= end {
             return None;
         }

@@ -13,7 +13,9 @@ impl Query {
     pub fn add_canonical_urls(&mut self, keep: &KeepParams) {
         let SiteSelection::One(site) = &self.site else { return };
         let filters = self.filters.iter_mut().filter(|filter| filter.field == Field::Url);
-        filters.for_each(|filter| filter.predicate.add_canonical_urls(site, keep));
+        for filter in filters {
+            filter.predicate.add_canonical_urls(site, keep);
+        }
     }
 }
 

@@ -158,7 +158,8 @@ fn parse_range(
         let holdable = (EventTime::EPOCH..=EventTime::MAX).contains(&time);
         holdable.then_some(time).ok_or_else(|| QueryError::new(field, "is not between 1970 and 2106"))
     };
-    let (from, to) = (time("from", &wire.from, "-1h")?, time("to", &wire.to, "now")?);
+    let from = time("from", &wire.from, "-1h")?;
+    let to = time("to", &wire.to, "now")?;
     if from >= to {
         return Err(QueryError::new("to", format!("{to} is not after from, {from}")));
     }
@@ -172,7 +173,8 @@ fn parse_measures(
     check_parts("measures", names.len())?;
     let default = [schema.measures()[0].name.clone()];
     let names = if names.is_empty() { &default[..] } else { names };
-    let (mut measures, mut columns) = (Vec::<QueryMeasure>::new(), Vec::<QueryColumn>::new());
+    let mut measures = Vec::<QueryMeasure>::new();
+    let mut columns = Vec::<QueryColumn>::new();
     for (at, asked) in names.iter().enumerate() {
         let field = || format!("measures[{at}]");
         let (name, suffix) =
@@ -465,10 +467,8 @@ mod tests {
 
     #[test]
     fn every_condition_selects_its_values_and_survives_a_round_trip() {
-        let (some, filter) = (
-            |text: &str| Some(text.to_owned()),
-            v1::Filter { dimension: "url".into(), ..Default::default() },
-        );
+        let some = |text: &str| Some(text.to_owned());
+        let filter = v1::Filter { dimension: "url".into(), ..Default::default() };
         let values = ["/news/a.html", "/news/b", "/sport/a.html", ""];
         for (filter, selected) in [
             (v1::Filter { prefix: some("/news"), ..filter.clone() }, [true, true, false, false]),

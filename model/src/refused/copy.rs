@@ -208,7 +208,8 @@ mod tests {
     use super::*;
 
     fn batch(refused_by: RefusedBy<'_>) -> RefusedBatch<'_> {
-        let (sealed_at, refused_at) = (EventTime::from_unix_ms(5_000), EventTime::from_unix_ms(6_000));
+        let sealed_at = EventTime::from_unix_ms(5_000);
+        let refused_at = EventTime::from_unix_ms(6_000);
         RefusedBatch { producer: &[7; 16], seq: 3, sealed_at, refused_at, refused_by }
     }
 

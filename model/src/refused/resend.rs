@@ -48,7 +48,8 @@ pub struct ResentBatch {
 /// Makes batches of events. The same events always make the same batches.
 pub fn batches(mut events: Vec<ResentEvent>) -> Vec<ResentBatch> {
     events.sort_by(|a, b| (a.sealed_at, &a.id).cmp(&(b.sealed_at, &b.id)));
-    let (mut batches, mut bytes): (Vec<ResentBatch>, usize) = (Vec::new(), 0);
+    let mut batches: Vec<ResentBatch> = Vec::new();
+    let mut bytes: usize = 0;
     for ResentEvent { id, sealed_at, mut event } in events {
         if event.id.is_empty() {
             let digits: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -70,13 +71,17 @@ pub fn batches(mut events: Vec<ResentEvent>) -> Vec<ResentBatch> {
             }
         }
     }
-    batches.iter_mut().for_each(|batch| batch.identity = identity_of(&batch.ids));
+    for batch in batches.iter_mut() {
+        batch.identity = identity_of(&batch.ids);
+    }
     batches
 }
 
 fn identity_of(ids: &[Bytes]) -> DerivedId {
     let mut hash = Sha256::new().chain_update(RESENT);
-    ids.iter().for_each(|id| hash.update(id));
+    for id in ids.iter() {
+        hash.update(id);
+    }
     let hash = hash.finalize().iter().take(16).fold(0_u128, |hash, &byte| hash << 8 | u128::from(byte));
     DerivedId::of_keyed_request(hash)
 }

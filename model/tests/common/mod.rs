@@ -153,11 +153,12 @@ impl Cluster {
                     mine.map(|shard| shard.buckets().cloned().collect()).collect()
                 };
             let shards = buckets.iter().map(Vec::as_slice);
-            let ScanResult { mut partial, distinct: of_node } =
-                match reversed && query.has_shard_local_groups() {
-                    true => scan_as_a_node_does(shards, query, &context),
-                    false => scan(shards, query, &context),
-                };
+            let ScanResult { mut partial, distinct: of_node } = if reversed && query.has_shard_local_groups()
+            {
+                scan_as_a_node_does(shards, query, &context)
+            } else {
+                scan(shards, query, &context)
+            };
             distinct.merge(&of_node);
             if query.has_shard_local_groups() {
                 partial.truncate_to_limit(query);
@@ -230,12 +231,15 @@ pub fn fill(cluster: &mut Cluster, events: &[TestEvent], size: usize, order: &[p
         order.iter().filter(|_| !blocks.is_empty()).map(|index| index.get(&blocks).clone()).collect();
     blocks.extend(again);
     for (from, to) in order.iter().zip(order.iter().rev()) {
-        let (from, to) = (from.index(blocks.len().max(1)), to.index(blocks.len().max(1)));
+        let from = from.index(blocks.len().max(1));
+        let to = to.index(blocks.len().max(1));
         if !blocks.is_empty() {
             blocks.swap(from, to);
         }
     }
-    blocks.iter().for_each(|block| cluster.apply(block));
+    for block in blocks.iter() {
+        cluster.apply(block);
+    }
 }
 
 /// Top URLs, computed as nodes do with a long history: one rollup after another.
@@ -244,11 +248,14 @@ fn winners_by_url_sums<'a>(
     query: &Query,
     context: &ScanContext,
 ) -> (RankedUrls, PartialFacts) {
-    let (sums, mut known) = (UrlSums::default(), ScanResult::new(query));
+    let sums = UrlSums::default();
+    let mut known = ScanResult::new(query);
     for buckets in shards {
         let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
         let (closed, open) = buckets.split_at(buckets.len().saturating_sub(1));
-        closed.iter().for_each(|&bucket| known.merge(&sums.add(&[bucket], query, context)));
+        for &bucket in closed.iter() {
+            known.merge(&sums.add(&[bucket], query, context));
+        }
         let found = scan_order_untruncated(open, query, context);
         known.merge(&sums.add_scanned(&found, query));
     }

@@ -31,7 +31,8 @@ impl AntiEntropy {
         // This comes first: a shard without missing blocks has all that were acknowledged so far.
         let evidence = self.ownership().evidence(&asker, &asked);
         let journaled_shards = asked.iter().map(|shard| {
-            let (handle, asker) = (self.local_shards.get(shard.index()), asker.clone());
+            let handle = self.local_shards.get(shard.index());
+            let asker = asker.clone();
             async move {
                 Some((*shard, handle?.journaled_blocks(Some(asker), COMPARE_WITHIN).await.ok().flatten()))
             }
@@ -99,7 +100,8 @@ impl AntiEntropy {
                 });
                 let (batch, others) = rest.split_at(fits.count());
                 rest = others;
-                let (resources, batch) = (Arc::clone(&resources), batch.to_vec());
+                let resources = Arc::clone(&resources);
+                let batch = batch.to_vec();
                 let read = work::run(move || read(&resources, &batch)).await;
                 if sender.send(Ok(v1::BlockBatch { blocks: read })).await.is_err() {
                     return;

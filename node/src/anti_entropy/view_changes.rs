@@ -42,12 +42,16 @@ impl AntiEntropy {
         self.peers.retain_members(&view);
         if !changes.gained.is_empty() || !changes.lost.is_empty() {
             self.meter.shards_moved(changes.gained.len(), changes.lost.len());
-            let (present, given, taken) = (view.nodes().count(), changes.gained.len(), changes.lost.len());
+            let present = view.nodes().count();
+            let given = changes.gained.len();
+            let taken = changes.lost.len();
             tracing::info!(node = %self.me, present, given, taken, "shard ownership changed");
         }
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         for shard in changes.gained.into_iter().filter(|shard| released.remove(shard)) {
-            self.local_shards.get(shard.index()).into_iter().for_each(|handle| handle.restore());
+            for handle in self.local_shards.get(shard.index()) {
+                handle.restore();
+            }
         }
     }
 
@@ -115,7 +119,9 @@ impl AntiEntropy {
         for shard in self.shards.shards() {
             let is_done = ownership.can_release(shard) || !holds.contains(&shard);
             if !ownership.is_writer(shard) && is_done && released.insert(shard) {
-                self.local_shards.get(shard.index()).into_iter().for_each(|handle| handle.release());
+                for handle in self.local_shards.get(shard.index()) {
+                    handle.release();
+                }
             }
         }
     }

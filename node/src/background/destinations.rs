@@ -74,7 +74,8 @@ impl DestinationTask {
     fn update(&mut self, committed: &mut watch::Receiver<Arc<CommitSnapshot>>) {
         let snapshot = Arc::clone(&committed.borrow_and_update());
         let routing = Arc::clone(&self.routing.borrow_and_update());
-        let (shards, name) = (self.shards, &self.name);
+        let shards = self.shards;
+        let name = &self.name;
         let is_mine = |segment: &BucketSegment| {
             let shard = shards.shard_of(page_hash(name, &segment.stem()));
             routing.rank(shard) == Some(0)

@@ -50,7 +50,9 @@ impl FlushSchedule {
         instant: Instant,
     ) -> Vec<BucketStart> {
         let mut blocks: BTreeMap<BucketStart, usize> = BTreeMap::new();
-        buckets.iter().for_each(|&(bucket, _, count)| *blocks.entry(bucket).or_default() += count);
+        for &(bucket, _, count) in buckets.iter() {
+            *blocks.entry(bucket).or_default() += count;
+        }
         self.seen.retain(|bucket, _| blocks.contains_key(bucket));
         let mut due = Vec::new();
         for (&bucket, &count) in &blocks {
@@ -105,7 +107,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_bucket_that_closes_on_time_is_due_after_the_grace_period() {
-        let (mut due, start) = (FlushSchedule::new(Duration::from_secs(10)), Instant::now());
+        let mut due = FlushSchedule::new(Duration::from_secs(10));
+        let start = Instant::now();
         assert!(due.update(&blocks(1), at(400), start).is_empty());
         assert!(due.update(&blocks(2), at(629), start).is_empty());
         assert_eq!(due.update(&blocks(3), at(630), start).len(), 1);
@@ -113,7 +116,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_late_bucket_is_due_once_no_event_arrives_for_the_settle_time() {
-        let (mut due, start) = (FlushSchedule::new(Duration::from_secs(10)), Instant::now());
+        let mut due = FlushSchedule::new(Duration::from_secs(10));
+        let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         assert!(due.update(&blocks(1), at(9000), start).is_empty());
         assert!(due.update(&blocks(2), at(9000), after(9)).is_empty());
@@ -123,7 +127,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_late_bucket_that_never_settles_is_flushed_all_the_same() {
-        let (mut due, start) = (FlushSchedule::new(Duration::from_secs(10)), Instant::now());
+        let mut due = FlushSchedule::new(Duration::from_secs(10));
+        let start = Instant::now();
         let mut flushes = 0;
         for second in 0..=300 {
             flushes +=
@@ -134,7 +139,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_bucket_that_begins_years_ahead_is_due_once_it_settles() {
-        let (mut due, start) = (FlushSchedule::new(Duration::from_secs(10)), Instant::now());
+        let mut due = FlushSchedule::new(Duration::from_secs(10));
+        let start = Instant::now();
         let years_ago = at(300).minus(Duration::from_secs(86_400 * 400));
         let after = |seconds| start + Duration::from_secs(seconds);
         assert!(due.update(&blocks(1), years_ago, start).is_empty());
@@ -146,7 +152,8 @@ mod tests {
 
     #[tokio::test]
     async fn events_after_a_flush_are_late() {
-        let (mut due, start) = (FlushSchedule::new(Duration::from_secs(10)), Instant::now());
+        let mut due = FlushSchedule::new(Duration::from_secs(10));
+        let start = Instant::now();
         due.update(&blocks(1), at(400), start);
         assert_eq!(due.update(&blocks(1), at(630), start).len(), 1);
         due.flushed(blocks(1)[0].0);

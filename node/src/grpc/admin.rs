@@ -85,16 +85,20 @@ impl Inner {
             BucketStart::from_unix_seconds(seconds)
                 .ok_or_else(|| Status::invalid_argument(format!("{field}: is not the start of a bucket")))
         };
-        let (from, to) = (bucket(request.from_s, "from_s")?, bucket(request.to_s, "to_s")?);
+        let from = bucket(request.from_s, "from_s")?;
+        let to = bucket(request.to_s, "to_s")?;
         let site = Some(request.site.as_str()).filter(|site| !matches!(*site, "" | "*"));
         match site {
             None => caller.may_for_all_sites(Scope::Query)?,
             Some(site) => caller.may(Scope::Query, site)?,
         }
         let routing = Arc::clone(&self.router.routing.borrow());
-        let is_asked = |number: u32| match request.shards.is_empty() {
-            true => self.rules.shards.shard(number).is_some_and(|shard| routing.rank(shard) == Some(0)),
-            false => request.shards.contains(&number),
+        let is_asked = |number: u32| {
+            if request.shards.is_empty() {
+                self.rules.shards.shard(number).is_some_and(|shard| routing.rank(shard) == Some(0))
+            } else {
+                request.shards.contains(&number)
+            }
         };
         let shards: Vec<_> =
             self.router.local_shards.iter().filter(|handle| is_asked(handle.id().get())).cloned().collect();

@@ -27,12 +27,13 @@ const MAX_CENSUS: usize = 100_000;
 
 impl Inner {
     fn check_count(&self, shard_count: u32) -> Result<(), Status> {
-        match shard_count == self.rules.shards.get() {
-            true => Ok(()),
-            false => Err(Status::failed_precondition(format!(
+        if shard_count == self.rules.shards.get() {
+            Ok(())
+        } else {
+            Err(Status::failed_precondition(format!(
                 "this node has {} shards and the caller has {shard_count}; start all members with the same --shards",
                 self.rules.shards.get()
-            ))),
+            )))
         }
     }
 
@@ -48,7 +49,8 @@ impl Inner {
         self.check_count(shard_count)?;
         let distinct: BTreeSet<u32> = asked.iter().copied().collect();
         let view = Arc::clone(&self.view.borrow());
-        let (mut ready, mut not_ready) = (Vec::new(), Vec::new());
+        let mut ready = Vec::new();
+        let mut not_ready = Vec::new();
         if !routing.has_reconciled_with(seen) {
             return Ok((ready, distinct.into_iter().collect()));
         }
@@ -91,14 +93,13 @@ impl Inner {
         // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
         let lacks_blocks = self.resources.unreadable.has_any();
         let is_kept = request.live && context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
-        let (mut part, version, unchanged) = match is_kept {
-            false => (self.queries.answer(shards, query, context, now).await.map_err(refused)?, 0, false),
-            true => {
-                let known = request.known_version;
-                let live = self.queries.answer_live(shards, query, context, now, known);
-                let LivePartial { part, version, is_unchanged } = live.await.map_err(refused)?;
-                (part, version, is_unchanged)
-            }
+        let (mut part, version, unchanged) = if is_kept {
+            let known = request.known_version;
+            let live = self.queries.answer_live(shards, query, context, now, known);
+            let LivePartial { part, version, is_unchanged } = live.await.map_err(refused)?;
+            (part, version, is_unchanged)
+        } else {
+            (self.queries.answer(shards, query, context, now).await.map_err(refused)?, 0, false)
         };
         let unreadable = self.resources.unreadable.gap(&part.answered, &ranges, &self.history.committed());
         for gap in gaps.into_iter().chain(unreadable) {

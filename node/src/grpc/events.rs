@@ -17,7 +17,8 @@ impl Inner {
     fn event_search(&self, wire: Option<v1::EventsRequest>) -> Result<EventSearch, Status> {
         let wire = wire.ok_or_else(|| Status::invalid_argument("search: is missing"))?;
         // Times are absolute.
-        let (schema, now) = (&self.rules.schema, self.clock.now());
+        let schema = &self.rules.schema;
+        let now = self.clock.now();
         let mut search = EventSearch::parse(&wire, schema, &Calendar::default(), now)
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
         search.add_canonical_urls(&self.keep_params);

@@ -160,7 +160,9 @@ impl Inner {
     /// Replicates blocks. Returns an acknowledgement for each, in any order. Events with unacceptable times are removed here, so that they
     /// create no buckets in any shard.
     async fn accept_blocks(&self, blocks: Vec<v1::Block>, caller: &Caller) -> Vec<v1::BlockAck> {
-        let (mut acks, mut admitted, mut removed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut acks = Vec::new();
+        let mut admitted = Vec::new();
+        let mut removed = Vec::new();
         for block in blocks {
             let event_count = block.event_count;
             match self.admit(&block, caller) {
@@ -210,7 +212,9 @@ impl Inner {
     /// Adds the events that were removed from a block to its acknowledgement.
     fn with_rejected(&self, mut ack: v1::BlockAck, rejected: BTreeMap<Reason, u32>) -> v1::BlockAck {
         if ack.refused.is_none() {
-            rejected.iter().for_each(|(&reason, &events)| self.metrics.rejected(reason, events.into()));
+            for (&reason, &events) in rejected.iter() {
+                self.metrics.rejected(reason, events.into());
+            }
             let counts = rejected.into_iter();
             ack.rejected
                 .extend(counts.map(|(reason, events)| v1::ReasonCount { reason: reason.into(), events }));
@@ -254,12 +258,11 @@ impl Inner {
         if let Err(error) = decoded.read(block, self.rules.shards) {
             return Err(refusal(RefusalReason::Malformed, error.to_string()));
         }
-        match decoded.sites().all(|site| sites.contains(site)) {
-            true => Ok(()),
-            false => {
-                let message = "the block has events of a site that the token is not for".to_owned();
-                Err(refusal(RefusalReason::SiteNotAllowed, message))
-            }
+        if decoded.sites().all(|site| sites.contains(site)) {
+            Ok(())
+        } else {
+            let message = "the block has events of a site that the token is not for".to_owned();
+            Err(refusal(RefusalReason::SiteNotAllowed, message))
         }
     }
 
@@ -271,13 +274,19 @@ impl Inner {
 
     fn count_fields(&self, rejected: &[v1::Rejection], ignored: &[v1::Ignored]) {
         let mut by_reason: BTreeMap<Reason, u64> = BTreeMap::new();
-        rejected.iter().for_each(|rejection| *by_reason.entry(rejection.reason()).or_default() += 1);
-        by_reason.into_iter().for_each(|(reason, events)| self.metrics.rejected(reason, events));
+        for rejection in rejected.iter() {
+            *by_reason.entry(rejection.reason()).or_default() += 1;
+        }
+        for (reason, events) in by_reason {
+            self.metrics.rejected(reason, events);
+        }
         let mut by_why: BTreeMap<IgnoredWhy, u64> = BTreeMap::new();
-        ignored
-            .iter()
-            .for_each(|ignored| *by_why.entry(ignored.why()).or_default() += u64::from(ignored.events));
-        by_why.into_iter().for_each(|(why, fields)| self.metrics.ignored(why, fields));
+        for ignored in ignored.iter() {
+            *by_why.entry(ignored.why()).or_default() += u64::from(ignored.events);
+        }
+        for (why, fields) in by_why {
+            self.metrics.ignored(why, fields);
+        }
         self.log_ignored(ignored);
     }
 
@@ -347,7 +356,8 @@ fn accept_groups(
 ) -> impl Stream<Item = Result<Vec<v1::BlockAck>, Status>> {
     let receiver = Arc::clone(&inner);
     let by_owners = groups.flat_map(move |received| {
-        let (mut blocks, mut failed) = (Vec::with_capacity(received.len()), None);
+        let mut blocks = Vec::with_capacity(received.len());
+        let mut failed = None;
         for block in received {
             match block {
                 Ok(block) => blocks.push(block),
@@ -358,7 +368,8 @@ fn accept_groups(
         stream::iter(groups.chain(failed).collect::<Vec<_>>())
     });
     let acks = by_owners.map(move |blocks| {
-        let (inner, caller) = (Arc::clone(&inner), caller.clone());
+        let inner = Arc::clone(&inner);
+        let caller = caller.clone();
         async move { Ok(inner.accept_blocks(blocks?, &caller).await) }
     });
     acks.buffer_unordered(GROUPS_PER_STREAM)
@@ -381,7 +392,9 @@ impl v1::ingest_server::Ingest for Services {
         let batches = request.into_inner().take_until(self.0.shutdown.clone().cancelled_owned());
         let batches = caller.while_allowed(until_idle(batches));
         let acks = batches.map(move |batch| {
-            let (inner, caller, trace) = (Arc::clone(&inner), caller.clone(), trace.clone());
+            let inner = Arc::clone(&inner);
+            let caller = caller.clone();
+            let trace = trace.clone();
             async move {
                 let batch = batch?;
                 let events = batch.events.len();

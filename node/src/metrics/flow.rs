@@ -224,7 +224,9 @@ impl FlowMeter {
             return self.refused.add(events as u64);
         }
         self.accepted(ack.accepted, ack.duplicate);
-        ack.rejected.iter().for_each(|rejection| self.rejected(rejection.reason(), 1));
+        for rejection in ack.rejected.iter() {
+            self.rejected(rejection.reason(), 1);
+        }
     }
 
     /// Counts an acknowledged block. `event_count` is the number that the block declares.
@@ -239,7 +241,9 @@ impl FlowMeter {
             None => {
                 self.received.add(u64::from(ack.accepted) + rejected(ack));
                 self.accepted(ack.accepted, ack.duplicate);
-                ack.rejected.iter().for_each(|of| self.rejected(of.reason(), of.events.into()));
+                for of in ack.rejected.iter() {
+                    self.rejected(of.reason(), of.events.into());
+                }
             }
         }
     }
@@ -251,7 +255,9 @@ impl FlowMeter {
 
     fn rejected(&self, reason: Reason, events: u64) {
         let of = self.rejected.iter().find(|(of, _)| *of == reason);
-        of.iter().for_each(|(_, count)| count.add(events));
+        for (_, count) in of.iter() {
+            count.add(events);
+        }
     }
 
     /// Counts a committed bucket.
@@ -379,7 +385,8 @@ pub(super) fn seconds(at: EventTime) -> u32 {
 /// The cost grows with the number of days, and of buckets in days that are not compacted.
 fn committed_buckets(committed: &CommitSnapshot, now: EventTime) -> (u64, u32) {
     let Some(history) = committed.history() else { return (0, 0) };
-    let (mut buckets, mut newest) = (0, None);
+    let mut buckets = 0;
+    let mut newest = None;
     let has_begun = |bucket: &BucketStart| bucket.time() <= now;
     for day in history.all_days() {
         let replaced = day.replacement();

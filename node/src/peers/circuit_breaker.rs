@@ -48,7 +48,8 @@ mod tests {
 
     #[tokio::test]
     async fn three_consecutive_failures_open_the_breaker_for_a_growing_time_and_one_success_closes_it() {
-        let (mut breaker, start) = (CircuitBreaker::default(), Instant::now());
+        let mut breaker = CircuitBreaker::default();
+        let start = Instant::now();
         breaker.failed(start);
         breaker.failed(start);
         assert!(!breaker.is_open(start));
@@ -57,7 +58,9 @@ mod tests {
         assert!(!breaker.is_open(start + FIRST_PAUSE));
         breaker.failed(start);
         assert!(breaker.is_open(start + FIRST_PAUSE) && !breaker.just_opened());
-        (0..50).for_each(|_| breaker.failed(start));
+        for _ in 0..50 {
+            breaker.failed(start);
+        }
         assert!(!breaker.is_open(start + LONGEST_PAUSE));
         breaker.succeeded();
         assert!(!breaker.is_open(start));

@@ -38,7 +38,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_journal_refuses_all_blocks_until_the_next_test() {
-        let (mut journal, now) = (FullJournal::default(), Instant::now());
+        let mut journal = FullJournal::default();
+        let now = Instant::now();
         let ack = |reason: Option<RefusalReason>| v1::BlockAck {
             refused: reason.map(|reason| refusal(reason, "why".to_owned())),
             ..v1::BlockAck::default()

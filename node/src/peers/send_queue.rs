@@ -177,7 +177,8 @@ impl BatchSender {
         // A call belongs to one trace: the first sampled one of its blocks.
         let traced = batch.iter().map(|queued| &queued.outgoing.trace).find(|trace| trace.is_sampled());
         let trace = traced.cloned().unwrap_or_default();
-        let (mut request, mut senders) = (v1::ApplyRequest::default(), Vec::with_capacity(batch.len()));
+        let mut request = v1::ApplyRequest::default();
+        let mut senders = Vec::with_capacity(batch.len());
         request.shard_count = self.settings.shards.get();
         for QueuedBlock { outgoing, reply, _permit } in batch {
             request.blocks.push(outgoing.block);
@@ -193,8 +194,16 @@ impl BatchSender {
         }
         match replies {
             // A reply fails if the sender has stopped waiting.
-            Ok(acks) => senders.into_iter().zip(acks).for_each(|((reply, _), ack)| _ = reply.send(Ok(ack))),
-            Err(error) => senders.into_iter().for_each(|(reply, _)| _ = reply.send(Err(error.clone()))),
+            Ok(acks) => {
+                for ((reply, _), ack) in senders.into_iter().zip(acks) {
+                    let _ = reply.send(Ok(ack));
+                }
+            }
+            Err(error) => {
+                for (reply, _) in senders {
+                    let _ = reply.send(Err(error.clone()));
+                }
+            }
         }
     }
 

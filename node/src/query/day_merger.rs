@@ -112,7 +112,9 @@ impl DayMerger {
     pub(super) fn finish(mut self, gaps: BTreeSet<String>) -> ScanResult {
         self.committed.drop_within(self.ctx.scan_context.share);
         self.all.distinct.merge(&self.committed);
-        gaps.into_iter().for_each(|gap| self.all.partial.facts.note_gap(gap));
+        for gap in gaps {
+            self.all.partial.facts.note_gap(gap);
+        }
         self.all
     }
 }

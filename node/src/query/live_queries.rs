@@ -96,7 +96,8 @@ impl QueryExecutor {
             },
         };
         entry.rows.store(next.result.partial.len() as u64, Ordering::Relaxed);
-        let (version, is_unchanged) = (next.version, next.version == known && active.is_none());
+        let version = next.version;
+        let is_unchanged = next.version == known && active.is_none();
         let answered = next.basis.shards.keys().copied().collect();
         // Active visitors are not cached, so a result with them always has a new version.
         let version = if active.is_some() { self.partial_cache.next_version() } else { version };
@@ -164,9 +165,11 @@ impl QueryExecutor {
         let read = self.read(shards, Arc::clone(&ctx), ReadPass::Live(Arc::default())).await?;
         let mut bases = BTreeMap::new();
         bases.extend(read.bases);
-        let (result, committed) = (read.scanned, read.committed);
+        let result = read.scanned;
+        let committed = read.committed;
         if bases.len() != shards.len() || !result.partial.facts.gaps.is_empty() {
-            let (partial, distinct) = (result.partial, result.distinct);
+            let partial = result.partial;
+            let distinct = result.distinct;
             let mut part = NodePartial { partial, distinct, answered: read.answered };
             if let Some(active) = read.active {
                 part.partial.merge(&active.partial);

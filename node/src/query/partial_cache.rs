@@ -83,7 +83,8 @@ impl CacheBasis {
         answered: &[ShardId],
         views: Vec<ShardView>,
     ) -> Option<(Vec<ScanResult>, Option<ScanResult>)> {
-        let (mut changes, mut active) = (Vec::new(), None);
+        let mut changes = Vec::new();
+        let mut active = None;
         for (shard, mut view) in answered.iter().zip(views) {
             let basis = self.shards.get_mut(shard)?;
             let live = view.live.take().filter(|_| view.unloaded_days.is_empty())?;

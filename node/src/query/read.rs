@@ -156,7 +156,8 @@ impl QueryExecutor {
     ) -> Result<ReadResult, ReadStopped> {
         let ReadAttempt { ctx, pass, .. } = reading;
         let ShardViews { answered, mut views } = views;
-        let (mut bases, mut active) = (Vec::new(), None);
+        let mut bases = Vec::new();
+        let mut active = None;
         for (&shard, view) in answered.iter().zip(&mut views) {
             bases.extend(view.live.as_ref().map(|live| (shard, ShardBasis::of(view, live))));
             merge_active(&mut active, view.active.take());
@@ -275,7 +276,8 @@ impl QueryExecutor {
         ReadAttempt { ctx, pass, .. }: ReadAttempt<'_>,
         scan: impl FnOnce(&QueryContext, &ReadPass) -> T + Send + 'static,
     ) -> T {
-        let (ctx, pass) = (Arc::clone(ctx), pass.clone());
+        let ctx = Arc::clone(ctx);
+        let pass = pass.clone();
         self.compute(move || scan(&ctx, &pass)).await
     }
 
@@ -286,7 +288,8 @@ impl QueryExecutor {
         shard: ShardId,
         bucket: BucketStart,
     ) -> Result<ScannedPiece, ReadStopped> {
-        let (parts, history) = (Arc::clone(&self.resources), Arc::clone(&self.history));
+        let parts = Arc::clone(&self.resources);
+        let history = Arc::clone(&self.history);
         let scan = move |ctx: &QueryContext, pass: &ReadPass| {
             let coverage_in = |committed: &CommitSnapshot| committed.coverage(bucket, shard).ok().flatten();
             let covered = coverage_in(&ctx.committed).unwrap_or_default();

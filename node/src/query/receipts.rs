@@ -86,7 +86,9 @@ impl QueryExecutor {
                     while let Some(read) = reads.next().await {
                         match read {
                             Ok(rollups) => {
-                                rollups.iter().for_each(|rollup| add(&mut receipts, rollup, from, to))
+                                for rollup in rollups.iter() {
+                                    add(&mut receipts, rollup, from, to);
+                                }
                             }
                             Err(error) => _ = gaps.insert(error.to_string()),
                         }
@@ -179,7 +181,8 @@ impl QueryExecutor {
             .buffer_unordered(READS);
         let mut all = vec![BottomKSketch::default(); of.len()];
         while let Some(rollups) = reads.next().await {
-            let (rollups, of) = (rollups?, Arc::clone(of));
+            let rollups = rollups?;
+            let of = Arc::clone(of);
             let censuses = self.compute(move || take_census(&rollups, &of)).await;
             for (mine, theirs) in all.iter_mut().zip(&censuses) {
                 mine.merge(theirs, self.resources.rules.dimension_values);

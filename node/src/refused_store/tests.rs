@@ -86,7 +86,8 @@ fn the_newest_copy_of_an_event_counts_and_counted_events_are_not_listed() {
 #[test]
 fn the_oldest_copies_make_room_for_new_ones() {
     let folder = tempfile::tempdir().unwrap();
-    let (files, space_bytes) = (store(folder.path(), 1 << 20), 1 << 20);
+    let files = store(folder.path(), 1 << 20);
+    let space_bytes = 1 << 20;
     for id in 0..300 {
         append(&files, [event(id, NOW, 10_000)], NOW);
         let usage = files.opened(false, 0).unwrap().unwrap().journal.usage();
@@ -118,7 +119,9 @@ fn copies_are_deleted_after_the_configured_time() {
 fn damage_loses_only_its_record_and_a_torn_end_is_cut() {
     let folder = tempfile::tempdir().unwrap();
     let files = store(folder.path(), 1 << 20);
-    (0..3).for_each(|id| append(&files, [event(id, NOW, 1_000)], NOW));
+    for id in 0..3 {
+        append(&files, [event(id, NOW, 1_000)], NOW);
+    }
     files.close();
     let file = fs::read_dir(folder.path().join("refused")).unwrap().map(|file| file.unwrap().path());
     let file = file.max_by_key(|file| fs::metadata(file).unwrap().len()).unwrap();

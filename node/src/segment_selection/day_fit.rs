@@ -50,9 +50,10 @@ pub(super) fn day_fit(query: &Query, rows: &DayRows) -> DayFit {
     // Steps ascend with time, so a row is within a step if its first and last bucket are.
     let is_within_step =
         |start: BucketStart, end: EventTime| query.steps_of(start) == query.steps_of(last_bucket(end));
-    match inside.is_empty() && spans().all(|(start, end)| is_within_step(*start, *end)) {
-        true => DayFit::Exact,
-        false => DayFit::OtherZone,
+    if inside.is_empty() && spans().all(|(start, end)| is_within_step(*start, *end)) {
+        DayFit::Exact
+    } else {
+        DayFit::OtherZone
     }
 }
 

@@ -66,10 +66,11 @@ impl ShardHandle {
         permit: Permit,
         reply: ApplyReply,
     ) {
-        match self.is_up() {
+        if self.is_up() {
             // If the actor stops, it drops the message with the reply.
-            true => self.cast(ShardMsg::Apply { block, targets, permit, reply }),
-            false => reply.send(Err(ShardError::Down.into())),
+            self.cast(ShardMsg::Apply { block, targets, permit, reply })
+        } else {
+            reply.send(Err(ShardError::Down.into()))
         }
     }
 

@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn a_few_readers_pass_a_waiting_writer_and_then_the_writer_is_next() {
-        let (lock, (sender, receiver)) = (ReadPreferringLock::new(Vec::new()), channel());
+        let lock = ReadPreferringLock::new(Vec::new());
+        let (sender, receiver) = channel();
         scope(|threads| {
             let first = lock.read();
             threads.spawn(|| lock.write().push("written"));
@@ -74,7 +75,9 @@ mod tests {
     #[test]
     fn each_write_resets_the_number_of_readers_that_may_pass() {
         let lock = ReadPreferringLock::new(());
-        (0..READERS_FIRST * 2).for_each(|_| drop(lock.read()));
+        for _ in 0..READERS_FIRST * 2 {
+            drop(lock.read());
+        }
         drop(lock.write());
         assert_eq!(lock.readers.load(Ordering::Relaxed), 0);
     }

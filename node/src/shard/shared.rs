@@ -102,9 +102,8 @@ impl SharedShard {
             tracing::warn!(%shard, left_out, "rebuilding the shard without lost journal blocks");
         }
         let rebuilt = self.build_from_journal().await?;
-        self.update(|state| match rebuilt.unreadable.is_empty() {
-            true => state.finish_rebuild(rebuilt),
-            false => state.abort_rebuild(),
+        self.update(|state| {
+            if rebuilt.unreadable.is_empty() { state.finish_rebuild(rebuilt) } else { state.abort_rebuild() }
         })
     }
 
@@ -146,7 +145,8 @@ impl SharedShard {
             Err(days) => return Ok(Ok(Err(days))),
         };
         let (id, resources) = self.resources();
-        let (buckets, of) = (in_memory.journal_only.clone(), Arc::clone(&resources));
+        let buckets = in_memory.journal_only.clone();
+        let of = Arc::clone(&resources);
         let read = move || -> Vec<UncommittedBlocks> {
             buckets.iter().map(|(bucket, covered)| uncommitted_blocks(&of, id, *bucket, covered)).collect()
         };
@@ -163,10 +163,7 @@ impl SharedShard {
 
     /// Loads the shard into memory again.
     pub(super) async fn restore(&self) -> Result<(), Poisoned> {
-        match self.update(ShardState::reclaim)? {
-            true => self.rebuild().await,
-            false => Ok(()),
-        }
+        if self.update(ShardState::reclaim)? { self.rebuild().await } else { Ok(()) }
     }
 }
 

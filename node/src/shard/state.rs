@@ -192,24 +192,23 @@ impl ShardState {
             return Err(ApplyError::Quarantined);
         }
         // Commits cover a block bucket by bucket. Its events in other buckets count, unless they were counted here.
-        let applied = match self.partly_committed.contains(id) {
-            true => {
-                let committed = Arc::clone(&self.resources.committed.borrow());
-                let has = |start: BucketStart| {
-                    // A block with a single event is in one bucket. If a commit covers it, nothing is left to count, even if this copy was
-                    // sealed in another bucket.
-                    if id.producer.has_single_events() {
-                        return true;
-                    }
-                    // Unloaded coverage belongs to a compacted day. Its blocks were committed long ago.
-                    let coverage = committed.coverage(start, id.shard);
-                    coverage.map_or(true, |of| of.is_some_and(|of| of.contains(id.producer, id.seq)))
-                };
-                // The shard leaves out what these commits cover, so queries must know them.
-                self.min_commit_version = self.min_commit_version.max(committed.version());
-                self.shard.apply_uncommitted(block, origin, &has)
-            }
-            false => self.shard.apply_uncommitted(block, origin, &|_| false),
+        let applied = if self.partly_committed.contains(id) {
+            let committed = Arc::clone(&self.resources.committed.borrow());
+            let has = |start: BucketStart| {
+                // A block with a single event is in one bucket. If a commit covers it, nothing is left to count, even if this copy was
+                // sealed in another bucket.
+                if id.producer.has_single_events() {
+                    return true;
+                }
+                // Unloaded coverage belongs to a compacted day. Its blocks were committed long ago.
+                let coverage = committed.coverage(start, id.shard);
+                coverage.map_or(true, |of| of.is_some_and(|of| of.contains(id.producer, id.seq)))
+            };
+            // The shard leaves out what these commits cover, so queries must know them.
+            self.min_commit_version = self.min_commit_version.max(committed.version());
+            self.shard.apply_uncommitted(block, origin, &has)
+        } else {
+            self.shard.apply_uncommitted(block, origin, &|_| false)
         };
         quarantine.end();
         let mut applied = applied?;
@@ -377,7 +376,8 @@ impl ShardState {
         // Most buckets have not changed since the last measurement, so their columns are not read again.
         let known = std::mem::take(&mut self.bucket_sizes);
         let size_of = |bucket: &Arc<Bucket>| {
-            let (start, rows) = (bucket.start(), bucket.row_count());
+            let start = bucket.start();
+            let rows = bucket.row_count();
             let known = known.get(&start).filter(|(known_rows, _)| *known_rows == rows);
             (
                 start,

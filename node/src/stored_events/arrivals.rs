@@ -34,7 +34,8 @@ impl EventFinder {
             // Read first: the next call returns later blocks.
             let last = resources.journal.last_place().unwrap_or_default();
             let place = after.map_or(last, |after| after.max(last));
-            let (mut newest, mut matching) = (NewestEvents::new(search.limit), 0);
+            let mut newest = NewestEvents::new(search.limit);
+            let mut matching = 0;
             let mut decoded = DecodedBlock::default();
             let after = after.unwrap_or(place);
             let entries = shards.into_iter().flat_map(|shard| resources.journal.blocks_after(shard, after));

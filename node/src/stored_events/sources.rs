@@ -57,8 +57,11 @@ impl EventSources {
             }
         }
         // Append order over all shards.
-        uncommitted.values_mut().for_each(|entries| entries.sort_unstable_by_key(Entry::place));
-        let (mut gaps, mut segments) = (BTreeSet::new(), Vec::new());
+        for entries in uncommitted.values_mut() {
+            entries.sort_unstable_by_key(Entry::place);
+        }
+        let mut gaps = BTreeSet::new();
+        let mut segments = Vec::new();
         let mut expired_until = None;
         // Read after the journal.
         let committed = history.committed();

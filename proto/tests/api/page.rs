@@ -61,7 +61,9 @@ pub(crate) fn of(descriptors: &FileDescriptorSet) -> String {
     let page = Page::of(descriptors);
     let mut text = INTRODUCTION.to_owned();
     text.push_str("\n## Services\n");
-    page.client_services().for_each(|service| page.service(&mut text, service));
+    for service in page.client_services() {
+        page.service(&mut text, service);
+    }
     page.messages(&mut text);
     text
 }
@@ -112,7 +114,8 @@ fn short(name: &str) -> &str {
 impl<'a> Page<'a> {
     fn of(descriptors: &'a FileDescriptorSet) -> Self {
         let files: Vec<_> = descriptors.file.iter().map(|file| (file, Comments::of(file))).collect();
-        let (mut items, mut services) = (BTreeMap::new(), Vec::new());
+        let mut items = BTreeMap::new();
+        let mut services = Vec::new();
         for (number, (file, _)) in files.iter().enumerate() {
             for (message, index) in file.message_type.iter().zip(0..) {
                 let declared = Declared::Message(message);

@@ -89,7 +89,8 @@ impl Keyring {
             let (Ok(sites), Ok(hash), Ok(expires)) = (entry.sites(), entry.hash(), entry.expires_at()) else {
                 continue;
             };
-            let (id, scopes) = (entry.id.clone(), entry.scopes.clone());
+            let id = entry.id.clone();
+            let scopes = entry.scopes.clone();
             let same = |key: &TokenRecord| {
                 key.hash.is(&hash) && key.grant.sites == sites && key.grant.scopes == scopes
             };
@@ -113,7 +114,9 @@ impl Keyring {
     fn cancel_ended(&self, now: EventTime) {
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         let over = |key: &&TokenRecord| key.revoked || key.expires.is_some_and(|expires| expires <= now);
-        keys.values().filter(over).for_each(|key| key.grant.ended.cancel());
+        for key in keys.values().filter(over) {
+            key.grant.ended.cancel();
+        }
     }
 }
 

@@ -73,9 +73,10 @@ impl Guard {
             return Ok(Caller::Member);
         }
         if let (Some(secret), Some(shown)) = (&self.secret, request.headers().get(MEMBER_SECRET)) {
-            return match secret.as_bytes().ct_eq(shown.as_bytes()).into() {
-                true => Ok(Caller::Member),
-                false => Err(TokenRejection::Unknown),
+            return if secret.as_bytes().ct_eq(shown.as_bytes()).into() {
+                Ok(Caller::Member)
+            } else {
+                Err(TokenRejection::Unknown)
             };
         }
         let token = bearer(request.headers()).ok_or(TokenRejection::Missing)?;
@@ -86,7 +87,8 @@ impl Guard {
 /// Returns the token of a request; `None` if there is none, or more than one.
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let mut given = headers.get_all(AUTHORIZATION).iter();
-    let (first, second) = (given.next()?, given.next());
+    let first = given.next()?;
+    let second = given.next();
     let (scheme, token) = first.to_str().ok().filter(|_| second.is_none())?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }

@@ -160,10 +160,7 @@ impl TokenFile {
         let mut options = std::fs::OpenOptions::new();
         let lock = options.create(true).truncate(false).write(true).open(lock).map_err(io("write"))?;
         lock.lock().map_err(io("write"))?;
-        let mut tokens = match file.exists() {
-            true => Self::read(file)?,
-            false => Self::default(),
-        };
+        let mut tokens = if file.exists() { Self::read(file)? } else { Self::default() };
         let changed = change(&mut tokens)?;
         tokens.write(file).map_err(io("write"))?;
         Ok(changed)

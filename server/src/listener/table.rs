@@ -80,7 +80,8 @@ impl ConnectionTable {
     pub(super) fn close_down_to(&self, target: usize) -> usize {
         let now_ms = self.now_ms();
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut staying, mut closable) = (0_usize, Vec::new());
+        let mut staying = 0_usize;
+        let mut closable = Vec::new();
         for activity in open.connections.values().filter(|activity| !activity.is_closing()) {
             staying += 1;
             closable.extend(activity.closable(now_ms).map(|closable| (closable, activity)));
@@ -89,7 +90,9 @@ impl ConnectionTable {
         if (1..closable.len()).contains(&excess) {
             closable.select_nth_unstable_by_key(excess - 1, |&(closable, _)| closable);
         }
-        closable.iter().take(excess).for_each(|(_, activity)| activity.request_close());
+        for (_, activity) in closable.iter().take(excess) {
+            activity.request_close();
+        }
         open.connections.len() - staying + excess
     }
 

@@ -41,7 +41,9 @@ pub(crate) async fn grpc(State(server): State<InstrumentedServer>, request: Requ
     // A call that fails at once has its status in the headers, and no body.
     if let Some(code) = code(response.headers()) {
         call.ends_with(code);
-        span.iter_mut().for_each(|span| span.ends_with(code));
+        for span in span.iter_mut() {
+            span.ends_with(code);
+        }
         return response;
     }
     response.map(|body| Body::new(CallBody::new(body, Some(call), span)))
@@ -64,7 +66,9 @@ pub(crate) async fn http(State(server): State<InstrumentedServer>, request: Requ
         Some(span) => span.around(next.run(request)).await,
     };
     let status = response.status().as_u16();
-    span.into_iter().for_each(|mut span| span.ends_with_status(status));
+    for mut span in span {
+        span.ends_with_status(status);
+    }
     server.requests.answered(server.kind, route, status, began);
     response
 }
@@ -88,8 +92,12 @@ impl<B> CallBody<B> {
     }
 
     fn ends_with(&mut self, code: Code) {
-        self.call.take().into_iter().for_each(|mut call| call.ends_with(code));
-        self.span.take().into_iter().for_each(|mut span| span.ends_with(code));
+        for mut call in self.call.take() {
+            call.ends_with(code);
+        }
+        for mut span in self.span.take() {
+            span.ends_with(code);
+        }
     }
 }
 

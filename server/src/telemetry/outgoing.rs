@@ -26,7 +26,8 @@ pub(crate) struct TracingConnect {
 impl Connect for TracingConnect {
     fn connect(&self, address: &str) -> Result<Link, AddressError> {
         let link = self.inner.connect(address)?;
-        let (tracing, methods) = (self.tracing.clone(), Arc::clone(&self.methods));
+        let tracing = self.tracing.clone();
+        let methods = Arc::clone(&self.methods);
         Ok(Link::new(TracedLink { link, server: self.server, tracing, methods }))
     }
 }

@@ -39,7 +39,8 @@ where
     };
     let health = ReadinessHealth { services, is_ready: Arc::new(is_ready) };
     // The official Python client and Postman ask for v1alpha only.
-    let (v1, v1alpha) = (reflection().build_v1()?, reflection().build_v1alpha()?);
+    let v1 = reflection().build_v1()?;
+    let v1alpha = reflection().build_v1alpha()?;
     Ok(routes.add_service(HealthServer::new(health)).add_service(v1).add_service(v1alpha))
 }
 
@@ -61,9 +62,10 @@ struct ReadinessHealth<F> {
 
 impl<F> ReadinessHealth<F> {
     fn check_name(&self, service: &str) -> Result<(), Status> {
-        match service.is_empty() || self.services.contains(&service) {
-            true => Ok(()),
-            false => Err(Status::not_found("service not registered")),
+        if service.is_empty() || self.services.contains(&service) {
+            Ok(())
+        } else {
+            Err(Status::not_found("service not registered"))
         }
     }
 }

@@ -64,7 +64,11 @@ impl Cluster {
         match what {
             Fault::Kill(node) => self.crash(*node, false),
             Fault::LosePower(node) => self.crash(*node, true),
-            Fault::LoseAllPower => (0..self.slots.len()).for_each(|node| self.crash(node, true)),
+            Fault::LoseAllPower => {
+                for node in 0..self.slots.len() {
+                    self.crash(node, true);
+                }
+            }
             Fault::Start(node) => self.start(*node),
             Fault::StartAll => self.start_crashed(),
             Fault::Pause(node, time) => {
@@ -98,7 +102,9 @@ impl Cluster {
                 self.allow_stale_answers(UNKNOWN_DURATION);
                 let host = self.slots[*node].host;
                 let others: Vec<HostId> = self.world.hosts().filter(|&other| other != host).collect();
-                others.into_iter().for_each(|other| self.world.set_link(host, other, quality.clone()));
+                for other in others {
+                    self.world.set_link(host, other, quality.clone());
+                }
             }
             Fault::Skew(node, ahead_ms) => self.world.skew(self.slots[*node].host, *ahead_ms),
             Fault::Store(Some(node), faults) => {
@@ -148,7 +154,9 @@ impl Cluster {
                 self.crash(node, false);
             }
         }
-        (0..self.coordinators.len()).for_each(|one| self.start_coordinator(one));
+        for one in 0..self.coordinators.len() {
+            self.start_coordinator(one);
+        }
         self.start_crashed();
     }
 
@@ -179,13 +187,15 @@ impl Cluster {
         }
         (slot.has_begun, slot.is_leaving) = (true, false);
         (slot.leave, slot.drain_millis) = (CancellationToken::new(), DrainMillis::default());
-        let (settings, leave, drain_millis) =
-            (Arc::clone(&self.settings), slot.leave.clone(), Arc::clone(&slot.drain_millis));
+        let settings = Arc::clone(&self.settings);
+        let leave = slot.leave.clone();
+        let drain_millis = Arc::clone(&slot.drain_millis);
         self.world.start(slot.host, |context| members::node(context, settings, leave, drain_millis));
     }
 
     pub(crate) fn start_coordinator(&mut self, one: usize) {
-        let (host, settings) = (self.coordinators[one], Arc::clone(&self.settings));
+        let host = self.coordinators[one];
+        let settings = Arc::clone(&self.settings);
         if !self.world.is_running(host) {
             self.world.start(host, |context| members::coordinator(context, settings));
         }
@@ -193,10 +203,13 @@ impl Cluster {
 
     pub(crate) fn crash(&mut self, node: usize, loses_power: bool) {
         let host = self.slots[node].host;
-        match self.world.is_running(host) {
-            true if loses_power => self.world.lose_power(host),
-            true => self.world.kill(host),
-            false => {}
+        if !self.world.is_running(host) {
+            return;
+        }
+        if loses_power {
+            self.world.lose_power(host);
+        } else {
+            self.world.kill(host);
         }
     }
 

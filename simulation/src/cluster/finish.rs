@@ -52,9 +52,8 @@ impl Cluster {
     fn check_all(&mut self, stop: &CancellationToken) -> Check {
         self.world.run_for(LOAD_CONTINUES_FOR);
         stop.cancel();
-        self.until("no node is leaving", |cluster| match cluster.is_any_leaving() {
-            true => Err("a node is leaving".to_owned()),
-            false => Ok(()),
+        self.until("no node is leaving", |cluster| {
+            if cluster.is_any_leaving() { Err("a node is leaving".to_owned()) } else { Ok(()) }
         })?;
         self.start_crashed();
         self.until("all events are acknowledged", |cluster| {
@@ -70,7 +69,9 @@ impl Cluster {
         self.until("an answer is complete after all commits", |cluster| cluster.check_answers())?;
         self.check_receipts()?;
         self.check_history()?;
-        (0..self.slots.len()).for_each(|node| self.crash(node, true));
+        for node in 0..self.slots.len() {
+            self.crash(node, true);
+        }
         self.start_crashed();
         self.until("an answer from history alone is complete", |cluster| cluster.check_answers())
     }
@@ -170,7 +171,9 @@ impl Cluster {
         }
         let lacks = held.iter().flat_map(|(shard, of)| {
             let mut all = Coverage::default();
-            of.iter().for_each(|(_, coverage)| all.merge(coverage));
+            for (_, coverage) in of.iter() {
+                all.merge(coverage);
+            }
             of.iter().map(move |(node, coverage)| (shard, node, all.without(coverage)))
         });
         let lacks: Vec<String> = lacks
@@ -183,7 +186,8 @@ impl Cluster {
     /// Checks through each coordinator that every event counts once.
     fn check_answers(&mut self) -> Check {
         for one in 0..self.settings.coordinators.len() {
-            let (coordinator, range) = (self.settings.coordinators[one].clone(), self.settings.range());
+            let coordinator = self.settings.coordinators[one].clone();
+            let range = self.settings.range();
             let views = self.call(move |context| async move {
                 query::views(&context, &coordinator, range.0, range.1).await
             })?;
@@ -265,7 +269,9 @@ impl Cluster {
         let tracker = self.tracker.lock();
         let by_bucket = |counts: &Counts| {
             let mut by_bucket: BTreeMap<(u32, u32), u64> = BTreeMap::new();
-            counts.iter().for_each(|(cell, count)| *by_bucket.entry((cell.0, 0)).or_default() += count);
+            for (cell, count) in counts.iter() {
+                *by_bucket.entry((cell.0, 0)).or_default() += count;
+            }
             by_bucket
         };
         let counted: Counts = counted.into_iter().map(|(bucket, count)| ((bucket, 0), count)).collect();
@@ -288,7 +294,8 @@ impl Cluster {
                 let limit = tidemark_model::data::cardinality::DEFAULT_LIMIT;
                 let settings = CompactorSettings::new(shards, limit, writer, 7);
                 let verifier = Verifier::new(store, Arc::clone(&catalog), &settings);
-                let (from, to) = (EventTime::EPOCH, EventTime::from_unix_ms(4_000_000_000_000));
+                let from = EventTime::EPOCH;
+                let to = EventTime::from_unix_ms(4_000_000_000_000);
                 let report =
                     verifier.verify(BucketStart::containing(from), BucketStart::containing(to)).await;
                 let report = report.map_err(|error| error.to_string())?;
@@ -317,10 +324,12 @@ impl Cluster {
             return Err(what);
         }
         let tracker = self.tracker.lock();
-        let (least, most): (u64, u64) = (tracker.acknowledged.values().sum(), tracker.sent.values().sum());
-        match (least..=most).contains(&events) {
-            true => Ok(()),
-            false => Err(format!("history has {events} events; {least} were acknowledged and {most} sent")),
+        let least: u64 = tracker.acknowledged.values().sum();
+        let most: u64 = tracker.sent.values().sum();
+        if (least..=most).contains(&events) {
+            Ok(())
+        } else {
+            Err(format!("history has {events} events; {least} were acknowledged and {most} sent"))
         }
     }
 }

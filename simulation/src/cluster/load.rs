@@ -42,8 +42,10 @@ pub(crate) async fn send_blocks(
 ) {
     let mut lives = 0_u64;
     let mut producer = connect(&context, &settings, lives).await;
-    let (mut ticks, mut batches) = (interval(BLOCKS_EVERY), 0_u64);
-    let (mut deliveries, mut ending) = (JoinSet::new(), JoinSet::new());
+    let mut ticks = interval(BLOCKS_EVERY);
+    let mut batches = 0_u64;
+    let mut deliveries = JoinSet::new();
+    let mut ending = JoinSet::new();
     loop {
         tokio::select! {
             biased;
@@ -54,12 +56,14 @@ pub(crate) async fn send_blocks(
         let (events, batch) = tracker.lock().make(EVENTS, now);
         match producer.try_send(events, now) {
             Ok(ticket) => {
-                let (context, tracker) = (context.clone(), tracker.clone());
+                let context = context.clone();
+                let tracker = tracker.clone();
                 deliveries.spawn(async move {
                     let outcome = ticket.await;
-                    match outcome.is_delivered() && outcome.accepted == batch.len() as u64 {
-                        true => tracker.lock().acknowledge(&batch),
-                        false => context.note(format_args!("could not deliver {outcome:?}")),
+                    if outcome.is_delivered() && outcome.accepted == batch.len() as u64 {
+                        tracker.lock().acknowledge(&batch)
+                    } else {
+                        context.note(format_args!("could not deliver {outcome:?}"))
                     }
                 });
             }
@@ -120,7 +124,8 @@ pub(crate) async fn send_rows(
     stop: CancellationToken,
 ) {
     let producer = ProducerId::from_u128(u128::from(context.seed())).to_wire();
-    let (mut ticks, mut sending) = (interval(ROWS_EVERY), JoinSet::new());
+    let mut ticks = interval(ROWS_EVERY);
+    let mut sending = JoinSet::new();
     for seq in 0_u64.. {
         tokio::select! {
             biased;

@@ -83,7 +83,8 @@ fn run(schedule: &Schedule, options: Options, tracker: &SharedTracker) -> Outcom
     if tracker.violations().is_empty() {
         cluster.finish(&stop);
     }
-    let (world, tracker) = (&cluster.world, tracker.lock());
+    let world = &cluster.world;
+    let tracker = tracker.lock();
     Outcome {
         trace: world.trace(),
         hash: world.hash(),
@@ -125,8 +126,12 @@ fn start_cluster(schedule: &Schedule, options: Options, tracker: &SharedTracker)
     };
     let hosts = (nodes, coordinators, prober);
     let mut cluster = Cluster::new(world, Arc::new(settings), tracker.clone(), hosts);
-    (0..schedule.nodes).for_each(|node| cluster.start(node));
-    (0..schedule.coordinators).for_each(|one| cluster.start_coordinator(one));
+    for node in 0..schedule.nodes {
+        cluster.start(node);
+    }
+    for one in 0..schedule.coordinators {
+        cluster.start_coordinator(one);
+    }
     cluster
 }
 
@@ -137,9 +142,12 @@ pub(crate) fn ip(host: usize) -> String {
 
 fn start_load(cluster: &mut Cluster, stop: &CancellationToken) {
     let parts = || (Arc::clone(&cluster.settings), cluster.tracker.clone(), stop.clone());
-    let (blocks, rows, probes) = (parts(), parts(), parts());
+    let blocks = parts();
+    let rows = parts();
+    let probes = parts();
     let world = &mut cluster.world;
-    let (producer, sender) = (world.add_host("producer"), world.add_host("sender"));
+    let producer = world.add_host("producer");
+    let sender = world.add_host("sender");
     world.start(producer, |context| load::send_blocks(context, blocks.0, blocks.1, blocks.2));
     world.start(sender, |context| load::send_rows(context, rows.0, rows.1, rows.2));
     world.start(cluster.prober, |context| probe::probe(context, probes.0, probes.1));

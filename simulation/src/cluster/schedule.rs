@@ -156,7 +156,8 @@ impl Schedule {
         let mut random = Random::new(seed ^ 0xD15C);
         let random = &mut random;
         let victim = random.up_to(schedule.nodes as u64 - 1) as usize;
-        let (at, usual) = (QUIET_TIME + ms(random, 0, 2_000), DiskFaults::default());
+        let at = QUIET_TIME + ms(random, 0, 2_000);
+        let usual = DiskFaults::default();
         let bad = [
             Fault::Disk(victim, DiskFaults { capacity_bytes: Some(0), ..usual.clone() }),
             Fault::Disk(victim, DiskFaults { takes: Duration::from_millis(300)..FROZEN, ..usual.clone() }),

@@ -69,7 +69,9 @@ impl DeliveryTracker {
         self.next = numbers.end;
         let made: Vec<(v1::Event, Cell)> = numbers.map(|number| event(number, now)).collect();
         let (events, batch): (Vec<v1::Event>, Batch) = made.into_iter().unzip();
-        batch.iter().for_each(|cell| *self.sent.entry(*cell).or_default() += 1);
+        for cell in batch.iter() {
+            *self.sent.entry(*cell).or_default() += 1;
+        }
         (events, batch)
     }
 
@@ -84,7 +86,9 @@ impl DeliveryTracker {
 
     /// Marks events as acknowledged.
     pub(crate) fn acknowledge(&mut self, batch: &Batch) {
-        batch.iter().for_each(|cell| *self.acknowledged.entry(*cell).or_default() += 1);
+        for cell in batch.iter() {
+            *self.acknowledged.entry(*cell).or_default() += 1;
+        }
     }
 
     /// Records a violation.

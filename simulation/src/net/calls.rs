@@ -132,7 +132,8 @@ impl Net {
                 continue;
             };
             let ends = [connection.client, server];
-            let (up, down) = (connection.hosts(Direction::ToServer), connection.hosts(Direction::ToClient));
+            let up = connection.hosts(Direction::ToServer);
+            let down = connection.hosts(Direction::ToClient);
             let is_cut = cuts.contains(&up) || cuts.contains(&down);
             let is_silent = ends
                 .map(|end| &entries[end.host.0])

@@ -67,10 +67,12 @@ impl NetState {
         is_cut: bool,
     ) {
         let socket = self.entries[to.0].sockets.get(&datagram.to.port()).filter(|_| !is_cut);
-        let (len, hash) = (datagram.bytes.len(), xxh3_64(&datagram.bytes));
+        let len = datagram.bytes.len();
+        let hash = xxh3_64(&datagram.bytes);
         let taken =
             socket.is_some_and(|Socket(sender)| sender.try_send((datagram.bytes, datagram.from)).is_ok());
-        let (to, outcome) = (self.entries[to.0].name.clone(), if taken { "" } else { " lost" });
+        let to = self.entries[to.0].name.clone();
+        let outcome = if taken { "" } else { " lost" };
         self.note(now, from, format_args!("> {to} datagram of {len} B {hash:016x}{outcome}"));
     }
 }

@@ -58,7 +58,8 @@ impl Ingest for Toy {
         request: Request<Streaming<EncodedBatch>>,
     ) -> Result<Response<Self::SendRowsStream>, Status> {
         self.counts.begun.fetch_add(1, Ordering::Relaxed);
-        let (over, broken) = (Over(Arc::clone(&self.counts.over)), Arc::clone(&self.counts.broken));
+        let over = Over(Arc::clone(&self.counts.over));
+        let broken = Arc::clone(&self.counts.broken);
         let acks = request.into_inner().map(move |batch| {
             let _over = &over;
             if batch.is_err() {

@@ -78,7 +78,8 @@ impl Load {
     /// Makes a load without producers.
     #[allow(clippy::new_without_default, reason = "it begins now")]
     pub fn new() -> Self {
-        let (tally, stop) = (Arc::default(), CancellationToken::new());
+        let tally = Arc::default();
+        let stop = CancellationToken::new();
         Self { tally, begun: Instant::now(), stop, producers: Vec::new() }
     }
 
@@ -96,7 +97,8 @@ impl Load {
         };
         let (done, totals) = oneshot::channel();
         let id = 1_000 * u128::from(std::process::id()) + self.producers.len() as u128;
-        let (tally, stop) = (Arc::clone(&self.tally), self.stop.clone());
+        let tally = Arc::clone(&self.tally);
+        let stop = self.stop.clone();
         let acknowledged = Arc::new(AtomicU64::new(0));
         let told = Arc::clone(&acknowledged);
         let produce = async move {
@@ -164,7 +166,8 @@ async fn produce(
     acknowledged: &AtomicU64,
     stop: CancellationToken,
 ) -> Totals {
-    let (begun, mut next) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut next = 0;
     let note = |accepted: u64| {
         let before = acknowledged.swap(accepted, Ordering::SeqCst);
         tally.acknowledged.fetch_add(accepted - before, Ordering::SeqCst);

@@ -33,7 +33,8 @@ pub struct Member {
 impl Member {
     /// Makes a node. `folder` has its data, and the history that all nodes share.
     pub fn node(id: &str, address: &str, seeds: &str, folder: &Path) -> Self {
-        let (data, store) = (folder.join(id), folder.join("history"));
+        let data = folder.join(id);
+        let store = folder.join("history");
         let arguments = ["node", "--id", id, "--listen", address, "--seeds", seeds];
         let folders = ["--data", data.to_str().unwrap(), "--store", store.to_str().unwrap()];
         Self::of(id, address, arguments.into_iter().chain(folders), "the node serves")

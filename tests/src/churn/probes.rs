@@ -72,7 +72,8 @@ impl Probes {
     /// Makes probes that query at this interval.
     pub fn new(tally: &Arc<Tally>, every: Duration) -> Self {
         let stop = CancellationToken::new();
-        let (all, guard) = (Arc::default(), stop.clone().drop_guard());
+        let all = Arc::default();
+        let guard = stop.clone().drop_guard();
         Self { tally: Arc::clone(tally), every, all, asked: Vec::new(), stop, _stop: guard }
     }
 
@@ -171,7 +172,8 @@ async fn ask_all_the_time(asker: Asker, every: Duration, is_asked: Arc<AtomicBoo
         ticks.tick().await;
         let permit = Arc::clone(&open).acquire_owned().await.unwrap();
         if is_asked.load(Ordering::SeqCst) {
-            let (asker, http) = (asker.clone(), http.clone());
+            let asker = asker.clone();
+            let http = http.clone();
             tokio::spawn(async move {
                 asker.ask(&http).await;
                 drop(permit);
@@ -185,13 +187,15 @@ async fn ask_all_the_time(asker: Asker, every: Duration, is_asked: Arc<AtomicBoo
 impl Asker {
     async fn ask(&self, http: &Http) {
         let question = json!({"site": SITE, "from": "-2h", "to": "now"}).to_string();
-        let (acknowledged, asked) = (self.tally.acknowledged(), Instant::now());
+        let acknowledged = self.tally.acknowledged();
+        let asked = Instant::now();
         let asking = async { http.try_post("/v1/query", question).await?.text().await };
         let text = match tokio::time::timeout(ANSWER_WITHIN, asking).await {
             Ok(text) => text.map_err(|error| format!("{error:?}")),
             Err(_) => Err("no answer in time".to_owned()),
         };
-        let (answered, sent) = (Instant::now(), self.tally.sent());
+        let answered = Instant::now();
+        let sent = self.tally.sent();
         let answer: Value = match text {
             Ok(text) => serde_json::from_str(&text).unwrap_or(Value::String(text)),
             Err(error) => Value::String(error),

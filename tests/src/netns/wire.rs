@@ -70,7 +70,8 @@ impl FaultyLinks {
             host.ip(&format!("addr add {}/24 dev wire0", Self::ip(at)));
             host.ip("link set wire0 up");
         }
-        let (stop, traffic) = (CancellationToken::new(), Arc::default());
+        let stop = CancellationToken::new();
+        let traffic = Arc::default();
         let carried = carry(hosts, faults, SplitMix64::new(seed), Arc::clone(&traffic), stop.clone());
         let ended = net.host(hosts).run(carried);
         Self { traffic, ended, _stop: stop.drop_guard() }

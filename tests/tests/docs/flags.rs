@@ -63,10 +63,12 @@ impl Program {
         let mut command = String::new();
         for word in words.iter().take_while(|word| word.chars().all(|c| c.is_ascii_lowercase())) {
             let longer = format!("{command} {word}").trim().to_owned();
-            match self.0.contains_key(&longer) {
-                true => command = longer,
-                false if command.is_empty() => return Some(format!("there is no command {word}")),
-                false => break,
+            if self.0.contains_key(&longer) {
+                command = longer;
+            } else if command.is_empty() {
+                return Some(format!("there is no command {word}"));
+            } else {
+                break;
             }
         }
         let known = &self.0[&command];

@@ -67,7 +67,8 @@ impl Block {
 
 impl Page {
     pub(crate) fn of(text: &str) -> Self {
-        let (mut page, mut reader) = (Self::default(), Reader::default());
+        let mut page = Self::default();
+        let mut reader = Reader::default();
         let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_FOOTNOTES;
         for (event, range) in Parser::new_ext(text, options).into_offset_iter() {
             let line = text[..range.start].matches('\n').count() + 1;
@@ -100,7 +101,8 @@ impl Reader {
             }
             Event::Start(Tag::CodeBlock(kind)) => {
                 let CodeBlockKind::Fenced(language) = kind else { return };
-                let (language, directive) = (language.into_string(), self.directive.take());
+                let language = language.into_string();
+                let directive = self.directive.take();
                 self.block = Some(Block { line, language, text: String::new(), directive });
             }
             Event::End(TagEnd::CodeBlock) => page.blocks.extend(self.block.take()),

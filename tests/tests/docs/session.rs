@@ -83,7 +83,8 @@ impl Session {
         fs::write(at("bin/cargo"), CARGO).unwrap();
         fs::set_permissions(at("bin/cargo"), fs::Permissions::from_mode(0o755)).unwrap();
         fs::write(at("access.log"), log_of_yesterday(repository)).unwrap();
-        let (logs, ports) = (at("logs"), PORTS.map(|port| (port, free_port())).to_vec());
+        let logs = at("logs");
+        let ports = PORTS.map(|port| (port, free_port())).to_vec();
         Self { folder, logs, ports, keeps_servers: false }
     }
 
@@ -112,12 +113,11 @@ impl Session {
         let child = self.bash(&script).spawn().unwrap();
         let ended = tokio::time::timeout(2 * tidemark_tests::WAIT_TIMEOUT, child.wait_with_output()).await;
         let output = ended.map_err(|_| format!("it does not end:\n{commands}"))?.unwrap();
-        match output.status.success() {
-            true => Ok(()),
-            false => {
-                let said = [&output.stdout[..], &output.stderr].map(String::from_utf8_lossy).join("");
-                Err(format!("this failed:\n{}\nIt said:\n{said}", lines.join("\n").trim()))
-            }
+        if output.status.success() {
+            Ok(())
+        } else {
+            let said = [&output.stdout[..], &output.stderr].map(String::from_utf8_lossy).join("");
+            Err(format!("this failed:\n{}\nIt said:\n{said}", lines.join("\n").trim()))
         }
     }
 

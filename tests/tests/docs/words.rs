@@ -57,7 +57,9 @@ const SOURCE_EXTENSIONS: [&str; 9] = ["rs", "md", "proto", "py", "js", "mjs", "t
 
 /// Returns the number of doc and module comments in Rust code, and those that open with a question word, with their lines.
 pub(crate) fn question_openings(code: &str) -> (usize, Vec<(usize, String)>) {
-    let (mut comments, mut found, mut is_inside) = (0, Vec::new(), false);
+    let mut comments = 0;
+    let mut found = Vec::new();
+    let mut is_inside = false;
     for (line, text) in (1..).zip(code.lines()) {
         let text = text.trim_start();
         let comment = text.strip_prefix("///").or_else(|| text.strip_prefix("//!"));

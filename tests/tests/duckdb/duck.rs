@@ -32,7 +32,8 @@ impl Duck {
         // Several test programs may install at the same time.
         let lock = File::create(cache.join("duckdb-venv.lock")).map_err(|why| why.to_string())?;
         lock.lock().map_err(|why| why.to_string())?;
-        let (python, installed) = (venv.join("bin/python"), venv.join("installed"));
+        let python = venv.join("bin/python");
+        let installed = venv.join("installed");
         if !fs::read_to_string(&installed).is_ok_and(|what| what == PACKAGE) || !python.exists() {
             run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
             run(Command::new(&python).args(PIP).arg(PACKAGE))?;
@@ -62,11 +63,10 @@ impl Duck {
 fn run(command: &mut Command) -> Result<(), String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command.stdin(Stdio::null()).output().map_err(|why| format!("{name}: {why}"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            Err(said.trim().lines().last().unwrap_or("python failed").to_owned())
-        }
+    if output.status.success() {
+        Ok(())
+    } else {
+        let said = String::from_utf8_lossy(&output.stderr);
+        Err(said.trim().lines().last().unwrap_or("python failed").to_owned())
     }
 }

@@ -117,7 +117,8 @@ impl TestWorld {
         arguments.extend(SETTINGS);
         arguments.extend(settings);
         let node = Process::start(&arguments, READY_COORDINATOR).await.unwrap();
-        let (http, to) = (Http::new(&node.address(READY_COORDINATOR)), node.address(READY_NODE));
+        let http = Http::new(&node.address(READY_COORDINATOR));
+        let to = node.address(READY_NODE);
         Self { folder, duck, node, http, to }
     }
 

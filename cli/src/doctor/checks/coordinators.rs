@@ -19,7 +19,8 @@ pub(super) fn check(observed: &Observation, findings: &mut Vec<Finding>) {
                 continue;
             }
         };
-        let (sees, expected) = (names(&report.members), names(observed.members()));
+        let sees = names(&report.members);
+        let expected = names(observed.members());
         if observed.node.is_ok() && sees != expected {
             let sees =
                 if sees.is_empty() { "none".to_owned() } else { list(sees.iter().map(String::as_str)) };

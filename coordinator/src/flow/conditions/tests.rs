@@ -5,7 +5,8 @@ use super::*;
 const NOW_S: u32 = 1_800_000_000;
 
 fn node(id: &str, change: impl FnOnce(&mut v1::StatusReply, &mut v1::NodeFlow)) -> v1::Member {
-    let (mut status, mut flow) = (v1::StatusReply::default(), v1::NodeFlow::default());
+    let mut status = v1::StatusReply::default();
+    let mut flow = v1::NodeFlow::default();
     flow.verifies = true;
     change(&mut status, &mut flow);
     status.flow = Some(flow);

@@ -39,7 +39,9 @@ pub(super) struct GivenBatch {
 
 impl GivenIdentity {
     pub(super) fn of(uri: &Uri, headers: &HeaderMap) -> Result<Self, ApiError> {
-        let (mut producer, mut seq, mut sealed_at) = (String::new(), String::new(), String::new());
+        let mut producer = String::new();
+        let mut seq = String::new();
+        let mut sealed_at = String::new();
         for (name, value) in Pairs::of(uri)? {
             match name.as_str() {
                 "producer" => set(&mut producer, name, value)?,
@@ -140,7 +142,9 @@ mod tests {
 
     fn given(query: &str, keys: &[&str]) -> Result<GivenIdentity, ApiError> {
         let mut headers = HeaderMap::new();
-        keys.iter().for_each(|key| _ = headers.append("idempotency-key", key.parse().unwrap()));
+        for key in keys.iter() {
+            headers.append("idempotency-key", key.parse().unwrap());
+        }
         GivenIdentity::of(&format!("/v1/events?{query}").parse().unwrap(), &headers)
     }
 

@@ -227,7 +227,8 @@ fn an_overlapping_reply_counts_only_if_it_increases_the_number_of_counted_shards
     let hedges = scheduler.next_requests(now + 100 * MS);
     let slow = &requests[0];
     let mut of_slow = hedges.iter().filter(|hedge| hedge.reason == RequestReason::Hedge(slow.id));
-    let (first, second) = (of_slow.next().unwrap(), of_slow.next().unwrap());
+    let first = of_slow.next().unwrap();
+    let second = of_slow.next().unwrap();
     assert_eq!(scheduler.on_reply(first.id, &first.shards), counted_alone());
     // The slow reply also covers the shards of the other hedge, so nothing remains to wait for.
     let instead = ReplyVerdict::Counted { replaces: vec![first.id] };
@@ -263,7 +264,8 @@ fn shards_that_only_a_discarded_reply_covered_are_requested_again() {
 
 #[test]
 fn a_new_reader_is_asked_at_once() {
-    let (before, after) = (plan(&[0], 4, 1), plan(&[1], 4, 1));
+    let before = plan(&[0], 4, 1);
+    let after = plan(&[1], 4, 1);
     let (mut scheduler, now) = scheduler(&before);
     let requests = scheduler.next_requests(now);
     scheduler.on_failure(requests[0].id, node_failure());
@@ -288,7 +290,8 @@ fn a_query_is_refused_if_all_nodes_refuse_it_or_one_has_too_many_rows() {
     let plan = plan(&[0, 1], 2, 2);
     // The first request fails with `first`, all others with a refusal.
     let refuse_all = |scheduler: &mut FanoutScheduler, now: Instant, first: NodeFailure| {
-        let (mut pending, mut failure) = (scheduler.next_requests(now), Some(first));
+        let mut pending = scheduler.next_requests(now);
+        let mut failure = Some(first);
         while let Some(request) = pending.pop() {
             assert_eq!(scheduler.refusal(), None);
             scheduler.on_failure(request.id, failure.take().unwrap_or_else(|| refusal("no")));
@@ -313,7 +316,8 @@ fn a_query_is_refused_if_all_nodes_refuse_it_or_one_has_too_many_rows() {
 #[test]
 fn a_missing_shard_has_the_reason_of_the_last_failure() {
     let plan = plan(&[0, 1], 1, 2);
-    let (first, second) = (&plan.readers(0)[0], &plan.readers(0)[1]);
+    let first = &plan.readers(0)[0];
+    let second = &plan.readers(0)[1];
     let (mut scheduler, now) = scheduler(&plan);
     let request = scheduler.next_requests(now).remove(0);
     let failed = |peer: &Arc<Peer>, reason: &str| MissingShard::Failed {
@@ -381,7 +385,9 @@ impl Model {
     fn new(mask: u8, shards: u32, replication: u8) -> Self {
         let plan = plan(&Self::nodes(mask), shards, replication);
         let (scheduler, now) = scheduler(&plan);
-        let (pending, counting, excluded) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+        let pending = Vec::new();
+        let counting = BTreeMap::new();
+        let excluded = BTreeSet::new();
         Self { scheduler, plan, now, pending, counting, excluded }
     }
 
@@ -472,7 +478,7 @@ proptest! {
     ) {
         let mut model = Model::new(mask, 1 << bits, replication);
         model.step();
-        events.into_iter().for_each(|event| model.apply(event));
+        for event in events { model.apply(event); }
         // From here on the nodes of this view answer all requests, but requests that hang continue to hang.
         model.apply(Event::View(mask));
         model.pending.clear();

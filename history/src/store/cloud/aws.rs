@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn the_role_of_an_instance_is_used_only_on_machines_that_may_have_one() {
-        let (amazon, other) = (Some("Amazon EC2"), Some("Dell Inc."));
+        let amazon = Some("Amazon EC2");
+        let other = Some("Dell Inc.");
         let elsewhere = ("AWS_ENDPOINT_URL", "https://s3.example");
         let disabled = ("AWS_EC2_METADATA_DISABLED", "true");
         let named = ("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1");

@@ -66,10 +66,9 @@ fn check_account(
     ];
     let is_given = given.iter().any(has) || SWITCHES.iter().any(|name| settings.is_true(name));
     let is_here = || Cloud::Azure.has_machine(system).unwrap_or_else(|| settings.first(&ENDPOINTS).is_none());
-    match is_given || is_here() {
-        true => Ok(()),
-        false => {
-            Err(BadSetting::new("azure_storage_account_key", "is not set, and no other credentials are"))
-        }
+    if is_given || is_here() {
+        Ok(())
+    } else {
+        Err(BadSetting::new("azure_storage_account_key", "is not set, and no other credentials are"))
     }
 }

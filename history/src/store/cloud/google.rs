@@ -36,13 +36,14 @@ pub(super) fn open(
     let builder = builder.with_bucket_name(bucket);
     settings.check_endpoint(&["google_base_url"], "google_allow_http")?;
     check_credentials(&builder, settings, system)?;
-    let builder = match settings.is_true("google_skip_signature") {
+    let builder = if settings.is_true("google_skip_signature") {
         // Without credentials the client requests some from the metadata address of the machine, even if it signs no
         // requests.
-        true => builder.with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
+        builder.with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
             bearer: String::new(),
-        }))),
-        false => builder,
+        })))
+    } else {
+        builder
     };
     Ok(Arc::new(builder.build()?))
 }
@@ -67,11 +68,10 @@ fn check_credentials(
         || file.is_some_and(|file| file.exists());
     let is_here =
         || Cloud::Google.has_machine(system).unwrap_or_else(|| settings.get("google_base_url").is_none());
-    match is_given || is_here() {
-        true => Ok(()),
-        false => {
-            let problem = "is not set, and no other credentials are: give it the path of a key file";
-            Err(BadSetting::new("google_application_credentials", problem))
-        }
+    if is_given || is_here() {
+        Ok(())
+    } else {
+        let problem = "is not set, and no other credentials are: give it the path of a key file";
+        Err(BadSetting::new("google_application_credentials", problem))
     }
 }

@@ -43,7 +43,8 @@ impl CloudSettings {
                 settings.home = Some(value.into());
                 continue;
             }
-            let (name, value) = (name.to_ascii_lowercase(), value.trim());
+            let name = name.to_ascii_lowercase();
+            let value = value.trim();
             if value.is_empty() || !is_known(&name) {
                 continue;
             }

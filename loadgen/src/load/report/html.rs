@@ -98,7 +98,9 @@ fn plot(out: &mut String, title: &str, lines: &[PlotLine<'_>], labels: &[(String
     );
     for step in 0..=4 {
         let value = top * f64::from(step) / 4.0;
-        let (left, right, at) = (x(0.0), x(1.0), y(value));
+        let left = x(0.0);
+        let right = x(1.0);
+        let at = y(value);
         let _ = write!(
             out,
             "<path d=\"M{left:.1} {at:.1}H{right:.1}\" stroke=\"#8885\"/>\
@@ -120,7 +122,8 @@ fn plot(out: &mut String, title: &str, lines: &[PlotLine<'_>], labels: &[(String
     }
     for (line, color) in lines.iter().zip(COLORS) {
         let last = line.values.len().saturating_sub(1).max(1) as f64;
-        let (mut path, mut pen) = (String::new(), 'M');
+        let mut path = String::new();
+        let mut pen = 'M';
         for (at, value) in line.values.iter().enumerate() {
             match value {
                 // A missing value interrupts the line; it is not drawn at 0.

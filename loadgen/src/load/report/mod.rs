@@ -41,7 +41,8 @@ mod tests {
             keeps_sent: false,
             retry_for: duration,
         };
-        let (mut timeline, mut failures) = (Timeline::of(duration), Failures::default());
+        let mut timeline = Timeline::of(duration);
+        let mut failures = Failures::default();
         timeline.note(Duration::ZERO, |part| {
             (part.due, part.sent, part.undelivered, part.rejected) = (100, 100, 90, 10);
             (part.failed_queries, part.lost_subscribers, part.returned_subscribers) = (1, 3, 2);
@@ -56,7 +57,9 @@ mod tests {
     #[test]
     fn text_json_and_html_reports_have_the_reasons_of_failures() {
         let report = failed();
-        let (text, json, html) = (text(&report), json(&report), html(&report));
+        let text = text(&report);
+        let json = json(&report);
+        let html = html(&report);
         for outcome in [
             "failed:\n  9 times: refused (overloaded): <wait>\n",
             "rejected:\n  10 times: too_late\n",

@@ -13,9 +13,11 @@ const LISTED: usize = 10;
 
 /// Returns the summary.
 pub fn text(report: &RunReport) -> String {
-    let (total, mut out) = (report.total(), String::new());
+    let total = report.total();
+    let mut out = String::new();
     let seconds = report.took.as_secs_f64();
-    let (offered, achieved) = (report.offered_per_second(), report.achieved_per_second());
+    let offered = report.offered_per_second();
+    let achieved = report.achieved_per_second();
     // Writing to a string cannot fail.
     let _ = writeln!(out, "offered       {} events, {}/s", thousands(total.due), thousands(offered as u64));
     let _ = writeln!(
@@ -43,7 +45,8 @@ pub fn text(report: &RunReport) -> String {
     latencies(&mut out, "acknowledgement, since due", &total.acknowledged);
     if report.options.queries_per_second > 0.0 {
         let answered = total.answers().count();
-        let (partial, failed) = (total.partial_queries, total.failed_queries);
+        let partial = total.partial_queries;
+        let failed = total.failed_queries;
         let _ = writeln!(
             out,
             "queries       {} answered, {} of them partially; {} failed",
@@ -73,18 +76,23 @@ pub fn text(report: &RunReport) -> String {
             0 => String::new(),
             unsure => format!("; {} events may be counted or not", thousands(unsure)),
         };
-        match verdict.is_equal() {
-            true => _ = writeln!(out, "verified      {of}: no difference{unsure}"),
-            false => _ = writeln!(out, "NOT VERIFIED  {of}: {} differ{unsure}", thousands(verdict.differing)),
+        if verdict.is_equal() {
+            _ = writeln!(out, "verified      {of}: no difference{unsure}");
+        } else {
+            _ = writeln!(out, "NOT VERIFIED  {of}: {} differ{unsure}", thousands(verdict.differing));
         }
         for difference in verdict.differences.iter().take(LISTED) {
-            let (at_least, at_most) = (difference.at_least, difference.at_most);
-            let expected = match at_least == at_most {
-                true => format!("{at_least}"),
-                false => format!("{at_least:.1} to {at_most:.1}"),
+            let at_least = difference.at_least;
+            let at_most = difference.at_most;
+            let expected = if at_least == at_most {
+                format!("{at_least}")
+            } else {
+                format!("{at_least:.1} to {at_most:.1}")
             };
             let found = difference.cluster.map_or("nothing".to_owned(), |found| found.to_string());
-            let (site, of, measure) = (&difference.site, &difference.of, difference.measure);
+            let site = &difference.site;
+            let of = &difference.of;
+            let measure = difference.measure;
             let _ = writeln!(out, "  {site} {of} {measure}: {found} instead of {expected}");
         }
     }

@@ -39,7 +39,9 @@ impl World {
     }
 
     fn set(&mut self, name: &str, change: impl Fn(&mut Member)) -> OwnershipChanges {
-        self.members.iter_mut().filter(|member| member.id == id(name)).for_each(change);
+        for member in self.members.iter_mut().filter(|member| member.id == id(name)) {
+            change(member);
+        }
         self.update()
     }
 

@@ -112,7 +112,9 @@ fn without_a_settled_node_there_are_no_readers() {
 #[test]
 fn the_evenness_of_placements_is_as_written_down() {
     for (owners, worst_deviation, worst_load) in [(1, 0.17, 1.45), (2, 0.10, 1.3), (3, 0.10, 1.3)] {
-        let (mut deviations, mut load, mut over) = (Vec::new(), 0.0_f64, 0);
+        let mut deviations = Vec::new();
+        let mut load = 0.0_f64;
+        let mut over = 0;
         for nodes in 3..=16 {
             for first in 0..40 {
                 let view = view((0..nodes).map(|node| first * 1000 + node));
@@ -172,9 +174,10 @@ proptest! {
         for shard in before.shards() {
             let was: BTreeSet<&str> = ids(before.writers(shard)).into_iter().collect();
             let is: BTreeSet<&str> = ids(after.writers(shard)).into_iter().collect();
-            match was.contains(gone.as_str()) {
-                true => prop_assert!(was.difference(&is).count() == 1),
-                false => prop_assert_eq!(was, is),
+            if was.contains(gone.as_str()) {
+                prop_assert!(was.difference(&is).count() == 1);
+            } else {
+                prop_assert_eq!(was, is);
             }
         }
     }

@@ -40,11 +40,13 @@ impl Bucket {
         let mut rows = vec![RowSet::default(); self.sites.len()];
         let mut sites = vec![Site::default(); self.sites.len()];
         for id in self.ids_of(site) {
-            let (at, before) = (id as usize, position.sites.get(&id).cloned().unwrap_or_default());
+            let at = id as usize;
+            let before = position.sites.get(&id).cloned().unwrap_or_default();
             let now = &self.sites[at];
             if now.facts != before {
                 rows[at] = self.table.rows_of(id).skip(before.counted as usize);
-                let (values, missed_names) = (now.values.clone(), now.missed_names.clone());
+                let values = now.values.clone();
+                let missed_names = now.missed_names.clone();
                 sites[at] = Site { facts: now.facts.since(&before), values, missed_names };
             }
         }

@@ -60,7 +60,9 @@ impl Bucket {
         self.resolve_pages(block, events, scratch);
         self.resolve_kinds(block, events, scratch);
         scratch.dimensions.resize_with(self.dictionaries.len(), Vec::new);
-        scratch.dimensions.iter_mut().for_each(Vec::clear);
+        for ids in scratch.dimensions.iter_mut() {
+            ids.clear();
+        }
         for dimension in &block.dimensions {
             if let Some(index) = self.schema.dimension_index(&dimension.name) {
                 self.resolve_dimension(index, &BlockDimension { block, dimension, events }, limit, scratch);
@@ -88,7 +90,8 @@ impl Bucket {
             self.pages.prefetch(step.iter().map(|&page| block.pages[page as usize].hash), candidates);
             for &at in step {
                 let page = block.pages[at as usize];
-                let (site, url) = (block.text(page.site), block.text(page.url));
+                let site = block.text(page.site);
+                let url = block.text(page.url);
                 let known = self.pages.find(url, page.hash, |known| self.site_names.get(known) == site);
                 pages[at as usize] = known.unwrap_or_else(|| {
                     let site = self.site_hashed(site, block.text_hashes[page.site as usize]);
@@ -103,7 +106,8 @@ impl Bucket {
         kinds.clear();
         let kind_of = |event: &u32| block.kind[*event as usize];
         for run in events.chunk_by(|a, b| kind_of(a) == kind_of(b)) {
-            let (kind, hash) = (kind_of(&run[0]), block.text_hashes[kind_of(&run[0]) as usize]);
+            let kind = kind_of(&run[0]);
+            let hash = block.text_hashes[kind_of(&run[0]) as usize];
             let known = self.kinds.find_hashed(block.text(kind), hash);
             let id =
                 known.unwrap_or_else(|| Arc::make_mut(&mut self.kinds).intern_hashed(block.text(kind), hash));
@@ -146,7 +150,8 @@ impl Bucket {
             if new > 0 {
                 let dictionary = Arc::make_mut(dictionary);
                 for &text in &*distinct {
-                    let (id, value) = (&mut id_of_text[text as usize], block.text(text));
+                    let id = &mut id_of_text[text as usize];
+                    let value = block.text(text);
                     if *id == UNKNOWN {
                         let fits = value.len() <= MAX_DIMENSION_BYTES;
                         *id = if fits { dictionary.intern_hashed(value, hash_of(text)) } else { UNSET_ID };
@@ -170,11 +175,14 @@ impl Bucket {
         scratch: &mut CountScratch,
     ) {
         let &BlockDimension { block, dimension, events } = of;
-        let (dictionary, sites) = (&mut self.dictionaries[index], Arc::make_mut(&mut self.sites));
+        let dictionary = &mut self.dictionaries[index];
+        let sites = Arc::make_mut(&mut self.sites);
         let mut resolve = |&event: &u32| {
             let (site, _) = scratch.pages[block.page[event as usize] as usize];
-            let (values, text) = (&mut sites[site as usize].values[index], dimension.ids[event as usize]);
-            let (value, hash) = (block.text(text), block.text_hashes[text as usize]);
+            let values = &mut sites[site as usize].values[index];
+            let text = dimension.ids[event as usize];
+            let value = block.text(text);
+            let hash = block.text_hashes[text as usize];
             // A site may be the first to have room for the value, so the result of another site does not count.
             let id = match dictionary.find_hashed(value, hash) {
                 Some(known) => known,
@@ -192,9 +200,10 @@ impl Bucket {
         self.table.site.extend(events.iter().map(|event| u64::from(page_of(event).0)));
         self.table.url.extend(events.iter().map(|event| u64::from(page_of(event).1)));
         for (column, ids) in self.table.dimensions.iter_mut().zip(&scratch.dimensions) {
-            match ids.is_empty() {
-                true => column.extend_zeros(events.len()),
-                false => column.extend(ids.iter().map(|&id| u64::from(id))),
+            if ids.is_empty() {
+                column.extend_zeros(events.len())
+            } else {
+                column.extend(ids.iter().map(|&id| u64::from(id)))
             }
         }
         let Cells::Events(columns) = &mut self.table.cells else { return };
@@ -204,7 +213,8 @@ impl Bucket {
         let first_ms = block.sealed_at_ms.saturating_sub(MAX_DELAY.as_millis() as i64);
         let ignored_kind = self.kinds.find(OTHER_REQUEST).unwrap_or(UNKNOWN);
         columns.interval.extend(events.iter().zip(&scratch.kinds).map(|(&event, &kind)| {
-            let (time_ms, visitor) = (block.time_ms[event as usize], block.visitor[event as usize]);
+            let time_ms = block.time_ms[event as usize];
+            let visitor = block.visitor[event as usize];
             let is_active = visitor != 0 && kind != ignored_kind && time_ms >= first_ms;
             if is_active { u64::from(interval_of(self.start, time_ms)) + 1 } else { 0 }
         }));

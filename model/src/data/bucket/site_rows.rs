@@ -123,10 +123,15 @@ impl<'a> SiteRows<'a> {
         for dimension in (0..self.bucket.dictionaries.len()).filter(|&at| !self.lacks_dimension(at)) {
             let ids = self.dimension_ids(dimension);
             let hashes = hashes.iter_mut().zip(&*ids);
-            hashes.for_each(|(hash, &id)| *hash = mix(*hash ^ (dimension as u64 + 1) << 32 ^ u64::from(id)));
+            for (hash, &id) in hashes {
+                *hash = mix(*hash ^ (dimension as u64 + 1) << 32 ^ u64::from(id));
+            }
         }
-        let (mut keys, mut pending) = ([Unique::default()], PendingHashes::default());
-        hashes.into_iter().for_each(|hash| pending.insert(&mut keys, 0, hash));
+        let mut keys = [Unique::default()];
+        let mut pending = PendingHashes::default();
+        for hash in hashes {
+            pending.insert(&mut keys, 0, hash);
+        }
         pending.finish(&mut keys);
         keys[0].count()
     }

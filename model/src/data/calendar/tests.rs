@@ -54,7 +54,8 @@ impl Offsets {
 /// Number of the month of a day since 1970.
 fn month(day: i64) -> i64 {
     let is_leap = |year: i64| year % 4 == 0;
-    let (mut year, mut rest) = (1970, day);
+    let mut year = 1970;
+    let mut rest = day;
     while rest >= 365 + i64::from(is_leap(year)) {
         rest -= 365 + i64::from(is_leap(year));
         year += 1;
@@ -142,10 +143,8 @@ fn days_follow_each_other_at_every_change_of_clocks() {
         for change in changes.take_while(|change| change.timestamp().as_second() > FIRST) {
             let at = change.timestamp().as_second();
             let steps = |seconds| {
-                let (start, end) = (
-                    calendar.step_start(Granularity::Day, bucket(seconds)),
-                    calendar.step_end(Granularity::Day, bucket(seconds)),
-                );
+                let start = calendar.step_start(Granularity::Day, bucket(seconds));
+                let end = calendar.step_end(Granularity::Day, bucket(seconds));
                 (start.time().as_unix_ms() / 1000, end.as_unix_ms() / 1000)
             };
             let (mut start, mut end) = steps(at - DAY_SECONDS);
@@ -226,7 +225,8 @@ fn a_wrong_zone_is_refused_with_suggestions() {
 #[test]
 fn a_site_without_a_zone_has_the_default() {
     let zone = |name: &str| name.parse::<Timezone>().unwrap();
-    let (berlin, tokyo) = (zone("Europe/Berlin"), zone("Asia/Tokyo"));
+    let berlin = zone("Europe/Berlin");
+    let tokyo = zone("Asia/Tokyo");
     let sites = [("a.example".to_owned(), tokyo.clone()), (ALL_SITES.to_owned(), berlin.clone())];
     let calendars = SiteCalendars::new(sites, [("b.example".to_owned(), "sunday".parse().unwrap())]);
     assert_eq!(calendars.of("a.example").timezone, tokyo);

@@ -102,9 +102,12 @@ impl SeqSet {
 
     /// Returns the number of elements; `u64::MAX` if the set is complete.
     pub(super) fn len(&self) -> u64 {
-        let of = |span: &Span| match span.is_run() {
-            true => (span.last() - span.first() + 1).saturating_mul(64),
-            false => u64::from(span.bits().count_ones()),
+        let of = |span: &Span| {
+            if span.is_run() {
+                (span.last() - span.first() + 1).saturating_mul(64)
+            } else {
+                u64::from(span.bits().count_ones())
+            }
         };
         self.0.iter().map(of).fold(0, u64::saturating_add)
     }
@@ -161,8 +164,10 @@ impl SeqSet {
 
     /// Adds a range that begins after all numbers of the set.
     pub(super) fn append(&mut self, start: u64, end: u64) {
-        let ((first, _), (last, _)) = (position_of(start), position_of(end));
-        let (from_start, to_end) = (ALL << (start % 64), ALL >> (63 - end % 64));
+        let (first, _) = position_of(start);
+        let (last, _) = position_of(end);
+        let from_start = ALL << (start % 64);
+        let to_end = ALL >> (63 - end % 64);
         if first == last {
             return self.append_bits(first, from_start & to_end);
         }
@@ -228,8 +233,10 @@ impl SeqSet {
 
     /// Iterates over both sets side by side, ascending. Chunks that are empty in both sets are skipped.
     fn side_by_side(&self, other: &Self) -> impl Iterator<Item = SharedSpan> {
-        let (mut mine, mut theirs) = (self.0.iter().copied(), other.0.iter().copied());
-        let (mut my_next, mut their_next) = (mine.next(), theirs.next());
+        let mut mine = self.0.iter().copied();
+        let mut theirs = other.0.iter().copied();
+        let mut my_next = mine.next();
+        let mut their_next = theirs.next();
         from_fn(move || {
             let first = my_next.iter().chain(&their_next).map(|span| span.first()).min()?;
             // The step ends at the next start or end of a span in either set.
@@ -269,13 +276,17 @@ mod tests {
 
     fn set(numbers: impl IntoIterator<Item = u64>) -> SeqSet {
         let mut set = SeqSet::default();
-        numbers.into_iter().for_each(|number| assert!(set.insert(number)));
+        for number in numbers {
+            assert!(set.insert(number));
+        }
         set
     }
 
     fn appended(ranges: &[(u64, u64)]) -> SeqSet {
         let mut set = SeqSet::default();
-        ranges.iter().for_each(|&(start, end)| set.append(start, end));
+        for &(start, end) in ranges.iter() {
+            set.append(start, end);
+        }
         set
     }
 

@@ -47,7 +47,9 @@ impl IdIndex {
         // Grows at a load of four fifths. Probe sequences get long beyond that.
         if (id as usize + 1) * 5 > self.slots.len() * 4 {
             self.slots = vec![0; (self.slots.len() * 2).max(4)].into_boxed_slice();
-            (0..id).for_each(|id| self.place(id, hash_of(id)));
+            for id in 0..id {
+                self.place(id, hash_of(id));
+            }
         }
         self.place(id, hash);
     }

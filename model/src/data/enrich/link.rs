@@ -107,9 +107,10 @@ impl LinkTags {
 
     /// Reads a parameter. Returns true for analytics parameters, which are not part of a page's URL.
     pub fn take(&mut self, name: &str, value: &str) -> bool {
-        let name: Cow<'_, str> = match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            true => Cow::Owned(name.to_ascii_lowercase()),
-            false => Cow::Borrowed(name),
+        let name: Cow<'_, str> = if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            Cow::Owned(name.to_ascii_lowercase())
+        } else {
+            Cow::Borrowed(name)
         };
         let Some(&(_, meaning)) = PARAMETERS.iter().find(|(known, _)| *known == name) else {
             return PREFIXES.iter().any(|prefix| name.starts_with(prefix));

@@ -98,7 +98,9 @@ impl Distribution {
     /// Adds many values. This is faster than adding them one at a time.
     pub(crate) fn record_all(&mut self, values: Vec<u64>) {
         if self.samples().len() + values.len() <= SAMPLES_MAX {
-            values.into_iter().for_each(|value| self.record(value));
+            for value in values {
+                self.record(value);
+            }
             return;
         }
         if !self.is_estimated() {
@@ -116,10 +118,16 @@ impl Distribution {
             (Self::Histogram(mine), Self::Histogram(theirs)) => mine.merge(theirs),
             (_, Self::Histogram(theirs)) => {
                 let mut buckets = (**theirs).clone();
-                self.samples().iter().for_each(|&value| buckets.record(value, 1));
+                for &value in self.samples().iter() {
+                    buckets.record(value, 1);
+                }
                 *self = Self::Histogram(Box::new(buckets));
             }
-            (_, other) => other.samples().iter().for_each(|&value| self.record(u64::from(value))),
+            (_, other) => {
+                for &value in other.samples().iter() {
+                    self.record(u64::from(value));
+                }
+            }
         }
     }
 
@@ -266,7 +274,9 @@ impl HistogramWithTotals {
 
     fn of(samples: &[u32]) -> Self {
         let mut buckets = Self::new();
-        samples.iter().for_each(|&value| buckets.record(value, 1));
+        for &value in samples.iter() {
+            buckets.record(value, 1);
+        }
         buckets
     }
 
@@ -305,7 +315,8 @@ impl HistogramWithTotals {
         let mut buckets = Self::new();
         let sum = take_varint(&mut input)?;
         let max = u32::try_from(take_varint(&mut input)?).ok()?;
-        let (mut value, mut total) = (0_u64, 0_u64);
+        let mut value = 0_u64;
+        let mut total = 0_u64;
         while !input.is_empty() {
             value = value.checked_add(take_varint(&mut input)?).filter(|&value| value <= VALUE_MAX)?;
             let count = take_varint(&mut input)?;
@@ -325,7 +336,9 @@ mod tests {
 
     fn of(values: impl IntoIterator<Item = u64>) -> Distribution {
         let mut distribution = Distribution::default();
-        values.into_iter().for_each(|value| distribution.record(value));
+        for value in values {
+            distribution.record(value);
+        }
         distribution
     }
 
@@ -411,7 +424,7 @@ mod tests {
             let (a, b, c) = (of(a), of(b), of(c));
             for order in [[&a, &b, &c], [&c, &a, &b], [&b, &c, &a]] {
                 let mut merged = Distribution::default();
-                order.into_iter().for_each(|part| merged.merge(part));
+                for part in order { merged.merge(part); }
                 prop_assert_eq!(&bytes(&merged), &all);
             }
             let mut right = b.clone();

@@ -104,12 +104,16 @@ impl Unique {
                 }
             }
             (Self::Registers(mine), Self::Exact(hashes)) => {
-                hashes.iter().for_each(|&hash| observe(mine, hash))
+                for &hash in hashes.iter() {
+                    observe(mine, hash);
+                }
             }
             (Self::Empty, _) => *self = other.clone(),
             (Self::One(_) | Self::Exact(_), Self::Registers(theirs)) => {
                 let mut registers = theirs.clone();
-                self.exact().iter().for_each(|&hash| observe(&mut registers, hash));
+                for &hash in self.exact().iter() {
+                    observe(&mut registers, hash);
+                }
                 *self = Self::Registers(registers);
             }
             (Self::One(_) | Self::Exact(_), Self::Exact(theirs)) => {
@@ -198,7 +202,9 @@ impl Unique {
         let Self::Registers(registers) = self else {
             let hashes = self.exact();
             put_varint(hashes.len() as u64, out);
-            hashes.iter().for_each(|hash| out.extend(hash.to_le_bytes()));
+            for hash in hashes.iter() {
+                out.extend(hash.to_le_bytes());
+            }
             return;
         };
         let set = registers.iter().filter(|&&rank| rank > 0).count();
@@ -269,12 +275,16 @@ impl Unique {
             return;
         }
         if let Self::Registers(registers) = self {
-            more.drain(..).for_each(|hash| observe(registers, hash));
+            for hash in more.drain(..) {
+                observe(registers, hash);
+            }
             return;
         }
         if self.exact().len() + more.len() > EXACT_MAX && has_many(self.exact().iter().chain(&*more)) {
             let mut registers = registers_of(self.exact());
-            more.drain(..).for_each(|hash| observe(&mut registers, hash));
+            for hash in more.drain(..) {
+                observe(&mut registers, hash);
+            }
             *self = Self::Registers(registers);
         } else {
             more.sort_unstable();
@@ -431,7 +441,8 @@ fn decode_sparse(input: &mut &[u8]) -> Option<Box<[u8; REGISTERS]>> {
 
 fn union(a: &[u64], b: &[u64]) -> Vec<u64> {
     let mut merged = Vec::with_capacity(a.len() + b.len());
-    let (mut a, mut b) = (a.iter().copied().peekable(), b.iter().copied().peekable());
+    let mut a = a.iter().copied().peekable();
+    let mut b = b.iter().copied().peekable();
     loop {
         let next = match (a.peek(), b.peek()) {
             (Some(x), Some(y)) => *x.min(y),
@@ -447,7 +458,9 @@ fn union(a: &[u64], b: &[u64]) -> Vec<u64> {
 
 fn registers_of(hashes: &[u64]) -> Box<[u8; REGISTERS]> {
     let mut registers = Box::new([0; REGISTERS]);
-    hashes.iter().for_each(|&hash| observe(&mut registers, hash));
+    for &hash in hashes.iter() {
+        observe(&mut registers, hash);
+    }
     registers
 }
 
@@ -461,7 +474,9 @@ fn observe(registers: &mut [u8; REGISTERS], hash: u64) {
 /// Computes Ertl's improved estimate.
 fn estimate(registers: &[u8; REGISTERS]) -> f64 {
     let mut histogram = [0_u32; MAX_RANK + 1];
-    registers.iter().for_each(|&rank| histogram[usize::from(rank)] += 1);
+    for &rank in registers.iter() {
+        histogram[usize::from(rank)] += 1;
+    }
     let m = REGISTERS as f64;
     let mut z = m * tau(1.0 - f64::from(histogram[MAX_RANK]) / m);
     for &count in histogram[1..MAX_RANK].iter().rev() {
@@ -475,7 +490,8 @@ fn sigma(mut x: f64) -> f64 {
     if x == 1.0 {
         return f64::INFINITY;
     }
-    let (mut y, mut z) = (1.0, x);
+    let mut y = 1.0;
+    let mut z = x;
     loop {
         x *= x;
         let previous = z;
@@ -491,7 +507,8 @@ fn tau(mut x: f64) -> f64 {
     if x == 0.0 || x == 1.0 {
         return 0.0;
     }
-    let (mut y, mut z) = (1.0, 1.0 - x);
+    let mut y = 1.0;
+    let mut z = 1.0 - x;
     loop {
         x = x.sqrt();
         let previous = z;

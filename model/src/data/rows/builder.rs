@@ -146,7 +146,9 @@ impl<'a> RollupBuilder<'a> {
         let mut value_ids: Vec<ValueIds> =
             rows.dimensions.iter().map(|column| ValueIds::new(column.texts.text_count())).collect();
         for (start, positions) in by_bucket {
-            value_ids.iter_mut().for_each(ValueIds::clear);
+            for ids in value_ids.iter_mut() {
+                ids.clear();
+            }
             let value_ids = &mut value_ids;
             BucketLoader { rows, hashes, value_ids, bucket: self.bucket(start) }.add(&positions);
         }
@@ -162,9 +164,13 @@ impl<'a> RollupBuilder<'a> {
     /// Returns the rollups, ascending by bucket.
     pub fn finish(self) -> Vec<Bucket> {
         let mut buckets: Vec<Bucket> = self.buckets.into_values().collect();
-        buckets.iter_mut().for_each(Bucket::group_all_rows);
+        for bucket in buckets.iter_mut() {
+            bucket.group_all_rows();
+        }
         if let Some(limit) = self.limit {
-            buckets.iter_mut().for_each(|bucket| bucket.apply_limit(limit));
+            for bucket in buckets.iter_mut() {
+                bucket.apply_limit(limit);
+            }
         }
         buckets
     }
@@ -251,7 +257,8 @@ struct BucketLoader<'a, 'b> {
 impl BucketLoader<'_, '_> {
     /// Adds the rows at these positions, which are ascending.
     fn add(mut self, positions: &[u32]) {
-        let (mut end, mut rest) = (0, positions);
+        let mut end = 0;
+        let mut rest = positions;
         for &(site, len) in &self.rows.sites {
             end += len as u32;
             let (of_site, others) = rest.split_at(rest.partition_point(|&row| row < end));
@@ -275,7 +282,8 @@ impl BucketLoader<'_, '_> {
         let width = used.len() + 1;
         let mut keys: Vec<u32> = Vec::new();
         let mut index: HashTable<u32> = HashTable::new();
-        let (mut to, mut last) = (Vec::with_capacity(from.len()), None);
+        let mut to = Vec::with_capacity(from.len());
+        let mut last = None;
         for &row in from {
             let row = row as usize;
             let position = rows.urls.rows[row];
@@ -287,7 +295,8 @@ impl BucketLoader<'_, '_> {
             let start = keys.len();
             keys.push(url);
             for &(dimension, column) in &used {
-                let (value, dictionary) = (column.rows[row], &mut dictionaries[dimension]);
+                let value = column.rows[row];
+                let dictionary = &mut dictionaries[dimension];
                 keys.push(self.value_ids[dimension].get_or_insert(value, || {
                     let text = column.texts.text(value);
                     dictionary.find(text).unwrap_or_else(|| Arc::make_mut(dictionary).intern(text))
@@ -295,7 +304,8 @@ impl BucketLoader<'_, '_> {
             }
             let key_of = |&row: &u32| &keys[row as usize * width..][..width];
             let hash_of = |key: &[u32]| key.iter().fold(0, |hash, &id| mix(hash ^ u64::from(id)));
-            let (key, new) = (&keys[start..], (start / width) as u32);
+            let key = &keys[start..];
+            let new = (start / width) as u32;
             match index.entry(hash_of(key), |row| key_of(row) == key, |row| hash_of(key_of(row))) {
                 Entry::Occupied(known) => {
                     to.push(*known.get());
@@ -312,13 +322,17 @@ impl BucketLoader<'_, '_> {
         if !keys.is_empty() {
             table.site.extend(std::iter::repeat_n(u64::from(site), keys.len() / width));
             table.url.extend(column(0));
-            (1..).zip(&used).for_each(|(at, (dimension, _))| table.dimensions[*dimension].extend(column(at)));
+            for (at, (dimension, _)) in (1..).zip(&used) {
+                table.dimensions[*dimension].extend(column(at));
+            }
         }
         let len = table.len();
         for column in table.dimensions.iter_mut().filter(|column| column.len() < len) {
             column.extend_zeros(len - before);
         }
-        to.iter_mut().for_each(|row| *row += before as u32);
+        for row in to.iter_mut() {
+            *row += before as u32;
+        }
         let Cells::Measures(measures) = &mut table.cells else { return };
         for column in measures.iter_mut() {
             column.resize(len);

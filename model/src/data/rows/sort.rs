@@ -14,9 +14,13 @@ pub fn order_by(columns: &[&[u32]], len: usize) -> Vec<u32> {
             continue;
         }
         let mut ends = vec![0_u32; highest as usize + 1];
-        column.iter().for_each(|&id| ends[id as usize] += 1);
+        for &id in column.iter() {
+            ends[id as usize] += 1;
+        }
         let mut start = 0;
-        ends.iter_mut().for_each(|end| start += std::mem::replace(end, start));
+        for end in ends.iter_mut() {
+            start += std::mem::replace(end, start);
+        }
         for &row in &order {
             let slot = &mut ends[column[row as usize] as usize];
             next[*slot as usize] = row;

@@ -125,12 +125,14 @@ mod tests {
             let DerivedId { producer, seq } = DerivedId::of_keyed_request(hash);
             BlockId { producer, seq, ..block(0) }
         };
-        let (mut known, mut kept) = (KnownBlocks::default(), Coverage::default());
+        let mut known = KnownBlocks::default();
+        let mut kept = Coverage::default();
         kept.insert(keyed(2).producer, keyed(2).seq);
         known.merge(&kept);
         known.insert(keyed(1));
         known.insert(block(1));
-        let (mut now, day) = (EventTime::EPOCH, Duration::from_secs(86_400));
+        let mut now = EventTime::EPOCH;
+        let day = Duration::from_secs(86_400);
         for is_known in [true, true, false] {
             known.rotate(now, day, || kept.clone());
             assert_eq!([keyed(1), keyed(2), block(1)].map(|id| known.contains(id)), [is_known, true, true]);

@@ -8,7 +8,8 @@ const BUCKET_MS: i64 = 300_000;
 
 #[test]
 fn rows_are_grouped_by_site_when_the_next_bucket_begins() {
-    let (shards, times) = (ShardCount::new(1).unwrap(), TimeRules::default());
+    let shards = ShardCount::new(1).unwrap();
+    let times = TimeRules::default();
     let rules = ShardRules { schema: Arc::default(), shards, times, dimension_values: 100 };
     let mut shard = Shard::new(shards.shards().next().unwrap(), rules);
     for bucket in 0..3 {
@@ -38,7 +39,8 @@ fn rows_are_grouped_by_site_when_the_next_bucket_begins() {
 
 #[test]
 fn names_that_the_schema_lacks_are_reported_and_remembered_by_site() {
-    let (shards, times) = (ShardCount::new(1).unwrap(), TimeRules::default());
+    let shards = ShardCount::new(1).unwrap();
+    let times = TimeRules::default();
     let rules = ShardRules { schema: Arc::default(), shards, times, dimension_values: 100 };
     let mut shard = Shard::new(shards.shards().next().unwrap(), rules);
     let event = |(site, name): (&'static str, String)| v1::Event {

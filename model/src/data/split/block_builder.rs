@@ -41,8 +41,10 @@ impl BlockBuilder {
         self.start(batch);
         let first_time = events.iter().map(|&at| batch.events[at as usize].time_ms).min().unwrap_or(0);
         let len = events.len();
-        let (mut page, mut time, mut kind, mut visitor) =
-            (vec![0; len], vec![0; len], vec![0; len], vec![0; len]);
+        let mut page = vec![0; len];
+        let mut time = vec![0; len];
+        let mut kind = vec![0; len];
+        let mut visitor = vec![0; len];
         let mut dimensions = vec![Vec::new(); batch.dimension_names.len()];
         let mut values = vec![Vec::new(); batch.value_names.len()];
         let mut properties = PropertiesColumn::default();
@@ -112,8 +114,10 @@ impl BlockBuilder {
         if let Some(known) = self.local_pages[page as usize].checked_sub(1) {
             return known;
         }
-        let (site, url) = (u64::from(self.local(read.site)), u64::from(self.local(read.url)));
-        let (pages, hash_of) = (&mut self.pages, |(site, url): (u64, u64)| mix(mix(site) ^ url));
+        let site = u64::from(self.local(read.site));
+        let url = u64::from(self.local(read.url));
+        let pages = &mut self.pages;
+        let hash_of = |(site, url): (u64, u64)| mix(mix(site) ^ url);
         let hash = hash_of((site, url));
         let local = match self.page_index.find(hash, |&local| pages[local as usize] == (site, url)) {
             Some(&local) => local,

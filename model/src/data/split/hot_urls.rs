@@ -43,7 +43,8 @@ impl BatchReader<'_> {
 
     fn add_salted_pages(&mut self, page: u32) -> Option<u32> {
         let read = *self.pages[page as usize].read.as_ref().ok()?;
-        let (site, url) = (self.texts.get(read.site).to_owned(), self.texts.get(read.url).to_owned());
+        let site = self.texts.get(read.site).to_owned();
+        let url = self.texts.get(read.url).to_owned();
         if !can_be_salted(&url) {
             return None;
         }

@@ -109,12 +109,17 @@ impl<'a> BatchReader<'a> {
     ) -> Self {
         let mut texts = Dictionary::default();
         texts.intern("");
-        let (mut dimension_names, mut value_names) = (ColumnNames::default(), ColumnNames::default());
+        let mut dimension_names = ColumnNames::default();
+        let mut value_names = ColumnNames::default();
         if let Some(schema) = rules.schema {
             // The schema comes first, so that unknown names cannot take its columns.
-            schema.dimensions().iter().for_each(|name| _ = dimension_names.id(name));
+            for name in schema.dimensions().iter() {
+                dimension_names.id(name);
+            }
             let values = schema.measures().iter().filter_map(|measure| measure.aggregate.value());
-            values.for_each(|name| _ = value_names.id(name));
+            for name in values {
+                value_names.id(name);
+            }
         }
         Self {
             rules,
@@ -165,7 +170,8 @@ impl<'a> BatchReader<'a> {
         let kind = self.kind(event.kind)?;
         let time = self.time_of(event);
         self.rules.times.check(time, self.sealed_at)?;
-        let (dimensions_before, values_before) = (self.dimensions.len(), self.values.len());
+        let dimensions_before = self.dimensions.len();
+        let values_before = self.values.len();
         if let Err(reason) = self.read_values(event).and_then(|()| self.read_dimensions(event, page)) {
             self.dimensions.truncate(dimensions_before);
             self.values.truncate(values_before);
@@ -184,10 +190,7 @@ impl<'a> BatchReader<'a> {
                 Err(why) => self.ignore(why, b"properties")?,
             }
         }
-        let visitor = match event.visitor.is_empty() {
-            true => event.visitor_hash,
-            false => visitor_hash(event.visitor),
-        };
+        let visitor = if event.visitor.is_empty() { event.visitor_hash } else { visitor_hash(event.visitor) };
         self.events.push(ValidEvent {
             page,
             time_ms: time.as_unix_ms(),
@@ -278,9 +281,10 @@ impl<'a> BatchReader<'a> {
         for (at, &(name, value)) in event.dimensions.iter().enumerate() {
             if value.len() > MAX_DIMENSION_BYTES {
                 as_text(value)?;
-                let why = match is_known(as_text(name)?) {
-                    true => IgnoredWhy::DimensionTooLong,
-                    false => IgnoredWhy::UnknownDimension,
+                let why = if is_known(as_text(name)?) {
+                    IgnoredWhy::DimensionTooLong
+                } else {
+                    IgnoredWhy::UnknownDimension
                 };
                 self.ignore(why, name)?;
                 continue;
@@ -311,7 +315,9 @@ impl<'a> BatchReader<'a> {
     /// Returns for each entry of `events` if the event has an id. The result is empty if none has.
     pub(super) fn have_ids(&self) -> Vec<bool> {
         let mut have_ids = vec![false; if self.with_ids.is_empty() { 0 } else { self.events.len() }];
-        self.with_ids.iter().for_each(|&(at, _)| have_ids[at as usize] = true);
+        for &(at, _) in self.with_ids.iter() {
+            have_ids[at as usize] = true;
+        }
         have_ids
     }
 }

@@ -124,15 +124,23 @@ impl Source<'_> {
                     *sum = sum.saturating_add(values[at].saturating_sub(1));
                 }
             }
-            (MeasureColumn::Integers(counts), _) => pairs.for_each(|(_, row)| counts[row as usize] += 1),
+            (MeasureColumn::Integers(counts), _) => {
+                for (_, row) in pairs {
+                    counts[row as usize] += 1;
+                }
+            }
             (MeasureColumn::Uniques(sets), _) => {
                 let visitors = self.events.visitor.values(self.from);
                 let pairs = pairs.filter(|&(at, _)| visitors[at] != 0);
-                pairs.for_each(|(at, row)| pending.insert(sets, row, visitors[at]));
+                for (at, row) in pairs {
+                    pending.insert(sets, row, visitors[at]);
+                }
             }
             (MeasureColumn::Distributions(distributions), _) => {
                 let pairs = pairs.filter(|&(at, _)| values[at] != 0);
-                pairs.for_each(|(at, row)| distributions[row as usize].record(values[at] - 1));
+                for (at, row) in pairs {
+                    distributions[row as usize].record(values[at] - 1);
+                }
             }
         }
     }
@@ -148,7 +156,8 @@ impl Source<'_> {
         let values = || self.values.map(|values| values.values(self.from)).unwrap_or_default();
         match (out, self.aggregate) {
             (MeasureColumn::Integers(sums), Aggregate::Sum(_)) => {
-                let (values, sum) = (values(), &mut sums[row as usize]);
+                let values = values();
+                let sum = &mut sums[row as usize];
                 *sum = events.fold(*sum, |sum, at| sum.saturating_add(values[at].saturating_sub(1)));
             }
             (MeasureColumn::Integers(counts), _) => counts[row as usize] += events.count() as u64,

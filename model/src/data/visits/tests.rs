@@ -43,8 +43,8 @@ fn each_view_but_the_first_marks_the_one_before() {
     assert_eq!(at("/a", 0), (values(&[(VISIT_START, 1), (VISIT_VIEW, 1)]), None));
     assert_eq!(at("/b", 5), (values(&[(VISIT_MS, 5), (VISIT_VIEW, 1)]), mark(VISIT_CONTINUED, "/a")));
     assert_eq!(at("/c", 5), (values(&[(VISIT_VIEW, 1)]), mark(VIEW_CONTINUED, "/b")));
-    let (after_pause, limit) =
-        (at("/d", 5 + 30 * MINUTE), values(&[(VISIT_MS, 30 * MINUTE), (VISIT_VIEW, 1)]));
+    let after_pause = at("/d", 5 + 30 * MINUTE);
+    let limit = values(&[(VISIT_MS, 30 * MINUTE), (VISIT_VIEW, 1)]);
     assert_eq!(after_pause, (limit, mark(VIEW_CONTINUED, "/c")), "half an hour is still the same visit");
     let started = values(&[(VISIT_START, 1), (VISIT_VIEW, 1)]);
     assert_eq!(at("/e", 6 + 60 * MINUTE), (started, None), "a longer pause ends the visit");
@@ -111,7 +111,8 @@ fn a_view_that_arrives_after_the_next_one_is_not_the_exit() {
 fn a_tracker_of_an_earlier_version_tells_only_the_number_of_views() {
     let mut visits = tracker();
     let mut at = |url, views| {
-        let (mut event, at) = (event("view", url, 7, 0), DevicePlace { views, ..DevicePlace::default() });
+        let mut event = event("view", url, 7, 0);
+        let at = DevicePlace { views, ..DevicePlace::default() };
         let mark = visits.place_on_device(&mut event, NOW, &at).mark;
         let is_start = event.values.iter().any(|entry| entry.key == VISIT_START.as_bytes());
         (is_start, mark.map(|mark| String::from_utf8(mark.url.to_vec()).unwrap()))

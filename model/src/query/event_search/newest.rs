@@ -36,7 +36,9 @@ impl<T> NewestEvents<T> {
 
     /// Adds the events of another collection.
     pub fn merge(&mut self, other: Self) {
-        other.events.into_iter().for_each(|(place, event)| self.add(place, event));
+        for (place, event) in other.events {
+            self.add(place, event);
+        }
     }
 
     /// Removes the events before a time.

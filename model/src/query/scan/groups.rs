@@ -46,7 +46,8 @@ impl Groups {
     /// Divides the groups by ids below `id_count`.
     pub fn split(&mut self, ids: &[u32], id_count: usize) {
         let combinations = self.len * id_count;
-        let (old, width) = (std::mem::take(&mut self.keys), self.width);
+        let old = std::mem::take(&mut self.keys);
+        let width = self.width;
         let mut new = NewGroups { old, width, keys: Vec::new(), len: 0 };
         let rows = self.of_row.iter_mut().zip(ids).filter(|(group, _)| **group != NO_ROW);
         if combinations <= MAX_COMBINATIONS_PER_ROW * ids.len() {
@@ -137,9 +138,10 @@ mod tests {
                 keys.len() as u32 - 1
             });
             for (row, (first, second, passes)) in found.iter().zip(rows) {
-                match passes {
-                    true => prop_assert_eq!(&keys[*row as usize], &[first, 0, second]),
-                    false => prop_assert_eq!(*row, NO_ROW),
+                if passes {
+                    prop_assert_eq!(&keys[*row as usize], &[first, 0, second]);
+                } else {
+                    prop_assert_eq!(*row, NO_ROW);
                 }
             }
             let distinct: std::collections::BTreeSet<&Vec<u32>> = keys.iter().collect();

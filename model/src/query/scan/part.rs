@@ -86,9 +86,11 @@ impl<'a> Part<'a> {
 
 pub(super) fn parts_of<'a>(buckets: &[&'a Bucket], query: &Query) -> Vec<Part<'a>> {
     let mut parts = Vec::new();
-    let (versus, active_from) = (query.versus_range(), query.active_from());
+    let versus = query.versus_range();
+    let active_from = query.active_from();
     for &bucket in buckets {
-        let (start, already) = (bucket.start().time(), parts.len());
+        let start = bucket.start().time();
+        let already = parts.len();
         if (query.from..query.to).contains(&start) {
             parts.push(Part::new(bucket, query.step_of(start), Period::Now));
         }
@@ -210,9 +212,9 @@ mod tests {
         let capped = |query: &Query, share: u32| {
             let context = ScanContext { share, ..ScanContext::default() };
             let mut scanned = ScanResult::new(query);
-            parts_of(&[&bucket], query)
-                .iter()
-                .for_each(|part| note_facts(part, query, &context, &mut scanned));
+            for part in parts_of(&[&bucket], query).iter() {
+                note_facts(part, query, &context, &mut scanned);
+            }
             !scanned.partial.facts.capped.is_empty()
         };
         assert!(!capped(&by_country, 3), "two countries are far from a limit");

@@ -39,6 +39,8 @@ impl ScanResult {
     /// Adds the results of other scans of the same kind, see [`Partial::merge_all`].
     pub fn merge_all(&mut self, others: &[Self]) {
         self.partial.merge_all(others.iter().map(|other| &other.partial));
-        others.iter().for_each(|other| self.distinct.merge(&other.distinct));
+        for other in others.iter() {
+            self.distinct.merge(&other.distinct);
+        }
     }
 }

@@ -27,7 +27,9 @@ pub(super) struct PermittedEvents {
 impl PermittedEvents {
     /// Removes events of sites that the sender may not write.
     pub(super) fn of(batch: &mut EncodedBatch, caller: &Caller) -> Self {
-        let (mut left, mut refused, mut events) = (Vec::new(), Vec::new(), Vec::new());
+        let mut left = Vec::new();
+        let mut refused = Vec::new();
+        let mut events = Vec::new();
         if caller.only_sites().is_none() {
             return Self { left, refused, events };
         }
@@ -35,12 +37,11 @@ impl PermittedEvents {
         batch.events.retain(|event| {
             // An unreadable event has no site. It is rejected later.
             let may = site_of(event).is_none_or(|site| caller.may_send(site));
-            match may {
-                true => left.push(index),
-                false => {
-                    refused.push(rejection(index, event));
-                    events.push(event.clone());
-                }
+            if may {
+                left.push(index)
+            } else {
+                refused.push(rejection(index, event));
+                events.push(event.clone());
             }
             index += 1;
             may

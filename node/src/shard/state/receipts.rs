@@ -37,7 +37,8 @@ impl ShardState {
         committed: &CommitSnapshot,
     ) -> Result<ReceiptsInMemory, Vec<DayStart>> {
         let mut receipts = BySite::new();
-        let (mut journal_only, mut unknown) = (Vec::new(), Vec::new());
+        let mut journal_only = Vec::new();
+        let mut unknown = Vec::new();
         let starts =
             self.shard.buckets().map(|bucket| bucket.start()).chain(self.journal_only.iter().copied());
         for start in starts.filter(|start| (from..to).contains(start)) {

@@ -53,7 +53,8 @@ async fn a_hanging_node_delays_only_its_own_blocks() {
     let blocks =
         (1..=20).flat_map(|seq| split(&batch(seq, pages(64)), &rules, FixedClock.now()).unwrap().blocks);
     let (mine, stuck): (Vec<_>, Vec<_>) = blocks.partition(|block| is_mine(block.shard));
-    let (expected, stuck_blocks) = (mine.len(), stuck.len());
+    let expected = mine.len();
+    let stuck_blocks = stuck.len();
     assert!(expected > 20 && stuck_blocks > 20, "{expected} {stuck_blocks}");
     let started = tokio::time::Instant::now();
     let mut client = IngestClient::connect(cluster.url(0)).await.unwrap();
@@ -71,7 +72,8 @@ async fn a_hanging_node_delays_only_its_own_blocks() {
         assert_eq!(refused.reason(), RefusalReason::OwnerUnavailable);
     }
     // From then on the circuit breaker is open, and blocks are refused at once.
-    let (again, _) = (tokio::time::Instant::now(), cluster.rows(0, vec![batch(99, pages(64))]).await);
+    let again = tokio::time::Instant::now();
+    let _ = cluster.rows(0, vec![batch(99, pages(64))]).await;
     assert!(again.elapsed() < Duration::from_secs(2), "{:?}", again.elapsed());
 }
 

@@ -80,7 +80,8 @@ async fn filled(keep: Duration) -> TestCluster {
 
 #[tokio::test]
 async fn committed_buckets_in_memory_give_the_same_answer_as_history() {
-    let (in_memory, in_history) = (filled(Duration::from_secs(86_400)).await, filled(Duration::ZERO).await);
+    let in_memory = filled(Duration::from_secs(86_400)).await;
+    let in_history = filled(Duration::ZERO).await;
     for measures in [&["views"][..], &["views", "visitors"], &["visitors", "views", "load_ms.p95"]] {
         let from_memory = top(&in_memory, measures).await;
         assert!(from_memory.facts.rollups_from_memory > 0 && from_memory.facts.gaps.is_empty());
@@ -120,7 +121,9 @@ async fn evicted_buckets_are_answered_from_history_at_once() {
 async fn committed_buckets_stay_in_memory_when_their_shards_are_rebuilt() {
     let cluster = filled(Duration::from_secs(86_400)).await;
 
-    cluster.nodes[0].shards.iter().for_each(crate::shard::ShardHandle::panic);
+    for shard in cluster.nodes[0].shards.iter() {
+        shard.panic();
+    }
     cluster.views_become(3 * 1_830).await;
     let top = top(&cluster, &["views", "visitors"]).await;
     assert_eq!(top.facts.rollups_from_history, 0, "{:?}", top.facts);
@@ -201,7 +204,8 @@ async fn groups_in_many_shards_are_truncated_only_if_the_node_answers_for_all_sh
             halves.facts.rollups_from_memory = whole.facts.rollups_from_memory;
             assert_eq!(whole.facts, halves.facts);
             let now = EventTime::from_unix_ms(NOW_MS);
-            let (of_whole, of_halves) = (answer(whole, &query, now).rows, answer(halves, &query, now).rows);
+            let of_whole = answer(whole, &query, now).rows;
+            let of_halves = answer(halves, &query, now).rows;
             let first = of_whole.iter().map(|row| row.values[0].kind.clone());
             let shared = (1..=5).map(|referrer| Some(Kind::Text(format!("r{referrer}.example"))));
             assert_eq!(first.collect::<Vec<_>>(), shared.collect::<Vec<_>>());

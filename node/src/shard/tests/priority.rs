@@ -31,7 +31,8 @@ fn now() -> EventTime {
 
 /// Creates a block with one event.
 fn block(seq: u64) -> v1::Block {
-    let (keep_params, shards) = (KeepParams::default(), ShardCount::new(SHARDS).unwrap());
+    let keep_params = KeepParams::default();
+    let shards = ShardCount::new(SHARDS).unwrap();
     let times = TimeRules { accept_late: Duration::MAX, ..TimeRules::default() };
     let rules = SplitRules { schema: None, keep_params: &keep_params, times, shards };
     let block = split(&batch(seq, vec![event("/")]), &rules, now()).unwrap().blocks.remove(0);

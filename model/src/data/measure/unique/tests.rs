@@ -11,7 +11,9 @@ fn hash(number: u64) -> u64 {
 
 fn set(numbers: impl IntoIterator<Item = u64>) -> Unique {
     let mut unique = Unique::default();
-    numbers.into_iter().for_each(|number| unique.insert(hash(number)));
+    for number in numbers {
+        unique.insert(hash(number));
+    }
     unique
 }
 
@@ -60,8 +62,11 @@ fn an_independent_implementation_agrees_on_large_sets() {
     for n in [3_000_u64, 30_000, 300_000] {
         let mut other: HyperLogLogPlus<u64, BuildHasherDefault<Identity>> =
             HyperLogLogPlus::new(14, BuildHasherDefault::default()).unwrap();
-        (0..n).for_each(|number| other.insert(&hash(number)));
-        let (ours, theirs) = (set(0..n).count() as f64, other.count());
+        for number in 0..n {
+            other.insert(&hash(number));
+        }
+        let ours = set(0..n).count() as f64;
+        let theirs = other.count();
         assert!((ours - theirs).abs() / theirs < 0.03, "{n}: {ours} against {theirs}");
     }
 }
@@ -103,8 +108,8 @@ proptest! {
         let (a, b, c) = (set(a), set(b), set(c));
         for order in [[&a, &b, &c], [&c, &b, &a], [&b, &a, &c], [&b, &c, &a]] {
             let mut merged = Unique::default();
-            order.into_iter().for_each(|part| merged.merge(part));
-            order.into_iter().for_each(|part| merged.merge(part));
+            for part in order { merged.merge(part); }
+            for part in order { merged.merge(part); }
             prop_assert_eq!(&merged, &all);
         }
         let mut right = b.clone();
@@ -145,7 +150,7 @@ proptest! {
             let singles = (0..times).flat_map(|_| (first..first + singles).map(|number| set([number])));
             let column: Vec<Unique> = sets.into_iter().map(set).chain([Unique::Empty]).chain(singles).collect();
             pending.merge_into_one(&mut deferred, 1, &column);
-            column.iter().for_each(|other| one_by_one.merge(other));
+            for other in column.iter() { one_by_one.merge(other); }
         }
         pending.finish(&mut deferred);
         prop_assert_eq!(deferred, [Unique::default(), one_by_one]);
