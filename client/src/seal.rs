@@ -33,7 +33,7 @@ pub(crate) fn seal(
     rules: &SplitRules<'_>,
 ) -> Result<SealedBatch, SendError> {
     // Events with ids would give their block another identity. The spool needs the producer's own sequence numbers.
-    for event in events.iter_mut() {
+    for event in &mut events {
         event.id.clear();
     }
     let batch =

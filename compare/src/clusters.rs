@@ -255,7 +255,7 @@ impl ClusterComparison {
 /// Reports if an older version has cut a table. It returns at most [`MAX_LIMIT`] rows per time step, and does not say that there are more.
 fn is_cut(table: &Table) -> bool {
     let mut steps: BTreeMap<&str, usize> = BTreeMap::new();
-    for row in table.rows.iter() {
+    for row in &table.rows {
         *steps.entry(text(row, 0)).or_default() += 1;
     }
     steps.values().any(|&rows| rows >= MAX_LIMIT)

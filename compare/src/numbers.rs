@@ -378,7 +378,7 @@ impl<C: Coordinator> Reader<'_, C> {
         for row in &views.rows {
             add(row, &|of| (of.views, of.visitors) = (count(row, at + 1), count(row, at + 2)));
         }
-        for row in bots.rows.iter() {
+        for row in &bots.rows {
             add(row, &|of| of.bots = count(row, at + 1));
         }
         Ok((rows.into_values().collect(), views.facts.rejected, views.complete && bots.complete))

@@ -273,7 +273,7 @@ impl HandOn {
                 Ok(refused) => self.accepted(&batch, refused),
                 Err(SendError::TooLarge) if batch.records.len() > 1 => {
                     self.limits.events = batch.records.len() / 2;
-                    for events in current.events.iter_mut() {
+                    for events in &mut current.events {
                         events.seek(batch.from);
                     }
                     continue;

@@ -72,7 +72,7 @@ impl DayRows {
             let midnights =
                 entry.bucket_start_s.iter().filter_map(|&start| BucketStart::from_unix_seconds(start));
             let of_zone = ZoneRows::new(day, &entry.timezone, &midnights.collect::<Vec<_>>());
-            for site in entry.sites.iter() {
+            for site in &entry.sites {
                 rows.insert(site, of_zone.clone());
             }
         }

@@ -224,7 +224,7 @@ impl Compactor {
         request: &RebuildRequest,
     ) -> Result<Vec<InputGroup>, CompactError> {
         let mut rollups = self.rollups(day, request.repairs(day.start())).await?;
-        for rollup in rollups.iter_mut() {
+        for rollup in &mut rollups {
             request.narrow(rollup);
         }
         let rows = rollups.iter().map(|rollup| rollup.segment.rows).sum();

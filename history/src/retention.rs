@@ -98,7 +98,7 @@ fn without_expired(
         day.five_minutes.clear();
     }
     if expiry.raw {
-        for bucket in day.buckets.iter_mut() {
+        for bucket in &mut day.buckets {
             bucket.raw.clear();
         }
     }

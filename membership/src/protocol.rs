@@ -320,7 +320,7 @@ impl Protocol {
 
     /// Handles the addresses of a seed that was resolved.
     pub(crate) fn seed_resolved(&mut self, addresses: &[SocketAddr]) {
-        for &address in addresses.iter() {
+        for &address in addresses {
             self.announce_to(address);
         }
     }

@@ -174,7 +174,7 @@ impl Streams {
             .filter(|(address, stream)| is_unrouted(address, stream))
             .map(|(address, _)| Arc::clone(address))
             .collect();
-        for address in unrouted.iter() {
+        for address in &unrouted {
             self.states.remove(address);
         }
         unrouted

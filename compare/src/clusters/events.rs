@@ -82,7 +82,7 @@ impl EventComparison {
         let mut theirs: Vec<v1::StoredEvent> = by_content.into_values().flatten().collect();
         theirs.sort_by(|a, b| a.id.cmp(&b.id));
         self.only_theirs += theirs.len() as u64;
-        for event in theirs.iter() {
+        for event in &theirs {
             self.list(event, false);
         }
     }

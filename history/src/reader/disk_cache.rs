@@ -58,7 +58,7 @@ impl DiskCache {
         let mut index = DiskIndex { files: Lru::new(limit), by_object: HashMap::new(), paused_until: None };
         for piece in found.ok()? {
             let gone = if index.files.admits(piece.file_bytes()) { index.insert(piece) } else { vec![piece] };
-            for piece in gone.iter() {
+            for piece in &gone {
                 delete(folder, piece);
             }
         }
@@ -113,7 +113,7 @@ impl DiskCache {
     pub(super) fn discard(&self, object: u128, ranges: &[Range<u64>]) {
         let mut pieces = self.index().by_object.get(&object).cloned().unwrap_or_default();
         pieces.retain(|piece| ranges.iter().any(|range| piece.start < range.end && range.start < piece.end));
-        for piece in pieces.iter() {
+        for piece in &pieces {
             self.forget(piece);
         }
     }
@@ -157,7 +157,7 @@ impl DiskCache {
             return;
         }
         let gone = self.index().make_room(piece.file_bytes());
-        for piece in gone.iter() {
+        for piece in &gone {
             delete(&self.folder, piece);
         }
         match self.try_write(piece, content) {
@@ -195,7 +195,7 @@ impl DiskIndex {
 
     fn make_room(&mut self, bytes: u64) -> Vec<Piece> {
         let gone: Vec<Piece> = self.files.make_room(bytes).into_iter().map(|(piece, ())| piece).collect();
-        for piece in gone.iter() {
+        for piece in &gone {
             self.unlist(piece);
         }
         gone

@@ -269,7 +269,7 @@ impl<'a> PageContent<'a> {
     }
 
     fn of_ids(dictionary: Dictionary<'a>, mut ids: Vec<u32>, positions: &[u32]) -> Self {
-        for id in ids.iter_mut() {
+        for id in &mut ids {
             *id = positions[*id as usize];
         }
         let width = u32::BITS - (dictionary.len().saturating_sub(1) as u32).leading_zeros();
@@ -320,7 +320,7 @@ impl<'a> PageContent<'a> {
             _ => &[],
         };
         let mut filter = Sbbf::new_with_ndv_fpp(texts.len().max(1) as u64, BLOOM_ERROR)?;
-        for text in texts.iter() {
+        for text in texts {
             filter.insert(text);
         }
         Ok(filter)
@@ -384,7 +384,7 @@ impl Dictionary<'_> {
 /// Returns the ids that occur, ascending, and the position of each id among them. All ids are less than `len`.
 fn used_ids(ids: &[u32], len: usize) -> (Vec<u32>, Vec<u32>) {
     let mut positions = vec![0; len];
-    for &id in ids.iter() {
+    for &id in ids {
         positions[id as usize] = 1;
     }
     let mut used = Vec::new();

@@ -59,7 +59,7 @@ pub(super) fn encode(set: &Unique, out: &mut Vec<u8>) {
         out.extend([3, SERIAL_VERSION, FAMILY, REGISTER_BITS as u8, array_bits, flags, 0, TARGET | 1]);
         out.extend((count as u32).to_le_bytes());
     }
-    for coupon in coupons.iter() {
+    for coupon in &coupons {
         out.extend(coupon.to_le_bytes());
     }
 }

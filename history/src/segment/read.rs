@@ -356,10 +356,10 @@ impl<'a> RowCollector<'a> {
         let (sites, site_rank) = ranked(&self.sites);
         let (urls, url_rank) = ranked(&self.urls);
         (rows.sites, rows.urls) = (sites, urls);
-        for id in rows.site.iter_mut() {
+        for id in &mut rows.site {
             *id = site_rank[*id as usize];
         }
-        for id in rows.url.iter_mut() {
+        for id in &mut rows.url {
             *id = url_rank[*id as usize];
         }
         for ((column, dictionary), values) in
@@ -371,7 +371,7 @@ impl<'a> RowCollector<'a> {
                 *id = rank[*id as usize];
             }
         }
-        for facts in rows.facts.iter_mut() {
+        for facts in &mut rows.facts {
             facts.site = site_rank[facts.site as usize];
         }
         rows.facts.sort_by_key(|facts| (facts.site, facts.bucket, facts.shard));

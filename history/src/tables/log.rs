@@ -134,7 +134,7 @@ impl TableLog<'_> {
             };
             match actions {
                 Ok(actions) => {
-                    for action in actions.iter() {
+                    for action in &actions {
                         state.apply(action);
                     }
                 }
@@ -157,7 +157,7 @@ impl TableLog<'_> {
             let lines = bytes.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
             match lines.map(serde_json::from_slice).collect::<Result<Vec<Value>, _>>() {
                 Ok(actions) => {
-                    for action in actions.iter() {
+                    for action in &actions {
                         state.apply(action);
                     }
                 }
@@ -193,7 +193,7 @@ impl TableLog<'_> {
             return Ok(None);
         }
         let mut after = before.clone();
-        for action in actions.iter() {
+        for action in &actions {
             after.apply(action);
         }
         after.version = Some(number);

@@ -502,7 +502,7 @@ impl RowsEncoder {
                 self.hot.insert(shards.shard_of(page_hash(&rows.sites[*site as usize], url)));
             }
         }
-        for url in rows.urls.iter_mut() {
+        for url in &mut rows.urls {
             *url = url_of(url).to_owned();
         }
         let hot = std::mem::take(&mut self.hot);

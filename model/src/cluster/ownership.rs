@@ -145,7 +145,7 @@ impl Ownership {
             self.state = me.state;
             if me.state == MemberState::Joining && me.incarnation != self.incarnation {
                 self.incarnation = me.incarnation;
-                for shard in self.shards.iter_mut() {
+                for shard in &mut self.shards {
                     shard.lose();
                 }
             }
@@ -185,7 +185,7 @@ impl Ownership {
                 }
                 (true, true) => {
                     sync.has_new_owners |= self.writers[shard.index()] != writers;
-                    for peer in unreconciled.iter() {
+                    for peer in &unreconciled {
                         sync.note_unreconciled(peer, has_joined);
                     }
                     sync.is_ready &= has_joined || (!waits && self.peers.is_subset(&sync.compared));
@@ -440,7 +440,7 @@ impl Ownership {
 
     /// Makes all pushes due again when this node starts to leave, so that they include the last blocks.
     pub fn begin_leaving(&mut self) {
-        for sync in self.shards.iter_mut() {
+        for sync in &mut self.shards {
             sync.pushed.clear();
         }
     }

@@ -49,7 +49,7 @@ impl ValueSet {
     pub(crate) fn of(ids: &[u32]) -> Self {
         let words = ids.iter().max().map_or(0, |&largest| largest as usize / 64 + 1);
         let mut admitted = vec![0_u64; words];
-        for &id in ids.iter() {
+        for &id in ids {
             admitted[id as usize / 64] |= 1 << (id % 64);
         }
         let special = admitted.first_mut().map(|first| std::mem::replace(first, *first & !SPECIAL_BITS));

@@ -101,7 +101,7 @@ impl MeasureColumn {
                 (b, TargetRows::Each(rows)) => merge_each(a, b, rows, Distribution::merge),
                 (_, TargetRows::All(NO_ROW)) => {}
                 (b, TargetRows::All(row)) => {
-                    for other in b.iter() {
+                    for other in b {
                         a[row as usize].merge(other);
                     }
                 }

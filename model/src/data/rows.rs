@@ -229,7 +229,7 @@ impl<'a> RowConverter<'a> {
             starts: starts.into_iter().collect(),
             keys,
         };
-        for part in parts.iter() {
+        for part in parts {
             converter.read(part, start, cutoffs);
         }
         converter

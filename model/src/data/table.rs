@@ -217,7 +217,7 @@ impl Table {
             *events = events.select(&order);
         }
         self.url = self.url.select(&order);
-        for column in self.dimensions.iter_mut() {
+        for column in &mut self.dimensions {
             *column = column.select(&order);
         }
     }

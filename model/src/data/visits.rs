@@ -381,7 +381,7 @@ fn texts_of(origin: [&Bytes; 2], view: &v1::Event) -> Bytes {
     let page = [&view.site, &view.url].into_iter().chain(dimensions);
     let bytes: usize = origin.into_iter().chain(page.clone()).map(|text| text.len() + 2).sum();
     let mut texts = Vec::with_capacity(bytes);
-    for text in origin.iter() {
+    for text in &origin {
         texts.extend_from_slice(text);
     }
     for text in page {

@@ -62,7 +62,7 @@ impl UintColumn {
                 }
             }
             1 => {
-                for &byte in self.data.iter() {
+                for &byte in &self.data {
                     each(u64::from(byte));
                 }
             }

@@ -49,7 +49,7 @@ fn may_lack_rows(partial: &Partial, query: &Query) -> bool {
         return false;
     }
     let mut rows: HashMap<u32, usize> = HashMap::new();
-    for &step in partial.time.iter() {
+    for &step in &partial.time {
         *rows.entry(step).or_default() += 1;
     }
     rows.values().any(|&rows| rows >= query.limit)

@@ -101,7 +101,7 @@ pub fn token(query: QueryFingerprint, answer: &v1::Answer) -> String {
     let of = (answer.rows.len() as u32).clamp(1, MAX_CLASSES).next_power_of_two();
     let mut bytes = vec![TOKEN_VERSION, of as u8];
     bytes.extend(query.0.to_le_bytes());
-    for digest in digests(&answer.rows, of).iter() {
+    for digest in &digests(&answer.rows, of) {
         bytes.extend(digest.to_le_bytes());
     }
     URL_SAFE_NO_PAD.encode(bytes)

@@ -132,7 +132,7 @@ impl PartialFacts {
         self.newest_event_ms = self.newest_event_ms.max(other.newest_event_ms);
         self.rollups_from_memory += other.rollups_from_memory;
         self.rollups_from_history += other.rollups_from_history;
-        for gap in other.gaps.iter() {
+        for gap in &other.gaps {
             self.note_gap(gap.clone());
         }
         self.ask_another_owner |= other.ask_another_owner;
@@ -141,7 +141,7 @@ impl PartialFacts {
         self.capped.extend(other.capped.iter().cloned());
         self.note_missed_names(&other.missed_names);
         self.rows_scanned = self.rows_scanned.saturating_add(other.rows_scanned);
-        for (timezone, &end_s) in other.other_days.iter() {
+        for (timezone, &end_s) in &other.other_days {
             self.note_other_day(timezone, end_s);
         }
     }
@@ -168,7 +168,7 @@ impl Partial {
 
     /// Keeps the rows of `self`, with other, empty measures. No rows can be added later.
     pub(crate) fn with_fixed_rows(mut self, mut measures: Vec<MeasureColumn>) -> Self {
-        for measure in measures.iter_mut() {
+        for measure in &mut measures {
             measure.resize(self.time.len());
         }
         self.measures = measures;
@@ -303,7 +303,7 @@ impl Partial {
     /// Extends all measures to the number of rows.
     pub(crate) fn fit_measures(&mut self) {
         let len = self.time.len();
-        for measure in self.measures.iter_mut() {
+        for measure in &mut self.measures {
             measure.resize(len);
         }
     }
@@ -446,7 +446,7 @@ impl Partial {
             group.ids =
                 kept.map(|id| group.values.intern_hashed(values.get(id), values.hash_of(id))).collect();
         }
-        for measure in self.measures.iter_mut() {
+        for measure in &mut self.measures {
             measure.select(rows);
         }
         self.index_rows();
@@ -504,7 +504,7 @@ impl Partial {
         UintColumn::of(wire.time, len)?.read_ids(len, u32::MAX, &mut times)?;
         let mut ids = vec![Vec::new(); wire.groups.len()];
         for ((group, wire), ids) in partial.groups.iter_mut().zip(&wire.groups).zip(&mut ids) {
-            for value in wire.values.iter() {
+            for value in &wire.values {
                 group.values.intern(value);
             }
             let distinct = group.values.len() == wire.values.len();

@@ -71,7 +71,7 @@ pub fn batches(mut events: Vec<ResentEvent>) -> Vec<ResentBatch> {
             }
         }
     }
-    for batch in batches.iter_mut() {
+    for batch in &mut batches {
         batch.identity = identity_of(&batch.ids);
     }
     batches
@@ -79,7 +79,7 @@ pub fn batches(mut events: Vec<ResentEvent>) -> Vec<ResentBatch> {
 
 fn identity_of(ids: &[Bytes]) -> DerivedId {
     let mut hash = Sha256::new().chain_update(RESENT);
-    for id in ids.iter() {
+    for id in ids {
         hash.update(id);
     }
     let hash = hash.finalize().iter().take(16).fold(0_u128, |hash, &byte| hash << 8 | u128::from(byte));

@@ -41,7 +41,7 @@ pub(crate) async fn grpc(State(server): State<InstrumentedServer>, request: Requ
     // A call that fails at once has its status in the headers, and no body.
     if let Some(code) = code(response.headers()) {
         call.ends_with(code);
-        for span in span.iter_mut() {
+        for span in &mut span {
             span.ends_with(code);
         }
         return response;

@@ -60,7 +60,7 @@ impl Bucket {
         self.resolve_pages(block, events, scratch);
         self.resolve_kinds(block, events, scratch);
         scratch.dimensions.resize_with(self.dictionaries.len(), Vec::new);
-        for ids in scratch.dimensions.iter_mut() {
+        for ids in &mut scratch.dimensions {
             ids.clear();
         }
         for dimension in &block.dimensions {

@@ -118,13 +118,13 @@ impl Distribution {
             (Self::Histogram(mine), Self::Histogram(theirs)) => mine.merge(theirs),
             (_, Self::Histogram(theirs)) => {
                 let mut buckets = (**theirs).clone();
-                for &value in self.samples().iter() {
+                for &value in self.samples() {
                     buckets.record(value, 1);
                 }
                 *self = Self::Histogram(Box::new(buckets));
             }
             (_, other) => {
-                for &value in other.samples().iter() {
+                for &value in other.samples() {
                     self.record(u64::from(value));
                 }
             }
@@ -274,7 +274,7 @@ impl HistogramWithTotals {
 
     fn of(samples: &[u32]) -> Self {
         let mut buckets = Self::new();
-        for &value in samples.iter() {
+        for &value in samples {
             buckets.record(value, 1);
         }
         buckets

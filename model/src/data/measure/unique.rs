@@ -111,7 +111,7 @@ impl Unique {
             (Self::Empty, _) => *self = other.clone(),
             (Self::One(_) | Self::Exact(_), Self::Registers(theirs)) => {
                 let mut registers = theirs.clone();
-                for &hash in self.exact().iter() {
+                for &hash in self.exact() {
                     observe(&mut registers, hash);
                 }
                 *self = Self::Registers(registers);
@@ -202,7 +202,7 @@ impl Unique {
         let Self::Registers(registers) = self else {
             let hashes = self.exact();
             put_varint(hashes.len() as u64, out);
-            for hash in hashes.iter() {
+            for hash in hashes {
                 out.extend(hash.to_le_bytes());
             }
             return;
@@ -458,7 +458,7 @@ fn union(a: &[u64], b: &[u64]) -> Vec<u64> {
 
 fn registers_of(hashes: &[u64]) -> Box<[u8; REGISTERS]> {
     let mut registers = Box::new([0; REGISTERS]);
-    for &hash in hashes.iter() {
+    for &hash in hashes {
         observe(&mut registers, hash);
     }
     registers
@@ -474,7 +474,7 @@ fn observe(registers: &mut [u8; REGISTERS], hash: u64) {
 /// Computes Ertl's improved estimate.
 fn estimate(registers: &[u8; REGISTERS]) -> f64 {
     let mut histogram = [0_u32; MAX_RANK + 1];
-    for &rank in registers.iter() {
+    for &rank in registers {
         histogram[usize::from(rank)] += 1;
     }
     let m = REGISTERS as f64;

@@ -146,7 +146,7 @@ impl<'a> RollupBuilder<'a> {
         let mut value_ids: Vec<ValueIds> =
             rows.dimensions.iter().map(|column| ValueIds::new(column.texts.text_count())).collect();
         for (start, positions) in by_bucket {
-            for ids in value_ids.iter_mut() {
+            for ids in &mut value_ids {
                 ids.clear();
             }
             let value_ids = &mut value_ids;
@@ -164,11 +164,11 @@ impl<'a> RollupBuilder<'a> {
     /// Returns the rollups, ascending by bucket.
     pub fn finish(self) -> Vec<Bucket> {
         let mut buckets: Vec<Bucket> = self.buckets.into_values().collect();
-        for bucket in buckets.iter_mut() {
+        for bucket in &mut buckets {
             bucket.group_all_rows();
         }
         if let Some(limit) = self.limit {
-            for bucket in buckets.iter_mut() {
+            for bucket in &mut buckets {
                 bucket.apply_limit(limit);
             }
         }
@@ -330,7 +330,7 @@ impl BucketLoader<'_, '_> {
         for column in table.dimensions.iter_mut().filter(|column| column.len() < len) {
             column.extend_zeros(len - before);
         }
-        for row in to.iter_mut() {
+        for row in &mut to {
             *row += before as u32;
         }
         let Cells::Measures(measures) = &mut table.cells else { return };

@@ -14,11 +14,11 @@ pub fn order_by(columns: &[&[u32]], len: usize) -> Vec<u32> {
             continue;
         }
         let mut ends = vec![0_u32; highest as usize + 1];
-        for &id in column.iter() {
+        for &id in *column {
             ends[id as usize] += 1;
         }
         let mut start = 0;
-        for end in ends.iter_mut() {
+        for end in &mut ends {
             start += std::mem::replace(end, start);
         }
         for &row in &order {

@@ -113,7 +113,7 @@ impl<'a> BatchReader<'a> {
         let mut value_names = ColumnNames::default();
         if let Some(schema) = rules.schema {
             // The schema comes first, so that unknown names cannot take its columns.
-            for name in schema.dimensions().iter() {
+            for name in schema.dimensions() {
                 dimension_names.id(name);
             }
             let values = schema.measures().iter().filter_map(|measure| measure.aggregate.value());
@@ -315,7 +315,7 @@ impl<'a> BatchReader<'a> {
     /// Returns for each entry of `events` if the event has an id. The result is empty if none has.
     pub(super) fn have_ids(&self) -> Vec<bool> {
         let mut have_ids = vec![false; if self.with_ids.is_empty() { 0 } else { self.events.len() }];
-        for &(at, _) in self.with_ids.iter() {
+        for &(at, _) in &self.with_ids {
             have_ids[at as usize] = true;
         }
         have_ids

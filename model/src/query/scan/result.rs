@@ -39,7 +39,7 @@ impl ScanResult {
     /// Adds the results of other scans of the same kind, see [`Partial::merge_all`].
     pub fn merge_all(&mut self, others: &[Self]) {
         self.partial.merge_all(others.iter().map(|other| &other.partial));
-        for other in others.iter() {
+        for other in others {
             self.distinct.merge(&other.distinct);
         }
     }
