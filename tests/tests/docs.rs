@@ -88,6 +88,17 @@ fn a_broken_link_is_found() {
 }
 
 #[test]
+fn a_link_to_a_stub_is_found() {
+    let folder = tempfile::tempdir().unwrap();
+    let page = folder.path().join("page.md");
+    let stub = folder.path().join("old.md");
+    fs::write(&page, "[a](old.md)\n").unwrap();
+    fs::write(&stub, "Moved to [Page](page.md).\n").unwrap();
+    assert_eq!(links::broken(folder.path(), &page), ["page.md:1: old.md: the page has moved"]);
+    assert!(links::broken(folder.path(), &stub).is_empty());
+}
+
+#[test]
 fn documents_mention_only_existing_commands_and_flags() {
     let program = flags::Program::ask();
     let mut wrong = Vec::new();
@@ -204,8 +215,18 @@ fn every_page_is_linked_from_the_readme() {
         names.filter(|name| name.ends_with(".md")).map(|name| format!("docs/{name}")).collect();
     pages.push("docs/decisions/README.md".to_owned());
     pages.sort_unstable();
-    pages.retain(|page| !linked.contains(&page.as_str()));
+    pages.retain(|page| !linked.contains(&page.as_str()) && !links::is_stub(&repository().join(page)));
     assert!(pages.is_empty(), "pages without a link in README.md: {}", pages.join(", "));
+}
+
+#[test]
+fn the_readme_and_the_architecture_have_the_same_drawing_and_story() {
+    let read = |path: &str| fs::read_to_string(repository().join(path)).unwrap();
+    let readme = read("README.md");
+    let (_, rest) = readme.split_once("## The system in one picture\n").unwrap();
+    let (slide, _) = rest.split_once("\n## ").unwrap();
+    assert!(slide.contains("6. **Kept.**"), "{slide}");
+    assert!(read("ARCHITECTURE.md").contains(slide), "ARCHITECTURE.md lacks this:\n{slide}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Checks links between documents.
 //!
-//! Owns: checking that the target of a relative link exists within the repository.
+//! Owns: checking that the target of a relative link exists within the repository, and is not the stub of a page that has moved.
 //! Does not own: links to other sites, which tests never open.
 
 use super::markdown::Page;
@@ -16,6 +16,12 @@ pub(crate) fn broken(repository: &Path, file: &Path) -> Vec<String> {
         Some(format!("{told}:{}: {}: {why}", link.line, link.to))
     });
     broken.collect()
+}
+
+/// Returns true if the file only links to the new place of a page. Stubs keep links from outside working.
+pub(crate) fn is_stub(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "md")
+        && fs::read_to_string(file).is_ok_and(|text| text.starts_with("Moved to "))
 }
 
 /// Returns the reason why a link is broken; `None` if it is valid or external.
@@ -35,6 +41,9 @@ fn lost(repository: &Path, file: &Path, page: &Page, to: &str) -> Option<String>
     };
     if !target.exists() {
         return Some("there is no such file".to_owned());
+    }
+    if is_stub(&target) {
+        return Some("the page has moved".to_owned());
     }
     let anchor = anchor?;
     let there = match path {
