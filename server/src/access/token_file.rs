@@ -174,6 +174,18 @@ impl TokenFile {
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         let mut open = options.open(&beside)?;
+        // Services that run as another user must keep their access.
+        #[cfg(unix)]
+        if let Ok(before) = std::fs::metadata(file) {
+            use std::os::unix::fs::{MetadataExt as _, fchown};
+            // Only root may keep the owner. Without the group, its permissions would go to another one.
+            if fchown(&open, Some(before.uid()), Some(before.gid()))
+                .or_else(|_| fchown(&open, None, Some(before.gid())))
+                .is_ok()
+            {
+                open.set_permissions(before.permissions())?;
+            }
+        }
         open.write_all(HEAD.as_bytes())?;
         open.write_all(text.as_bytes())?;
         open.sync_all()?;
@@ -213,6 +225,20 @@ mod tests {
             expires: Some("2027-11-28T10:00:00Z".to_owned()),
             revoked: None,
         }
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_change_keeps_the_permissions_of_the_file() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("tokens.toml");
+        let mode = || std::fs::metadata(&file).unwrap().permissions().mode() & 0o777;
+        TokenFile::default().write(&file).unwrap();
+        assert_eq!(mode(), 0o600);
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o640)).unwrap();
+        TokenFile::default().write(&file).unwrap();
+        assert_eq!(mode(), 0o640);
     }
 
     #[test]
