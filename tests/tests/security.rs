@@ -254,7 +254,8 @@ async fn every_call_is_refused_without_a_token_that_is_for_it() {
         "Ingest/SendRows" | "Ingest/SendBlocks" | "Ingest/SendBlockBatches" | "RefusedEvents/Keep" => {
             scope == "ingest"
         }
-        "Admin/Placement" | "Admin/WatchPlacement" => scope == "ingest" || scope == "admin",
+        "Admin/Placement" => ["ingest", "query", "admin"].contains(&scope),
+        "Admin/WatchPlacement" => scope == "ingest" || scope == "admin",
         "Analytics/WatchFlow" => false,
         "Analytics/Sites" | "Analytics/Describe" => scope == "query" || scope == "events",
         "Analytics/FindEvents" | "Analytics/FollowEvents" | "RefusedEvents/List" => scope == "events",

@@ -58,9 +58,9 @@ pub fn requirement_of(path: &str) -> Requirement {
         }
         "/tidemark.v1.RefusedEvents/Keep" => return Requirement::SomeSite(&[Ingest]),
         // Clients that send blocks need to know the owners.
-        "/tidemark.v1.Admin/Placement" | "/tidemark.v1.Admin/WatchPlacement" => {
-            return Requirement::SomeSite(&[Ingest, Admin]);
-        }
+        "/tidemark.v1.Admin/WatchPlacement" => return Requirement::SomeSite(&[Ingest, Admin]),
+        // So do those that ask for receipts.
+        "/tidemark.v1.Admin/Placement" => return Requirement::SomeSite(&[Ingest, Query, Admin]),
         "/tidemark.v1.Admin/Receipts" => return Requirement::SomeSite(&[Query]),
         _ => {}
     }
