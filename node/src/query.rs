@@ -140,6 +140,7 @@ impl QueryExecutor {
             days,
             unreadable_days: BTreeMap::new(),
             narrows_segments: false,
+            first_pages: None,
             is_outdated: Arc::default(),
         }
     }
@@ -147,7 +148,7 @@ impl QueryExecutor {
     /// Returns the context with the current commits.
     fn renewed(&self, ctx: &QueryContext) -> QueryContext {
         let current = self.query_context(&ctx.query, &ctx.scan_context, ctx.now);
-        QueryContext { narrows_segments: ctx.narrows_segments, ..current }
+        QueryContext { narrows_segments: ctx.narrows_segments, first_pages: ctx.first_pages, ..current }
     }
 
     /// Returns the shards that respond, with their views.

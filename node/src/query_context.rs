@@ -33,6 +33,8 @@ pub struct QueryContext {
     pub unreadable_days: BTreeMap<DayStart, String>,
     /// Each pass loads only the columns and URLs of segments that it needs.
     pub narrows_segments: bool,
+    /// Pages that each cold table adds to a ranking, if not all.
+    pub(crate) first_pages: Option<usize>,
     /// Set by a shard that has changed under newer commits than `committed`: the node must repeat the query.
     pub is_outdated: Arc<AtomicBool>,
 }

@@ -6,7 +6,7 @@
 use crate::query_context::{OpenPositions, QueryContext};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_history::cold::{ColdRequest, Purpose};
+use tidemark_history::cold::{ColdRequest, ColdRows, Purpose};
 use tidemark_history::reader::ScanRequest;
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::sharding::ShardId;
@@ -104,12 +104,26 @@ impl ReadPass {
         }
     }
 
+    /// Notes the pages that a cold table has left out.
+    pub(crate) fn note_left_out(&self, rows: &ColdRows, query: &Query) {
+        if let Self::UrlSums(sums) = self {
+            for (start, &most) in &rows.left_out {
+                sums.note_left_out(query.step_of(start.time()), most);
+            }
+        }
+    }
+
     /// Restricts a read of a cold table to the data that the pass needs.
-    pub(crate) fn narrow_cold(&self, request: &mut ColdRequest, query: &Query) {
+    pub(crate) fn narrow_cold(
+        &self,
+        request: &mut ColdRequest,
+        QueryContext { query, first_pages, .. }: &QueryContext,
+    ) {
         match self {
             Self::Everything | Self::Live(_) => {}
             Self::UrlSums(_) => {
                 request.purpose = Purpose::Rank;
+                request.first_pages = *first_pages;
                 request.measures.retain(|measure| {
                     measure.name == query.columns[query.measures[query.order_by].column].name
                 });

@@ -121,6 +121,33 @@ async fn until_files(history: &Path, folder: &str, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_url_that_is_small_on_each_day_can_be_the_first_of_all_days() {
+    let clock = clock();
+    let first = days_before(clock.now(), 10);
+    let mut cluster = Cluster::start(1, 2, clock, relax_timeouts).await;
+    for day in 0..2 {
+        let event = |url: String, engaged_ms: u64| json!({"site": DAILY, "url": url, "time": first.plus(day * DAY).to_string(), "values": {"engaged_ms": engaged_ms}});
+        // More pages than a cold table adds to a ranking at first.
+        let mut events: Vec<Value> = (0..4_200).map(|page| event(format!("/{day}-{page}"), 10)).collect();
+        events.push(event("/steady".to_owned(), 9));
+        events.extend(vec![event("/popular".to_owned(), 0); 50]);
+        assert_eq!(
+            cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"],
+            events.len()
+        );
+    }
+    cluster.until_committed().await;
+    restart(&mut cluster, 1, |node| node.compact_after = Duration::ZERO).await;
+    until_files(&cluster.folder.path().join("history"), "replacements", 2).await;
+    restart(&mut cluster, 1, |_| {}).await;
+
+    let top = |measure: &str| json!({"site": DAILY, "from": first.to_string(), "to": first.plus(2 * DAY).to_string(), "groupBy": ["url"], "measures": [measure], "limit": 1});
+    let (rows, tables) = ask_all(&cluster.http, &[top("views"), top("engaged_ms")]).await;
+    assert_eq!(rows, [json!([["/popular", 100]]), json!([["/steady", 18]])]);
+    assert_eq!(Vec::from_iter(tables), ["events"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_answer_the_same_from_memory_days_and_months() {
     let clock = clock();
     // The days are in January and February.

@@ -61,6 +61,8 @@ pub struct ColdRequest {
     pub shards: Option<ShardSet>,
     /// Allows totals without shards although `shards` is set. They belong to the first shard.
     pub shares_totals: bool,
+    /// Keeps only this many pages of each site and span, the largest by the first measure, and all salted ones. Rows must differ only in their pages.
+    pub first_pages: Option<usize>,
 }
 
 impl ColdRequest {
@@ -86,6 +88,7 @@ impl ColdRequest {
             spans,
             shards: None,
             shares_totals: false,
+            first_pages: None,
         }
     }
 
@@ -101,6 +104,7 @@ impl ColdRequest {
             spans: buckets.map(|bucket| Span { first: bucket, last: bucket }).collect(),
             shards: None,
             shares_totals: false,
+            first_pages: None,
         }
     }
 

@@ -25,6 +25,7 @@ use tidemark_model::data::rows::builder::RollupBuilder;
 use tidemark_model::data::schema::{Aggregate, Schema};
 use tidemark_model::data::sharding::page_hash;
 use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::partial::PartialFacts;
 
 /// Rows of a cold table.
@@ -34,6 +35,8 @@ pub struct ColdRows {
     pub rollups: Vec<Arc<Bucket>>,
     /// Facts that the rollups do not show.
     pub facts: PartialFacts,
+    /// By the start of a span: the largest number of a page that was left out (see [`first_pages`](super::ColdRequest::first_pages)).
+    pub left_out: BTreeMap<BucketStart, u64>,
 }
 
 impl ColdRows {
@@ -51,7 +54,7 @@ impl ColdPlan {
     pub fn read(&self, parts: impl IntoIterator<Item = (u64, Bytes)>) -> Result<ColdRows, SegmentError> {
         let parts = FetchedRanges::of_parts(self.footer.path(), parts);
         let mut builder = RollupBuilder::new(Arc::new(self.schema()), self.footer.shards(), None, None);
-        let mut facts = PartialFacts::default();
+        let mut rows = ColdRows::default();
         for position in self.sites() {
             let scan = SiteScan {
                 plan: self,
@@ -60,9 +63,9 @@ impl ColdPlan {
                 rows: SiteRows::new(self),
                 passes: HashMap::new(),
             };
-            scan.run(&mut builder, &mut facts)?;
+            scan.run(&mut builder, &mut rows)?;
         }
-        Ok(ColdRows { rollups: builder.finish().into_iter().map(Arc::new).collect(), facts })
+        Ok(ColdRows { rollups: builder.finish().into_iter().map(Arc::new).collect(), ..rows })
     }
 
     /// Returns the schema of the rollups. If it would have no measure, it has the first one of the table, without values.
@@ -89,8 +92,9 @@ struct SiteScan<'a> {
 }
 
 impl SiteScan<'_> {
-    fn run(mut self, builder: &mut RollupBuilder<'_>, facts: &mut PartialFacts) -> Result<(), SegmentError> {
+    fn run(mut self, builder: &mut RollupBuilder<'_>, result: &mut ColdRows) -> Result<(), SegmentError> {
         let plan = self.plan;
+        let facts = &mut result.facts;
         let index = Arc::clone(&self.section.index);
         let mut site_facts: BTreeMap<usize, SiteFacts> = BTreeMap::new();
         for slice in index.slices.iter().filter(|slice| !plan.spans_of(slice).is_empty()) {
@@ -118,6 +122,9 @@ impl SiteScan<'_> {
                 plan.footer.shards().shard_of(0),
                 &of_span,
             );
+        }
+        if let Some(count) = plan.request.first_pages.filter(|_| !self.rows.is_empty()) {
+            self.rows.keep_first_pages(count, &*self.section.texts(URL)?, &mut result.left_out);
         }
         self.finish(builder)
     }
@@ -246,11 +253,18 @@ impl SiteScan<'_> {
             let count = self.plan.footer.shards();
             let passes = |text: &str| {
                 let value = if field == URL { url_of(text) } else { text };
-                pages.is_none_or(|pages| pages.binary_search_by(|page| page.as_str().cmp(text)).is_ok())
-                    && predicates.iter().all(|predicate| predicate.passes(value))
+                predicates.iter().all(|predicate| predicate.passes(value))
                     && shards.is_none_or(|shards| shards.contains(count.shard_of(page_hash(self.site, text))))
             };
-            let passes = self.section.texts(field)?.iter().map(passes).collect();
+            let texts = self.section.texts(field)?;
+            // Pages and texts both ascend.
+            let mut pages = pages.map(|pages| pages.iter().peekable());
+            let mut is_requested = |text: &str| {
+                let Some(pages) = &mut pages else { return true };
+                while pages.next_if(|page| page.as_str() < text).is_some() {}
+                pages.peek().is_some_and(|page| page.as_str() == text)
+            };
+            let passes = texts.iter().map(|text| is_requested(text) && passes(text)).collect();
             self.passes.insert(field, Arc::new(passes));
         }
         Ok(self.passes.get(&field).cloned())

@@ -50,7 +50,7 @@ impl MeasureColumn {
     }
 
     /// Returns the count, sum or distinct visitors of a row; 0 for a distribution.
-    pub(crate) fn number(&self, row: usize) -> u64 {
+    pub fn number(&self, row: usize) -> u64 {
         match self {
             Self::Integers(integers) => integers.get(row).copied().unwrap_or(0),
             Self::Uniques(sets) => sets.get(row).map_or(0, Unique::count),

@@ -60,7 +60,7 @@ fn by_url_sums(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> Opt
     }
     let sums = UrlSums::default();
     let first_pass = sums.add(buckets, query, context);
-    let RankedUrls { mut rows, others } = sums.winners(query).ok()?;
+    let RankedUrls { mut rows, others, .. } = sums.winners(query).ok()?;
     if ranks_urls_by_bounds(query) || !query.needs_only_order_measure() {
         rows = scan_winners(buckets, &rows, query, context);
         rows.truncate_to_limit(query);

@@ -285,7 +285,7 @@ fn scan_as_a_node_does<'a>(
     };
     let (mut winners, facts, distinct) = winners(order, query);
     if ranks_urls_by_sums(query) {
-        let (RankedUrls { rows, others }, known) = winners_by_url_sums(shards.clone(), query, context);
+        let (RankedUrls { rows, others, .. }, known) = winners_by_url_sums(shards.clone(), query, context);
         assert_eq!(known, facts);
         if !ranks_urls_by_bounds(query) {
             winners = rows;

@@ -32,7 +32,7 @@ impl QueryExecutor {
             request.shards = Some(shards.clone());
             request.shares_totals = scan_context.shares_totals;
         }
-        reading.pass.narrow_cold(&mut request, query);
+        reading.pass.narrow_cold(&mut request, reading.ctx);
         // Rows of a day are cut to the limit when all pieces of that day are there. Others are never cut while an earlier day is open.
         if !(query.has_shard_local_groups() && query.has_steps_within_utc_days()) {
             days.truncate(1);
@@ -45,6 +45,7 @@ impl QueryExecutor {
                 span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read segment", path = segment.path));
             let pieces = match self.history.reader.cold_rows(&segment, request).instrument(span).await {
                 Ok(rows) => {
+                    reading.pass.note_left_out(&rows, query);
                     let days = completed.clone();
                     self.scan(reading, move |ctx, pass| scan_by_day(&rows, &days, ctx, pass)).await
                 }

@@ -27,6 +27,11 @@ const LARGE_SEGMENT_ROWS: u64 = 16_384;
 /// Segments up to which a query takes two passes even if they have few rows. Many small ones are faster to read once.
 const FEW_SEGMENTS: usize = 16;
 
+/// Pages of each cold table that rank the URLs at first: at least this many, and this many for each row of the answer. Most pages of a long range have a
+/// few views, and adding them all up takes five times as long.
+const FIRST_PAGES: usize = 4_096;
+const FIRST_PAGES_PER_ROW: usize = 16;
+
 /// First of two passes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ranking {
@@ -53,6 +58,21 @@ impl QueryExecutor {
             let can_drop_rows =
                 can_drop_rows && (selected.cold.is_empty() || ctx.query.has_shard_local_groups());
             if ranks_urls && (has_few_segments || is_large) {
+                // With filters, the second pass would read all events again.
+                let query = &ctx.query;
+                if !selected.cold.is_empty()
+                    && query.filters.is_empty()
+                    && query.versus.is_none()
+                    && !query.is_part()
+                {
+                    let first_pages = Some(FIRST_PAGES.max(query.limit.saturating_mul(FIRST_PAGES_PER_ROW)));
+                    let ctx = QueryContext { first_pages, ..QueryContext::clone(&ctx) };
+                    if let Ok(Some(part)) =
+                        self.answer_in_two_passes(shards, &ctx, Ranking::UrlSums, is_large).await
+                    {
+                        return Ok(part);
+                    }
+                }
                 match self.answer_in_two_passes(shards, &ctx, Ranking::UrlSums, is_large).await {
                     Ok(Some(part)) => return Ok(part),
                     Err(refused) if !ranks_urls_by_bounds(&ctx.query) => return Err(refused),
@@ -154,11 +174,12 @@ impl QueryExecutor {
         let ctx = Arc::new(QueryContext { narrows_segments: is_large, ..ctx.clone() });
         let is_valid =
             |answered: &[ShardId]| answered.len() == shards.len() || ctx.query.has_shard_local_groups();
+        // `others` is not set if the first pass is sure of the first rows.
         let (mut ranked, others) = match ranking {
             Ranking::UrlSums => self.rank_urls(shards, &ctx).await?,
-            Ranking::Rows => (self.rank_rows(shards, &ctx).await?, OtherUrls::default()),
+            Ranking::Rows => (self.rank_rows(shards, &ctx).await?, None),
         };
-        let has_bounds = ranking == Ranking::UrlSums && ranks_urls_by_bounds(&ctx.query);
+        let has_bounds = others.is_some();
         if !is_valid(&ranked.answered) {
             return Ok(None);
         }
@@ -171,7 +192,9 @@ impl QueryExecutor {
         // Open buckets may have grown since. The rows show current numbers, in the order of the first pass.
         let pass = ReadPass::Winners(Arc::new(ranked.partial));
         let ReadResult { scanned, answered, .. } = self.read(&shards, Arc::clone(&ctx), pass).await?;
-        if !is_valid(&answered) || !others.are_below(&scanned.partial, &ctx.query) {
+        if !is_valid(&answered)
+            || others.is_some_and(|others| !others.are_below(&scanned.partial, &ctx.query))
+        {
             return Ok(None);
         }
         let mut partial = scanned.partial;
@@ -203,15 +226,19 @@ impl QueryExecutor {
         &self,
         shards: &[ShardHandle],
         ctx: &Arc<QueryContext>,
-    ) -> Result<(NodePartial, OtherUrls), QueryRefused> {
+    ) -> Result<(NodePartial, Option<OtherUrls>), QueryRefused> {
         let pass = ReadPass::UrlSums(Arc::<UrlSums>::default());
         let ReadResult { pass, scanned, answered, .. } = self.read(shards, Arc::clone(ctx), pass).await?;
         let ReadPass::UrlSums(sums) = pass else {
             unreachable!("a read ends with the pass that it began with")
         };
         let ctx = Arc::clone(ctx);
-        let RankedUrls { mut rows, others } = self.compute(move || sums.winners(&ctx.query)).await?;
+        let RankedUrls { mut rows, others, is_exact } =
+            self.compute(move || sums.winners(&ctx.query)).await?;
         rows.facts = scanned.partial.facts;
-        Ok((NodePartial { partial: rows.checked()?, distinct: scanned.distinct, answered }, others))
+        Ok((
+            NodePartial { partial: rows.checked()?, distinct: scanned.distinct, answered },
+            (!is_exact).then_some(others),
+        ))
     }
 }

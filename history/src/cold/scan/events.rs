@@ -23,14 +23,16 @@ impl SiteScan<'_> {
         let plan = self.plan;
         let kind_texts = self.section.texts(KIND)?;
         let kind_keys = self.section.keys(slice, KIND)?;
-        let kinds = self.section.event_keys(slice, place, KIND)?;
+        let kinds =
+            if kind_keys.len() == 1 { Vec::new() } else { self.section.event_keys(slice, place, KIND)? };
+        let kind_of = |event: usize| kinds.get(event).map_or(0, |&kind| kind as usize);
         let has_visitors = plan.has(|aggregate| *aggregate == Aggregate::Unique);
         let visitors = if has_visitors { self.section.visitors(slice, place)? } else { Vec::new() };
         for ((column, pending), measure) in self.rows.measures().zip(plan.definitions()) {
             let counts: Vec<bool> =
                 kind_keys.iter().map(|&kind| measure.counts(kind_texts.text(kind))).collect();
             let pairs = events.iter().zip(&rows).map(|(&event, &row)| (event as usize, row));
-            let counted = pairs.filter(|&(event, row)| row != NO_ROW && counts[kinds[event] as usize]);
+            let counted = pairs.filter(|&(event, row)| row != NO_ROW && counts[kind_of(event)]);
             let values = plan.value_of(measure).map(|value| self.section.values(place, value)).transpose()?;
             match (column, values.as_deref()) {
                 (MeasureColumn::Integers(counts), None) => {

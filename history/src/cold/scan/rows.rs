@@ -5,8 +5,10 @@
 
 use crate::cold::plan::ColdPlan;
 use crate::cold::slice::URL;
-use std::collections::HashMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use tidemark_model::data::hot_keys::unsalted_url;
 use tidemark_model::data::measure::unique::PendingHashes;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::{PackedTexts, RollupBuilder, RowColumns, RowMeasures, TextColumn};
@@ -77,6 +79,46 @@ impl<'a> SiteRows<'a> {
             column.resize(self.starts.len());
         }
         self.measures.iter_mut().zip(&mut self.pending)
+    }
+
+    /// Drops all pages of each span except the `count` largest and the salted ones. Raises `left_out` to the largest number that it drops.
+    pub(super) fn keep_first_pages(
+        &mut self,
+        count: usize,
+        pages: &PackedTexts,
+        left_out: &mut BTreeMap<BucketStart, u64>,
+    ) {
+        if self.starts.len() <= count {
+            return;
+        }
+        for (column, pending) in self.measures() {
+            column.finish(pending);
+        }
+        let ([keys], [column]) = (&mut self.keys[..], &mut self.measures[..]) else { return };
+        let is_salted: Vec<bool> = pages.iter().map(|page| unsalted_url(page).is_some()).collect();
+        let mut kept = Vec::new();
+        let mut by_span: BTreeMap<BucketStart, Vec<(u64, u32)>> = BTreeMap::new();
+        for (row, (&page, &start)) in keys.iter().zip(&self.starts).enumerate() {
+            if is_salted[page as usize] {
+                kept.push(row as u32);
+            } else {
+                by_span.entry(start).or_default().push((column.number(row), row as u32));
+            }
+        }
+        for (start, mut rows) in by_span {
+            if rows.len() > count {
+                let (_, &mut (largest, _), _) =
+                    rows.select_nth_unstable_by_key(count, |&(number, _)| Reverse(number));
+                let most = left_out.entry(start).or_default();
+                *most = largest.max(*most);
+                rows.truncate(count);
+            }
+            kept.extend(rows.into_iter().map(|(_, row)| row));
+        }
+        kept.sort_unstable();
+        *column = column.pick(&kept);
+        *keys = kept.iter().map(|&row| keys[row as usize]).collect();
+        self.starts = kept.iter().map(|&row| self.starts[row as usize]).collect();
     }
 
     /// Adds the rows to rollups. `texts` has those of each named field, and the position of the one that rows have if they are not grouped by it.

@@ -7,6 +7,7 @@
 //! several threads can add at once, and each of them works on data that fits into its caches.
 //!
 //! Distinct visitors cannot be added up, but their sum is an upper bound. So it selects more URLs than the limit, and the next pass shows if that was enough.
+//! The same holds if sources leave out their smallest sums.
 
 use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
@@ -49,6 +50,8 @@ pub struct UrlSums {
     /// URLs that also have rows in other shards.
     salted: Mutex<BTreeSet<String>>,
     sites: Mutex<Dictionary>,
+    /// By time step: the most that the sum of any URL may lack, because sources have left out their smallest sums.
+    left_out: Mutex<BTreeMap<u32, u64>>,
 }
 
 /// URLs that a first pass leaves.
@@ -58,9 +61,11 @@ pub struct RankedUrls {
     pub rows: Partial,
     /// Limits of the other URLs, if upper bounds have ranked them.
     pub others: OtherUrls,
+    /// True if the rows have the true numbers, and are the first ones.
+    pub is_exact: bool,
 }
 
-/// By time step: the most visitors that a URL can have which is not among the ranked ones.
+/// By time step: the largest number that a URL can have which is not among the ranked ones.
 #[derive(Debug, Default)]
 pub struct OtherUrls(BTreeMap<u32, u64>);
 
@@ -125,7 +130,14 @@ impl Default for UrlSums {
 impl UrlSums {
     fn with_limit(limit: usize) -> Self {
         let parts = (0..PARTS).map(|_| Mutex::default()).collect();
-        Self { parts, len: AtomicUsize::new(0), limit, salted: Mutex::default(), sites: Mutex::default() }
+        Self {
+            parts,
+            len: AtomicUsize::new(0),
+            limit,
+            salted: Mutex::default(),
+            sites: Mutex::default(),
+            left_out: Mutex::default(),
+        }
     }
 
     /// Adds some buckets of a shard. Returns their facts.
@@ -162,6 +174,13 @@ impl UrlSums {
         scanned
     }
 
+    /// Notes that a source has left out URLs of a time step, each with a sum of at most `most`. It must not leave out salted pages.
+    pub fn note_left_out(&self, step: u32, most: u64) {
+        let mut left_out = lock(&self.left_out);
+        let sum = left_out.entry(step).or_default();
+        *sum = sum.saturating_add(most);
+    }
+
     /// Checks that the sums contain all URLs that were added.
     ///
     /// # Errors
@@ -179,7 +198,8 @@ impl UrlSums {
         let parts: Vec<MutexGuard<'_, HashPart>> = self.parts.iter().map(lock).collect();
         let salted = lock(&self.salted);
         let sites = lock(&self.sites);
-        let has_bounds = ranks_urls_by_bounds(query);
+        let left_out = lock(&self.left_out);
+        let has_bounds = ranks_urls_by_bounds(query) || !left_out.is_empty();
         let limit = if has_bounds { query.limit.saturating_mul(CANDIDATES_PER_ROW) } else { query.limit };
         // The top URLs of each partition, by time step.
         let mut steps: BTreeMap<u32, Vec<Candidate<'_>>> = BTreeMap::new();
@@ -189,14 +209,19 @@ impl UrlSums {
                 steps.entry(step).or_default().extend(first.into_iter().chain(kept));
             }
         }
-        let mut ranked = RankedUrls { rows: Partial::new(&order_query(query)), others: OtherUrls::default() };
+        let mut ranked = RankedUrls {
+            rows: Partial::new(&order_query(query)),
+            others: OtherUrls(left_out.clone()),
+            is_exact: !has_bounds,
+        };
         for (step, urls) in steps {
             let (first, kept) = first_and_salted(&urls, limit, &salted);
             if let Some(least) =
                 first.iter().map(|url| url.sum).min().filter(|_| has_bounds && first.len() == limit)
             {
                 // An estimate may exceed the true number. An eighth is fifteen standard errors.
-                ranked.others.0.insert(step, least.saturating_add(least / 8));
+                let most = ranked.others.0.entry(step).or_default();
+                *most = most.saturating_add(least).saturating_add(least / 8);
             }
             for Candidate { site, url, sum } in first.into_iter().chain(kept) {
                 ranked.rows.add_url(step, site, url, sum);
