@@ -5,7 +5,6 @@
 
 use super::message::ShardMsg;
 use super::shared::SharedShard;
-use super::state::ShardState;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 pub(super) struct ShardActor;
@@ -40,6 +39,10 @@ impl Actor for ShardActor {
     ) -> Result<(), ActorProcessingErr> {
         shard.drop_lost_blocks().await?;
         match message {
+            ShardMsg::Apply { block, targets, permit, reply } => {
+                shard.update(|state| state.apply(block, targets, permit, reply))?;
+            }
+            ShardMsg::Run(operation) => shard.update(operation)?,
             // These messages may wait for the disk, which they do without the lock.
             ShardMsg::Restore => shard.restore().await?,
             ShardMsg::View { ctx, pass, reply } => {
@@ -50,32 +53,7 @@ impl Actor for ShardActor {
             ShardMsg::Receipts { from, to, committed, reply } => {
                 let _ = reply.send(shard.receipts(from, to, &committed).await?);
             }
-            message => shard.update(|state| handle(message, state))?,
         }
         Ok(())
-    }
-}
-
-fn handle(message: ShardMsg, state: &mut ShardState) {
-    // If a reply cannot be sent, the caller has stopped waiting. That is not an error.
-    match message {
-        ShardMsg::Apply { block, targets, permit, reply } => state.apply(block, targets, permit, reply),
-        ShardMsg::JournaledBlocks { asker, reply } => state.journaled_blocks(asker, reply),
-        ShardMsg::UnknownBlocks { of, reply } => _ = reply.send(state.unknown_blocks(&of)),
-        ShardMsg::Release => state.release(),
-        // Handled by the caller, without the lock.
-        ShardMsg::Restore | ShardMsg::View { .. } | ShardMsg::Receipts { .. } => {}
-        ShardMsg::TakeCensus { of, reply } => _ = reply.send(state.take_census(&of)),
-        ShardMsg::Sites { reply } => _ = reply.send(state.sites()),
-        ShardMsg::Usage { by_site_from, reply } => _ = reply.send(state.usage(by_site_from)),
-        ShardMsg::BucketToFlush { bucket, reply } => _ = reply.send(state.bucket_to_flush(bucket)),
-        ShardMsg::ReturnDuplicates { bucket, by_site } => state.return_duplicates(bucket, by_site),
-
-        ShardMsg::Evict { eviction, reply } => {
-            state.evict(eviction);
-            let _ = reply.send(());
-        }
-        #[cfg(test)]
-        ShardMsg::Panic => panic!("asked to"),
     }
 }

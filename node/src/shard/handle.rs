@@ -6,6 +6,7 @@ use super::ack_collector::ApplyReply;
 use super::error::ShardError;
 use super::message::{BucketToFlush, Eviction, Receipts, ShardMsg, ShardUsage, ShardView};
 use super::shared::SharedShard;
+use super::state::ShardState;
 use super::state::commits::CommitChange;
 use super::write_targets::WriteTargets;
 use crate::admission::Permit;
@@ -74,7 +75,8 @@ impl ShardHandle {
         }
     }
 
-    /// Returns the blocks that the journal has of the shard; `None` if this node does not see `asker` as an owner.
+    /// Returns the blocks in the journal, once it has all that were accepted before; `None` if this node does not see `asker` as an owner.
+    /// Blocks that arrive later are accepted only if the sender writes them to the asker as well.
     ///
     /// # Errors
     /// If the shard does not answer.
@@ -83,7 +85,8 @@ impl ShardHandle {
         asker: Option<NodeId>,
         timeout: Duration,
     ) -> Result<Option<Coverage>, ShardError> {
-        self.call(timeout, |reply| ShardMsg::JournaledBlocks { asker, reply }).await
+        self.call(timeout, |reply| ShardMsg::Run(Box::new(|state| state.journaled_blocks(asker, reply))))
+            .await
     }
 
     /// Returns those of these blocks that the shard does not know.
@@ -91,12 +94,12 @@ impl ShardHandle {
     /// # Errors
     /// If the shard does not answer.
     pub async fn unknown_blocks(&self, of: Coverage, timeout: Duration) -> Result<Coverage, ShardError> {
-        self.call(timeout, |reply| ShardMsg::UnknownBlocks { of, reply }).await
+        self.ask(timeout, move |state| state.unknown_blocks(&of)).await
     }
 
     /// Drops the shard from memory: other nodes own it.
     pub(crate) fn release(&self) {
-        self.cast(ShardMsg::Release);
+        self.tell(ShardState::release);
     }
 
     /// Loads the shard into memory: this node owns it again.
@@ -145,7 +148,7 @@ impl ShardHandle {
         of: Arc<Vec<DimensionOfBucket>>,
         timeout: Duration,
     ) -> Result<Vec<BottomKSketch>, ShardError> {
-        self.call(timeout, |reply| ShardMsg::TakeCensus { of, reply }).await
+        self.ask(timeout, move |state| state.take_census(&of)).await
     }
 
     /// Returns the sites that have events.
@@ -153,7 +156,7 @@ impl ShardHandle {
     /// # Errors
     /// If the shard does not answer.
     pub async fn sites(&self, timeout: Duration) -> Result<Vec<String>, ShardError> {
-        self.call(timeout, |reply| ShardMsg::Sites { reply }).await
+        self.ask(timeout, move |state| state.sites()).await
     }
 
     /// Returns the memory use of the shard, and that of each site in buckets from `by_site_from` on.
@@ -165,7 +168,7 @@ impl ShardHandle {
         by_site_from: Option<BucketStart>,
         timeout: Duration,
     ) -> Result<ShardUsage, ShardError> {
-        self.call(timeout, |reply| ShardMsg::Usage { by_site_from, reply }).await
+        self.ask(timeout, move |state| state.usage(by_site_from)).await
     }
 
     /// Returns a bucket for its flush, and takes the duplicates that were recorded since the last flush.
@@ -177,13 +180,13 @@ impl ShardHandle {
         bucket: BucketStart,
         timeout: Duration,
     ) -> Result<BucketToFlush, ShardError> {
-        self.call(timeout, |reply| ShardMsg::BucketToFlush { bucket, reply }).await
+        self.ask(timeout, move |state| state.bucket_to_flush(bucket)).await
     }
 
     /// Records duplicates again after a failed flush.
     pub fn return_duplicates(&self, bucket: BucketStart, by_site: BTreeMap<String, u64>) {
         // A restart of the shard loses them, like all duplicates that are not flushed.
-        self.cast(ShardMsg::ReturnDuplicates { bucket, by_site });
+        self.tell(move |state| state.return_duplicates(bucket, by_site));
     }
 
     /// Drops buckets from memory, and expired state of repeated queries.
@@ -191,7 +194,7 @@ impl ShardHandle {
     /// # Errors
     /// If the shard does not answer.
     pub async fn evict(&self, eviction: Eviction, timeout: Duration) -> Result<(), ShardError> {
-        self.call(timeout, |reply| ShardMsg::Evict { eviction, reply }).await
+        self.ask(timeout, move |state| state.evict(eviction)).await
     }
 
     /// Returns the receipts of blocks that these commits do not cover, by bucket and site.
@@ -211,7 +214,22 @@ impl ShardHandle {
     /// Makes the shard fail, as a defect would.
     #[cfg(test)]
     pub(crate) fn panic(&self) {
-        self.cast(ShardMsg::Panic);
+        self.tell(|_| panic!("asked to"));
+    }
+
+    /// Runs an operation in the actor, without waiting for it.
+    fn tell(&self, operation: impl FnOnce(&mut ShardState) + Send + 'static) {
+        self.cast(ShardMsg::Run(Box::new(operation)));
+    }
+
+    /// Runs an operation in the actor, and returns its result.
+    async fn ask<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        operation: impl FnOnce(&mut ShardState) -> T + Send + 'static,
+    ) -> Result<T, ShardError> {
+        // If the reply cannot be sent, the caller has stopped waiting.
+        self.call(timeout, |reply| ShardMsg::Run(Box::new(|state| _ = reply.send(operation(state))))).await
     }
 
     fn cast(&self, message: ShardMsg) {

@@ -2,6 +2,7 @@
 
 use super::ack_collector::ApplyReply;
 use super::error::ShardError;
+use super::state::ShardState;
 use super::write_targets::WriteTargets;
 use crate::admission::Permit;
 use crate::commit_snapshot::CommitSnapshot;
@@ -12,44 +13,22 @@ use ractor::RpcReplyPort;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
-use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::bucket::Bucket;
-use tidemark_model::data::cardinality::BottomKSketch;
-use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::scan::{DimensionOfBucket, ScanResult};
+use tidemark_model::query::scan::ScanResult;
 use tidemark_proto::v1;
 
 pub(super) enum ShardMsg {
     /// Counts a block. The reply comes once the journal has it.
     ///
     /// The permit is part of the message, so a sender that gives up does not free memory that is still in use.
-    /// The actor checks here, and nowhere earlier, that the sender writes to all owners: see [`Self::JournaledBlocks`].
+    /// The actor checks here, and nowhere earlier, that the sender writes to all owners: see [`ShardHandle::journaled_blocks`](super::ShardHandle::journaled_blocks).
     Apply { block: v1::Block, targets: Option<WriteTargets>, permit: Permit, reply: ApplyReply },
-    /// Returns the blocks in the journal, once it has all that were accepted before this message. Returns `None` if `asker` is not an
-    /// owner. Blocks that arrive after this message are accepted only if the sender writes them to the asker as well.
-    JournaledBlocks { asker: Option<NodeId>, reply: RpcReplyPort<Option<Coverage>> },
-    /// Returns those of these blocks that the shard does not know.
-    UnknownBlocks { of: Coverage, reply: RpcReplyPort<Coverage> },
-    /// Drops the shard from memory: other nodes own it.
-    Release,
     /// Loads the shard into memory: this node owns it again.
     Restore,
     /// Returns the shard as a query sees it. Sent if the shard could not be read directly.
     View { ctx: Arc<QueryContext>, pass: ReadPass, reply: RpcReplyPort<Result<ShardView, ShardError>> },
-    /// Returns the distinct values of some dimensions.
-    TakeCensus { of: Arc<Vec<DimensionOfBucket>>, reply: RpcReplyPort<Vec<BottomKSketch>> },
-    /// Returns the sites that have events.
-    Sites { reply: RpcReplyPort<Vec<String>> },
-    /// Returns the memory use.
-    Usage { by_site_from: Option<BucketStart>, reply: RpcReplyPort<ShardUsage> },
-    /// Returns a bucket for its flush, and takes the duplicates that were recorded since the last flush.
-    BucketToFlush { bucket: BucketStart, reply: RpcReplyPort<BucketToFlush> },
-    /// Records duplicates again after a failed flush.
-    ReturnDuplicates { bucket: BucketStart, by_site: BTreeMap<String, u64> },
-    /// Drops buckets from memory.
-    Evict { eviction: Eviction, reply: RpcReplyPort<()> },
     /// Returns receipts of uncommitted blocks.
     Receipts {
         from: BucketStart,
@@ -57,9 +36,8 @@ pub(super) enum ShardMsg {
         committed: Arc<CommitSnapshot>,
         reply: RpcReplyPort<Result<Receipts, ShardError>>,
     },
-    /// Fails, as a defect would.
-    #[cfg(test)]
-    Panic,
+    /// Reads or changes the state, after all earlier messages. The function must not wait.
+    Run(Box<dyn FnOnce(&mut ShardState) + Send>),
 }
 
 /// A shard as a query sees it.

@@ -50,6 +50,7 @@ async fn views(shard: &ShardHandle) -> u64 {
         days: BTreeSet::new(),
         unreadable_days: BTreeMap::new(),
         narrows_segments: false,
+        first_pages: None,
         is_outdated: Arc::default(),
     };
     let query = context(0).query;
