@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use tidemark_fuzz as _;
-use tidemark_loadgen::log::{LogFormat, ParseOptions, line_time_ms, parse_line};
+use tidemark_logs::log::{LogFormat, ParseOptions, line_time_ms, parse_line};
 
 fuzz_target!(|input: &[u8]| {
     let Some((how, line)) = input.split_first() else { return };

@@ -14,8 +14,10 @@ use crate::settings::node::NodeSettings;
 use crate::shutdown::served;
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex, PoisonError};
+use tidemark_alerts::{AlertConfig, Alerts};
+use tidemark_compare::CompareRoute;
 use tidemark_coordinator::{
-    Coordinator, CoordinatorConfig, CoordinatorMetrics, RunningCoordinator, StartError,
+    Coordinator, CoordinatorConfig, CoordinatorMetrics, Extension, RunningCoordinator, StartError,
 };
 use tidemark_edge::EdgeMetrics;
 use tidemark_membership::{Membership, MembershipConfig, MembershipMetrics, Timing};
@@ -211,6 +213,11 @@ impl ProcessContext {
             error => error.into(),
         })
     }
+}
+
+/// Returns the parts that every coordinator of this program has besides its own.
+pub(crate) fn coordinator_extensions(alerts: Vec<AlertConfig>) -> Vec<Arc<dyn Extension>> {
+    vec![Arc::new(Alerts::new(alerts)), Arc::new(CompareRoute)]
 }
 
 /// Access rules, certificates of ports, and connections to other members.

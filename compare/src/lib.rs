@@ -1,6 +1,6 @@
 //! Compares Tidemark's numbers with those of another product, per day and page, or of another cluster.
 //!
-//! Owns: reading exports, the queries for the same days, the causes of differences, and the report as JSON and CSV.
+//! Owns: reading exports, the queries for the same days, the causes of differences, the report as JSON and CSV, and the route `/v1/compare`.
 //! Does not own: files and connections. The caller answers the queries (see [`Coordinator`]).
 //!
 //! ```text
@@ -19,9 +19,11 @@ pub mod import;
 pub mod numbers;
 mod page;
 pub mod report;
+mod route;
 mod zone;
 
 pub use comparison::{Cause, CauseKind, Comparison, Counts, PageDay};
 pub use export::{Export, ExportError, Problem};
 pub use numbers::{AnswerError, Coordinator, CountedElsewhere, Numbers, NumbersError, Request};
+pub use route::CompareRoute;
 pub use zone::zone_title;

@@ -3,7 +3,7 @@
 //! Owns: the settings, their defaults and their validation.
 //! Does not own: dependencies such as the clock, view and metrics: see [`CoordinatorParts`](crate::CoordinatorParts).
 
-use crate::alerts::AlertConfig;
+use crate::extension::Extension;
 use crate::http::ProxyPath;
 use crate::quotas::SiteQuotas;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -69,12 +69,8 @@ pub struct CoordinatorConfig {
     pub site_quotas: SiteQuotas,
     /// Time zones and weeks of sites. A query follows those of its site, unless it names others.
     pub calendars: SiteCalendars,
-    /// Alerts and summaries. Each coordinator with an alert sends its messages, so one coordinator is enough.
-    pub alerts: Vec<AlertConfig>,
-    /// Interval at which alerts read recent views.
-    ///
-    /// A shorter one notices spikes sooner. A longer one costs less: each reading is an update of a live query for up to 1,000 pages.
-    pub alert_interval: Duration,
+    /// Parts of other crates that run within the coordinator.
+    pub extensions: Vec<Arc<dyn Extension>>,
 }
 
 const fn non_zero(number: usize) -> NonZeroUsize {
@@ -101,8 +97,7 @@ impl Default for CoordinatorConfig {
             max_connections: non_zero(10_000),
             site_quotas: SiteQuotas::default(),
             calendars: SiteCalendars::default(),
-            alerts: Vec::new(),
-            alert_interval: Duration::from_secs(5),
+            extensions: Vec::new(),
         }
     }
 }
@@ -110,11 +105,9 @@ impl Default for CoordinatorConfig {
 impl CoordinatorConfig {
     /// Checks the conditions that the types do not express.
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        for (setting, value) in [
-            ("query_timeout", self.query_timeout),
-            ("ingest_timeout", self.ingest_timeout),
-            ("alert_interval", self.alert_interval),
-        ] {
+        for (setting, value) in
+            [("query_timeout", self.query_timeout), ("ingest_timeout", self.ingest_timeout)]
+        {
             if value.is_zero() || value > MAX_TIMEOUT {
                 return Err(ConfigError { setting, value });
             }

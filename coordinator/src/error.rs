@@ -24,11 +24,12 @@ const RETRY_METADATA: &str = "grpc-retry-pushback-ms";
 /// Error of an HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub(crate) struct ApiError {
+pub struct ApiError {
     pub(crate) status: StatusCode,
     pub(crate) code: Cow<'static, str>,
     pub(crate) message: String,
-    pub(crate) field: Option<String>,
+    /// Field or parameter that is at fault.
+    pub field: Option<String>,
     /// Path at which the same body can be posted again without counting twice.
     pub(crate) repeat_at: Option<String>,
     /// Time after which to retry.
@@ -49,7 +50,7 @@ impl ApiError {
     }
 
     /// Creates an error with a gRPC code.
-    pub(crate) fn of(code: Code, message: impl ToString, retry_after: Option<Duration>) -> Self {
+    pub fn of(code: Code, message: impl ToString, retry_after: Option<Duration>) -> Self {
         Self {
             status: http_status(code),
             code: code_name(code).into(),
@@ -61,12 +62,12 @@ impl ApiError {
     }
 
     /// Creates an error for an invalid request.
-    pub(crate) fn invalid(message: impl ToString) -> Self {
+    pub fn invalid(message: impl ToString) -> Self {
         Self::of(Code::InvalidArgument, message, None)
     }
 
     /// Creates an error for an invalid field.
-    pub(crate) fn invalid_field(field: impl Into<String>, message: impl ToString) -> Self {
+    pub fn invalid_field(field: impl Into<String>, message: impl ToString) -> Self {
         Self { field: Some(field.into()), ..Self::invalid(message) }
     }
 

@@ -11,7 +11,6 @@
 //! | `GET /v1/describe` | dimensions and measures (`http::flow`) |
 //! | `POST /v1/events` | events (`http::events`) |
 //! | `GET /v1/events/refused`, `POST /v1/events/refused/resend` | refused events (`http::refused`) |
-//! | `POST /v1/compare?...` | an export of another product, compared with the site's numbers (`http::compare`) |
 //! | `GET /v1/events?...`, `GET /v1/events/follow?...` | single events (`http::stored_events`) |
 //! | `GET /metrics` | metrics for Prometheus, as OpenMetrics text |
 //! | `GET /healthz` | 200 while the process runs |
@@ -21,7 +20,6 @@
 
 mod app_state;
 mod body;
-mod compare;
 mod csv;
 mod events;
 mod export;
@@ -36,6 +34,7 @@ mod stored_events;
 mod watch;
 
 pub(crate) use app_state::AppState;
+pub use body::read_body_within;
 pub use proxy_path::{ProxyPath, ProxyPathError};
 
 use crate::error::ApiError;
@@ -61,11 +60,8 @@ const STOPPING: &str = "the coordinator is stopping: use another one";
 /// Maximum number of queries whose bodies are read at the same time; others wait. Each body has up to 4 MiB.
 pub(crate) const MAX_QUERY_BODIES: usize = 64;
 
-/// Maximum number of comparisons with exports at the same time.
-pub(crate) use compare::MAX_COMPARISONS;
-
-/// Returns a router for the HTTP routes and those of gRPC, for one port.
-pub(crate) fn router(app: Arc<AppState>, grpc: Router, access: &Access) -> Router {
+/// Returns a router for the HTTP routes, those that extensions have added, and those of gRPC, for one port.
+pub(crate) fn router(app: Arc<AppState>, added: Router, grpc: Router, access: &Access) -> Router {
     let routes = Router::new()
         .route("/", get(pages::index))
         .route("/start", get(pages::start))
@@ -74,7 +70,6 @@ pub(crate) fn router(app: Arc<AppState>, grpc: Router, access: &Access) -> Route
         .route("/v1/watch", get(watch::get))
         .route("/v1/flow", get(flow::get))
         .route("/v1/describe", get(flow::description))
-        .route("/v1/compare", post(compare::post))
         .route("/v1/events", post(events::post).get(stored_events::get))
         .route("/v1/events/follow", get(stored_events::follow))
         .route("/v1/events/refused", get(refused::get))
@@ -82,8 +77,9 @@ pub(crate) fn router(app: Arc<AppState>, grpc: Router, access: &Access) -> Route
         .route("/metrics", get(metrics))
         .route("/healthz", get(|| async { "ok" }))
         .route("/readyz", get(readyz))
-        .method_not_allowed_fallback(wrong_method)
-        .with_state(app);
+        .with_state(app)
+        .merge(added)
+        .method_not_allowed_fallback(wrong_method);
     access.guard(routes).merge(grpc).fallback(unknown_route)
 }
 

@@ -1,7 +1,7 @@
 //! Coordinator: the stateless frontend of a Tidemark cluster. It answers queries and forwards events.
 //!
 //! Owns: fan-out to the nodes, failover between the owners of a shard, merging partials, the limit on dimension values over all
-//! nodes, alerts, and the JSON and gRPC interfaces for users.
+//! nodes, and the JSON and gRPC interfaces for users.
 //! Does not own: measures and how they merge (`tidemark_model`), events and shards (`tidemark_node`), membership (views are an
 //! argument), connections (`tidemark_server`), time and randomness (arguments).
 //!
@@ -19,7 +19,7 @@
 //!               peers (read plan, connections) --- nodes
 //! ```
 //!
-//! Alerts (`alerts`) ask `query` as well, without a request from outside.
+//! Other crates add routes and background tasks as an [`Extension`].
 //!
 //! A query asks one owner per shard, with one request per node. If an owner is slow, fails or is not ready, the query continues with the
 //! next owner; see `query/scheduler.rs`.
@@ -31,7 +31,6 @@
 //! port and the time.
 #![forbid(unsafe_code)]
 
-pub mod alerts;
 pub mod config;
 pub mod metrics;
 
@@ -42,6 +41,7 @@ mod error;
 mod event_feed;
 mod event_forwarder;
 mod event_json;
+mod extension;
 mod fanout;
 mod file_name;
 mod flow;
@@ -70,14 +70,17 @@ mod tests;
 pub use answer_csv::{answer_to_csv, rows_to_csv};
 pub use answer_json::{answer_to_json, change_to_json};
 pub use config::{ConfigError, CoordinatorConfig};
-pub use http::{ProxyPath, ProxyPathError};
+pub use error::ApiError;
+pub use extension::{CoordinatorApi, Extension, ExtensionError};
+pub use http::params::{Pairs, set_once};
+pub use http::{ProxyPath, ProxyPathError, read_body_within};
 pub use metrics::CoordinatorMetrics;
-pub use readable::readable_url;
+pub use query::{AnswerError, RefreshCache};
+pub use readable::{isolated, readable_url};
 pub use refused_events::{refused_event_text, refused_to_csv, refused_to_json};
 pub use stored_event_csv::events_to_csv;
 pub use stored_event_json::{events_to_json, stored_event_to_json};
 
-use crate::alerts::AlertError;
 use crate::event_forwarder::EventForwarder;
 use crate::flow::FlowMonitor;
 use crate::http::AppState;
@@ -138,9 +141,9 @@ pub enum StartError {
     /// Change the setting.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Correct the alert.
+    /// Correct the setting that the message names.
     #[error(transparent)]
-    Alert(#[from] AlertError),
+    Extension(ExtensionError),
     /// Free the address or choose another one.
     #[error("cannot listen on {address}: {source}")]
     Bind {
@@ -178,6 +181,8 @@ impl Coordinator {
             tracing::info!(%max_connections, %max_subscriptions, "max_connections is below max_subscriptions");
         }
         let (port, address) = BoundPort::bind(parts.port).await?;
+        let tasks = shutdown.child_token();
+        let stop_tasks = tasks.clone().drop_guard();
         let connect = parts.telemetry.connect(ServerKind::coordinator, parts.connect);
         let peers = Arc::new(Peers::new(parts.view, config.shards, config.replication, connect));
         let clock = Arc::clone(&parts.clock);
@@ -200,7 +205,6 @@ impl Coordinator {
             shutdown.clone(),
         ));
         let schema = Arc::clone(&config.schema);
-        alerts::start(&config, &queries, &parts.metrics, &shutdown)?;
         let site_names = Arc::new(SiteNames::new(Arc::clone(&peers)));
         let events = EventForwarder::new(&config, Arc::clone(&peers), parts.clock, parts.producer);
         let events = Arc::new(events);
@@ -223,7 +227,7 @@ impl Coordinator {
         let readiness = Arc::new(Readiness::new(Arc::clone(&peers), shutdown.clone()));
         let services = (service, RefusedEventsApi(Arc::clone(&refused)));
         let grpc = grpc::routes(services, Arc::clone(&readiness), &telemetry, &access)?;
-        let app = AppState {
+        let app = Arc::new(AppState {
             site_names,
             queries,
             subscriptions,
@@ -234,11 +238,16 @@ impl Coordinator {
             refused,
             readiness,
             body_permits: Semaphore::new(http::MAX_QUERY_BODIES),
-            comparison_permits: Semaphore::new(http::MAX_COMPARISONS),
+
             metrics: parts.metrics,
             registry: parts.registry,
-        };
-        let mut router = http::router(Arc::new(app), grpc, &access);
+        });
+        let api = CoordinatorApi(Arc::clone(&app));
+        let mut added = Router::new();
+        for extension in &config.extensions {
+            added = added.merge(extension.start(&api, &tasks).map_err(StartError::Extension)?);
+        }
+        let mut router = http::router(app, added, grpc, &access);
         if let Some(path) = &config.proxy_path {
             router = path.add_to(router);
         }
@@ -258,6 +267,7 @@ impl Coordinator {
         };
         let serving = tokio::spawn(async move {
             closed.await;
+            drop(stop_tasks);
             sending.finish().await;
         });
         Ok(RunningCoordinator { address, serving })
@@ -267,7 +277,7 @@ impl Coordinator {
 /// Port that is ready to serve.
 enum BoundPort {
     Listening(TcpListener),
-    Handed(Box<dyn FnOnce(Router) + Send>),
+    Handed(Box<dyn FnOnce(Router) + Send + Sync>),
 }
 
 impl BoundPort {

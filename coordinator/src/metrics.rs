@@ -76,27 +76,6 @@ impl PostOutcome {
     }
 }
 
-/// Outcome of a message of an alert.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeliveryOutcome {
-    /// The destination accepted the message.
-    Delivered,
-    /// All attempts failed, or too many messages waited.
-    Undelivered,
-}
-
-impl DeliveryOutcome {
-    const ALL: [Self; 2] = [Self::Delivered, Self::Undelivered];
-
-    const fn label(self) -> OutcomeLabel {
-        let outcome = match self {
-            Self::Delivered => "delivered",
-            Self::Undelivered => "undelivered",
-        };
-        OutcomeLabel { outcome }
-    }
-}
-
 /// Metrics of a coordinator. Create them once per registry.
 #[derive(Clone, Debug)]
 pub struct CoordinatorMetrics {
@@ -116,7 +95,6 @@ pub struct CoordinatorMetrics {
     accepted: Counter,
     duplicate: Counter,
     rejected: Family<ReasonLabel, Counter>,
-    alert_messages: Family<OutcomeLabel, Counter>,
 }
 
 impl CoordinatorMetrics {
@@ -139,7 +117,6 @@ impl CoordinatorMetrics {
             accepted: Counter::default(),
             duplicate: Counter::default(),
             rejected: Family::default(),
-            alert_messages: Family::default(),
         };
         metrics.register(registry.sub_registry_with_prefix("tidemark"));
         for outcome in QueryOutcome::ALL.iter() {
@@ -147,9 +124,6 @@ impl CoordinatorMetrics {
         }
         for &changed in [true, false].iter() {
             metrics.count_subscription_answers(changed, 0);
-        }
-        for outcome in DeliveryOutcome::ALL.iter() {
-            let _ = metrics.alert_messages.get_or_create(&outcome.label());
         }
         for &outcome in PostOutcome::ALL.iter() {
             metrics.count_posts(outcome, 0);
@@ -181,11 +155,6 @@ impl CoordinatorMetrics {
             self.subscription_answers.clone(),
         );
         registry.register("flow_watchers", "Open streams of the event flow", self.flow_watchers.clone());
-        registry.register(
-            "alert_messages",
-            "Messages of alerts and summaries, by outcome",
-            self.alert_messages.clone(),
-        );
         registry.register("http_posts", "Posts of events, by outcome", self.posts.clone());
         registry.register(
             "http_posts_resumed",
@@ -248,10 +217,6 @@ impl CoordinatorMetrics {
 
     pub(crate) fn flow_watchers(&self) -> &Gauge {
         &self.flow_watchers
-    }
-
-    pub(crate) fn alert_message(&self, outcome: DeliveryOutcome) {
-        self.alert_messages.get_or_create(&outcome.label()).inc();
     }
 
     pub(crate) fn census_round(&self) {

@@ -16,9 +16,10 @@ mod partial_cache;
 mod round;
 mod scheduler;
 
-pub(crate) use error::{AnswerError, BUSY_RETRY};
+pub use error::AnswerError;
+pub(crate) use error::BUSY_RETRY;
 pub(crate) use event_search::{CheckedSearch, place_of};
-pub(crate) use partial_cache::RefreshCache;
+pub use partial_cache::RefreshCache;
 
 use crate::config::CoordinatorConfig;
 use crate::fanout::Deadline;
@@ -34,7 +35,7 @@ use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::data::calendar::{Calendar, SiteCalendars};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::query::derived::DerivedQuery;
@@ -259,8 +260,8 @@ impl QueryService {
         result.inspect_err(|forbidden| self.access.refused(*forbidden))
     }
 
-    pub(crate) fn schema(&self) -> &Schema {
-        &self.schema
+    pub(crate) fn calendar(&self, site: &str) -> Calendar {
+        self.calendars.of(site)
     }
 
     pub(crate) fn now(&self) -> EventTime {

@@ -44,7 +44,7 @@ fn escaped_letter(text: &str) -> Option<char> {
 }
 
 /// Isolates a text with letters that are written from right to left, so that the words beside it keep their places.
-pub(crate) fn isolated(text: &str) -> String {
+pub fn isolated(text: &str) -> String {
     let letters = text.chars().filter(|&letter| !changes_direction(letter));
     let kept: String = letters.collect();
     if kept.chars().any(|letter| matches!(bidi_class(letter), R | AL)) {

@@ -1,7 +1,7 @@
 //! Batches of events for one call of a service.
 //!
 //! Owns: collecting the next events of a segment that pass the filter, within the limits of the service; or counting equal ones.
-//! Does not own: encoding an event (`destination`), sending a batch (`hand_on`).
+//! Does not own: encoding an event (`destination`), sending a batch (`exporter`).
 //!
 //! Invariant: a batch depends on its first position, the segment, the configuration and the limits only. So a repetition is equal.
 
@@ -11,7 +11,7 @@ use crate::filter::EventFilter;
 use crate::segment_events::SegmentEvents;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use tidemark_history::hand_on::RawSegment;
+use tidemark_history::export::RawSegment;
 use tidemark_model::data::block::BlockError;
 use tidemark_model::data::time::EventTime;
 

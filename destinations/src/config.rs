@@ -6,6 +6,7 @@
 use crate::datadog::Datadog;
 use crate::destination::Destination;
 use crate::event::{ArchivedEvent, EventId};
+use crate::exporter::SegmentExporter;
 use crate::file::FileFolder;
 use crate::filter::EventFilter;
 use crate::kafka::Kafka;
@@ -19,7 +20,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
-use tidemark_history::hand_on::DestinationName;
+use tidemark_history::export::{self, DestinationName, Exporter, ExporterParts};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
@@ -68,7 +69,7 @@ struct DestinationTable {
     /// Fields of the event by their name in the output.
     #[serde(default)]
     mapping: BTreeMap<String, String>,
-    /// Start of the first bucket to hand on. Without it, all raw events that are kept go out.
+    /// Start of the first bucket to export. Without it, all raw events that are kept go out.
     since: Option<toml::Value>,
 }
 
@@ -128,14 +129,18 @@ impl DestinationConfig {
         }
         all.iter().map(|settings| settings.check(schema)).collect()
     }
+}
 
-    /// Returns the name.
-    pub const fn name(&self) -> &DestinationName {
+impl export::Destination for DestinationConfig {
+    fn exporter(&self, parts: ExporterParts) -> Box<dyn Exporter> {
+        Box::new(SegmentExporter::new(self.clone(), parts))
+    }
+
+    fn name(&self) -> &DestinationName {
         &self.name
     }
 
-    /// Returns whether the destination gets an archived event of a bucket.
-    pub fn gets(&self, event: &v1::Event, bucket: BucketStart) -> bool {
+    fn gets(&self, event: &v1::Event, bucket: BucketStart) -> bool {
         let is_due = self.since.is_none_or(|since| bucket >= BucketStart::containing(since));
         // Filters do not test the id.
         let id = EventId::of(&v1::Block::default(), bucket, 0);
@@ -239,7 +244,7 @@ mod tests {
     #[test]
     fn a_valid_destination_has_a_kind_and_an_address() {
         let checked = check(r#"out={kind="file", address="/tmp/x", since="2026-12-21"}"#).unwrap();
-        assert_eq!(checked[0].name().as_str(), "out");
+        assert_eq!(checked[0].name.as_str(), "out");
         assert_eq!(checked[0].since.unwrap().to_string(), "2026-12-21T00:00:00Z");
         let checked =
             check(r#"out={kind="file", address="/tmp/x", since=2026-12-21T10:00:00+01:00}"#).unwrap();

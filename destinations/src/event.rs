@@ -12,7 +12,7 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Id of an event, the same each time that the event is handed on, and the same that `tidemark events` shows.
+/// Id of an event, the same each time that the event is exported, and the same that `tidemark events` shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct EventId(u128);
 

@@ -1,7 +1,7 @@
-//! Destinations: hands committed events on to other services, and consumes events from Kafka.
+//! Destinations: exports committed events to other services, and consumes events from Kafka.
 //!
 //! Owns: the configuration of destinations, filters, mappings, batches, the protocol of each service, and retries.
-//! Does not own: the archive of events and the cursors (`tidemark-history`), and the choice of the node that hands a segment on
+//! Does not own: the archive of events and the cursors (`tidemark-history`), and the choice of the node that exports a segment
 //! (`tidemark-node`).
 //!
 //! The source is the archive of raw events, so the backlog of a slow destination takes no memory and no other disk. Each event arrives at
@@ -16,9 +16,9 @@ pub mod consume;
 mod datadog;
 mod destination;
 mod event;
+mod exporter;
 mod file;
 mod filter;
-mod hand_on;
 mod http;
 mod kafka;
 mod mapping;
@@ -28,5 +28,4 @@ mod segment_events;
 mod webhook;
 
 pub use config::DestinationConfig;
-pub use hand_on::{HandOn, HandOnParts, Observer, Step};
 pub use http::client_with;

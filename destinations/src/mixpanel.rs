@@ -2,7 +2,7 @@
 //!
 //! Owns: the request and the meaning of its responses, after the pages *Import Events*, *Event Deduplication*, *400 Bad Request*,
 //! *413 Payload Too Large* and *429 Too Many Requests* of Mixpanel's documentation.
-//! Does not own: retries (`hand_on`), the properties of an event (`mapping`).
+//! Does not own: retries (`exporter`), the properties of an event (`mapping`).
 //!
 //! The event's name is the kind, and `$insert_id` is the id of the event: Mixpanel removes duplicates with the same name, time, `distinct_id`
 //! and `$insert_id`. A batch with invalid events gets 400, and its other events are imported.

@@ -1,14 +1,14 @@
 //! Events of a raw segment.
 //!
 //! Owns: reading a segment of the archive as single events with their ids. No other file here knows the format of the archive.
-//! Does not own: the segments that are due (`hand_on`).
+//! Does not own: the segments that are due (`exporter`).
 //!
 //! A position is the number of events before it, in the order of the segment. It does not depend on filters.
 
 use crate::event::{ArchivedEvent, EventId, text};
 use std::collections::BTreeSet;
 use tidemark_history::archive::ArchiveReader;
-use tidemark_history::hand_on::RawSegment;
+use tidemark_history::export::RawSegment;
 use tidemark_history::segment::{ArchivedBlocks, SegmentError};
 use tidemark_history::store::{Store, StoreError};
 use tidemark_model::data::block::{BlockError, DecodedBlock};

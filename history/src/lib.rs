@@ -1,7 +1,7 @@
 //! History: closed rollups and raw events in object storage.
 //!
 //! Owns: segments (Parquet), cold tables, commits and their combined effect, cached reads, compaction, retention, deletion of
-//! visitors, rebuild, verify, receipts, tables for other engines, and the cursors of destinations.
+//! visitors, rebuild, verify, receipts, plain files for other engines, and the cursors of destinations.
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 
@@ -16,8 +16,9 @@ mod exported_rows;
 #[cfg(feature = "test-util")]
 pub mod faults;
 
+pub mod export;
+pub mod flat_files;
 pub mod forget;
-pub mod hand_on;
 pub mod join;
 pub mod known_records;
 pub mod known_store;
@@ -36,5 +37,4 @@ pub mod retry;
 pub mod s3_server;
 pub mod segment;
 pub mod store;
-pub mod tables;
 pub mod verify;

@@ -6,7 +6,7 @@
 //! Invariant: formatting a parsed path returns the same text.
 
 use crate::day::{BucketText, DayStart};
-use crate::hand_on::DestinationName;
+use crate::export::DestinationName;
 use std::fmt;
 use std::str::FromStr;
 use tidemark_model::cluster::member::NodeId;
@@ -68,7 +68,7 @@ pub enum ObjectPath {
     ColdMonth(DaySegment),
     /// Marker that a destination has events of a raw segment:
     /// `destinations/<name>/2026-11-22/10-05/<writer>-<attempt>/all`, or the number of events instead of `all`.
-    HandedOn {
+    Exported {
         /// The destination.
         destination: DestinationName,
         /// The raw segment.
@@ -127,7 +127,7 @@ impl ObjectPath {
             Self::Cluster | Self::Identity | Self::Probe { .. } | Self::Replacement { .. } => None,
             Self::Commit { bucket, .. } => Some(DayStart::of(*bucket)),
             Self::Coverage { day, .. } => Some(*day),
-            Self::BucketRollup(segment) | Self::Raw(segment) | Self::HandedOn { segment, .. } => {
+            Self::BucketRollup(segment) | Self::Raw(segment) | Self::Exported { segment, .. } => {
                 Some(DayStart::of(segment.bucket))
             }
             Self::DayTable(segment)
@@ -159,7 +159,7 @@ impl ObjectPath {
             ["rollup", "1d", day, name] => Self::DayRollup(day_segment(day, name)?),
             ["days", day, name] => Self::ColdDay(day_name(day, name.strip_suffix(".cold")?)?),
             ["months", day, name] => Self::ColdMonth(day_name(day, name.strip_suffix(".cold")?)?),
-            ["destinations", destination, day, time, name, events] => Self::HandedOn {
+            ["destinations", destination, day, time, name, events] => Self::Exported {
                 destination: destination.parse().ok()?,
                 segment: bucket_name(day, time, name)?,
                 events: if events == "all" { None } else { Some(number(events)?) },
@@ -224,7 +224,7 @@ impl fmt::Display for ObjectPath {
             Self::DayRollup(segment) => write!(f, "rollup/1d/{segment}"),
             Self::ColdDay(segment) => write!(f, "days/{}.cold", segment.stem()),
             Self::ColdMonth(segment) => write!(f, "months/{}.cold", segment.stem()),
-            Self::HandedOn { destination, segment, events } => {
+            Self::Exported { destination, segment, events } => {
                 write!(f, "{DESTINATIONS}/{destination}/{}/", segment.stem())?;
                 match events {
                     Some(events) => write!(f, "{events:08}"),
@@ -304,7 +304,7 @@ mod tests {
             any_day_segment().prop_map(ObjectPath::DayRollup),
             ("[-a-zA-Z0-9_]{1,40}", any_bucket_segment(), proptest::option::of(1..=u64::MAX)).prop_map(
                 |(name, segment, events)| {
-                    ObjectPath::HandedOn { destination: name.parse().unwrap(), segment, events }
+                    ObjectPath::Exported { destination: name.parse().unwrap(), segment, events }
                 }
             ),
         ]

@@ -23,5 +23,4 @@ mod segment_golden;
 mod segment_round_trips;
 mod store;
 mod store_responses;
-mod tables;
 mod verify;

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::archive::ArchiveReader;
 use tidemark_history::compact::CompactorSettings;
+use tidemark_history::export::raw_segments;
 use tidemark_history::forget::{ForgetReport, ForgetRequest};
-use tidemark_history::hand_on::raw_segments;
 use tidemark_history::receipts::receipts;
 use tidemark_history::retention::Retention;
 use tidemark_history::segment::{

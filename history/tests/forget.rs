@@ -3,9 +3,9 @@
 
 use crate::world::{World, after, assert_same, bucket, day, events, naive};
 use std::sync::Arc;
+use tidemark_history::export::{exported, mark, raw_segments};
 use tidemark_history::faults::Action;
 use tidemark_history::forget::{ForgetReport, ForgetRequest};
-use tidemark_history::hand_on::{handed_on, mark, raw_segments};
 use tidemark_history::segment::read_raw;
 use tidemark_history::store::Operation;
 use tidemark_model::data::block::DecodedBlock;
@@ -106,7 +106,7 @@ async fn destinations_do_not_get_the_other_events_again() {
     assert_eq!(world.compactor(1).forget(&request).await.unwrap().segments, 2);
     let new: Vec<_> = raw_segments(&world.catalog.current()).collect();
     assert!(new.iter().all(|new| old.iter().all(|old| old.name != new.name)));
-    let marked = handed_on(&world.store, &crm, day()).await.unwrap();
+    let marked = exported(&world.store, &crm, day()).await.unwrap();
     let complete = new.iter().find(|new| marked.complete.contains(&new.name)).unwrap();
     let partial = new.iter().find(|new| marked.partial.contains_key(&new.name)).unwrap();
     assert_eq!((complete.name.bucket, partial.name.bucket), (bucket(day(), 0), bucket(day(), 1)));

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
-use tidemark_history::hand_on::{mark, raw_segments};
+use tidemark_history::export::{mark, raw_segments};
 use tidemark_history::retention::{Expiry, GarbageError, Retention, plan};
 use tidemark_model::data::time::EventTime;
 

@@ -84,7 +84,7 @@ fn fill(journal: &Journal, blocks: u64, in_flight: u64, columns: &[u8]) -> Vec<D
         });
         journal.append(id(seq), vec![bucket(seq)], block(seq, &columns), done);
     };
-    for number in (0..in_flight) {
+    for number in 0..in_flight {
         send(number);
     }
     let mut latencies = Vec::new();

@@ -10,7 +10,6 @@
 //! ```
 #![forbid(unsafe_code)]
 
-pub mod alerts;
 pub mod cluster;
 pub mod data;
 pub mod query;

@@ -1,7 +1,7 @@
 //! Background tasks of a node.
 //!
 //! Owns: starting and stopping the tasks that measure memory, evict, flush, synchronize with other owners, watch the disk, load new
-//! commits, maintain days, verify, and hand events on.
+//! commits, maintain days, verify, and export events.
 //! Does not own: the schedule of flushes (`flush`), compaction and retention themselves (`tidemark-history`).
 
 mod context;
@@ -79,12 +79,13 @@ impl BackgroundTasks {
                 ReadOnlySwitch { resources, anti_entropy, min_owners: config.min_owners }.run(stop.clone())
             }),
         ];
-        let tables = maintenance::TableUpdater::new(context);
+        let tables = maintenance::PublisherTask::new(context);
         others.extend(tables.map(|tables| tokio::spawn(tables.run(stop.clone()))));
         let verifier = verification::CommitVerifier::new(context);
         others.extend(verifier.map(|verifier| tokio::spawn(verifier.run(stop.clone()))));
         let destinations = config.destinations.iter();
-        let destinations = destinations.map(|config| destinations::DestinationTask::new(context, config));
+        let destinations =
+            destinations.map(|destination| destinations::DestinationTask::new(context, &**destination));
         others.extend(destinations.map(|task| tokio::spawn(task.run(stop.clone()))));
         Self { flusher, flushing, others }
     }

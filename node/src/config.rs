@@ -1,17 +1,17 @@
 //! Settings of a node.
 
 use crate::quotas::SiteQuotas;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_destinations::DestinationConfig;
 use tidemark_history::cold::OldEvents;
+use tidemark_history::export::Destination;
+use tidemark_history::flat_files::Publisher;
 use tidemark_history::retention::Retention;
 use tidemark_history::store::{StoreIdentity, StoreLocation};
-use tidemark_history::tables::TableName;
 use tidemark_journal::SyncPolicy;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
@@ -87,8 +87,8 @@ pub struct NodeConfig {
     pub verify_every: Option<Duration>,
     /// Retention of history.
     pub retention: Retention,
-    /// Tables of history for other engines. The same on all nodes.
-    pub tables: BTreeSet<TableName>,
+    /// Writer of files that derive from history, such as tables for other engines. The same on all nodes.
+    pub publisher: Option<Arc<dyn Publisher>>,
     /// Timeout for another owner to acknowledge blocks.
     pub forward_timeout: Duration,
     /// Bytes of blocks in the queue to one other node. Beyond it senders have to wait. Other nodes are not affected.
@@ -117,7 +117,7 @@ pub struct NodeConfig {
     /// Form of events after their retention as raw events, by site; `*` stands for all other sites.
     pub old_events: BTreeMap<String, OldEvents>,
     /// Services that get committed events. The same on all nodes.
-    pub destinations: Vec<DestinationConfig>,
+    pub destinations: Vec<Arc<dyn Destination>>,
     /// Copies of refused events.
     pub refused_events: RefusedEventsConfig,
 }
@@ -165,7 +165,7 @@ impl NodeConfig {
             compact_after: DEFAULT_COMPACT_AFTER,
             verify_every: Some(DEFAULT_VERIFY_EVERY),
             retention: Retention::default(),
-            tables: BTreeSet::new(),
+            publisher: None,
             forward_timeout: DEFAULT_FORWARD_TIMEOUT,
             peer_bytes: DEFAULT_PEER_BYTES,
             drain_timeout: DEFAULT_DRAIN_TIMEOUT,

@@ -2,13 +2,13 @@
 //!
 //! Owns: searching the journal and the raw segments bucket by bucket, the newest first, until there are enough events or the time is over.
 //! Does not own: the meaning of a search (`tidemark_model::query::event_search`), the format of segments (`tidemark-history`), events that
-//! arrive (`arrivals`), destinations (`handed_on`).
+//! arrive (`arrivals`), destinations (`exported`).
 //!
 //! An event has the same id in journal and archive, so an event that is in both is found once. The journal is listed before the commits are
 //! read: a block that leaves the journal meanwhile is in one of them.
 
 mod arrivals;
-mod handed_on;
+mod exported;
 mod sources;
 
 use crate::history::NodeHistory;
@@ -18,7 +18,7 @@ use sources::{CommittedSegment, EventSource, EventSources};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_destinations::DestinationConfig;
+use tidemark_history::export::Destination;
 use tidemark_history::segment::{RawSearch, search_raw};
 use tidemark_journal::{Entry, ReadError};
 use tidemark_model::data::block::DecodedBlock;
@@ -53,7 +53,7 @@ pub(crate) struct LocalEvents {
 pub(crate) struct EventFinder {
     history: Arc<NodeHistory>,
     resources: Arc<ShardResources>,
-    destinations: Vec<DestinationConfig>,
+    destinations: Vec<Arc<dyn Destination>>,
     searches: Semaphore,
 }
 
@@ -87,7 +87,7 @@ impl EventFinder {
     pub(crate) fn new(
         history: Arc<NodeHistory>,
         resources: Arc<ShardResources>,
-        destinations: Vec<DestinationConfig>,
+        destinations: Vec<Arc<dyn Destination>>,
     ) -> Self {
         Self { history, resources, destinations, searches: Semaphore::new(MAX_SEARCHES) }
     }

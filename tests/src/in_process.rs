@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
+use tidemark_alerts::Alerts;
+use tidemark_compare::CompareRoute;
 use tidemark_coordinator::{Coordinator, CoordinatorConfig, CoordinatorMetrics};
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_membership::{
@@ -116,6 +118,7 @@ impl Cluster {
             http: "127.0.0.1:0".parse().unwrap(),
             shards,
             replication: Replication::ONE,
+            extensions: vec![Arc::new(Alerts::new(Vec::new())), Arc::new(CompareRoute)],
             ..CoordinatorConfig::default()
         };
         let mut cluster = Self {

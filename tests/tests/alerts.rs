@@ -4,8 +4,9 @@
 use axum::Router;
 use axum::routing::post;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidemark_coordinator::alerts::{AlertConfig, Destination, Secret};
+use tidemark_alerts::{AlertConfig, Alerts, Destination, Secret};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::history_support::{DAY, MINUTE, advance, noon, quick};
 use tidemark_tests::in_process::Cluster;
@@ -52,8 +53,8 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
     let cluster = Cluster::start(2, 8, clock.clone(), |node, coordinator| {
         quick(node, coordinator);
         node.times.accept_late = 8 * DAY;
-        coordinator.alerts = vec![alert.clone()];
-        coordinator.alert_interval = Duration::from_millis(30);
+        let alerts = Alerts { configs: vec![alert.clone()], interval: Duration::from_millis(30) };
+        coordinator.extensions = vec![Arc::new(alerts)];
         coordinator.ingest_timeout = Duration::from_secs(60);
     })
     .await;

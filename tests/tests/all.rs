@@ -1,6 +1,7 @@
 //! All tests that can run side by side, in one program: linking one program per file takes long.
 
 mod alerts;
+mod compare;
 mod crashes;
 mod damage;
 mod destinations;

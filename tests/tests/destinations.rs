@@ -62,7 +62,7 @@ fn event(n: u64, per_bucket: u64, now: EventTime) -> v1::Event {
 }
 
 /// Sends events of some buckets to a node that is killed repeatedly, and waits until the webhook has all of them.
-async fn hand_on_through_kills(events: u64, buckets: u64, kills: u32, within: Duration) {
+async fn export_through_kills(events: u64, buckets: u64, kills: u32, within: Duration) {
     let mut random = SplitMix64::new(seeds("destinations")[0]);
     let received = Shared::default();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -134,11 +134,11 @@ async fn hand_on_through_kills(events: u64, buckets: u64, kills: u32, within: Du
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_event_reaches_a_webhook_although_the_node_is_killed() {
-    hand_on_through_kills(4_000, 8, 2, Duration::from_secs(60)).await;
+    export_through_kills(4_000, 8, 2, Duration::from_secs(60)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn a_million_events_reach_a_webhook_through_thirty_kills() {
-    hand_on_through_kills(1_000_000, 400, 30, Duration::from_secs(900)).await;
+    export_through_kills(1_000_000, 400, 30, Duration::from_secs(900)).await;
 }

@@ -688,26 +688,23 @@ async fn an_edge_without_a_node_answers_with_retry_after() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_metric_of_an_edge_and_every_reason_of_a_refusal_is_in_its_document_and_there_from_the_start() {
-    let document = include_str!("../../docs/edge.md");
+    let metrics_page = include_str!("../../docs/metrics.md");
+    let edge_page = include_str!("../../docs/edge.md");
     let rig = TestEdge::start().await;
     let text = rig.get("/metrics").send().await.unwrap().text().await.unwrap();
     let mut exported = 0;
     for line in text.lines() {
         if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' ')) {
             let name = if kind == "counter" { format!("`{name}_total`") } else { format!("`{name}`") };
-            assert!(document.contains(&name), "{name} is not in docs/edge.md");
+            assert!(metrics_page.contains(&name), "{name} is not in docs/metrics.md");
             exported += 1;
         }
         if let Some(reason) = line.strip_prefix("tidemark_edge_requests_refused_total{reason=\"") {
             let reason = reason.split('"').next().unwrap();
-            assert!(document.contains(&format!("`{reason}`")), "{reason} is not in docs/edge.md");
+            assert!(edge_page.contains(&format!("`{reason}`")), "{reason} is not in docs/edge.md");
         }
     }
-    assert_eq!(
-        document.matches("| `tidemark_edge_").count() + 1,
-        exported,
-        "two are in one line of the document"
-    );
+    assert_eq!(metrics_page.matches("| `tidemark_edge_").count(), exported);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -311,7 +311,8 @@ async fn cluster() -> Cluster {
     let folder = std::env::temp_dir().join("tidemark-metrics");
     let destination = format!("archive={{kind='file', address='{}'}}", folder.display()).parse().unwrap();
     let destinations = DestinationConfig::check_all(&[destination], &Schema::default()).unwrap();
-    let change = |node: &mut NodeConfig, _: &mut _| node.destinations = destinations.clone();
+    let change =
+        |node: &mut NodeConfig, _: &mut _| node.destinations = vec![Arc::new(destinations[0].clone())];
     Cluster::start(2, 4, Arc::new(SystemClock), change).await
 }
 

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tidemark_loadgen::import::{ImportOptions, import};
-use tidemark_loadgen::log::{LogFormat, ParseOptions};
-use tidemark_loadgen::replay::{ReplayOptions, Speed, replay};
+use tidemark_logs::import::{ImportOptions, import};
+use tidemark_logs::log::{LogFormat, ParseOptions};
+use tidemark_logs::replay::{ReplayOptions, Speed, replay};
 use tidemark_model::data::block::ProducerId;
 use tidemark_tests::in_process::{Cluster, TestClock};
 

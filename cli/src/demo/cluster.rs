@@ -113,6 +113,7 @@ impl DemoCluster {
             http,
             max_connections: of_coordinator,
             schema: Arc::clone(schema),
+            extensions: crate::serve::coordinator_extensions(Vec::new()),
             ..CoordinatorConfig::default()
         };
         let view = nodes[0].view();

@@ -9,7 +9,7 @@ use tidemark_client::ClientTls;
 use tidemark_model::data::time::EventTime;
 use tokio::net::TcpStream;
 
-/// MemberCertificate that a member presents.
+/// Certificate that a member presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberCertificate {
     /// Name of the member.

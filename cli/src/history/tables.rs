@@ -6,8 +6,9 @@ use clap::Args;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::compact::Compactor;
-use tidemark_history::tables::{TableName, TableReport};
+use tidemark_history::flat_files::FlatFiles;
 use tidemark_node::clock::SystemClock;
+use tidemark_tables::{TableName, TableReport, Tables};
 
 /// Options of `tidemark tables`.
 #[derive(Clone, Debug, Args)]
@@ -30,8 +31,8 @@ pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
     let tool = &options.tool;
     let (store, catalog) = open(&tool.store, tool.cluster.shards).await?;
     let compactor = Compactor::new(store, catalog, tool.compactor_settings("tables")?, Arc::new(SystemClock));
-    let tables = options.tables.iter().copied().collect();
-    let reports = compactor.update_tables(&tables, &tool.cluster.schema()?).await?;
+    let tables = Tables(options.tables.iter().copied().collect());
+    let reports = tables.update(&FlatFiles::new(compactor, tool.cluster.schema()?)).await?;
     Ok(output::print(&to_text(&reports))?)
 }
 

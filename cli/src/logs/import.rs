@@ -1,7 +1,7 @@
 //! `tidemark import`: access logs with the times they have, each line once.
 //!
 //! Owns: the flags, and which lines a cluster has by the identity of its store.
-//! Does not own: importing (`tidemark_loadgen::import`), the look of the report (`report`).
+//! Does not own: importing (`tidemark_logs::import`), the look of the report (`report`).
 
 use super::options::LogOptions;
 use super::{
@@ -15,7 +15,7 @@ use clap::Args;
 use std::path::Path;
 use std::time::Duration;
 use tidemark_client::{Dialer, open};
-use tidemark_loadgen::import::{AnotherTimezone, ImportOptions, ImportReport, TooOld, import};
+use tidemark_logs::import::{AnotherTimezone, ImportOptions, ImportReport, TooOld, import};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::data::visits::PAUSE;
 use tidemark_node::clock::SystemClock;
@@ -113,7 +113,7 @@ fn overlap_hint(name: &Path, times: (i64, i64), others: &[(&Path, (i64, i64))]) 
     let (other, _) = others.iter().find(|(_, other)| together(*other))?;
     Some(format!(
         "hint: {} has the same times as {}. If visitors reach several servers, their visits count once per log: merge the logs by time \
-         before the import, as docs/logs.md shows",
+         before the import, as docs/events.md shows",
         name.display(),
         other.display()
     ))

@@ -16,9 +16,9 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 use tidemark_client::ClientError;
-use tidemark_loadgen::log::LogHosts;
-use tidemark_loadgen::replay::Progress;
-use tidemark_loadgen::tally::{LineSample, Tally};
+use tidemark_logs::log::LogHosts;
+use tidemark_logs::replay::Progress;
+use tidemark_logs::tally::{LineSample, Tally};
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::time::EventTime;
 

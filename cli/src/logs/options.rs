@@ -7,7 +7,7 @@ use crate::settings::values;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use std::path::PathBuf;
-use tidemark_loadgen::log::{Definition, LogFormat, ParseOptions};
+use tidemark_logs::log::{Definition, LogFormat, ParseOptions};
 use tidemark_model::data::calendar::Timezone;
 
 /// Options that `tidemark import` and `tidemark replay` share.

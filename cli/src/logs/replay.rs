@@ -1,7 +1,7 @@
 //! `tidemark replay`: sends the hits of access logs as events.
 //!
 //! Owns: the flags, and moving times to now.
-//! Does not own: reading and sending (`tidemark_loadgen::replay`), the look of the report (`report`).
+//! Does not own: reading and sending (`tidemark_logs::replay`), the look of the report (`report`).
 
 use super::options::LogOptions;
 use super::{LogProgress, host_hint, name_remedy, old_hint, proxy_hint, report, state, unreadable_file};
@@ -13,8 +13,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
-use tidemark_loadgen::log::ParseOptions;
-use tidemark_loadgen::replay::{ReplayOptions, ReplayReport, Speed, replay_lines, shift_lines_to_end_now};
+use tidemark_logs::log::ParseOptions;
+use tidemark_logs::replay::{ReplayOptions, ReplayReport, Speed, replay_lines, shift_lines_to_end_now};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::data::visitor::salt_of_key;
 use tidemark_node::clock::SystemClock;

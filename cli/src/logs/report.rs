@@ -1,7 +1,7 @@
 //! Reports of replays and imports, for people and for programs.
 //!
 //! Owns: the lines of the report and their names.
-//! Does not own: the numbers (`tidemark_loadgen::replay`).
+//! Does not own: the numbers (`tidemark_logs::replay`).
 
 use super::MOST_HOSTS;
 use crate::output;
@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use tidemark_client::Totals;
-use tidemark_loadgen::import::ImportReport;
-use tidemark_loadgen::log::{LineFault, LogHosts};
-use tidemark_loadgen::replay::ReplayReport;
-use tidemark_loadgen::tally::{LineSample, Tally};
+use tidemark_logs::import::ImportReport;
+use tidemark_logs::log::{LineFault, LogHosts};
+use tidemark_logs::replay::ReplayReport;
+use tidemark_logs::tally::{LineSample, Tally};
 use tidemark_model::data::digits::thousands;
 
 /// Lines of a report and their values.

@@ -1,7 +1,7 @@
 //! Persistent state of imports.
 //!
 //! Owns: the folder (also that of `consume`), and the key for hashing visitors.
-//! Does not own: hashes of imported lines (`tidemark_loadgen::import`).
+//! Does not own: hashes of imported lines (`tidemark_logs::import`).
 
 use super::options::LogOptions;
 use crate::random;

@@ -9,7 +9,7 @@ use clap::Args;
 use serde::Deserialize;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use tidemark_coordinator::alerts::{AlertConfig, Destination, EmailDestination, Secret};
+use tidemark_alerts::{AlertConfig, Destination, EmailDestination, Secret};
 use tidemark_model::data::calendar::ALL_SITES;
 use toml::{Table, Value};
 
@@ -24,7 +24,7 @@ pub(crate) struct AlertSettings {
     /// Alerts and summaries by name, as name={site="example.com", slack="https://..."}
     ///
     /// They tell of pages, sections and sites with far more or far fewer views than usual. The configuration file can have a table for each,
-    /// [alerts.NAME]; docs/alerts.md explains its keys. Configure them on one coordinator, because each one sends its messages.
+    /// [alerts.NAME]; docs/dashboard.md explains its keys. Configure them on one coordinator, because each one sends its messages.
     #[arg(long, value_name = "NAME=TABLE", value_parser = alert, hide_env_values = true, help_heading = "Alerts")]
     pub(crate) alerts: Vec<NamedAlert>,
 }

@@ -10,6 +10,7 @@ use super::quotas::{QueryQuotas, SiteMultiples};
 use super::values::{self, duration_text};
 use super::{ClusterSettings, ConfigFileOption, DEFAULT_HTTP, LogSettings, TraceSettings};
 use crate::failure::UsageError;
+use crate::serve::coordinator_extensions;
 use clap::Args;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -151,8 +152,7 @@ impl CoordinatorSettings {
             max_posts: self.max_posts,
             max_connections: self.max_connections,
             site_quotas: self.quotas.quotas(&self.site_times),
-            alerts: self.alerts.configs()?,
-            alert_interval: defaults().alert_interval,
+            extensions: coordinator_extensions(self.alerts.configs()?),
         })
     }
 }

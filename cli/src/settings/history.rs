@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tidemark_history::retention::Retention;
 use tidemark_history::store::{StoreIdentity, StoreLocation};
-use tidemark_history::tables::TableName;
 use tidemark_journal::SyncPolicy;
 use tidemark_node::config::{
     DEFAULT_CACHE_DISK_BYTES, DEFAULT_CACHE_MEMORY_BYTES, DEFAULT_COMPACT_AFTER, DEFAULT_KEEP,
     DEFAULT_KEEP_ROLLBACK, DEFAULT_SETTLE,
 };
+use tidemark_tables::TableName;
 
 /// Default folder of a node, relative to the current folder.
 pub(crate) const DEFAULT_DATA: &str = "tidemark-data";

@@ -12,9 +12,11 @@ use super::sources::SourceSettings;
 use super::values::{self, ByteSize, duration_text, size_text};
 use super::{ClusterSettings, ConfigFileOption, DEFAULT_HTTP, DEFAULT_LISTEN, LogSettings, TraceSettings};
 use crate::failure::UsageError;
+use crate::serve::coordinator_extensions;
 use clap::Args;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::{CoordinatorConfig, ProxyPath};
 use tidemark_destinations::DestinationConfig;
@@ -30,6 +32,7 @@ use tidemark_node::config::{
     RefusedEventsConfig,
 };
 use tidemark_server::refused_events::DEFAULT_SPACE_BYTES;
+use tidemark_tables::Tables;
 
 /// Settings of a node.
 #[derive(Clone, Debug, Args)]
@@ -264,7 +267,7 @@ pub(crate) struct NodeSettings {
 
     /// Services that get committed events, as NAME={kind="file", address="/folder"}
     ///
-    /// The configuration file can have a table for each instead: [destinations.NAME]. docs/destinations.md describes its settings. Give
+    /// The configuration file can have a table for each instead: [destinations.NAME]. docs/tables.md describes its settings. Give
     /// all nodes the same ones.
     #[arg(long, value_name = "DESTINATION", value_parser = destination, help_heading = "Storage")]
     pub(crate) destinations: Vec<DestinationSettings>,
@@ -302,7 +305,9 @@ impl NodeSettings {
         }
         let keep_params = KeepParams::parse(self.keep_params.iter().map(String::as_str));
         let schema = self.cluster.schema()?;
-        let destinations = DestinationConfig::check_all(&self.destinations, &schema);
+        let tables = Tables(self.history.tables.iter().copied().collect());
+        let destinations = DestinationConfig::check_all(&self.destinations, &schema)
+            .map_err(|error| UsageError::new(error.to_string()))?;
         Ok(NodeConfig {
             id,
             listen: address,
@@ -328,7 +333,7 @@ impl NodeSettings {
             compact_after: self.history.compact_after,
             verify_every: (!self.verify_every.is_zero()).then_some(self.verify_every),
             retention: self.history.retention.retention(),
-            tables: self.history.tables.iter().copied().collect(),
+            publisher: (!tables.0.is_empty()).then(|| Arc::new(tables) as _),
             forward_timeout: self.forward_timeout,
             peer_bytes: usize::try_from(self.peer_bytes.0).unwrap_or(usize::MAX),
             drain_timeout: self.drain_timeout,
@@ -340,7 +345,7 @@ impl NodeSettings {
             site_quotas: self.quotas.quotas(&self.site_times),
             calendars: self.cluster.calendars(),
             old_events: self.cluster.site_old_events.iter().cloned().collect(),
-            destinations: destinations.map_err(|error| UsageError::new(error.to_string()))?,
+            destinations: destinations.into_iter().map(|destination| Arc::new(destination) as _).collect(),
             refused_events: RefusedEventsConfig {
                 space_bytes: self.refused_space.0,
                 keep: self.refused_keep,
@@ -390,7 +395,7 @@ impl NodeSettings {
                     max_connections: self.max_connections.unwrap_or(defaults.max_connections),
                     site_quotas: self.query_quotas.quotas(&self.site_times),
                     calendars: self.cluster.calendars(),
-                    alerts: self.alerts.configs()?,
+                    extensions: coordinator_extensions(self.alerts.configs()?),
                     ..defaults
                 }))
             }

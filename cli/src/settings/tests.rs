@@ -263,8 +263,9 @@ fn destinations_are_tables() {
 #[test]
 fn a_table_of_an_alert_configures_the_coordinator_and_errors_show_no_secret() {
     let file = "seeds = [\"h:1\"]\n[alerts.editors]\nsite = \"example.com\"\nslack = \"https://hooks.example/secret\"\nquiet = \"22:00-07:00\"\n";
-    let config = coordinator_config(file, &[]);
-    let [alert] = &config.alerts[..] else { panic!("{:?}", config.alerts) };
+    let alerts = coordinator_settings(file, &[]).alerts.configs().unwrap();
+    let [alert] = &alerts[..] else { panic!("{alerts:?}") };
+    assert!(format!("{:?}", coordinator_config(file, &[]).extensions).contains("editors"));
     assert_eq!((alert.name.as_str(), alert.quiet.unwrap().to_string().as_str()), ("editors", "22:00-07:00"));
     for (text, expected) in [
         ("[alerts.a]\nslack = \"https://secret\"", "alerts.a = {...}: missing field `site`"),
@@ -285,9 +286,13 @@ fn malformed_toml_is_an_error_with_its_line() {
 }
 
 fn coordinator_config(text: &str, flags: &[&str]) -> CoordinatorConfig {
+    coordinator_settings(text, flags).config().unwrap()
+}
+
+fn coordinator_settings(text: &str, flags: &[&str]) -> CoordinatorSettings {
     let command = file::with_defaults_from(serving("coordinator"), text, &BTreeSet::new()).unwrap();
     let matches = command.try_get_matches_from([&["coordinator"], flags].concat()).unwrap();
-    CoordinatorSettings::from_arg_matches(&matches).unwrap().config().unwrap()
+    CoordinatorSettings::from_arg_matches(&matches).unwrap()
 }
 
 /// Returns the settings in an example file, including commented ones.

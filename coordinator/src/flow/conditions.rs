@@ -328,7 +328,7 @@ let behind = thousands(behind);
 }
 
 impl ClusterStatus<'_> {
-    /// Returns the stage of events that were handed on; `None` without destinations.
+    /// Returns the stage of events that were exported; `None` without destinations.
     fn delivered(&self, recent: &RecentChanges) -> Option<v1::Stage> {
         let all = || self.nodes.iter().flat_map(|(.., flow)| &flow.destinations);
         let mut by_name: BTreeMap<&str, u64> = BTreeMap::new();
@@ -373,7 +373,7 @@ impl ClusterStatus<'_> {
                 ),
             ));
         }
-        let fine = format!("{} committed events were handed on to other services.", thousands(stage.count));
+        let fine = format!("{} committed events were exported to other services.", thousands(stage.count));
         let lag = all().map(lag_of).max().unwrap_or_default();
         Some(with_worst_finding(stage, Some(millis(lag)), findings, fine))
     }

@@ -29,8 +29,7 @@ pub(crate) struct AppState {
     pub(crate) readiness: Arc<Readiness>,
     /// Permits for reading the body of a query.
     pub(crate) body_permits: Semaphore,
-    /// Permits for comparisons with exports.
-    pub(crate) comparison_permits: Semaphore,
+
     pub(crate) metrics: CoordinatorMetrics,
     pub(crate) registry: Arc<Mutex<Registry>>,
 }

@@ -4,23 +4,27 @@ use crate::error::ApiError;
 use crate::fanout::Deadline;
 use axum::http::StatusCode;
 use bytes::Bytes;
+use std::time::Duration;
 use tidemark_proto::MAX_BATCH_BYTES;
 use tidemark_server::request_body::{RequestBody, RequestBodyError};
-use tokio::time::timeout_at;
+use tokio::time::timeout;
 use tonic::Code;
 
 /// Reads a body of at most [`MAX_BATCH_BYTES`].
 pub(super) async fn read_body(body: RequestBody, deadline: Deadline) -> Result<Bytes, ApiError> {
-    read_body_up_to(MAX_BATCH_BYTES, body, deadline).await
+    read_body_within(MAX_BATCH_BYTES, body, deadline.remaining()).await
 }
 
 /// Reads a body of at most `max_bytes`.
-pub(super) async fn read_body_up_to(
+///
+/// # Errors
+/// If it is larger, arrives too slowly, or has an unknown encoding.
+pub async fn read_body_within(
     max_bytes: usize,
     body: RequestBody,
-    deadline: Deadline,
+    time_limit: Duration,
 ) -> Result<Bytes, ApiError> {
-    let body = timeout_at(deadline.at(), body.read(max_bytes)).await.map_err(|_| slow_body())?;
+    let body = timeout(time_limit, body.read(max_bytes)).await.map_err(|_| slow_body())?;
     Ok(body?)
 }
 

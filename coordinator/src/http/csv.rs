@@ -34,8 +34,8 @@ impl FormatParameters {
     /// Takes a parameter, or returns it if it has another name.
     pub(super) fn take(&mut self, name: String, value: String) -> Result<Option<(String, String)>, ApiError> {
         match name.as_str() {
-            "format" => params::set(&mut self.format, name, value)?,
-            "bom" => params::set(&mut self.bom, name, value)?,
+            "format" => params::set_once(&mut self.format, name, value)?,
+            "bom" => params::set_once(&mut self.bom, name, value)?,
             _ => return Ok(Some((name, value))),
         }
         Ok(None)

@@ -29,10 +29,14 @@ use tidemark_model::query::condition::parse_query_filter;
 use tidemark_proto::v1;
 
 /// Parameters of a request, in their order.
-pub(crate) struct Pairs(Vec<(String, String)>);
+pub struct Pairs(Vec<(String, String)>);
 
 impl Pairs {
-    pub(crate) fn of(uri: &Uri) -> Result<Self, ApiError> {
+    /// Reads the parameters of a URL.
+    ///
+    /// # Errors
+    /// If they are malformed.
+    pub fn of(uri: &Uri) -> Result<Self, ApiError> {
         let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri);
         pairs.map(|Query(pairs)| Self(pairs)).map_err(|error| ApiError::invalid(error.body_text()))
     }
@@ -53,16 +57,16 @@ pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> 
     let mut limit = String::new();
     for (name, value) in pairs {
         match name.as_str() {
-            "site" => set(&mut query.site, name, value)?,
-            "from" => set(&mut query.from, name, value)?,
-            "to" => set(&mut query.to, name, value)?,
-            "granularity" => set(&mut query.granularity, name, value)?,
-            "orderBy" | "order_by" => set(&mut query.order_by, name, value)?,
-            "versus" => set(&mut query.versus, name, value)?,
-            "timezone" => set(&mut query.timezone, name, value)?,
-            "weekStart" | "week_start" => set(&mut query.week_start, name, value)?,
+            "site" => set_once(&mut query.site, name, value)?,
+            "from" => set_once(&mut query.from, name, value)?,
+            "to" => set_once(&mut query.to, name, value)?,
+            "granularity" => set_once(&mut query.granularity, name, value)?,
+            "orderBy" | "order_by" => set_once(&mut query.order_by, name, value)?,
+            "versus" => set_once(&mut query.versus, name, value)?,
+            "timezone" => set_once(&mut query.timezone, name, value)?,
+            "weekStart" | "week_start" => set_once(&mut query.week_start, name, value)?,
             "fill" => query.fill = Some(parse_flag(&name, &value)?),
-            "limit" => set(&mut limit, name, value)?,
+            "limit" => set_once(&mut limit, name, value)?,
             "measures" => query.measures.extend(list(&value)),
             "groupBy" | "group_by" => query.group_by.extend(list(&value)),
             "filter" => query.filters.push(filter(&value)?),
@@ -94,7 +98,10 @@ pub(super) fn parse_flag(name: &str, text: &str) -> Result<bool, ApiError> {
 }
 
 /// Sets a field that can be given only once.
-pub(super) fn set(field: &mut String, name: String, value: String) -> Result<(), ApiError> {
+///
+/// # Errors
+/// If it has a value already.
+pub fn set_once(field: &mut String, name: String, value: String) -> Result<(), ApiError> {
     if !field.is_empty() {
         return Err(ApiError::invalid_field(name, "is given twice: give it once"));
     }

@@ -5,7 +5,7 @@
 
 use super::app_state::AppState;
 use super::csv::{FormatParameters, csv_headers};
-use super::params::{Pairs, set};
+use super::params::{Pairs, set_once};
 use crate::error::ApiError;
 use crate::file_name;
 use crate::refused_events::{refused_to_csv, refused_to_json, resent_to_json};
@@ -83,8 +83,8 @@ fn parse(
                     request.reasons.push(reason.ok_or_else(unknown)?.into());
                 }
             }
-            "since" => set(&mut since, name, value)?,
-            "limit" => set(&mut limit, name, value)?,
+            "since" => set_once(&mut since, name, value)?,
+            "limit" => set_once(&mut limit, name, value)?,
             _ => {
                 let message = "is not a parameter: give site, reason, since and limit";
                 return Err(ApiError::invalid_field(name, message));

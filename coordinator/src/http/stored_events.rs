@@ -98,13 +98,13 @@ fn parse(pairs: Pairs, headers: &HeaderMap) -> Result<(v1::EventsRequest, Option
     for (name, value) in pairs {
         let Some((name, value)) = format.take(name, value)? else { continue };
         match name.as_str() {
-            "site" => params::set(&mut request.site, name, value)?,
-            "from" => params::set(&mut request.from, name, value)?,
-            "to" => params::set(&mut request.to, name, value)?,
-            "visitor" => params::set(&mut request.visitor, name, value)?,
-            "before" => params::set(&mut request.before, name, value)?,
-            "timezone" => params::set(&mut request.timezone, name, value)?,
-            "limit" => params::set(&mut limit, name, value)?,
+            "site" => params::set_once(&mut request.site, name, value)?,
+            "from" => params::set_once(&mut request.from, name, value)?,
+            "to" => params::set_once(&mut request.to, name, value)?,
+            "visitor" => params::set_once(&mut request.visitor, name, value)?,
+            "before" => params::set_once(&mut request.before, name, value)?,
+            "timezone" => params::set_once(&mut request.timezone, name, value)?,
+            "limit" => params::set_once(&mut limit, name, value)?,
             "filter" => request.filters.push(params::filter(&value)?),
             _ => {
                 let known = "site, from, to, filter, visitor, limit, before, timezone, format and bom";

@@ -117,8 +117,8 @@ fn subscription(pairs: Pairs) -> Result<v1::Subscription, ApiError> {
     let mut others = Vec::new();
     for (name, value) in pairs {
         match name.as_str() {
-            "every" => params::set(&mut every, name, value)?,
-            "resume" => params::set(&mut resume, name, value)?,
+            "every" => params::set_once(&mut every, name, value)?,
+            "resume" => params::set_once(&mut resume, name, value)?,
             _ => others.push((name, value)),
         }
     }

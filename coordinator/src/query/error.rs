@@ -16,7 +16,7 @@ pub(crate) const BUSY_RETRY: Duration = Duration::from_millis(200);
 
 /// Reason that a query gets no answer.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum AnswerError {
+pub enum AnswerError {
     /// Correct the field.
     #[error(transparent)]
     Invalid(#[from] QueryError),
@@ -25,7 +25,10 @@ pub(crate) enum AnswerError {
     Forbidden(#[from] Forbidden),
     /// Retry a moment later.
     #[error("{max} queries are running (max_queries): retry in a moment")]
-    Busy { max: NonZeroUsize },
+    Busy {
+        /// Limit on concurrent queries.
+        max: NonZeroUsize,
+    },
     /// Retry when the site has quota again.
     #[error(transparent)]
     OverQuota(#[from] OverQuota),
@@ -34,10 +37,18 @@ pub(crate) enum AnswerError {
     TooManyRows(#[from] TooManyRows),
     /// The same as [`TooManyRows`](Self::TooManyRows), reported by a node.
     #[error("{message}")]
-    OverLimit { message: String },
+    OverLimit {
+        /// Message of the node.
+        message: String,
+    },
     /// Follow the message of the nodes.
     #[error("all nodes refused the query: {message}")]
-    Refused { code: tonic::Code, message: String },
+    Refused {
+        /// Status of the nodes.
+        code: tonic::Code,
+        /// Message of the nodes.
+        message: String,
+    },
     /// Report it: the coordinator is at fault.
     #[error("the answer could not be merged: see the log of the coordinator")]
     Failed,
@@ -45,7 +56,7 @@ pub(crate) enum AnswerError {
 
 impl AnswerError {
     /// Returns the time after which a retry may succeed.
-    pub(crate) fn retry_after(&self) -> Option<Duration> {
+    pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Busy { .. } => Some(BUSY_RETRY),
             Self::OverQuota(over) => Some(over.retry_after),

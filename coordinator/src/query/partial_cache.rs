@@ -15,7 +15,7 @@ use tidemark_proto::v1;
 
 /// Partials of a repeated query.
 #[derive(Default)]
-pub(crate) struct RefreshCache {
+pub struct RefreshCache {
     /// Partials of the query itself.
     pub(super) answer: PartialCache,
     /// Partials of its probe (see [`tidemark_model::query::versus`]).

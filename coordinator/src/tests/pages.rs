@@ -207,33 +207,3 @@ async fn an_address_in_use_is_an_error_that_names_it() {
     assert!(matches!(error, StartError::Bind { .. }));
     assert!(error.to_string().contains(&cluster.address.to_string()));
 }
-
-#[tokio::test]
-async fn an_export_is_compared_with_the_numbers_of_its_days() {
-    let cluster = TestCluster::of(2).await;
-    let views = ["ann", "ben", "eve"].map(|visitor| event("s.de", "/a", visitor, &[]));
-    cluster.ingest(views.to_vec());
-    let reply =
-        cluster.post("/v1/compare?site=s.de", "date,page,views\n2026-11-22,/A/,5\n2026-11-22,/b,x\n").await;
-    let report = reply.json();
-    assert_eq!(
-        (reply.status, &report["views"]["ours"], &report["views"]["theirs"]),
-        (200, &json!(3), &json!(5))
-    );
-    assert_eq!((&report["pages"][0]["url"], &report["problems"][0]["line"]), (&json!("/a"), &json!(3)));
-    assert_eq!(report["unexplained"]["views"], -2);
-
-    for (path, body, field, remedy) in [
-        ("/v1/compare?site=s.de", "page,views\n/a,5\n", json!("from"), "no days"),
-        ("/v1/compare?site=s.de", "a,b\n1,2\n", Value::Null, "date,page,views,visitors"),
-        ("/v1/compare?site=s.de&to=x", "", json!("to"), "2026-12-21"),
-        ("/v1/compare", "", json!("site"), "one site"),
-    ] {
-        let reply = cluster.post(path, body).await;
-        let error = reply.json();
-        assert_eq!((reply.status, &error["field"]), (400, &field), "{error}");
-        assert!(error["message"].as_str().unwrap().contains(remedy), "{error}");
-    }
-    let large = cluster.post("/v1/compare?site=s.de", vec![b'x'; 33 << 20]).await;
-    assert_eq!((large.status, &large.json()["code"]), (413, &json!("too_large")));
-}

@@ -172,7 +172,7 @@ function fieldsOf(stored: StoredEvent, visitor: string): [title: string, value: 
     ...(event.properties === "" ? [] : [["Properties", event.properties] satisfies [string, string]]),
     ["Sent", moment(sealedAtMs)],
     ["Stored", commit > 0n ? committed : "counted, not committed yet"],
-    ...handedOn.map(({ destination, atMs }): [string, string] => [`Handed on to ${destination}`, moment(atMs)]),
+    ...handedOn.map(({ destination, atMs }): [string, string] => [`Exported to ${destination}`, moment(atMs)]),
     ["Id", id],
   ];
 }

@@ -1,7 +1,7 @@
 //! Kafka as a destination.
 
 use super::broker::{Broker, PARTITIONS, TOPIC};
-use crate::hand_on::tests::{Archive, FixedClock, begin};
+use crate::exporter::tests::{Archive, FixedClock, begin};
 use std::collections::BTreeSet;
 use tidemark_model::data::time::Clock as _;
 
@@ -12,8 +12,8 @@ async fn kafka_gets_each_event_under_its_id_and_compaction_removes_repetitions()
     // 19: too few in-sync replicas.
     let broker = Broker::start(&[19]).await;
     let settings = format!(r#"k={{kind="kafka", address="127.0.0.1:{}", topic="{TOPIC}"}}"#, broker.port);
-    let (mut hand_on, counts) = begin(&archive, &settings);
-    archive.run(&mut hand_on).await;
+    let (mut exporter, counts) = begin(&archive, &settings);
+    archive.run(&mut exporter).await;
     assert_eq!(counts.get(), (3_000, 0, 0));
     for marker in archive.store.list("destinations").await.unwrap() {
         archive.store.delete(&marker.path).await.unwrap();

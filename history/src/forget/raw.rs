@@ -2,7 +2,7 @@
 
 use super::ForgetRequest;
 use crate::compact::{CompactError, Compactor};
-use crate::hand_on::copy_markers;
+use crate::export::copy_markers;
 use crate::paths::{BucketSegment, ObjectPath};
 use crate::retry::retry;
 use crate::segment::{EncodedSegment, RawWriter};

@@ -12,7 +12,7 @@
 
 use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope};
 use crate::compact::Compactor;
-use crate::hand_on::raw_segments;
+use crate::export::raw_segments;
 use crate::paths::{BucketSegment, ObjectPath};
 use crate::retry::{RetryError, retry};
 use crate::store::{ObjectInfo, Store, StoreError};
@@ -92,9 +92,9 @@ pub(super) fn garbage(listed: &[ObjectInfo], history: &History, now: EventTime, 
             ObjectPath::Replacement { .. } => newest,
             _ => path.day().and_then(|day| replaced_at.get(&day)),
         };
-        // A marker of a destination stays as long as its segment. Without it, the segment would be handed on again.
+        // A marker of a destination stays as long as its segment. Without it, the segment would be exported again.
         let is_referenced = match path {
-            ObjectPath::HandedOn { segment, .. } => flushes.contains(&segment),
+            ObjectPath::Exported { segment, .. } => flushes.contains(&segment),
             _ => referenced.contains(&object.path),
         };
         !is_referenced && is_old(object.modified) && replaced_at.is_none_or(|&moment| is_old(moment))

@@ -1,7 +1,7 @@
 //! Writes files of tables for other engines.
 //!
 //! Owns: the columns of the tables, with types that every engine has: signed integers, texts, bytes, and times in microseconds.
-//! Does not own: choosing the rows, and the tables' logs (`tables`).
+//! Does not own: choosing the rows, and the tables' logs (`tidemark-tables`).
 //!
 //! [`Layout`](super::layout) describes the segments, which have more exact types and sketches of their own.
 
@@ -35,19 +35,26 @@ const GROUP_ROWS: usize = 1 << 17;
 
 /// Type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ColumnType {
+pub enum ColumnType {
+    /// Moment, in UTC.
     Time,
+    /// UTF-8.
     Text,
+    /// Signed integer of 64 bits.
     Long,
+    /// Unsigned integer of 64 bits.
     Unsigned,
+    /// Bytes.
     Bytes,
 }
 
 /// Column of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TableColumn {
-    pub(crate) name: String,
-    pub(crate) column_type: ColumnType,
+pub struct TableColumn {
+    /// Name.
+    pub name: String,
+    /// Type.
+    pub column_type: ColumnType,
 }
 
 impl TableColumn {
@@ -73,11 +80,13 @@ impl TableColumn {
 
 /// Written file.
 #[derive(Clone, Debug)]
-pub(crate) struct TableFile {
-    pub(crate) bytes: Bytes,
-    pub(crate) rows: u64,
+pub struct TableFile {
+    /// Content.
+    pub bytes: Bytes,
+    /// Number of rows.
+    pub rows: u64,
     /// Smallest and largest time, in milliseconds since the Unix epoch.
-    pub(crate) times: Option<(i64, i64)>,
+    pub times: Option<(i64, i64)>,
 }
 
 /// Writer of a file, one row group after the other.
@@ -149,7 +158,7 @@ enum RowsColumn {
 }
 
 /// Returns the columns of the table `rows`.
-pub(crate) fn columns_of_rows(schema: &Schema) -> Vec<TableColumn> {
+pub fn columns_of_rows(schema: &Schema) -> Vec<TableColumn> {
     rows_columns(schema).into_iter().map(|(column, _)| column).collect()
 }
 
@@ -218,7 +227,7 @@ pub(crate) fn write_rows(rows: &SegmentRows, period: &str) -> Result<TableFile, 
 }
 
 /// Returns the columns of the table `receipts`.
-pub(crate) fn columns_of_receipts() -> Vec<TableColumn> {
+pub fn columns_of_receipts() -> Vec<TableColumn> {
     use ColumnType::{Long, Text, Time};
     [
         ("time", Time),
@@ -287,12 +296,12 @@ pub(crate) fn write_receipts(
 }
 
 /// Returns the columns of the table `events`.
-pub(crate) fn columns_of_events(schema: &Schema) -> Vec<TableColumn> {
+pub fn columns_of_events(schema: &Schema) -> Vec<TableColumn> {
     events_columns(schema).into_iter().map(|(column, _)| column).collect()
 }
 
 /// Returns the columns of the table `raw`: those of `events`, with visitors as numbers.
-pub(crate) fn columns_of_raw(schema: &Schema) -> Vec<TableColumn> {
+pub fn columns_of_raw(schema: &Schema) -> Vec<TableColumn> {
     let as_stored = |(column, content): (TableColumn, RawColumn)| match content {
         RawColumn::Visitor => TableColumn { column_type: ColumnType::Unsigned, ..column },
         _ => column,

@@ -139,7 +139,7 @@ pub async fn run(
         let mut records = part.records();
         timeline.merge(&records.timeline);
         failures.merge(&records.failures);
-        for of_part in records.sent.take() {
+        if let Some(of_part) = records.sent.take() {
             sent.merge(of_part);
         }
         retries += part.retries.load(Ordering::Relaxed);

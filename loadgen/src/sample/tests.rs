@@ -1,6 +1,6 @@
 use super::*;
-use crate::log::{LogEvent, LogFormat, ParseOptions, parse_line};
 use std::collections::{HashMap, HashSet};
+use tidemark_logs::log::{LogEvent, LogFormat, ParseOptions, parse_line};
 
 const NOON_MS: i64 = 1_710_244_800_000;
 const LINES: usize = 20_000;

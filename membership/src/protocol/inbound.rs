@@ -107,7 +107,7 @@ impl Protocol {
         }
         let outcome = self.handshake.receive(message, from, self.established, now.instant);
         let HandshakeOutcome { reply, event, is_newly_compatible } = outcome;
-        for event in event {
+        if let Some(event) = event {
             self.roster.add_event(event);
         }
         if let Some(reply) = reply {

@@ -69,7 +69,7 @@ impl AntiEntropy {
         Ok(reply)
     }
 
-    /// Returns these blocks from the journal. BlockBatchStream that commits cover meanwhile are left out.
+    /// Returns these blocks from the journal. Blocks that commits cover meanwhile are left out.
     pub(crate) fn blocks(self: &Arc<Self>, request: v1::PullRequest) -> Result<BlockBatchStream, Status> {
         let turn = Arc::clone(&self.pull_slots).try_acquire_owned();
         let turn = turn.map_err(|_| Status::resource_exhausted("too many nodes are pulling; retry later"))?;

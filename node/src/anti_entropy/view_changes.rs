@@ -49,7 +49,7 @@ impl AntiEntropy {
         }
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         for shard in changes.gained.into_iter().filter(|shard| released.remove(shard)) {
-            for handle in self.local_shards.get(shard.index()) {
+            if let Some(handle) = self.local_shards.get(shard.index()) {
                 handle.restore();
             }
         }
@@ -119,7 +119,7 @@ impl AntiEntropy {
         for shard in self.shards.shards() {
             let is_done = ownership.can_release(shard) || !holds.contains(&shard);
             if !ownership.is_writer(shard) && is_done && released.insert(shard) {
-                for handle in self.local_shards.get(shard.index()) {
+                if let Some(handle) = self.local_shards.get(shard.index()) {
                     handle.release();
                 }
             }

@@ -1,17 +1,17 @@
-//! Hands committed events on to a destination.
+//! Exports committed events to a destination.
 //!
 //! Owns: the node's part of the segments, and the times of steps.
-//! Does not own: the steps themselves (`tidemark-destinations`).
+//! Does not own: the steps themselves ([`Exporter`]).
 //!
 //! The division of the segments is a function of the placement. A node that takes over continues at the cursor in the store. If two nodes
-//! hand on a segment at once, the destination gets the same events with the same ids.
+//! export a segment at once, the destination gets the same events with the same ids.
 
 use super::context::TaskContext;
 use crate::commit_snapshot::CommitSnapshot;
 use crate::history::NodeHistory;
 use crate::routing::ShardRouting;
 use std::sync::Arc;
-use tidemark_destinations::{DestinationConfig, HandOn, HandOnParts, Observer, Step};
+use tidemark_history::export::{Destination, Exporter, ExporterParts, Observer, Step};
 use tidemark_history::paths::BucketSegment;
 use tidemark_model::data::sharding::{ShardCount, page_hash};
 use tokio::sync::watch;
@@ -22,13 +22,13 @@ pub(super) struct DestinationTask {
     shards: ShardCount,
     history: Arc<NodeHistory>,
     routing: watch::Receiver<Arc<ShardRouting>>,
-    hand_on: HandOn,
+    exporter: Box<dyn Exporter>,
 }
 
 impl DestinationTask {
-    pub(super) fn new(context: &TaskContext, config: &DestinationConfig) -> Self {
-        let name = config.name().to_string();
-        let parts = HandOnParts {
+    pub(super) fn new(context: &TaskContext, destination: &dyn Destination) -> Self {
+        let name = destination.name().to_string();
+        let parts = ExporterParts {
             store: context.history.store().clone(),
             shards: context.config.shards,
             clock: Arc::clone(&context.clock),
@@ -40,19 +40,19 @@ impl DestinationTask {
             shards: context.config.shards,
             history: Arc::clone(&context.history),
             routing: context.resources.routing.clone(),
-            hand_on: HandOn::new(config.clone(), parts),
+            exporter: destination.exporter(parts),
         }
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let handing_on = async {
+        let exporting = async {
             let mut committed = self.history.watch();
             let mut is_outdated = true;
             loop {
                 if is_outdated {
                     self.update(&mut committed);
                 }
-                is_outdated = match self.hand_on.step().await {
+                is_outdated = match self.exporter.step().await {
                     Step::Continue => false,
                     Step::Wait(delay) => {
                         tokio::time::sleep(delay).await;
@@ -68,7 +68,7 @@ impl DestinationTask {
                 is_outdated |= has_changed.into_iter().any(|changed| changed.unwrap_or(true));
             }
         };
-        stop.run_until_cancelled(handing_on).await;
+        stop.run_until_cancelled(exporting).await;
     }
 
     fn update(&mut self, committed: &mut watch::Receiver<Arc<CommitSnapshot>>) {
@@ -81,7 +81,7 @@ impl DestinationTask {
             routing.rank(shard) == Some(0)
         };
         if let Some(history) = snapshot.history() {
-            self.hand_on.update(history, is_mine);
+            self.exporter.update(history, &is_mine);
         }
     }
 }

@@ -4,13 +4,13 @@ use super::context::TaskContext;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::routing::ShardRouting;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::cold::OldEvents;
 use tidemark_history::compact::{self, Compactor, CompactorSettings};
+use tidemark_history::flat_files::{FlatFiles, Publisher};
 use tidemark_history::retention::{GARBAGE_AFTER, Retention};
-use tidemark_history::tables::TableName;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::schema::Schema;
@@ -160,24 +160,23 @@ impl DayMaintainer {
     }
 }
 
-/// Updates the tables for other engines after each change of history.
-pub(super) struct TableUpdater {
+/// Calls the publisher after each change of history.
+pub(super) struct PublisherTask {
     history: Arc<NodeHistory>,
     compactors: Compactors,
-    tables: BTreeSet<TableName>,
+    publisher: Arc<dyn Publisher>,
     schema: Arc<Schema>,
     routing: watch::Receiver<Arc<ShardRouting>>,
     meter: NodeMeter,
 }
 
-impl TableUpdater {
-    /// Returns `None` if no table is configured.
+impl PublisherTask {
+    /// Returns `None` without a publisher.
     pub(super) fn new(context: &TaskContext) -> Option<Self> {
-        let tables = context.config.tables.clone();
-        (!tables.is_empty()).then(|| Self {
+        context.config.publisher.clone().map(|publisher| Self {
             history: Arc::clone(&context.history),
             compactors: Compactors::new(context),
-            tables,
+            publisher,
             schema: Arc::clone(&context.config.schema),
             routing: context.resources.routing.clone(),
             meter: context.meter.clone(),
@@ -195,10 +194,11 @@ impl TableUpdater {
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
             let maintains = self.routing.borrow().is_maintainer();
             if let Some(compactor) = self.compactors.get().filter(|_| maintains && !is_done) {
+                let files = FlatFiles::new(compactor, Arc::clone(&self.schema));
                 tokio::select! {
                     biased;
-                    updated = compactor.update_tables(&self.tables, &self.schema) => match updated {
-                        Ok(_) => done = current,
+                    published = self.publisher.publish(&files) => match published {
+                        Ok(()) => done = current,
                         Err(error) => {
                             self.meter.store_failed();
                             tracing::warn!(%error, "cannot update tables; retrying later");

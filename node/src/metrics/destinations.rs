@@ -1,7 +1,7 @@
 //! Metrics of destinations.
 //!
 //! Owns: the progress of each destination, and reporting it to coordinators and `/metrics`.
-//! Does not own: handing events on (`tidemark-destinations`), judging the numbers (`tidemark-coordinator`).
+//! Does not own: exporting events (`tidemark-destinations`), judging the numbers (`tidemark-coordinator`).
 
 use super::flow::{NodeCounter, seconds};
 use super::labels::DestinationLabels;
@@ -10,7 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tidemark_destinations::Observer;
+use tidemark_history::export::Observer;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
@@ -40,12 +40,12 @@ impl DestinationMetrics {
         );
         registry.register(
             "destination_segments_expired",
-            "Segments whose events expired before they were handed on",
+            "Segments whose events expired before they were exported",
             m.expired.clone(),
         );
         registry.register(
             "destination_failures",
-            "Failed attempts to hand events on; they are retried",
+            "Failed attempts to export events; they are retried",
             m.failures.clone(),
         );
         registry.register(

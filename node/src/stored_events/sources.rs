@@ -8,7 +8,7 @@ use crate::history::{HistoryError, NodeHistory};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::catalog::DayHistory;
-use tidemark_history::hand_on::{RawSegment, raw_segments_of};
+use tidemark_history::export::{RawSegment, raw_segments_of};
 use tidemark_history::segment::FlushId;
 use tidemark_journal::{Entry, Journal};
 use tidemark_model::data::time::{BucketStart, EventTime};

@@ -41,7 +41,7 @@ pub(crate) async fn grpc(State(server): State<InstrumentedServer>, request: Requ
     // A call that fails at once has its status in the headers, and no body.
     if let Some(code) = code(response.headers()) {
         call.ends_with(code);
-        for span in &mut span {
+        if let Some(span) = &mut span {
             span.ends_with(code);
         }
         return response;
@@ -66,7 +66,7 @@ pub(crate) async fn http(State(server): State<InstrumentedServer>, request: Requ
         Some(span) => span.around(next.run(request)).await,
     };
     let status = response.status().as_u16();
-    for mut span in span {
+    if let Some(mut span) = span {
         span.ends_with_status(status);
     }
     server.requests.answered(server.kind, route, status, began);
@@ -92,10 +92,10 @@ impl<B> CallBody<B> {
     }
 
     fn ends_with(&mut self, code: Code) {
-        for mut call in self.call.take() {
+        if let Some(mut call) = self.call.take() {
             call.ends_with(code);
         }
-        for mut span in self.span.take() {
+        if let Some(mut span) = self.span.take() {
             span.ends_with(code);
         }
     }

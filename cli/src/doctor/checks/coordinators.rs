@@ -47,7 +47,7 @@ pub(super) fn check(observed: &Observation, findings: &mut Vec<Finding>) {
             "way-of-events",
             stage.name.clone(),
             stage.explanation.clone(),
-            "docs/live.md lists the stages and their remedies.",
+            "docs/dashboard.md lists the stages and their limits.",
         ));
     }
 }

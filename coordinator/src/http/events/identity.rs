@@ -11,7 +11,7 @@
 
 use crate::error::ApiError;
 use crate::event_forwarder::BatchIdentity;
-use crate::http::params::{Pairs, set};
+use crate::http::params::{Pairs, set_once};
 use axum::http::{HeaderMap, Uri};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::EventTime;
@@ -44,9 +44,9 @@ impl GivenIdentity {
         let mut sealed_at = String::new();
         for (name, value) in Pairs::of(uri)? {
             match name.as_str() {
-                "producer" => set(&mut producer, name, value)?,
-                "seq" => set(&mut seq, name, value)?,
-                "sealedAt" | "sealed_at" => set(&mut sealed_at, name, value)?,
+                "producer" => set_once(&mut producer, name, value)?,
+                "seq" => set_once(&mut seq, name, value)?,
+                "sealedAt" | "sealed_at" => set_once(&mut sealed_at, name, value)?,
                 _ => {
                     return Err(ApiError::invalid_field(
                         name,

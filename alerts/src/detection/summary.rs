@@ -1,0 +1,106 @@
+//! Daily and weekly summaries.
+//!
+//! Owns: the day or week that a summary covers, and the time at which it is due.
+//! Does not own: its numbers and its message.
+
+use std::str::FromStr;
+use std::time::Duration;
+use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
+
+/// Local time at which a summary is sent, in minutes. Late events of the day before have arrived by then.
+const SENT_AT_MINUTE: u32 = 8 * 60;
+
+/// Interval of summaries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SummaryInterval {
+    /// The day before.
+    Daily,
+    /// The week before.
+    Weekly,
+}
+
+/// Error of an interval.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not an interval of summaries: give daily or weekly")]
+pub struct SummaryIntervalError(String);
+
+impl FromStr for SummaryInterval {
+    type Err = SummaryIntervalError;
+
+    fn from_str(text: &str) -> Result<Self, SummaryIntervalError> {
+        match text {
+            "daily" => Ok(Self::Daily),
+            "weekly" => Ok(Self::Weekly),
+            _ => Err(SummaryIntervalError(text.to_owned())),
+        }
+    }
+}
+
+/// Day or week of a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SummaryPeriod {
+    /// Start of the period.
+    pub from: EventTime,
+    /// End of the period, exclusive.
+    pub to: EventTime,
+}
+
+impl SummaryInterval {
+    /// Returns the name in settings and messages.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Daily => "daily",
+            Self::Weekly => "weekly",
+        }
+    }
+
+    /// Returns the last period whose summary became due until `now`.
+    pub fn last_due(self, now: EventTime, calendar: &Calendar) -> SummaryPeriod {
+        let granularity = match self {
+            Self::Daily => Granularity::Day,
+            Self::Weekly => Granularity::Week,
+        };
+        let start =
+            |granularity, time| calendar.step_start(granularity, BucketStart::containing(time)).time();
+        let before = |time: EventTime| time.minus(Duration::from_secs(1));
+        let is_due = calendar.minute_of_day(now) >= SENT_AT_MINUTE;
+        // Until then, the last summary is that of the day before.
+        let to = start(granularity, if is_due { now } else { before(start(Granularity::Day, now)) });
+        SummaryPeriod { from: start(granularity, before(to)), to }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(text: &str) -> EventTime {
+        EventTime::parse_rfc3339(text).unwrap()
+    }
+
+    #[test]
+    fn the_summary_of_a_day_is_due_at_eight_local_time() {
+        let calendar = Calendar { timezone: "America/New_York".parse().unwrap(), ..Calendar::default() };
+        let [early, due] = ["2026-12-22T12:59:00Z", "2026-12-22T13:00:00Z"]
+            .map(|now| SummaryInterval::Daily.last_due(at(now), &calendar));
+        assert_eq!(early.to, at("2026-12-21T05:00:00Z"));
+        assert_eq!(due, SummaryPeriod { from: at("2026-12-21T05:00:00Z"), to: at("2026-12-22T05:00:00Z") });
+        // Clocks are turned back on 1 November, and forward on 8 March.
+        for (due, to) in [
+            ("2026-11-01T13:00:00Z", "2026-11-01T04:00:00Z"),
+            ("2026-03-08T12:00:00Z", "2026-03-08T05:00:00Z"),
+        ] {
+            assert_eq!(SummaryInterval::Daily.last_due(at(due), &calendar).to, at(to));
+            let early = at(due).minus(Duration::from_secs(1));
+            assert!(SummaryInterval::Daily.last_due(early, &calendar).to < at(to));
+        }
+    }
+
+    #[test]
+    fn the_summary_of_a_week_covers_the_week_before() {
+        let week = SummaryInterval::Weekly.last_due(at("2026-12-23T10:00:00Z"), &Calendar::default());
+        assert_eq!(week, SummaryPeriod { from: at("2026-12-14T00:00:00Z"), to: at("2026-12-21T00:00:00Z") });
+        assert!("monthly".parse::<SummaryInterval>().is_err());
+    }
+}

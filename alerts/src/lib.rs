@@ -1,0 +1,69 @@
+//! Alerts and summaries: messages about the views of a site, to Slack, webhooks and mailboxes.
+//!
+//! Owns: the decision that views are unusual ([`detection`], without I/O), messages, and their delivery.
+//! Does not own: answers (`tidemark-coordinator`).
+//!
+//! ```text
+//! query --answers--> views --> detector --> outbox --> message --> delivery --> webhook, Slack, e-mail
+//!                      '-----> summary --------------'
+//! ```
+//!
+//! An alert keeps no state on disk. Each coordinator with an alert sends its messages, with the same identities.
+#![forbid(unsafe_code)]
+
+mod config;
+mod delivery;
+pub mod detection;
+mod email;
+mod message;
+mod metrics;
+mod summary;
+mod task;
+#[cfg(test)]
+mod tests;
+mod views;
+
+pub use config::{AlertConfig, AlertError, Destination, EmailDestination, Secret};
+
+use axum::Router;
+use delivery::DeliveryQueue;
+use metrics::AlertMetrics;
+use std::time::Duration;
+use task::AlertTask;
+use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};
+use tokio_util::sync::CancellationToken;
+
+/// Alerts of a coordinator: one background task for each.
+#[derive(Clone, Debug)]
+pub struct Alerts {
+    /// Each coordinator with an alert sends its messages, so one coordinator is enough.
+    pub configs: Vec<AlertConfig>,
+    /// Interval at which alerts read recent views. Not zero.
+    pub interval: Duration,
+}
+
+impl Alerts {
+    /// Returns alerts that read recent views every five seconds.
+    pub const fn new(configs: Vec<AlertConfig>) -> Self {
+        Self { configs, interval: Duration::from_secs(5) }
+    }
+}
+
+impl Extension for Alerts {
+    fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Router, ExtensionError> {
+        config::check_all(&self.configs, api.schema())?;
+        let metrics = AlertMetrics::new(&mut api.registry());
+        let mut tasks = Vec::new();
+        for alert in &self.configs {
+            let mut queues = Vec::new();
+            for destination in &alert.destinations {
+                queues.extend(DeliveryQueue::start(alert, destination, &metrics, shutdown)?);
+            }
+            tasks.push(AlertTask::new(alert, api.calendar(&alert.site), api.clone(), queues));
+        }
+        for task in tasks {
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(task.run(self.interval)));
+        }
+        Ok(Router::new())
+    }
+}

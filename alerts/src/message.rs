@@ -1,0 +1,143 @@
+//! Messages of alerts.
+//!
+//! Owns: the text and the JSON of a message about incidents.
+//! Does not own: the form that each destination needs (`delivery`, `email`), summaries (`summary`).
+//!
+//! URLs and values of dimensions come from visitors. They stay text: without line breaks, shortened, and in their own direction.
+
+use crate::config::AlertConfig;
+use crate::detection::incident::{Direction, Incident};
+use crate::detection::outbox::IncidentReport;
+use serde_json::{Value, json};
+use tidemark_coordinator::{isolated, readable_url};
+use tidemark_model::data::calendar::{ALL_SITES, Calendar};
+use tidemark_model::data::digits::thousands;
+use tidemark_model::data::time::EventTime;
+
+/// Incidents in the text, and in the JSON of a message. Further ones are only counted.
+const MAX_LINES: usize = 20;
+const MAX_IN_JSON: usize = 100;
+/// Characters of a subject in a text.
+const MAX_SUBJECT: usize = 200;
+
+/// Message, ready for every destination.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct AlertMessage {
+    /// Identity: the same from every coordinator, and in every repetition.
+    pub(crate) id: String,
+    pub(crate) at: EventTime,
+    /// First line.
+    pub(crate) title: String,
+    /// Further lines.
+    pub(crate) lines: Vec<String>,
+    /// Body for webhooks.
+    pub(crate) json: Value,
+}
+
+impl AlertMessage {
+    /// Combines the parts of a message. `details` are the fields that depend on its kind.
+    pub(crate) fn new(
+        (id, kind): (String, &str),
+        at: EventTime,
+        alert: &AlertConfig,
+        (title, lines): (String, Vec<String>),
+        details: Value,
+    ) -> Self {
+        let mut json = json!({
+            "id": id, "kind": kind, "alert": alert.name, "site": alert.site, "time": at.to_string(),
+            "text": text(&title, &lines),
+        });
+        if let (Value::Object(json), Value::Object(details)) = (&mut json, details) {
+            json.extend(details);
+        }
+        Self { id, at, title, lines, json }
+    }
+
+    /// Returns the message as one text.
+    pub(crate) fn text(&self) -> String {
+        text(&self.title, &self.lines)
+    }
+}
+
+fn text(title: &str, lines: &[String]) -> String {
+    let lines = std::iter::once(title).chain(lines.iter().map(String::as_str));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the message about incidents.
+pub(crate) fn of_incidents(
+    alert: &AlertConfig,
+    calendar: &Calendar,
+    report: &IncidentReport,
+    now: EventTime,
+) -> AlertMessage {
+    let IncidentReport { incidents, left_out } = report;
+    let mut lines: Vec<String> =
+        incidents.iter().take(MAX_LINES).map(|incident| line(incident, calendar)).collect();
+    let unlisted = incidents.len().saturating_sub(MAX_LINES) as u64 + left_out;
+    if unlisted > 0 {
+        lines.push(format!("and {unlisted} more"));
+    }
+    let site = site_name(&alert.site);
+    let title = match (incidents.iter().filter(|incident| incident.until.is_none()).count(), &incidents[..]) {
+        (0, _) => format!("{site}: views are as usual again"),
+        (_, [one]) => format!("{site}: far {} views than usual", one.direction.name()),
+        (_, incidents) => format!("{site}: unusual views ({})", incidents.len() as u64 + left_out),
+    };
+    let details = json!({
+        "incidents": incidents.iter().take(MAX_IN_JSON).map(incident_json).collect::<Vec<_>>(),
+        "leftOut": incidents.len().saturating_sub(MAX_IN_JSON) as u64 + left_out,
+    });
+    AlertMessage::new((report.id().to_string(), "incidents"), now, alert, (title, lines), details)
+}
+
+fn incident_json(incident: &Incident) -> Value {
+    json!({
+        "id": incident.id.to_string(),
+        "dimension": incident.dimension,
+        "subject": incident.subject,
+        "direction": incident.direction.name(),
+        "views": incident.views,
+        "usual": (incident.usual * 10.0).round() / 10.0,
+        "seconds": incident.length.as_secs(),
+        "since": incident.since.to_string(),
+        "until": incident.until.map(|until| until.to_string()),
+    })
+}
+
+fn line(incident: &Incident, calendar: &Calendar) -> String {
+    let subject = printable(&incident.dimension, &incident.subject);
+    let subject = match incident.dimension.as_str() {
+        "url" => subject,
+        dimension => format!("{dimension} {subject}"),
+    };
+    if let Some(until) = incident.until {
+        let minute = calendar.minute_of_day(until);
+        return format!("{subject}: as usual again since {:02}:{:02}", minute / 60, minute % 60);
+    }
+    let views = thousands(incident.views);
+    let seconds = incident.length.as_secs();
+    let usual = match (incident.direction, incident.usual) {
+        (Direction::More, 0.0) => "hardly viewed before".to_owned(),
+        (_, usual) if usual < 9.95 => format!("usually {usual:.1}"),
+        (_, usual) => format!("usually {}", thousands(usual.round() as u64)),
+    };
+    format!("{subject}: {views} views in {seconds} seconds, {usual}")
+}
+
+/// Returns the name of the site that an alert is about.
+pub(crate) fn site_name(site: &str) -> String {
+    if site == ALL_SITES { "All sites".to_owned() } else { printable("site", site) }
+}
+
+/// Returns a value of a dimension in one line of limited length.
+pub(crate) fn printable(dimension: &str, value: &str) -> String {
+    let text = match dimension {
+        "url" | "referrer_url" => readable_url(value),
+        _ => value.into(),
+    };
+    let shown = |letter: char| if letter.is_control() { ' ' } else { letter };
+    let mut letters = text.chars().map(shown);
+    let start: String = letters.by_ref().take(MAX_SUBJECT).collect();
+    isolated(&if letters.next().is_some() { format!("{start}...") } else { start })
+}

@@ -1,0 +1,190 @@
+//! `POST /v1/compare?site=...`: compares the export of another product, which is the body, with the site's numbers.
+//!
+//! Owns: the parameters, and limits on the number, size and duration of comparisons.
+//! Does not own: reading exports, the comparison and its JSON.
+
+use crate::export::Date;
+use crate::{Comparison, CountedElsewhere, Export, Numbers, NumbersError, Request, report};
+use axum::extract::State;
+use axum::http::Uri;
+use axum::{Json, Router, routing};
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_coordinator::{
+    AnswerError, ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, read_body_within, set_once,
+};
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
+use tidemark_server::request_body::RequestBody;
+use tidemark_server::work;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+/// Comparisons at a time. Each holds an export and the site's pages in memory.
+const MAX_COMPARISONS: usize = 2;
+/// Largest export.
+const MAX_BYTES: usize = 32 << 20;
+/// Most rows of Tidemark's numbers: pages times days.
+const MAX_ROWS: usize = 200_000;
+/// Time limit for the body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit for all queries.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Time limit for the number of duplicates.
+const RECEIPTS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which to retry if too many comparisons are running.
+const BUSY_RETRY: Duration = Duration::from_secs(5);
+/// Attempts for a query while the coordinator is busy.
+const ATTEMPTS: usize = 20;
+/// Longest pause between two attempts.
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// Pages in a response.
+const MAX_PAGES: usize = 1_000;
+
+/// Adds the route to a coordinator.
+#[derive(Clone, Copy, Debug)]
+pub struct CompareRoute;
+
+impl Extension for CompareRoute {
+    fn start(&self, api: &CoordinatorApi, _: &CancellationToken) -> Result<Router, ExtensionError> {
+        let permits = Arc::new(Semaphore::new(MAX_COMPARISONS));
+        Ok(Router::new().route("/v1/compare", routing::post(post)).with_state((api.clone(), permits)))
+    }
+}
+
+async fn post(
+    State((api, permits)): State<(CoordinatorApi, Arc<Semaphore>)>,
+    axum::Extension(caller): axum::Extension<Caller>,
+    uri: Uri,
+    body: RequestBody,
+) -> Result<Json<Value>, ApiError> {
+    let mut request = parse(Pairs::of(&uri)?)?;
+    api.normalize_site(&mut request.site, &caller).await;
+    let has = |measure| api.schema().measure_index(measure).is_some();
+    request.lacks_bots = !has("requests") || api.schema().dimension_index("device").is_none();
+    request.lacks_visitors = !has("visitors");
+    // Checked before the body is read.
+    caller.may(Scope::Query, &request.site)?;
+    let Ok(_permit) = permits.try_acquire() else {
+        let message = format!("{MAX_COMPARISONS} exports are being compared: retry in a moment");
+        return Err(ApiError::of(Code::ResourceExhausted, message, Some(BUSY_RETRY)));
+    };
+    let bytes = read_body_within(MAX_BYTES, body, BODY_TIMEOUT).await?;
+    let export =
+        work::run_sized(bytes.len(), move || Export::read(&bytes)).await.map_err(ApiError::invalid)?;
+    let source = Source { api: &api, caller: &caller };
+    let numbers = timeout(TIMEOUT, Numbers::read(&source, &request, &export)).await.map_err(|_| {
+        ApiError::of(Code::DeadlineExceeded, "the comparison takes too long: compare fewer days", None)
+    })?;
+    let numbers = numbers.map_err(|error| match error {
+        NumbersError::Failed(error) => error,
+        NumbersError::NoDays => ApiError::invalid_field(
+            "from",
+            "is missing: the export has no days, so give the first one, and the end as to",
+        ),
+        error => ApiError::invalid(error),
+    })?;
+    let duplicates = match numbers.buckets() {
+        Some(range) => api.count_duplicates(&request.site, range, RECEIPTS_TIMEOUT).await,
+        None => None,
+    };
+    let elsewhere = CountedElsewhere { duplicates, do_not_track: None };
+    let numbers = Numbers { elsewhere, ..numbers };
+    let compare = move || report::to_json(&Comparison::of(&export, &numbers), &export, &numbers, MAX_PAGES);
+    Ok(Json(work::run(compare).await))
+}
+
+fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Request, ApiError> {
+    let [mut site, mut from, mut to, mut timezone] = [const { String::new() }; 4];
+    for (name, value) in pairs {
+        match name.as_str() {
+            "site" => set_once(&mut site, name, value)?,
+            "from" => set_once(&mut from, name, value)?,
+            "to" => set_once(&mut to, name, value)?,
+            "timezone" => set_once(&mut timezone, name, value)?,
+            _ => {
+                let message = "is not a parameter: give site, from, to and timezone";
+                return Err(ApiError::invalid_field(name, message));
+            }
+        }
+    }
+    if site.is_empty() || site == "*" {
+        return Err(ApiError::invalid_field("site", "is missing: give one site"));
+    }
+    let day = |field: &str, text: String| -> Result<Option<Date>, ApiError> {
+        let invalid =
+            |_| ApiError::invalid_field(field, format!("{text:?} is not a day: write it like 2026-12-21"));
+        (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
+    };
+    let from = day("from", from)?;
+    let end = day("to", to)?;
+    if from.zip(end).is_some_and(|(from, end)| from >= end) {
+        return Err(ApiError::invalid_field("to", "is not after from: the day of to is not compared"));
+    }
+    let to = end.map(|end| end.yesterday().unwrap_or(end));
+    let timezone = Some(timezone).filter(|timezone| !timezone.is_empty());
+    Ok(Request { site, from, to, timezone, max_rows: Some(MAX_ROWS), ..Request::default() })
+}
+
+/// Answers the queries of a comparison with the rights of its caller.
+struct Source<'a> {
+    api: &'a CoordinatorApi,
+    caller: &'a Caller,
+}
+
+impl crate::Coordinator for Source<'_> {
+    type Error = ApiError;
+
+    async fn answer(&self, query: v1::Query) -> Result<v1::Answer, crate::AnswerError<ApiError>> {
+        use crate::AnswerError::{Failed, TooLarge};
+        let mut attempt = 1;
+        loop {
+            let error = match self.api.answer(&query, self.caller).await {
+                Ok(answer) => return Ok(answer),
+                Err(AnswerError::TooManyRows(_) | AnswerError::OverLimit { .. }) => return Err(TooLarge),
+                Err(error) => error,
+            };
+            match error.retry_after() {
+                Some(pause) if attempt < ATTEMPTS => sleep(pause.min(MAX_PAUSE)).await,
+                _ => return Err(Failed(error.into())),
+            }
+            attempt += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(query: &str) -> Result<Request, ApiError> {
+        parse(Pairs::of(&format!("/v1/compare?{query}").parse().unwrap())?)
+    }
+
+    #[test]
+    fn the_day_of_the_end_is_not_compared() {
+        let request = parsed("site=s.de&from=2026-12-01&to=2026-12-03&timezone=UTC").unwrap();
+        let days = [request.from, request.to].map(|day| day.unwrap().to_string());
+        assert_eq!(
+            (days, request.timezone.as_deref()),
+            (["2026-12-01", "2026-12-02"].map(str::to_owned), Some("UTC"))
+        );
+    }
+
+    #[test]
+    fn errors_name_the_parameter() {
+        for (query, field) in [
+            ("", "site"),
+            ("site=*", "site"),
+            ("site=s.de&from=yesterday", "from"),
+            ("site=s.de&from=2026-12-01&to=2026-12-01", "to"),
+            ("site=s.de&top=3", "top"),
+        ] {
+            assert_eq!(parsed(query).expect_err(query).field.as_deref(), Some(field));
+        }
+    }
+}

@@ -1,0 +1,359 @@
+//! Tables of history for other engines, in the format of Delta Lake.
+//!
+//! Owns: the files that each table consists of, and their replacement when history changes.
+//! Does not own: the log of a table (`log`), the columns and the content of the files (`tidemark_history::flat_files`).
+//!
+//! ```text
+//! commits and replacements ─> units of a day ─> Parquet files ─> next version of the table's log
+//! ```
+//!
+//! Commits stay the truth. A table is derived from them, and a table without a readable log is written again. The table `raw` is only a log: its
+//! files are the stored tables of events.
+//!
+//! Invariants:
+//! * Each version has every event at most once. One version replaces all files of a day that change together.
+//! * A writer reads the log before it reads history. So a version never goes back to an older state of history.
+#![forbid(unsafe_code)]
+
+mod checkpoint;
+mod log;
+
+use log::{TableChange, TableEntry, TableLog, TableState, put};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+use tidemark_history::catalog::{DayHistory, History};
+use tidemark_history::compact::CompactError;
+use tidemark_history::day::DayStart;
+use tidemark_history::export::raw_segments_of;
+use tidemark_history::flat_files::{
+    FlatFiles, Publisher, RowSource, TableColumn, TableFile, columns_of_events, columns_of_raw,
+    columns_of_receipts, columns_of_rows, name_of, row_sources,
+};
+use tidemark_history::retry::RetryError;
+use tidemark_history::segment::is_table;
+use tidemark_history::store::StoreError;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
+
+/// Folder of the tables that have files of their own.
+pub const TABLES: &str = "tables";
+/// Folder within the table `raw` for the events of older formats.
+const CONVERTED: &str = "converted/";
+/// Attempts at a version. Another writer may take its number during each.
+const MAX_ATTEMPTS: u32 = 8;
+
+/// Table for other engines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TableName {
+    /// Counts and sketches: five-minute rows, and rows of days when those have expired.
+    Rows,
+    /// Numbers of counted, late, duplicate and rejected events.
+    Receipts,
+    /// Single events, as a copy with visitors as texts and without forgotten events.
+    Events,
+    /// Single events, in the files that history has anyway.
+    Raw,
+}
+
+impl TableName {
+    /// All tables.
+    pub const ALL: [Self; 4] = [Self::Rows, Self::Receipts, Self::Events, Self::Raw];
+
+    /// Returns the table's folder in the store. Engines refuse files outside of it.
+    pub fn folder(self) -> String {
+        if self == Self::Raw { self.to_string() } else { format!("{TABLES}/{self}") }
+    }
+
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Rows => "rows",
+            Self::Receipts => "receipts",
+            Self::Events => "events",
+            Self::Raw => "raw",
+        }
+    }
+
+    fn columns(self, schema: &Schema) -> Vec<TableColumn> {
+        match self {
+            Self::Rows => columns_of_rows(schema),
+            Self::Receipts => columns_of_receipts(),
+            Self::Events => columns_of_events(schema),
+            Self::Raw => columns_of_raw(schema),
+        }
+    }
+}
+
+impl fmt::Display for TableName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl FromStr for TableName {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let known = Self::ALL.into_iter().find(|table| table.as_str() == text);
+        known.ok_or_else(|| format!("{text:?} is not a table: give rows, receipts, raw or events"))
+    }
+}
+
+/// Table that could not be updated. Its last version stays readable.
+#[derive(Debug, thiserror::Error)]
+pub enum TableError {
+    /// See [`CompactError`].
+    #[error(transparent)]
+    Read(#[from] CompactError),
+    /// Try again later.
+    #[error("cannot write a table: {0}")]
+    Store(#[from] RetryError<StoreError>),
+    /// Rename the dimension or measure, or delete the table's log: it is written again.
+    #[error(
+        "column {column} of the table {table} had another type: rename it in the schema, or delete the folder {}/_delta_log",
+        table.folder()
+    )]
+    ColumnType {
+        /// The table.
+        table: TableName,
+        /// The column.
+        column: String,
+    },
+    /// Try again later.
+    #[error("other writers change the table {0} all the time")]
+    Busy(TableName),
+}
+
+/// Changes of a table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TableReport {
+    /// Current version.
+    pub version: u64,
+    /// Number of files that the update has added.
+    pub added: usize,
+    /// Number of files that the update has removed.
+    pub removed: usize,
+}
+
+/// Content whose files are added and removed together.
+enum Unit {
+    Rows(RowSource),
+    Events(v1::Segment),
+}
+
+/// Returns the units of a day by their names. A name is the folder of the unit's files within the table, or the stem of its only file.
+fn units(day: &DayHistory, table: TableName) -> BTreeMap<String, Unit> {
+    if matches!(table, TableName::Rows | TableName::Receipts) {
+        return row_sources(day)
+            .into_iter()
+            .map(|source| (source.name.clone(), Unit::Rows(source)))
+            .collect();
+    }
+    // The flushes of a compacted day share tables.
+    raw_segments_of(day).into_iter().map(|raw| (name_of(&raw.segment), Unit::Events(raw.segment))).collect()
+}
+
+/// Returns the unit of a file, and its day.
+fn unit_of(table: TableName, path: &str) -> (&str, &str) {
+    let unit = if table == TableName::Raw {
+        path.trim_start_matches(CONVERTED).trim_end_matches(".parquet")
+    } else {
+        path.rsplit_once('/').map_or("", |(folder, _)| folder)
+    };
+    (unit, unit.split('/').next().unwrap_or_default())
+}
+
+/// Tables to keep up to date.
+#[derive(Clone, Debug)]
+pub struct Tables(pub BTreeSet<TableName>);
+
+#[async_trait::async_trait]
+impl Publisher for Tables {
+    async fn publish(&self, files: &FlatFiles) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        self.update(files).await?;
+        Ok(())
+    }
+}
+
+impl Tables {
+    /// Brings the tables to the current state of history.
+    ///
+    /// # Errors
+    /// See [`TableError`]. A day that cannot be read stays as it was, and its error is returned after the other days are done.
+    pub async fn update(&self, files: &FlatFiles) -> Result<BTreeMap<TableName, TableReport>, TableError> {
+        let mut update = TableUpdate { files, written: BTreeMap::new() };
+        let mut reports = BTreeMap::new();
+        for &table in &self.0 {
+            reports.insert(table, update.run(table).await?);
+        }
+        Ok(reports)
+    }
+}
+
+struct TableUpdate<'a> {
+    files: &'a FlatFiles,
+    /// Files that were written so far, by table and unit. A further attempt uses them again.
+    written: BTreeMap<(TableName, String), BTreeMap<String, TableEntry>>,
+}
+
+impl TableUpdate<'_> {
+    async fn run(&mut self, table: TableName) -> Result<TableReport, TableError> {
+        let own_files = if table == TableName::Raw { CONVERTED } else { "" };
+        let log = TableLog { files: self.files, folder: table.folder(), own_files };
+        for _ in 0..MAX_ATTEMPTS {
+            let mut before = log.read().await?;
+            if before.id.is_empty() {
+                before.id = self.random_uuid();
+            }
+            let history = self.files.history().await?;
+            let (mut change, failed) = self.change_of(table, &history, &before).await;
+            change.columns = new_columns(table, &before, table.columns(self.files.schema()))?;
+            let mut report = TableReport {
+                version: before.version.unwrap_or_default(),
+                added: change.added.len(),
+                removed: change.removed.len(),
+            };
+            if change.columns.is_some() || report.added + report.removed > 0 || before.is_damaged {
+                let Some(after) = log.commit(&before, change, self.files.now()).await? else { continue };
+                report.version = after.version.unwrap_or_default();
+            }
+            return failed.map_or(Ok(report), Err);
+        }
+        Err(TableError::Busy(table))
+    }
+
+    fn random_uuid(&self) -> String {
+        let [a, b, c, d, e] = [32, 16, 12, 12, 48].map(|bits| self.files.random() >> (64 - bits));
+        format!("{a:08x}-{b:04x}-4{c:03x}-8{d:03x}-{e:012x}")
+    }
+
+    /// Writes the files that a table lacks. Returns the difference to history, and the first error.
+    async fn change_of(
+        &mut self,
+        table: TableName,
+        history: &History,
+        before: &TableState,
+    ) -> (TableChange, Option<TableError>) {
+        let mut present: BTreeMap<&str, BTreeMap<&str, Vec<&String>>> = BTreeMap::new();
+        for path in before.files.keys() {
+            let (unit, day) = unit_of(table, path);
+            present.entry(day).or_default().entry(unit).or_default().push(path);
+        }
+        let mut change = TableChange::default();
+        let mut failed = None;
+        for day in history.all_days() {
+            let mut obsolete = present.remove(&*day.start().to_string()).unwrap_or_default();
+            let mut missing = units(day, table);
+            missing.retain(|name, _| obsolete.remove(name.as_str()).is_none());
+            match self.files_of(table, day.start(), missing).await {
+                Ok(mut added) => {
+                    change.added.append(&mut added);
+                    change.removed.extend(obsolete.into_values().flatten().cloned());
+                }
+                Err(error) => _ = failed.get_or_insert(error),
+            }
+        }
+        // Days that history no longer has.
+        change.removed.extend(present.into_values().flat_map(BTreeMap::into_values).flatten().cloned());
+        (change, failed)
+    }
+
+    /// Returns the files of these units, and writes those that do not exist yet.
+    async fn files_of(
+        &mut self,
+        table: TableName,
+        day: DayStart,
+        units: BTreeMap<String, Unit>,
+    ) -> Result<BTreeMap<String, TableEntry>, TableError> {
+        let mut entries = BTreeMap::new();
+        for (name, unit) in units {
+            let key = (table, name.clone());
+            match unit {
+                _ if self.written.contains_key(&key) => {}
+                Unit::Rows(source) => {
+                    // Reading the segments takes longer than writing both tables.
+                    let (rows, receipts) = self.files.rows(&source).await?;
+                    self.write(TableName::Rows, &name, rows).await?;
+                    self.write(TableName::Receipts, &name, vec![receipts]).await?;
+                }
+                Unit::Events(segment) if table == TableName::Raw => {
+                    let file = self.raw_file(day, &name, &segment).await?;
+                    self.written.insert(key.clone(), [file].into());
+                }
+                Unit::Events(segment) => {
+                    self.write(table, &name, vec![self.files.events(&segment).await?]).await?
+                }
+            }
+            entries.extend(self.written[&key].clone());
+        }
+        Ok(entries)
+    }
+
+    /// Returns a segment as a file of the table `raw`. Raw segments of older formats are converted.
+    async fn raw_file(
+        &self,
+        day: DayStart,
+        name: &str,
+        segment: &v1::Segment,
+    ) -> Result<(String, TableEntry), TableError> {
+        let (path, size_bytes, events) = if is_table(segment) {
+            (format!("{name}.parquet"), segment.size_bytes, Some(segment.rows))
+        } else {
+            let path = format!("{CONVERTED}{name}.parquet");
+            let bytes = self.files.converted(segment).await?;
+            put(self.files, &format!("{}/{path}", TableName::Raw.folder()), bytes.clone()).await?;
+            (path, bytes.len() as u64, None)
+        };
+        let mut stats = stats_of(events, Some((day.time().as_unix_ms(), day.end().as_unix_ms())));
+        stats["tightBounds"] = false.into();
+        Ok((path, TableEntry::new(size_bytes, &stats, self.files.now())))
+    }
+
+    async fn write(&mut self, table: TableName, unit: &str, files: Vec<TableFile>) -> Result<(), TableError> {
+        let mut entries = BTreeMap::new();
+        for (at, file) in files.into_iter().enumerate() {
+            let path = format!("{unit}/{at}.parquet");
+            let stats = stats_of(Some(file.rows), file.times);
+            entries.insert(path.clone(), TableEntry::new(file.bytes.len() as u64, &stats, self.files.now()));
+            put(self.files, &format!("{}/{path}", table.folder()), file.bytes).await?;
+        }
+        self.written.insert((table, unit.to_owned()), entries);
+        Ok(())
+    }
+}
+
+/// Returns the columns of a table's next version; `None` if they are the same.
+fn new_columns(
+    table: TableName,
+    before: &TableState,
+    wanted: Vec<TableColumn>,
+) -> Result<Option<Vec<TableColumn>>, TableError> {
+    // Old files keep columns that the schema has lost.
+    let mut columns = before.columns.clone();
+    for column in wanted {
+        match columns.iter().find(|known| known.name == column.name) {
+            Some(known) if known.column_type != column.column_type => {
+                return Err(TableError::ColumnType { table, column: column.name });
+            }
+            Some(_) => {}
+            None => columns.push(column),
+        }
+    }
+    Ok((columns != before.columns).then_some(columns))
+}
+
+/// Returns the statistics of a file. `times` are the bounds of its times, in milliseconds since the Unix epoch.
+fn stats_of(rows: Option<u64>, times: Option<(i64, i64)>) -> serde_json::Value {
+    let time = |ms: i64| EventTime::from_unix_ms(ms).to_string();
+    let mut stats = serde_json::json!({});
+    if let Some(rows) = rows {
+        stats["numRecords"] = rows.into();
+    }
+    if let Some((least, most)) = times {
+        stats["minValues"] = serde_json::json!({ "time": time(least) });
+        stats["maxValues"] = serde_json::json!({ "time": time(most) });
+        stats["nullCount"] = serde_json::json!({ "time": 0 });
+    }
+    stats
+}
