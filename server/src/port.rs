@@ -19,7 +19,7 @@ pub enum Port {
         /// Address under which others reach the server.
         address: SocketAddr,
         /// Receives the services.
-        take: Box<dyn FnOnce(Router) + Send>,
+        take: Box<dyn FnOnce(Router) + Send + Sync>,
     },
 }
 

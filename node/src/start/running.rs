@@ -1,0 +1,277 @@
+//! Connects the parts of a node, and runs them.
+//!
+//! Owns: the dependencies between the parts, and the order in which they stop.
+//! Does not own: the parts.
+
+use super::storage::Storage;
+use super::{NodeParts, StartError};
+use crate::admission::Admission;
+use crate::anti_entropy::{AntiEntropy, AntiEntropyParts};
+use crate::background::{BackgroundTasks, TaskContext};
+use crate::config::NodeConfig;
+use crate::grpc::{Inner, Services};
+use crate::http;
+use crate::peers::{Peers, SendSettings};
+use crate::quarantine::Quarantine;
+use crate::query::QueryExecutor;
+use crate::quotas::QuotaTracker;
+use crate::refused_events::RefusedEvents;
+use crate::router::Router;
+use crate::routing::ShardRouting;
+use crate::serve::{limits, routes, serve};
+use crate::shard::{ShardHandle, ShardResources, Supervisor};
+use crate::stored_events::EventFinder;
+use crate::unreadable::UnreadableBlocks;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+use tidemark_model::data::shard::{ScratchPool, ShardRules};
+use tidemark_server::log_throttle::LogThrottle;
+use tidemark_server::port::Port;
+use tidemark_server::refused_events::RefusedEventTask;
+use tidemark_server::telemetry::{ServerKind, Telemetry};
+use tidemark_server::tls::MemberTls;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+/// Time for flushing closed buckets when the node stops. Unflushed blocks stay in the journal.
+const FLUSH_WITHIN: Duration = Duration::from_secs(10);
+
+/// Parts of a node that has started.
+pub(super) struct RunningParts {
+    context: TaskContext,
+    supervisor: Supervisor,
+    view_follower: JoinHandle<()>,
+    refused: Option<Arc<RefusedEvents>>,
+    /// Set once the shards have counted the journal.
+    recovered: Arc<AtomicBool>,
+    drain: CancellationToken,
+    stop: CancellationToken,
+    history_stop: CancellationToken,
+}
+
+impl RunningParts {
+    /// Starts the shards and replication. Returns them with the gRPC services.
+    pub(super) async fn start(
+        config: NodeConfig,
+        parts: &NodeParts,
+        storage: Storage,
+        stop: CancellationToken,
+        drain: CancellationToken,
+    ) -> Result<(Self, Services), StartError> {
+        let view = parts.membership.view();
+        let first = Arc::clone(&view.borrow());
+        let expects_others = parts.membership.expects_others();
+        let routing =
+            ShardRouting::of(config.id.clone(), first, expects_others, config.shards, config.replication);
+        let routing = watch::Sender::new(Arc::new(routing));
+        let resources = Arc::new(shard_resources(&config, parts, &storage, routing.subscribe()));
+        // Actors for all shards, even if others own them: an actor without blocks costs little, and owners change.
+        let all = config.shards.shards().collect();
+        let (supervisor, shards) =
+            Supervisor::start(all, Arc::clone(&resources), Arc::clone(&parts.clock)).await?;
+        storage.history.hand_over.attach(shards.clone());
+
+        let router = Arc::new(router(&config, parts, &resources, &shards));
+        let anti_entropy = Arc::new(AntiEntropy::new(AntiEntropyParts {
+            shards: config.shards,
+            replication: config.replication,
+            membership: parts.membership.clone(),
+            routing,
+            resources: Arc::clone(&resources),
+            local_shards: shards.clone(),
+            peers: Arc::clone(&router.peers),
+            router: Arc::clone(&router),
+            history: Arc::clone(&storage.history),
+            completeness: Arc::clone(&storage.completeness),
+            clock: Arc::clone(&parts.clock),
+            check_every: config.check_every,
+            meter: storage.meter.clone(),
+            planted: parts.planted,
+        }));
+        anti_entropy.apply_view(Arc::clone(&view.borrow()));
+        let view_follower =
+            tokio::spawn(Arc::clone(&anti_entropy).follow_views(storage.history_stop.clone()));
+        let changes = Arc::clone(&resources.changes);
+        tokio::spawn(changes.run(storage.history.watch(), resources.routing.clone(), stop.clone()));
+
+        let context = TaskContext {
+            admission: Arc::new(Admission::new(config.in_flight_bytes, config.memory_budget_bytes)),
+            quotas: Arc::new(QuotaTracker::new(config.site_quotas.clone())),
+            config,
+            clock: Arc::clone(&parts.clock),
+            resources,
+            shards,
+            anti_entropy,
+            history: Arc::clone(&storage.history),
+            resident_bytes: parts.resident_bytes,
+            meter: storage.meter.clone(),
+        };
+        let running = Self {
+            context,
+            supervisor,
+            view_follower,
+            refused: storage.refused.clone(),
+            recovered: Arc::default(),
+            drain,
+            stop,
+            history_stop: storage.history_stop.clone(),
+        };
+        let services = running.services(parts, storage, router);
+        Ok((running, services))
+    }
+
+    fn services(&self, parts: &NodeParts, storage: Storage, router: Arc<Router>) -> Services {
+        let TaskContext { config, clock, resources, history, meter, .. } = &self.context;
+        Services::new(Inner {
+            id: config.id.clone(),
+            view: parts.membership.view(),
+            peers: Arc::clone(&router.peers),
+            router,
+            anti_entropy: Arc::clone(&self.context.anti_entropy),
+            admission: Arc::clone(&self.context.admission),
+            quotas: Arc::clone(&self.context.quotas),
+            queries: QueryExecutor::new(
+                config.max_queries.get(),
+                config.query_timeout,
+                meter.clone(),
+                Arc::clone(history),
+                Arc::clone(resources),
+                clock.now(),
+            ),
+            events: EventFinder::new(Arc::clone(history), Arc::clone(resources), config.destinations.clone()),
+            resources: Arc::clone(resources),
+            history: Arc::clone(history),
+            replication: config.replication,
+            completeness: storage.completeness,
+            recovered: Arc::clone(&self.recovered),
+            rules: resources.rules.clone(),
+            keep_params: config.keep_params.clone(),
+            earlier_releases: storage.earlier_releases,
+            clock: Arc::clone(clock),
+            metrics: meter.clone(),
+            timeout: config.query_timeout,
+            overloaded: LogThrottle::default(),
+            ignored_names: LogThrottle::default(),
+            refused: storage.refused,
+            shutdown: self.stop.clone(),
+            drain: self.drain.clone(),
+        })
+    }
+
+    pub(super) fn shards(&self) -> Vec<ShardHandle> {
+        self.context.shards.clone()
+    }
+
+    /// Returns the routes of gRPC and HTTP.
+    pub(super) async fn routes(
+        &self,
+        services: Services,
+        parts: &NodeParts,
+    ) -> Result<axum::Router, StartError> {
+        let pages = http::Pages {
+            registry: Arc::clone(&parts.registry),
+            shards: self.shards(),
+            recovered: Arc::clone(&self.recovered),
+            drain: self.drain.clone(),
+            routing: self.context.resources.routing.clone(),
+        };
+        let grpc = routes(services).await?.into_axum_router();
+        // Outside of the access control, so that refused calls are counted as well.
+        let grpc = parts.telemetry.grpc(ServerKind::node, parts.access.guard(grpc));
+        Ok(parts.telemetry.http(ServerKind::node, pages.add_to(grpc, &parts.access)))
+    }
+
+    /// Serves until the node has drained or must stop. Then flushes closed buckets, and stops all parts.
+    pub(super) async fn serve(
+        self,
+        port: Port,
+        routes: axum::Router,
+        telemetry: Telemetry,
+        tls: Option<MemberTls>,
+    ) {
+        let Self { context, stop, drain, .. } = &self;
+        let tasks = BackgroundTasks::start(context, Arc::clone(&self.recovered), stop);
+        let writing = self
+            .refused
+            .clone()
+            .map(|refused| RefusedEventTask::start(async move |stop| refused.run(stop).await));
+        let leaving = async {
+            tokio::select! {
+                biased;
+                // The node has stopped serving already, so it cannot hand over.
+                () = stop.cancelled() => return,
+                () = drain.cancelled() => {}
+            }
+            context.anti_entropy.leave(context.config.drain_timeout).await;
+            stop.cancel();
+        };
+        let serving = async {
+            serve(port, routes, limits(context.config.max_connections), (telemetry, tls), stop.clone()).await;
+            stop.cancel();
+        };
+        tokio::join!(leaving, serving);
+        tasks.finish(FLUSH_WITHIN).await;
+        if let Some(writing) = writing {
+            writing.finish().await;
+        }
+        self.history_stop.cancel();
+        self.view_follower.abort();
+        self.supervisor.stop().await;
+        // Another process can open the journal from then on.
+        let journal = context.resources.journal.clone();
+        tidemark_server::work::run(move || journal.close()).await;
+    }
+}
+
+fn shard_resources(
+    config: &NodeConfig,
+    parts: &NodeParts,
+    storage: &Storage,
+    routing: watch::Receiver<Arc<ShardRouting>>,
+) -> ShardResources {
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    ShardResources {
+        scratch_pool: ScratchPool::for_threads(threads),
+        rules: ShardRules {
+            schema: Arc::clone(&config.schema),
+            shards: config.shards,
+            times: config.times,
+            dimension_values: config.dimension_values.max(1),
+        },
+        quarantines: config.shards.shards().map(|_| Quarantine::default()).collect(),
+        journal: storage.journal.clone(),
+        committed: storage.history.watch(),
+        routing,
+        planted: parts.planted,
+        rebuild_slots: Semaphore::new(threads),
+        unreadable: UnreadableBlocks::default(),
+        unreadable_log: LogThrottle::default(),
+        rebuild_log: LogThrottle::default(),
+        changes: Arc::default(),
+        metrics: storage.meter.clone(),
+    }
+}
+
+fn router(
+    config: &NodeConfig,
+    parts: &NodeParts,
+    resources: &ShardResources,
+    shards: &[ShardHandle],
+) -> Router {
+    let settings =
+        SendSettings { shards: config.shards, timeout: config.forward_timeout, bytes: config.peer_bytes };
+    let connect = parts.telemetry.connect(ServerKind::node, Arc::clone(&parts.connect));
+    Router {
+        shards: config.shards,
+        routing: resources.routing.clone(),
+        local_shards: shards.to_vec(),
+        journal: resources.journal.clone(),
+        peers: Arc::new(Peers::new(settings, connect, resources.metrics.clone())),
+        min_owners: config.min_owners,
+        timeout: config.forward_timeout,
+        metrics: resources.metrics.clone(),
+        planted: parts.planted,
+    }
+}

@@ -1,0 +1,209 @@
+//! Opens the journal and the store of a starting node.
+//!
+//! Owns: their settings, and the time for which a node waits for its store.
+//! Does not own: the journal (`tidemark-journal`), history (`crate::history`).
+
+use super::{NodeParts, StartError};
+use crate::completeness::Completeness;
+use crate::config::NodeConfig;
+use crate::grpc::ingest::earlier_releases::EarlierReleases;
+use crate::history::NodeHistory;
+use crate::metrics::NodeMeter;
+use crate::peers::store_discovery::StoreDiscovery;
+use crate::refused_events::RefusedEvents;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_history::known_store::KnownStoreFile;
+use tidemark_history::reader::{Reader, ReaderConfig};
+use tidemark_history::retry::{Backoff, RetryError, RetryPolicy};
+use tidemark_history::store::{Store, StoreLocation};
+use tidemark_journal::{Damage, Journal, JournalConfig, Recovered};
+use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::time::EventTime;
+use tokio_util::sync::CancellationToken;
+
+/// Backoff of reads for a query, which waits for them.
+const READ_BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), most: Duration::from_millis(500) };
+/// Time for which the node waits for its store before it starts without it.
+const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+/// Number of files of a journal that has reached its limit, unless they would be smaller than [`MIN_FILE_BYTES`].
+const FILES_OF_JOURNAL: u64 = 16;
+const MIN_FILE_BYTES: u64 = 64 << 10;
+/// Additional time if the store answers, but has many commits to load.
+const LOAD_WITHIN: Duration = Duration::from_secs(25);
+
+/// Everything that a node has on its disk and in the store.
+pub(super) struct Storage {
+    pub(super) journal: Journal,
+    pub(super) completeness: Arc<Completeness>,
+    pub(super) earlier_releases: EarlierReleases,
+    pub(super) refused: Option<Arc<RefusedEvents>>,
+    pub(super) history: Arc<NodeHistory>,
+    /// History outlives the services: closed buckets are flushed after the last stream has ended.
+    pub(super) history_stop: CancellationToken,
+    pub(super) meter: NodeMeter,
+    /// True if the node has never seen a store.
+    is_new: bool,
+}
+
+impl Storage {
+    /// Reads the journal, and prepares history without waiting for the store. Takes both out of `parts`, if they are open already.
+    pub(super) async fn open(config: &NodeConfig, parts: &mut NodeParts) -> Result<Self, StartError> {
+        let meter = parts.metrics.of_node(&config.id);
+        // This comes before the journal is created: a folder with a journal was used by a node.
+        let was_used = config.data.join("journal").exists();
+        let earlier_releases = EarlierReleases::of(&config.data, was_used, parts.clock.now())?;
+        let known_store = KnownStoreFile::open(config.data.clone(), was_used, config.forget_store)?;
+        let (refused, (journal, recovered)) = match parts.journal.take() {
+            // A simulation has no files for refused events.
+            Some(opened) => (None, opened),
+            None => {
+                let clock = Arc::clone(&parts.clock);
+                let refused =
+                    RefusedEvents::new(config.id.clone(), &config.data, config.refused_events, clock);
+                (refused.map(Arc::new), open_journal(config).await?)
+            }
+        };
+        log_recovery(&config.id, &recovered, &meter);
+        let completeness = open_completeness(config, &journal, recovered.damaged, parts.clock.now()).await;
+        let is_new = known_store.expected().is_none();
+        let history_stop = CancellationToken::new();
+        let history =
+            open_history(config, parts.store.take(), known_store, parts.seed, &meter, &history_stop);
+        let history = Arc::new(history.await?);
+        Ok(Self { journal, completeness, earlier_releases, refused, history, history_stop, meter, is_new })
+    }
+
+    /// Waits for the store, and joins the cluster.
+    pub(super) async fn connect(
+        &self,
+        config: &NodeConfig,
+        parts: &NodeParts,
+        stop: &CancellationToken,
+    ) -> Result<(), StartError> {
+        let membership = &parts.membership;
+        // A new node joins at once, because it asks the others for their store. Any other node joins when it can accept blocks.
+        if self.is_new {
+            membership.begin();
+        }
+        let connect = Arc::clone(&parts.connect);
+        let peers =
+            StoreDiscovery::new(config.id.clone(), membership.view(), membership.expects_others(), connect);
+        connect_store(&self.history, peers, config, parts.clock.now(), stop).await?;
+        membership.begin();
+        Ok(())
+    }
+}
+
+async fn open_completeness(
+    config: &NodeConfig,
+    journal: &Journal,
+    damaged: Vec<Damage>,
+    now: EventTime,
+) -> Arc<Completeness> {
+    let data = config.data.clone();
+    let id = config.id.clone();
+    let times = config.times;
+    let oldest = journal.buckets().first().map(|(bucket, ..)| *bucket);
+    let open = move || Completeness::open(&data, &id, &damaged, oldest, times, now);
+    Arc::new(tidemark_server::work::run(open).await)
+}
+
+async fn open_journal(config: &NodeConfig) -> Result<(Journal, Recovered), StartError> {
+    let defaults = JournalConfig::new(config.data.join("journal"));
+    // A commit frees space once it covers all blocks of a file. So a small journal has small files.
+    let file_bytes = config.journal_limit_bytes.map_or(u64::MAX, |limit| limit / FILES_OF_JOURNAL);
+    let settings = JournalConfig {
+        sync: config.sync,
+        limit_bytes: config.journal_limit_bytes,
+        segment_bytes: file_bytes.clamp(MIN_FILE_BYTES, defaults.segment_bytes),
+        ..defaults
+    };
+    let shards = config.shards;
+    Ok(tidemark_server::work::run(move || Journal::open(settings, shards)).await?)
+}
+
+fn log_recovery(node: &NodeId, recovered: &Recovered, meter: &NodeMeter) {
+    for cut in &recovered.cut {
+        tracing::warn!(file = %cut.file.display(), bytes = cut.bytes, "truncated an unacknowledged write of the journal");
+    }
+    for damage in &recovered.damaged {
+        // The number of lost blocks is unknown: at least one.
+        meter.block_lost();
+        tracing::error!(file = %damage.file.display(), offset = damage.offset, bytes = damage.bytes, "journal has damaged bytes; their blocks are lost");
+    }
+    tracing::info!(%node, blocks = recovered.blocks, bytes = recovered.bytes, took = ?recovered.took, "opened the journal");
+}
+
+async fn open_history(
+    config: &NodeConfig,
+    store: Option<Store>,
+    known_store: KnownStoreFile,
+    seed: u64,
+    meter: &NodeMeter,
+    stop: &CancellationToken,
+) -> Result<NodeHistory, StartError> {
+    let location = config.store.clone().unwrap_or_else(|| StoreLocation::Folder(config.data.join("history")));
+    let is_distant = location.is_distant();
+    let store = match store {
+        Some(store) => store,
+        None => Store::attach(&location).map_err(|error| StartError::Store { location, error })?,
+    };
+    let reader = Reader::open(
+        store.clone(),
+        ReaderConfig {
+            disk_dir: is_distant.then(|| config.data.join("cache")),
+            disk_bytes: config.cache_disk_bytes,
+            memory_bytes: config.cache_memory_bytes,
+            limit: config.dimension_values.max(1),
+            shards: config.shards,
+            retry: RetryPolicy { backoff: READ_BACKOFF, give_up: Some(config.query_timeout), seed },
+        },
+    )
+    .await;
+    Ok(NodeHistory::new(store, known_store, config.shards, reader, seed, meter.clone(), stop.clone()))
+}
+
+/// Connects to the store. After a timeout this continues in the background: a node accepts events without its store.
+async fn connect_store(
+    history: &Arc<NodeHistory>,
+    peers: StoreDiscovery,
+    config: &NodeConfig,
+    now: EventTime,
+    stop: &CancellationToken,
+) -> Result<(), StartError> {
+    let accept_late = config.times.accept_late;
+    let stop = stop.clone();
+    let mut connecting = Box::pin({
+        let history = Arc::clone(history);
+        async move { history.connect(&peers, now, accept_late).await }
+    });
+    let mut connected = tokio::time::timeout(CONNECT_WITHIN, &mut connecting).await;
+    if connected.is_err() && history.is_loading() {
+        connected = tokio::time::timeout(LOAD_WITHIN, &mut connecting).await;
+    }
+    match connected {
+        Ok(Err(RetryError::Failed(refused))) => return Err(refused.into()),
+        Ok(_) => return Ok(()),
+        Err(_) if history.is_loading() => {
+            tracing::warn!("starting before history is loaded");
+        }
+        Err(_) => {
+            if history.outage().is_none() {
+                history.note_store_failure(&format!("no answer within {CONNECT_WITHIN:?}"));
+            }
+            tracing::warn!("starting without the store");
+        }
+    }
+    tokio::spawn(async move {
+        match connecting.await {
+            Ok(()) => {}
+            Err(RetryError::Failed(refused)) => {
+                tracing::error!(error = %refused, "stopping: the store must not be used");
+                stop.cancel();
+            }
+            Err(error) => tracing::info!(%error, "stopped connecting to the store"),
+        }
+    });
+    Ok(())
+}
