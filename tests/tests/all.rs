@@ -14,6 +14,7 @@ mod examples;
 mod forget;
 mod grafana;
 mod history;
+mod large_values;
 mod left_out;
 mod load;
 mod log_lines;

@@ -3,7 +3,7 @@
 //! Owns: order and limit, and the columns of an answer.
 //! Does not own: which shards answered (the coordinator adds that to the facts).
 
-use crate::data::measure::distribution::RELATIVE_ERROR;
+use crate::data::measure::distribution::{RELATIVE_ERROR, VALUE_MAX};
 use crate::data::measure::unique::STANDARD_ERROR;
 use crate::data::measure::{MeasureColumn, distribution::Distribution, unique::Unique};
 use crate::data::schema::Aggregate;
@@ -132,13 +132,19 @@ fn errors(partial: &Partial, query: &Query) -> HashMap<String, f64> {
         let (error, estimated) = match column {
             MeasureColumn::Integers(_) => continue,
             MeasureColumn::Uniques(sets) => (STANDARD_ERROR, sets.iter().any(Unique::is_estimated)),
+            // Larger values count as the largest one, so a number may be too small by any share.
+            MeasureColumn::Distributions(distributions)
+                if distributions.iter().any(|values| values.max() == Some(VALUE_MAX)) =>
+            {
+                (1.0, true)
+            }
             MeasureColumn::Distributions(distributions) => {
                 (RELATIVE_ERROR, distributions.iter().any(Distribution::is_estimated))
             }
         };
         let worst: &mut f64 = errors.entry(query.columns[at % query.columns.len()].name.clone()).or_default();
         if estimated {
-            *worst = error;
+            *worst = error.max(*worst);
         }
     }
     errors
