@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-/// Inputs of the build.
 const SOURCES: [&str; 8] = [
     "package.json",
     "package-lock.json",

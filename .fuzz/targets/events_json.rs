@@ -11,7 +11,6 @@ use tidemark_coordinator::fuzzing;
 use tidemark_fuzz as _;
 use tidemark_proto::v1;
 
-/// Converts an event back to JSON.
 fn to_json(event: &v1::Event) -> Value {
     let text = |bytes: &[u8]| Value::from(std::str::from_utf8(bytes).expect("JSON has only UTF-8"));
     let key = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("JSON has only UTF-8");

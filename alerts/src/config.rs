@@ -75,7 +75,6 @@ pub struct AlertError {
 }
 
 impl AlertConfig {
-    /// Returns an error about this alert.
     pub(crate) fn error(&self, message: impl Into<String>) -> AlertError {
         AlertError { alert: self.name.clone(), message: message.into() }
     }
@@ -112,7 +111,6 @@ impl AlertConfig {
     }
 }
 
-/// Checks the alerts of a coordinator.
 pub(crate) fn check_all(alerts: &[AlertConfig], schema: &Schema) -> Result<(), AlertError> {
     let mut names = BTreeSet::new();
     for (at, alert) in alerts.iter().enumerate() {

@@ -45,7 +45,6 @@ pub(crate) struct DeliveryQueue {
     metrics: AlertMetrics,
 }
 
-/// Connection to a destination.
 enum Sender {
     Webhook(Client, Url),
     Slack(Client, Url),
@@ -85,7 +84,6 @@ impl DeliveryQueue {
     }
 }
 
-/// Delivery of the messages of a queue, one after another.
 struct Delivery {
     alert: String,
     sender: Sender,

@@ -13,7 +13,6 @@ use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Ex
 use reqwest::Url;
 use std::time::{Duration, SystemTime};
 
-/// Most receivers of an alert.
 const MAX_RECEIVERS: usize = 20;
 
 /// Sends mails to one receiver of an alert. Servers refuse a whole mail because of one address that they do not know, so each receiver gets

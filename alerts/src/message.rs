@@ -20,13 +20,11 @@ const MAX_IN_JSON: usize = 100;
 /// Characters of a subject in a text.
 const MAX_SUBJECT: usize = 200;
 
-/// Message, ready for every destination.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AlertMessage {
     /// Identity: the same from every coordinator, and in every repetition.
     pub(crate) id: String,
     pub(crate) at: EventTime,
-    /// First line.
     pub(crate) title: String,
     /// Further lines.
     pub(crate) lines: Vec<String>,
@@ -53,7 +51,6 @@ impl AlertMessage {
         Self { id, at, title, lines, json }
     }
 
-    /// Returns the message as one text.
     pub(crate) fn text(&self) -> String {
         text(&self.title, &self.lines)
     }
@@ -64,7 +61,6 @@ fn text(title: &str, lines: &[String]) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the message about incidents.
 pub(crate) fn of_incidents(
     alert: &AlertConfig,
     calendar: &Calendar,
@@ -125,7 +121,6 @@ fn line(incident: &Incident, calendar: &Calendar) -> String {
     format!("{subject}: {views} views in {seconds} seconds, {usual}")
 }
 
-/// Returns the name of the site that an alert is about.
 pub(crate) fn site_name(site: &str) -> String {
     if site == ALL_SITES { "All sites".to_owned() } else { printable("site", site) }
 }

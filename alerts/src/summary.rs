@@ -20,7 +20,6 @@ const TOP: u32 = 10;
 /// Measures in a summary, if the schema has them.
 const MEASURES: [&str; 2] = [VIEWS, "visitors"];
 
-/// Numbers of a summary.
 pub(crate) struct Summary {
     totals: v1::Answer,
     top: v1::Answer,
@@ -49,14 +48,12 @@ impl Summary {
         })
     }
 
-    /// Returns whether no data is missing.
     pub(crate) fn is_complete(&self) -> bool {
         [&self.totals, &self.top]
             .iter()
             .all(|answer| answer.facts.as_ref().is_some_and(|facts| facts.complete))
     }
 
-    /// Returns the message.
     pub(crate) fn message(
         &self,
         alert: &AlertConfig,

@@ -27,7 +27,6 @@ const SUMMARY_ATTEMPTS: u32 = 10;
 /// A summary that became due so shortly before the start is sent, because the coordinator was probably restarted.
 const RESTART: Duration = Duration::from_secs(600);
 
-/// Task of an alert.
 pub(crate) struct AlertTask {
     alert: AlertConfig,
     calendar: Calendar,

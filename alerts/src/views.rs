@@ -26,7 +26,6 @@ const PAST_LENGTH: Duration = Duration::from_secs(3600);
 /// Former weeks whose days are compared.
 const WEEKS: i64 = 4;
 
-/// Reason that views cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
     /// Retry later.

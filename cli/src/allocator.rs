@@ -24,7 +24,6 @@ static SET_UP: &[u8; 70] = b"background_thread:true,dirty_decay_ms:1000,muzzy_de
 mod tests {
     use std::time::{Duration, Instant};
 
-    /// Returns the resident memory of this process.
     fn resident_bytes() -> usize {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();

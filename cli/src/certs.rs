@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 use tidemark_server::tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MEMBER_NAME};
 use time::{Duration, OffsetDateTime};
 
-/// Private key of the CA, beside its certificate.
 const CA_KEY_FILE: &str = "ca.key";
 /// Validity of a CA in days.
 const CA_DAYS: i64 = 3_650;

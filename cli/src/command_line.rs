@@ -227,7 +227,6 @@ fn node_keys(command: &clap::Command) -> BTreeSet<String> {
     node.into_iter().flat_map(file::settings).map(|arg| arg.get_id().to_string()).collect()
 }
 
-/// Returns the environment variable of a setting.
 pub(crate) fn variable(arg: &Arg) -> String {
     format!("TIDEMARK_{}", arg.get_id().as_str().to_ascii_uppercase())
 }

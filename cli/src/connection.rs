@@ -11,9 +11,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use tidemark_client::{ClientTls, Credential, Dialer};
 
-/// Default address of a node.
 pub(crate) const DEFAULT_NODE: &str = "http://127.0.0.1:7100";
-/// Default address of a coordinator.
 pub(crate) const DEFAULT_COORDINATOR: &str = "http://127.0.0.1:8100";
 
 /// Environment variable with a token. There is no flag for it, because other users of the machine can see flags.
@@ -142,7 +140,6 @@ fn parse_token(text: &str) -> anyhow::Result<Credential> {
     Ok(Credential::token(text).ok_or_else(|| UsageError::new("the token has invalid characters"))?)
 }
 
-/// Reports if an address is on this machine.
 pub(crate) fn is_local(address: &str) -> bool {
     let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
     let host = rest.split('/').next().unwrap_or_default();

@@ -12,7 +12,6 @@ use tidemark_edge::{CountryDatabase, Edge, EdgeParts};
 use tidemark_server::{open_files, work};
 use tokio_util::sync::CancellationToken;
 
-/// Runs an edge until `shutdown`.
 pub(crate) async fn run(settings: &EdgeSettings, shutdown: CancellationToken) -> anyhow::Result<()> {
     let mut config = settings.config()?;
     config.keep_params = config.keep_params.with_sources(settings.source_table.load()?);

@@ -94,7 +94,6 @@ pub(crate) struct EventsOptions {
     csv: bool,
 }
 
-/// Searches or follows events, and prints them.
 pub(crate) async fn run(options: &EventsOptions) -> anyhow::Result<()> {
     if options.refused.refused {
         return refused::run(options).await;
@@ -121,7 +120,6 @@ pub(crate) async fn run(options: &EventsOptions) -> anyhow::Result<()> {
     }
 }
 
-/// Reason for the end of a stream.
 enum FollowError {
     Stream(ClientError),
     Output(std::io::Error),
@@ -222,7 +220,6 @@ impl EventsOptions {
         }
     }
 
-    /// Formats an event as a line.
     fn line(&self, event: &v1::StoredEvent, reply: &v1::EventsReply) -> String {
         if self.json {
             return format!("{}\n", stored_event_to_json(event, reply));

@@ -10,7 +10,6 @@ use std::fmt;
 pub(crate) struct UsageError(String);
 
 impl UsageError {
-    /// Creates an error. The message says what is wrong and what is valid.
     pub(crate) fn new(message: impl Into<String>) -> Self {
         Self(message.into())
     }

@@ -22,7 +22,6 @@ pub(crate) async fn listen_gossip((address, any): (SocketAddr, bool)) -> anyhow:
     }
 }
 
-/// Returns the error for a port that cannot be opened.
 pub(crate) fn cannot_listen(address: SocketAddr, error: &std::io::Error, flag: &str) -> anyhow::Error {
     let reason = match error.kind() {
         std::io::ErrorKind::AddrInUse => "another program has it".to_owned(),

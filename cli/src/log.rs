@@ -21,7 +21,6 @@ type SpanLayer = Option<OpenTelemetryLayer<Registry, SdkTracer>>;
 
 static SPANS: OnceLock<Handle<SpanLayer, Registry>> = OnceLock::new();
 
-/// Starts the log with this filter and format.
 pub(crate) fn start(filter: &str, format: LogFormat) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(filter)?;
     let (spans, handle) = reload::Layer::new(SpanLayer::None);

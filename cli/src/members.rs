@@ -14,7 +14,6 @@ use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
 
-/// Time limit for a connection.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Flags of `tidemark members`.
@@ -91,7 +90,6 @@ async fn forget(options: &NodeOptions, node: &str) -> anyhow::Result<()> {
     ))?)
 }
 
-/// Prints the owners of each shard.
 pub(crate) async fn placement(options: &NodeOptions) -> anyhow::Result<()> {
     let reply = options.connect().await?.placement(v1::PlacementRequest {}).await;
     let reply =
@@ -99,7 +97,6 @@ pub(crate) async fn placement(options: &NodeOptions) -> anyhow::Result<()> {
     Ok(output::print(&placement_table(&reply, output::terminal_width()))?)
 }
 
-/// Drains a node.
 pub(crate) async fn drain(options: &NodeOptions) -> anyhow::Result<()> {
     let reply = options.connect().await?.drain(v1::DrainRequest {}).await;
     reply.map_err(|status| options.refused("cannot be drained", &status))?;

@@ -39,10 +39,8 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Version that members report.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Dependencies that all parts of a process share.
 #[derive(Clone)]
 pub(crate) struct ProcessContext {
     pub(crate) clock: Arc<dyn Clock>,
@@ -98,7 +96,6 @@ impl ProcessContext {
         EdgeMetrics::new(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns the counters of calls, requests and connections.
     pub(crate) fn telemetry(&self) -> Telemetry {
         self.telemetry.clone()
     }
@@ -139,7 +136,6 @@ impl ProcessContext {
         Ok(SecurityContext { access, tls, connect: Arc::new(Dialer { tls: client, credential }) })
     }
 
-    /// Prepares membership, which [`Membership::begin`] starts. `socket` receives gossip.
     pub(crate) fn join(
         &self,
         config: MembershipConfig,
@@ -156,7 +152,6 @@ impl ProcessContext {
         Ok(Membership::prepare(config, parts, stop.clone())?)
     }
 
-    /// Starts a node on an open port.
     pub(crate) async fn start_node(
         &self,
         config: NodeConfig,
@@ -185,7 +180,6 @@ impl ProcessContext {
         Ok(Node::start(config, parts, shutdown.clone()).await?)
     }
 
-    /// Starts the coordinator of this process.
     pub(crate) async fn start_coordinator(
         &self,
         config: CoordinatorConfig,
@@ -308,7 +302,6 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
     Ok(())
 }
 
-/// Runs a coordinator until `shutdown`.
 pub(crate) async fn run_coordinator(
     settings: &CoordinatorSettings,
     shutdown: CancellationToken,
@@ -356,7 +349,6 @@ pub(crate) async fn run_coordinator(
     Ok(())
 }
 
-/// Exports the last spans.
 async fn export_last_spans(otlp: Option<Otlp>) {
     if let Some(otlp) = otlp {
         otlp.finish().await;

@@ -22,7 +22,6 @@ After this page you know every command, its flags and their defaults. `tidemark 
 * `rebuild`, `verify`, `retain`, `forget`, `segments` and `tables` accept a node's file and environment variables, and ignore settings that they do not need.
 ";
 
-/// An option of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct OptionRow {
     flag: String,
@@ -67,7 +66,6 @@ fn code(text: &str) -> String {
     format!("`{}`", text.replace('|', "\\|"))
 }
 
-/// Escapes text for a cell of a table.
 fn cell(text: &str) -> String {
     let parts = text.split('`').enumerate().map(|(at, part)| {
         let part = part.replace('|', "\\|");

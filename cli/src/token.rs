@@ -74,7 +74,6 @@ fn site(text: &str) -> Result<String, String> {
     if text == "*" { Ok(text.to_owned()) } else { values::site(text) }
 }
 
-/// Runs a command on tokens.
 pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
     match command {
         TokenCommand::Make(options) => make(options),

@@ -98,7 +98,6 @@ async fn watch(coordinator: &str) -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Returns a query for views and visitors by URL in the last hour.
 fn views_by_url() -> v1::Query {
     v1::Query {
         site: SITE.to_owned(),

@@ -17,7 +17,6 @@ pub(crate) struct BlockKey {
     pub(crate) seq: u64,
 }
 
-/// Final outcome of a block.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum BlockOutcome {
     Acknowledged { accepted: u32, duplicate: u32, rejected: Vec<v1::ReasonCount>, waited: Duration },

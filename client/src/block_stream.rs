@@ -20,7 +20,6 @@ use tonic::{Code, Status};
 /// Number of a stream. Distinguishes successive streams to one node.
 pub(crate) type StreamId = u64;
 
-/// Event on a stream.
 #[derive(Debug)]
 pub(crate) struct StreamEvent {
     pub(crate) address: Arc<str>,

@@ -26,7 +26,6 @@ use tokio::time::Instant;
 /// Most acknowledgements that wait for this task. Beyond that, streams wait.
 const MAX_EVENTS: usize = 256;
 
-/// Command from the producer.
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Delivers the blocks of a batch, and reports their outcomes to its ticket. The producer has reserved room for them.
@@ -48,7 +47,6 @@ pub(crate) struct ProducerSignals {
     pub(crate) blocked_by: Arc<watch::Sender<Option<Arc<str>>>>,
 }
 
-/// Settings for opening streams.
 #[derive(Debug)]
 pub(crate) struct StreamConfig {
     pub(crate) links: Arc<LinkPool>,
@@ -72,7 +70,6 @@ pub(crate) struct DeliveryTask {
     closing: Option<(Instant, oneshot::Sender<()>)>,
 }
 
-/// Result of writing a block to disk.
 type SpoolResult = (BlockKey, Result<(), String>);
 
 impl DeliveryTask {

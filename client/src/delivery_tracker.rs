@@ -11,7 +11,6 @@ use std::time::Duration;
 use tidemark_proto::v1;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Current load of a producer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerLoad {
     /// Number of blocks that are only in memory.
@@ -26,7 +25,6 @@ pub(crate) struct ProducerLoad {
     pub(crate) retries: u64,
 }
 
-/// Outcome of a block, as the producer counts it.
 #[derive(Debug)]
 pub(crate) enum DeliveryNotice {
     Acknowledged {
@@ -134,7 +132,6 @@ impl DeliveryTracker {
         });
     }
 
-    /// Reports the outcome of a block.
     pub(crate) fn complete(
         &mut self,
         key: BlockKey,

@@ -89,7 +89,6 @@ impl ClientError {
         }
     }
 
-    /// Converts the error of a block.
     pub(crate) fn of_block(error: DeliveryError) -> Self {
         match error {
             DeliveryError::Refused { reason, message } => Self::Refused { reason, message },

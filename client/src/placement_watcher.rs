@@ -21,7 +21,6 @@ use tonic::{Code, Streaming};
 /// Poll interval for nodes that cannot stream changes of the placement.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Settings of the watcher.
 #[derive(Clone, Debug)]
 pub(crate) struct PlacementWatcher {
     pub(crate) links: Arc<LinkPool>,

@@ -119,7 +119,6 @@ pub async fn open(address: &str, dial: &Dialer) -> Result<Link, ClientError> {
     })
 }
 
-/// Returns the endpoint of an address, or an error if the address is invalid.
 pub(crate) fn endpoint(address: &str) -> Result<Endpoint, ClientError> {
     let bad_address = || ClientError::Address { address: address.to_owned() };
     let plain = address.strip_prefix("http://").or_else(|| address.strip_prefix("https://"));

@@ -9,7 +9,6 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
-/// Reason for which a placement cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RoutesError {
     #[error("the cluster has an invalid number of shards: {0}")]
@@ -93,7 +92,6 @@ impl Routes {
         Ok(Self { addresses, orders, shards: shards.get(), accepted_since, schema: schema_of(reply) })
     }
 
-    /// Returns the shard count of the cluster if it is known.
     pub(crate) fn shards(&self) -> Option<ShardCount> {
         ShardCount::new(self.shards)
     }
@@ -103,12 +101,10 @@ impl Routes {
         self.accepted_since
     }
 
-    /// Returns the schema of the cluster, if a node told it.
     pub(crate) fn schema(&self) -> Option<&Arc<Schema>> {
         self.schema.as_ref()
     }
 
-    /// Addresses of all nodes.
     pub(crate) fn addresses(&self) -> &[Arc<str>] {
         &self.addresses
     }

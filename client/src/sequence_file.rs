@@ -21,7 +21,6 @@ const FILE: &str = "sequence";
 /// Sequence numbers that are reserved at a time. A restart skips the unused ones, which is harmless with 2^64 of them.
 pub(crate) const RESERVED_NUMBERS: u64 = 100_000;
 
-/// Content of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SequenceFile {
     pub(crate) producer: ProducerId,
@@ -31,7 +30,6 @@ pub(crate) struct SequenceFile {
     pub(crate) reserved: u64,
 }
 
-/// Returns the path of the file in a spool's folder.
 pub(crate) fn path(dir: &Path) -> PathBuf {
     dir.join(FILE)
 }

@@ -32,7 +32,6 @@ pub struct SpoolRecovery {
     pub damaged: Vec<Damage>,
 }
 
-/// Open spool.
 #[derive(Clone)]
 pub(crate) struct Spool {
     dir: PathBuf,
@@ -41,7 +40,6 @@ pub(crate) struct Spool {
     shards: ShardCount,
 }
 
-/// Open spool with its content.
 pub(crate) struct OpenedSpool {
     pub(crate) spool: Spool,
     /// Id of the producer. An existing folder has its own.
@@ -144,7 +142,6 @@ impl Spool {
         self.journal.read(entry).map_err(|error| error.to_string())
     }
 
-    /// Deletes a block.
     pub(crate) fn remove(&self, key: BlockKey) {
         if let Some(shard) = self.shard(key) {
             let mut covered = Coverage::default();

@@ -97,7 +97,6 @@ enum StreamState {
     Open { stream: Box<Streaming<v1::Update>>, silent_at: Instant },
 }
 
-/// Reason for which a stream cannot be used any longer.
 #[derive(Debug, thiserror::Error)]
 enum StreamError {
     #[error(transparent)]

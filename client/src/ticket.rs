@@ -21,7 +21,6 @@ pub struct Ticket {
     abandoned: Option<BatchOutcome>,
 }
 
-/// Sending half of a [`Ticket`].
 #[derive(Debug)]
 pub(crate) struct TicketSender {
     pub(crate) outcome: oneshot::Sender<BatchOutcome>,

@@ -120,7 +120,6 @@ async fn next(subscription: &mut Subscription) -> SubscriptionEvent {
     timeout(WAIT_TIMEOUT, subscription.next()).await.unwrap().unwrap()
 }
 
-/// Waits for the next answer.
 async fn next_answer(subscription: &mut Subscription) -> SubscriptionEvent {
     loop {
         let event = next(subscription).await;

@@ -15,7 +15,6 @@ use std::fmt;
 use std::str::FromStr;
 use url::form_urlencoded;
 
-/// Rows per request.
 const PAGE_ROWS: usize = 10_000;
 /// Most days of a range. Matomo needs a request for each.
 const MAX_DAYS: i32 = 3_660;

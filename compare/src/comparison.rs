@@ -167,7 +167,6 @@ impl Comparison {
     }
 }
 
-/// Rows of both products, and the causes that are known by page.
 struct Joined {
     rows: Vec<PageDay>,
     spelling: Cause,

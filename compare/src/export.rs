@@ -19,7 +19,6 @@ use std::fmt;
 
 /// Largest export, in bytes.
 pub const MAX_EXPORT_BYTES: usize = 256 << 20;
-/// Most rows of an export.
 const MAX_ROWS: usize = 2_000_000;
 /// Bad lines that are listed. Others are only counted.
 const MAX_PROBLEMS: usize = 50;
@@ -158,11 +157,9 @@ fn dates(text: &str, delimiter: u8) -> Vec<String> {
     dates
 }
 
-/// Reads the tables of an export, record by record.
 pub(crate) struct TableReader {
     delimiter: u8,
     order: DateOrder,
-    /// Columns of the current table.
     columns: Option<Columns>,
     /// First day according to a comment.
     start: Option<Date>,
@@ -177,7 +174,6 @@ impl TableReader {
         Self { delimiter: b',', order: DateOrder::Unknown, columns, start: None, export }
     }
 
-    /// Returns the export.
     pub(crate) fn finish(self) -> Result<Export, ExportError> {
         match self.export {
             export if export.rows.is_empty() => Err(ExportError::NoRows(export.problems.into_iter().next())),

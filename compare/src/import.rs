@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Kind of the events.
 const KIND: &str = "imported";
 /// Measures that the cluster needs, with their definitions.
 pub const MEASURES: [(&str, &str); 2] = [

@@ -280,7 +280,6 @@ impl ZoneDays {
     }
 }
 
-/// Queries for one site.
 struct Reader<'a, C> {
     coordinator: &'a C,
     request: &'a Request,

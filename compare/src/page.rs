@@ -19,7 +19,6 @@ const MAX_PARAMS: usize = 1_000;
 pub(crate) struct PageKey(String);
 
 impl PageKey {
-    /// Returns the key of a canonical URL.
     pub(crate) fn of(url: &str) -> Self {
         let (address, query) = url.split_once('?').unwrap_or((url, ""));
         let address = address.to_lowercase();

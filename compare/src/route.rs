@@ -26,21 +26,15 @@ use tonic::Code;
 
 /// Comparisons at a time. Each holds an export and the site's pages in memory.
 const MAX_COMPARISONS: usize = 2;
-/// Largest export.
 const MAX_BYTES: usize = 32 << 20;
 /// Most rows of Tidemark's numbers: pages times days.
 const MAX_ROWS: usize = 200_000;
-/// Time limit for the body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time limit for all queries.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Time limit for the number of duplicates.
 const RECEIPTS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after which to retry if too many comparisons are running.
 const BUSY_RETRY: Duration = Duration::from_secs(5);
 /// Attempts for a query while the coordinator is busy.
 const ATTEMPTS: usize = 20;
-/// Longest pause between two attempts.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Pages in a response.
 const MAX_PAGES: usize = 1_000;

@@ -16,7 +16,6 @@ pub fn answer_to_json(answer: &v1::Answer) -> serde_json::Value {
     serde_json::to_value(AnswerJson(answer)).unwrap_or_default()
 }
 
-/// Serializes an answer without copying it, with the fields in reading order.
 pub(crate) struct AnswerJson<'a>(pub(crate) &'a v1::Answer);
 
 impl Serialize for AnswerJson<'_> {

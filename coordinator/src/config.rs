@@ -103,7 +103,6 @@ impl Default for CoordinatorConfig {
 }
 
 impl CoordinatorConfig {
-    /// Checks the conditions that the types do not express.
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         for (setting, value) in
             [("query_timeout", self.query_timeout), ("ingest_timeout", self.ingest_timeout)]
@@ -116,7 +115,6 @@ impl CoordinatorConfig {
     }
 }
 
-/// Maximum value of a time limit.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Invalid setting. Change it.

@@ -33,7 +33,6 @@ fn kind(aggregate: &Aggregate) -> &'static str {
     }
 }
 
-/// JSON form of a description.
 #[derive(Serialize)]
 pub(crate) struct DescriptionJson {
     dimensions: Vec<String>,

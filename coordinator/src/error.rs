@@ -32,7 +32,6 @@ pub struct ApiError {
     pub field: Option<String>,
     /// Path at which the same body can be posted again without counting twice.
     pub(crate) repeat_at: Option<String>,
-    /// Time after which to retry.
     pub(crate) retry_after: Option<Duration>,
 }
 
@@ -71,12 +70,10 @@ impl ApiError {
         Self { field: Some(field.into()), ..Self::invalid(message) }
     }
 
-    /// Creates an error for a body that is too large.
     pub(crate) fn too_large(message: impl ToString) -> Self {
         Self { status: StatusCode::PAYLOAD_TOO_LARGE, code: "too_large".into(), ..Self::invalid(message) }
     }
 
-    /// Replaces the HTTP status.
     pub(crate) fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }

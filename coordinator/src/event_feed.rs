@@ -24,7 +24,6 @@ const MIN_PAUSE: Duration = Duration::from_millis(250);
 const SETTLE: Duration = Duration::from_secs(3);
 /// Longest time without a reply. Clients detect broken connections by it.
 const HEARTBEAT: Duration = Duration::from_secs(10);
-/// Time limit of a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before a failed search is repeated.
 const RETRY: Duration = Duration::from_secs(1);
@@ -36,7 +35,6 @@ const MAX_SENT: usize = 20_000;
 /// Shards by the node that is asked for their events.
 type Readers = BTreeMap<Peer, Vec<u32>>;
 
-/// Events of one follower.
 pub(crate) struct EventFeed {
     queries: Arc<QueryService>,
     peers: Arc<Peers>,

@@ -45,7 +45,6 @@ use unacknowledged::UnacknowledgedPosts;
 /// Pause before a batch goes to the next node, after a node failed to send it to the owners.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Reason that a post is not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PostError {
     /// Retry a moment later.
@@ -71,13 +70,11 @@ pub(crate) struct FailedPost {
 }
 
 impl FailedPost {
-    /// Returns `true` if nodes no longer accept the seal time of the post.
     pub(crate) fn is_sealed_too_long_ago(&self) -> bool {
         matches!(&self.error, PostError::Refused(of) if of.reason() == v1::RefusalReason::BadSealTime)
     }
 }
 
-/// Forwards posts to nodes.
 pub(crate) struct EventForwarder {
     peers: Arc<Peers>,
     clock: Arc<dyn Clock>,

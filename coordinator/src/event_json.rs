@@ -29,7 +29,6 @@ const MAX_UNKNOWN_NAME_BYTES: usize = 64;
 /// Maximum number of refused elements of a body that are copied for people to look at.
 const MAX_REFUSED: usize = 100;
 
-/// Parsed body.
 #[derive(Debug, Default)]
 pub(crate) struct EventBody {
     /// Id of the post, so that a retry counts once.
@@ -73,7 +72,6 @@ impl RefusedJson {
     }
 }
 
-/// Reason that a body is refused as a whole.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BodyError {
     /// Send events.
@@ -95,7 +93,6 @@ pub(crate) enum BodyError {
     Post(String),
 }
 
-/// Parses a body.
 pub(crate) fn read(body: &[u8]) -> Result<EventBody, BodyError> {
     let text = json::utf8(body);
     let text = text.trim();
@@ -277,11 +274,9 @@ pub(crate) fn read_one(element: &[u8]) -> Option<v1::Event> {
     event(&json::utf8(element), &PostFields::default()).ok().map(|read| read.event)
 }
 
-/// Parsed element.
 #[derive(Default)]
 struct ParsedElement {
     event: v1::Event,
-    /// Names of unknown fields.
     unknown: Vec<String>,
     /// Names of values that had a fraction.
     rounded: Vec<String>,

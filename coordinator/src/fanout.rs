@@ -21,7 +21,6 @@ const MAX_REASON_BYTES: usize = 200;
 /// Time by which the timeout sent to nodes exceeds our own. So the coordinator times out first, and reports how long it waited.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
 
-/// Time limit of one or more calls.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {
     start: Instant,
@@ -53,13 +52,11 @@ impl Deadline {
         request
     }
 
-    /// Returns the failure of a node that did not reply before the deadline.
     pub(crate) fn timeout_failure(self) -> NodeFailure {
         NodeFailure::new(format!("{TIMED_OUT} within {:?}", self.allowed))
     }
 }
 
-/// Reason that a node has no usable reply.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeFailure {
     /// Text for the facts of an answer. It follows the name of the node.
@@ -70,7 +67,6 @@ pub(crate) struct NodeFailure {
     pub(crate) lacks_schema: bool,
 }
 
-/// Refusal of a query by a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeRefusal {
     pub(crate) code: Code,

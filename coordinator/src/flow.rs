@@ -32,18 +32,14 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Interval at which nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a node's status. A node that exceeds it is reported as a member without status.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
-/// Default interval between reports.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of concurrent watchers.
 const MAX_WATCHERS: usize = 1_000;
 
-/// Reason that a watcher gets no report, or no further one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FlowError {
     /// Correct it.

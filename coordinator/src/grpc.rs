@@ -196,7 +196,6 @@ const SERVICES: &[&str] = &[
     <RefusedEventsServer<RefusedEventsApi> as NamedService>::NAME,
 ];
 
-/// Returns the routes of all gRPC services.
 pub(crate) fn routes(
     (analytics, refused): (AnalyticsService, RefusedEventsApi),
     readiness: Arc<Readiness>,

@@ -274,7 +274,6 @@ impl Coordinator {
     }
 }
 
-/// Port that is ready to serve.
 enum BoundPort {
     Listening(TcpListener),
     Handed(Box<dyn FnOnce(Router) + Send + Sync>),

@@ -25,7 +25,6 @@ struct ReasonLabel {
     reason: String,
 }
 
-/// Outcome of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueryOutcome {
     /// The answer includes every shard.
@@ -52,7 +51,6 @@ impl QueryOutcome {
     }
 }
 
-/// Outcome of a post of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PostOutcome {
     /// A node acknowledged the events, or the body contains no valid event.

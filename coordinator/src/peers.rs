@@ -38,7 +38,6 @@ impl Peers {
         Self { view, shards, replication, plan, links: LinkPool::new(connect) }
     }
 
-    /// Returns the plan for the current view.
     pub(crate) fn plan(&self) -> Arc<ReadPlan> {
         let view = Arc::clone(&self.view.borrow());
         let mut plan = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
@@ -62,30 +61,25 @@ impl Peers {
         self.links.to(address)
     }
 
-    /// Returns a client for the `Cluster` service at an address.
     pub(crate) fn cluster(&self, address: &str) -> Result<ClusterClient<Link>, AddressError> {
         let client = ClusterClient::new(self.link(address)?);
         Ok(client.max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
     }
 
-    /// Returns a client for the `Admin` service at an address.
     pub(crate) fn admin(&self, address: &str) -> Result<AdminClient<Link>, AddressError> {
         let client = AdminClient::new(self.link(address)?);
         Ok(client.max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
     }
 
-    /// Returns a client for the `Ingest` service at an address.
     pub(crate) fn ingest(&self, address: &str) -> Result<IngestClient<Link>, AddressError> {
         Ok(IngestClient::new(self.link(address)?))
     }
 }
 
-/// Listener for changes of the view.
 #[derive(Debug)]
 pub(crate) struct ViewChanges(watch::Receiver<Arc<View>>);
 
 impl ViewChanges {
-    /// Waits until the view changes.
     pub(crate) async fn next(&mut self) {
         if self.0.changed().await.is_err() {
             // The sender is gone, so the last view stays.

@@ -62,7 +62,6 @@ impl ReadPlan {
         Self { view: Arc::clone(view), shards, replication, readers, settled_nodes }
     }
 
-    /// Returns the view that the plan was made for.
     pub(crate) fn view(&self) -> &Arc<View> {
         &self.view
     }
@@ -77,7 +76,6 @@ impl ReadPlan {
         &self.settled_nodes
     }
 
-    /// Iterates over all shard numbers.
     pub(crate) fn shards(&self) -> impl Iterator<Item = u32> + Clone + use<> {
         0..self.shards.get()
     }
@@ -87,7 +85,6 @@ impl ReadPlan {
         self.replication
     }
 
-    /// Returns the number of shards.
     pub(crate) fn shard_count(&self) -> u32 {
         self.shards.get()
     }

@@ -283,13 +283,11 @@ impl QueryService {
         })
     }
 
-    /// Returns the deadline of a query that starts now.
     pub(crate) fn deadline(&self, caller_timeout: Option<Duration>) -> Deadline {
         Deadline::after(caller_timeout.map_or(self.timeout, |timeout| timeout.min(self.timeout)))
     }
 }
 
-/// Computes the derived measures of an answer, if the query has any.
 fn finish(derived: Option<&DerivedQuery>, answer: v1::Answer) -> v1::Answer {
     match derived {
         Some(derived) => derived.finish(answer),

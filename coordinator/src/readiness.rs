@@ -17,12 +17,10 @@ use tokio_util::sync::CancellationToken;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-/// Time limit for probing all nodes.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which a report is cached. Nodes are probed at most once in this time.
 const REPORT_TTL: Duration = Duration::from_secs(1);
 
-/// Node that does not answer, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct UnreadyNode {
     node: String,

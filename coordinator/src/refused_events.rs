@@ -36,11 +36,9 @@ use tidemark_server::link::{AddressError, Link};
 use tidemark_server::refused_events::{DEFAULT_SPACE_BYTES, RefusedEventQueue, limit_sites};
 use tokio_util::sync::CancellationToken;
 
-/// Time limit for a search on all nodes.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest number of events that are listed, or sent again, at a time.
 const MAX_EVENTS: u32 = 10_000;
-/// Number of events that are listed by default.
 const DEFAULT_EVENTS: u32 = 100;
 /// Concurrent batches of events that are sent again.
 const BATCHES_AT_A_TIME: usize = 16;
@@ -168,7 +166,6 @@ impl RefusedEventService {
     }
 }
 
-/// Outcome of sending events again.
 #[derive(Default)]
 struct ResendResult {
     reply: v1::ResendReply,

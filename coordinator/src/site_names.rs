@@ -25,7 +25,6 @@ const LIST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of names that are cached from events. Further ones require a list from the nodes.
 const MAX_SITES: usize = 100_000;
 
-/// Cache of the sites that exist on the nodes.
 pub(crate) struct SiteNames {
     peers: Arc<Peers>,
     known: Mutex<KnownSites>,
@@ -39,7 +38,6 @@ struct KnownSites {
 }
 
 impl KnownSites {
-    /// Returns the known spelling of a site.
     fn spelling_of(&self, site: &str) -> Option<String> {
         self.sites.iter().find(|name| canonical::is_host_of(name, site)).cloned()
     }

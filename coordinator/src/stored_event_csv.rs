@@ -142,7 +142,6 @@ mod tests {
         String::from_utf8(events_to_csv(reply)).unwrap().lines().map(str::to_owned).collect()
     }
 
-    /// Returns an event with these dimensions.
     fn with_dimensions(names: impl IntoIterator<Item = String>) -> v1::EventsReply {
         let mut reply = reply();
         let event = reply.events[0].event.as_mut().unwrap();

@@ -38,7 +38,6 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use upstream::{Upstream, UpstreamContext, UpstreamKey, UpstreamRegistration, UpstreamRegistry};
 
-/// Maximum number of subscriptions on one stream.
 const MAX_PER_STREAM: usize = 32;
 /// Default of the time within which a change shows.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,7 +46,6 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of upstreams that query the nodes at the same time; others wait. Single queries have a limit of their own.
 const MAX_CONCURRENT_ANSWERS: usize = 8;
 
-/// Registry of subscriptions and their upstreams.
 pub(crate) struct Subscriptions {
     context: Arc<UpstreamContext>,
     upstreams: Arc<UpstreamRegistry>,

@@ -26,7 +26,6 @@ pub(crate) struct BatchLimits {
 /// Largest number of distinct records of a segment that are counted. It limits their memory.
 const MAX_COUNTS: usize = 100_000;
 
-/// Encoded event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) id: EventId,
@@ -112,7 +111,6 @@ impl Batch {
         Ok(Self { segment: segment.clone(), from, to: events.position(), records, uncounted })
     }
 
-    /// Returns the number of events in the batch.
     pub(crate) fn events(&self) -> u64 {
         self.records.iter().map(|record| record.count).sum::<u64>() + self.uncounted
     }

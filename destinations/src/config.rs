@@ -41,7 +41,6 @@ pub struct ConfigError {
     pub message: String,
 }
 
-/// Kind of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum ServiceKind {
@@ -52,7 +51,6 @@ enum ServiceKind {
     Kafka,
 }
 
-/// Settings in the table of a destination.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct DestinationTable {
@@ -208,7 +206,6 @@ impl DestinationSettings {
 }
 
 impl DestinationSettings {
-    /// Returns the addresses of Kafka's brokers.
     fn brokers(&self) -> Result<Vec<String>, String> {
         let is_broker = |text: &str| {
             text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())

@@ -271,7 +271,6 @@ fn failed(error: Error) -> ConsumeError {
     ConsumeError::Kafka(error.to_string())
 }
 
-/// Returns the producer of a partition.
 fn producer_of(cluster: &str, topic: &str, partition: i32) -> ProducerId {
     // Names of topics have no zero byte.
     ProducerId::from_u128(xxh3_128(format!("kafka\0{cluster}\0{topic}\0{partition}").as_bytes()))

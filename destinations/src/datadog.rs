@@ -22,7 +22,6 @@ use url::Url;
 
 /// Address of the site US1.
 pub(crate) const ADDRESS: &str = "https://api.datadoghq.com";
-/// Name of the metric.
 const METRIC: &str = "tidemark.events";
 /// The type "count" on the wire.
 const COUNT: u32 = 1;

@@ -9,7 +9,6 @@ use std::fmt;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 
-/// Reason why a batch was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SendError {
     /// The same batch may be accepted later.
@@ -36,10 +35,8 @@ impl SendError {
 /// Service that accepts events.
 #[async_trait::async_trait]
 pub(crate) trait Destination: fmt::Debug + Send + Sync {
-    /// Returns the limits of a batch.
     fn limits(&self) -> BatchLimits;
 
-    /// Encodes an event for a batch.
     fn encode(&self, event: &ArchivedEvent) -> Vec<u8>;
 
     /// Returns whether the service gets counts: equal events of a segment become one record.

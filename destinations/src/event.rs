@@ -44,14 +44,12 @@ impl fmt::Display for EventId {
     }
 }
 
-/// Event of the archive.
 #[derive(Clone, Debug)]
 pub(crate) struct ArchivedEvent {
     pub(crate) id: EventId,
     pub(crate) fields: v1::Event,
 }
 
-/// Field of an event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Field {
     Id,
@@ -108,13 +106,11 @@ impl ArchivedEvent {
         }
     }
 
-    /// Returns the properties; `None` if the event has none.
     pub(crate) fn properties(&self) -> Option<Value> {
         // Blocks have only valid JSON.
         serde_json::from_slice(&self.fields.properties).ok()
     }
 
-    /// Returns a value; `None` if it is not set.
     pub(crate) fn value(&self, name: &str) -> Option<i64> {
         self.fields.values.iter().find(|set| set.key == name.as_bytes()).map(|set| set.value)
     }

@@ -56,7 +56,6 @@ pub(crate) struct SegmentExporter {
     is_closed: bool,
 }
 
-/// Segment in progress.
 struct Current {
     name: BucketSegment,
     /// Position up to which all events are exported.

@@ -26,7 +26,6 @@ pub(crate) fn client() -> Result<reqwest::Client, String> {
     build(client_with(HeaderMap::new(), None)?)
 }
 
-/// Creates a client from its settings.
 pub(crate) fn build(client: ClientBuilder) -> Result<reqwest::Client, String> {
     client.build().map_err(|error| format!("cannot create an HTTP client: {error}"))
 }
@@ -51,7 +50,6 @@ pub fn client_with(headers: HeaderMap, ca: Option<&[u8]>) -> Result<ClientBuilde
     Ok(client)
 }
 
-/// Response to a call.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,

@@ -29,7 +29,6 @@ const LIMITS: BatchLimits = BatchLimits { events: 5_000, bytes: 650_000 };
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which the client itself retries, for instance after the change of a leader.
 const RETRY_FOR: Duration = Duration::from_secs(10);
-/// Name of the header with the time of the event.
 const TIME_HEADER: &str = "time";
 
 #[derive(Debug)]

@@ -30,7 +30,6 @@ impl Secret {
         }
     }
 
-    /// Returns the text.
     pub(crate) fn expose(&self) -> &str {
         &self.0
     }

@@ -17,7 +17,6 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
-/// Segment that cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
     /// Try again later.
@@ -74,7 +73,6 @@ impl SegmentEvents {
         }
     }
 
-    /// Returns the position of the next event.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }

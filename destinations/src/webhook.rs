@@ -24,10 +24,8 @@ use url::Url;
 
 /// Fits the body limit that many web frameworks have by default, 1 MB. Others respond with 413.
 const LIMITS: BatchLimits = BatchLimits { events: 1_000, bytes: 512 << 10 };
-/// Valid lengths of a key in bytes.
 const KEY_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 
-/// Signing key.
 #[derive(Clone)]
 struct SigningKey(Hmac<Sha256>);
 

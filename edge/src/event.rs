@@ -36,7 +36,6 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) site: &'a str,
     pub(crate) address: IpAddr,
     pub(crate) agent: &'a [u8],
-    /// Client hints of the request.
     pub(crate) hints: ClientHints<'a>,
     /// Time at which the client sent the post, by its own clock.
     pub(crate) sent_ms: Option<i64>,
@@ -46,7 +45,6 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) times: TimeRules,
 }
 
-/// Builds events.
 pub(crate) struct EventBuilder {
     pub(crate) agents: Mutex<AgentCache>,
     pub(crate) keep_params: KeepParams,

@@ -34,7 +34,6 @@ const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 /// Requests that are read from disk at a time, and sent at a time.
 const READ_AT_A_TIME: usize = 256;
 const SENT_AT_A_TIME: usize = 32;
-/// Time limits of a call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(15);
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(30) };
@@ -153,7 +152,6 @@ impl Forwarder {
     }
 }
 
-/// Deliveries to one old system.
 struct Deliveries {
     product: String,
     number: u32,

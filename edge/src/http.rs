@@ -67,7 +67,6 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-/// Time limit for a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bodies that are read at a time. Further ones wait up to the same time limit.
 pub(crate) const MAX_BODIES: usize = 256;
@@ -82,7 +81,6 @@ const IGNORED: HeaderName = HeaderName::from_static("x-tidemark-ignored");
 /// Most names in this header.
 const MAX_IGNORED_NAMES: usize = 16;
 
-/// State of the handlers.
 pub(crate) struct AppState {
     pub(crate) sites: Sites,
     pub(crate) trusted_proxies: u32,
@@ -123,7 +121,6 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
         .merge(access.guard(metrics))
 }
 
-/// Result of a post.
 #[derive(Debug, Default)]
 pub(crate) struct PostResult {
     pub(crate) accepted: usize,
@@ -263,7 +260,6 @@ pub(crate) async fn preflight_of_tracker(state: State<Arc<AppState>>, headers: H
     trackers::with_credentials(reply)
 }
 
-/// Returns a transparent pixel.
 pub(crate) fn pixel_reply() -> Response {
     ([(CONTENT_TYPE, "image/gif")], GIF).into_response()
 }

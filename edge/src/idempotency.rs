@@ -9,7 +9,6 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// State of a post id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PostIdState {
     /// The id is new. Its post is now in progress.
@@ -34,7 +33,6 @@ struct PostIds {
 }
 
 impl IdempotencyCache {
-    /// Creates a cache for at most `capacity` ids.
     pub(crate) fn new(capacity: usize) -> Self {
         Self { capacity: capacity.max(1), ids: Mutex::default() }
     }
@@ -73,7 +71,6 @@ impl IdempotencyCache {
 pub(crate) struct OutcomeCallback(Option<Box<dyn FnOnce(bool) + Send>>);
 
 impl OutcomeCallback {
-    /// Creates a callback from a function.
     pub(crate) fn calling(end: impl FnOnce(bool) + Send + 'static) -> Self {
         Self(Some(Box::new(end)))
     }
@@ -84,7 +81,6 @@ impl OutcomeCallback {
         Self::calling(move |counted| cache.end(id, counted))
     }
 
-    /// Reports that the post counts.
     pub(crate) fn counts(mut self) {
         self.end(true);
     }

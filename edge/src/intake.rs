@@ -48,7 +48,6 @@ const TICK: Duration = Duration::from_secs(1);
 /// Time limit for the last acknowledgements at the end. Unacknowledged events stay on disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Reasons why events are not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TakeError {
     /// Nothing was accepted. Retry later.
@@ -91,7 +90,6 @@ pub(crate) struct Intake {
 /// Accepted times of events; or the reason while none are accepted: [`TakeError::NotReady`] or [`TakeError::Full`].
 type IntakeStatus = Result<TimeRules, TakeError>;
 
-/// Dependencies of the intake.
 pub(crate) struct IntakeParts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) connect: Arc<dyn Connect>,
@@ -157,7 +155,6 @@ impl Intake {
         self.status.borrow().clone()
     }
 
-    /// Returns the schema of the cluster, if a node told it.
     pub(crate) fn schema(&self) -> Option<Arc<Schema>> {
         self.schema.borrow().clone()
     }
@@ -206,7 +203,6 @@ impl Intake {
     }
 }
 
-/// Periodic work.
 pub(crate) type PeriodicWork = Box<dyn Fn() + Send>;
 
 /// Returns the work that deletes the salt of a past day, and visits that have ended.

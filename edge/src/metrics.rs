@@ -40,11 +40,9 @@ pub(crate) enum RefusalReason {
     AddressRate,
     /// The site is over its rate.
     SiteRate,
-    /// The body is too large.
     TooLarge,
     /// The body did not arrive in time.
     Slow,
-    /// The body is not a valid post.
     Malformed,
     /// The edge or its disk is full, or the edge is not ready.
     Unavailable,
@@ -87,7 +85,6 @@ impl RefusalReason {
     }
 }
 
-/// Outcome of a request for an old system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForwardingOutcome {
     Delivered,

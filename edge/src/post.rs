@@ -77,15 +77,12 @@ pub(crate) struct PostedVisit {
 /// Reasons why a post cannot be read. Nothing of it counts.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PostError {
-    /// The JSON is invalid.
     #[error(
         "the body is not a post: {0}; send {{\"site\": \"example.com\", \"events\": [{{\"url\": \"/\"}}]}}"
     )]
     Malformed(#[from] serde_json::Error),
-    /// A field has a wrong value.
     #[error(transparent)]
     WrongValue(#[from] WrongValue),
-    /// There are no events.
     #[error("the post has no events")]
     Empty,
     /// There are too many events. Send several posts.

@@ -10,7 +10,6 @@ use std::time::Duration;
 use tidemark_server::http_error::HttpError;
 use tidemark_server::request_body::RequestBodyError;
 
-/// A refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     status: StatusCode,
@@ -37,7 +36,6 @@ impl Refusal {
         Self::of(StatusCode::FORBIDDEN, RefusalReason::UnknownSite, message)
     }
 
-    /// Refuses an invalid name of a site.
     pub(crate) fn site(reason: &str) -> Self {
         Self::of(
             StatusCode::BAD_REQUEST,
@@ -99,7 +97,6 @@ impl Refusal {
         self.may_count
     }
 
-    /// Returns the text of the reply.
     pub(crate) fn message(&self) -> &str {
         &self.message
     }

@@ -25,7 +25,6 @@ pub(crate) struct RefusedEvents {
     next_post: AtomicU64,
 }
 
-/// Refused element of a post.
 pub(crate) enum RefusedElement<'a> {
     /// Event that was built from the post, encoded.
     Event(Reason, Vec<u8>),

@@ -17,9 +17,7 @@ pub struct Sites(BTreeMap<String, AllowedOrigins>);
 enum AllowedOrigins {
     /// The site's own pages, with and without `www.`, over HTTP and HTTPS, on any port.
     Own,
-    /// These origins.
     Named(BTreeSet<String>),
-    /// All origins.
     Any,
 }
 

@@ -97,7 +97,6 @@ struct TrackerFormat {
     reply: fn(&TrackerRequest<'_>, &TrackedCounts) -> Response,
 }
 
-/// Request of a tracker.
 #[derive(Clone, Copy, Debug)]
 struct TrackerRequest<'a> {
     path: &'a str,
@@ -105,7 +104,6 @@ struct TrackerRequest<'a> {
     body: &'a [u8],
     /// Page that shows an image, as browsers name it.
     referer: &'a str,
-    /// Sites of the edge.
     sites: &'a Sites,
 }
 
@@ -138,7 +136,6 @@ fn order_id(product: &str, id: &str) -> Option<String> {
     (!id.is_empty()).then(|| format!("{product} order {id}"))
 }
 
-/// Event of a tracker, and its site.
 #[derive(Debug, Default, PartialEq)]
 struct TrackedEvent {
     /// Host name.
@@ -169,7 +166,6 @@ pub(crate) fn product_names() -> impl Iterator<Item = &'static str> {
     FORMATS.iter().map(|format| format.key)
 }
 
-/// Returns the routes of all formats.
 pub(crate) fn routes() -> Router<Arc<AppState>> {
     let mut routes = Router::new();
     for format in &FORMATS {

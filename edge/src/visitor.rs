@@ -49,7 +49,6 @@ pub enum VisitorMode {
 /// Source of random bytes.
 pub type RandomSource = Arc<dyn Fn(&mut [u8]) -> io::Result<()> + Send + Sync>;
 
-/// Hashes visitors.
 pub(crate) struct Visitors {
     mode: VisitorMode,
     entropy: RandomSource,
@@ -57,7 +56,6 @@ pub(crate) struct Visitors {
     days: Mutex<DailySalts>,
 }
 
-/// Salts of today and yesterday.
 #[derive(Default)]
 struct DailySalts {
     today: Option<DatedSalt>,

@@ -22,7 +22,6 @@ pub(crate) struct DeviceVisit {
     pub(crate) place: DevicePlace,
 }
 
-/// Visit of a posted event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VisitOf {
     /// None: nodes will reject the event.

@@ -49,7 +49,6 @@ pub struct Rebuilt {
     pub buckets: u64,
 }
 
-/// Site, range and schema of a rebuild.
 #[derive(Clone, Debug)]
 struct RebuildRequest {
     /// All sites if not set.

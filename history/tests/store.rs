@@ -203,7 +203,6 @@ async fn equal_seeds_fail_alike_in_any_order_of_calls() {
     assert!((30..70).contains(&there.len()));
 }
 
-/// Way in which a store breaks the guarantee.
 #[derive(Clone, Copy, Debug)]
 enum Broken {
     IgnoresCondition,

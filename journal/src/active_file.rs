@@ -16,7 +16,6 @@ pub(crate) struct ActiveFile {
     pub(crate) path: PathBuf,
     pub(crate) salt: Salt,
     file: Box<dyn DiskFile>,
-    /// Number of bytes written.
     written: u64,
     /// Length of the part that was reported as kept.
     settled: u64,
@@ -37,7 +36,6 @@ impl ActiveFile {
         Ok(Self { number: header.number, path, salt: header.salt, file, written, settled: written })
     }
 
-    /// Number of bytes written.
     pub(crate) fn written(&self) -> u64 {
         self.written
     }
@@ -47,14 +45,12 @@ impl ActiveFile {
         self.settled
     }
 
-    /// Appends whole records.
     pub(crate) fn write(&mut self, records: &[u8]) -> io::Result<()> {
         write_all_at(&*self.file, records, self.written)?;
         self.written += records.len() as u64;
         Ok(())
     }
 
-    /// Syncs the file.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }

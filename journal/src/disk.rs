@@ -16,7 +16,6 @@ pub(crate) type FileNumber = u32;
 pub(crate) const QUARANTINE: &str = "quarantine";
 /// Name of the file that is locked while a journal is open.
 pub(crate) const LOCK: &str = "lock";
-/// Name of the file that a probe of a failing disk writes.
 pub(crate) const PROBE: &str = "probe";
 
 /// Returns the name of a journal file. The names sort like the numbers.
@@ -24,7 +23,6 @@ pub(crate) fn file_name(number: FileNumber) -> String {
     format!("journal-{number:010}.log")
 }
 
-/// Returns the path of a journal file.
 pub(crate) fn file_path(dir: &Path, number: FileNumber) -> PathBuf {
     dir.join(file_name(number))
 }
@@ -79,7 +77,6 @@ pub trait DiskFile: Send + Sync {
     fn is_at(&self, path: &Path) -> io::Result<bool>;
 }
 
-/// Writes all of `bytes` at `offset`.
 pub(crate) fn write_all_at(file: &dyn DiskFile, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
     while !bytes.is_empty() {
         match file.write_at(bytes, offset) {
@@ -95,7 +92,6 @@ pub(crate) fn write_all_at(file: &dyn DiskFile, mut bytes: &[u8], mut offset: u6
     Ok(())
 }
 
-/// File system of the operating system.
 pub(crate) struct RealDisk;
 
 impl Disk for RealDisk {

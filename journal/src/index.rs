@@ -36,7 +36,6 @@ impl Entry {
     }
 }
 
-/// Location of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordLocation {
     pub(crate) file: FileNumber,
@@ -65,14 +64,12 @@ impl LiveBlock {
     }
 }
 
-/// Size of a file, and its number of live blocks.
 #[derive(Clone, Copy, Debug, Default)]
 struct FileUsage {
     bytes: u64,
     live: usize,
 }
 
-/// Totals of all files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexTotals {
     pub(crate) disk_bytes: u64,
@@ -286,7 +283,6 @@ impl Index {
         former.and_then(|former| self.remove_if_dead(former))
     }
 
-    /// Returns `true` if the active file has no live blocks.
     pub(crate) fn active_is_dead(&self) -> bool {
         self.active.is_some_and(|active| self.files.get(&active).is_some_and(|file| file.live == 0))
     }
@@ -297,7 +293,6 @@ impl Index {
         numbers.into_iter().filter_map(|file| self.remove_if_dead(file)).collect()
     }
 
-    /// Returns the totals of all files.
     pub(crate) fn totals(&self) -> IndexTotals {
         self.totals
     }

@@ -18,7 +18,6 @@ enum WriterSlot {
     Gone,
 }
 
-/// Writer that the journal and its driver share.
 pub(crate) struct ManualWriter {
     inner: Arc<JournalInner>,
     slot: Mutex<WriterSlot>,

@@ -20,7 +20,6 @@ use tidemark_proto::v1;
 /// One-shot callback with the outcome of an append. It must neither block nor panic, because all other blocks wait for it.
 pub type AppendCallback = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 
-/// Block to be written.
 pub(crate) struct AppendJob {
     pub(crate) id: BlockId,
     pub(crate) buckets: Vec<BucketStart>,
@@ -74,12 +73,10 @@ impl QueueState {
         self.queued_bytes += bytes;
     }
 
-    /// Ends a reservation.
     pub(crate) fn release(&mut self, bytes: u64) {
         self.queued_bytes = self.queued_bytes.saturating_sub(bytes);
     }
 
-    /// Returns whether the outcome of a block is open.
     pub(crate) fn is_open(&self, id: &BlockId) -> bool {
         self.open.contains_key(id)
     }

@@ -20,7 +20,6 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
-/// Size of a file's header.
 pub(crate) const FILE_HEADER_BYTES: usize = 32;
 /// First bytes of each record. They are not valid UTF-8, so no text has them.
 pub(crate) const MARKER: [u8; 4] = [0xF5, b'T', b'B', 0xC1];
@@ -44,7 +43,6 @@ pub(crate) enum RecordError {
     Version(u32),
 }
 
-/// Header of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileHeader {
     pub(crate) number: u32,
@@ -161,7 +159,6 @@ impl<'a> Record<'a> {
         Some(BlockId { producer: self.producer, shard: shards.shard(self.shard)?, seq: self.seq })
     }
 
-    /// Returns `true` if it is the record of this block.
     pub(crate) fn is_of(&self, id: &BlockId) -> bool {
         (self.producer, self.shard, self.seq) == (id.producer, id.shard.get(), id.seq)
     }

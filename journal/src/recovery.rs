@@ -62,7 +62,6 @@ pub struct Damage {
     pub set_aside: Option<PathBuf>,
 }
 
-/// Index and report of a recovered journal.
 pub(crate) struct RecoveredJournal {
     pub(crate) index: Index,
     pub(crate) next_file: FileNumber,

@@ -6,7 +6,6 @@
 use crate::record::{FILE_HEADER_BYTES, FileHeader, MARKER, Record, RecordError, Salt};
 use std::ops::Range;
 
-/// Result of scanning a file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileScan {
     /// Header, if it is valid.

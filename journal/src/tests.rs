@@ -61,7 +61,6 @@ pub(crate) fn open(config: JournalConfig) -> (Journal, Recovered) {
     Journal::open(config, ShardCount::DEFAULT).unwrap()
 }
 
-/// Returns a callback, and the receiver of its outcome.
 pub(crate) fn done() -> (AppendCallback, Receiver<Result<(), AppendError>>) {
     let (sender, receiver) = channel();
     (Box::new(move |outcome| sender.send(outcome).unwrap()), receiver)
@@ -95,7 +94,6 @@ pub(crate) fn live(journal: &Journal) -> Vec<u64> {
     entries.iter().map(|entry| entry.id.seq).collect()
 }
 
-/// Returns the names of the journal files.
 pub(crate) fn files(dir: &Path) -> Vec<String> {
     let names =
         std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());

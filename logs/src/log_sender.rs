@@ -15,7 +15,6 @@ use tidemark_proto::v1;
 /// An import that was interrupted by another version is completed with the same batches, so this number never changes.
 pub(crate) const BATCH_EVENTS: usize = 8_192;
 
-/// Sender of a log's events.
 pub(crate) struct LogSender {
     events: Producer,
     /// Marks are sent apart, so that the totals of a log are those of its lines.

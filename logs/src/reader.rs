@@ -87,7 +87,6 @@ impl LogReader {
     }
 }
 
-/// Decompresses a file while it is read.
 fn unpacked(mut packed: BufReader<Counted>) -> io::Result<Box<dyn BufRead + Send>> {
     let beginning = packed.fill_buf()?;
     let beginning = beginning.get(..XZ_MAGIC.len()).unwrap_or(beginning).to_vec();

@@ -255,7 +255,6 @@ impl BatchSender {
     }
 }
 
-/// Schedule of a replay.
 struct ReplayPacer {
     speed: Speed,
     started: Instant,

@@ -105,7 +105,6 @@ fn a_real_click_log_has_the_answers_of_the_reference() {
     }
 }
 
-/// Totals of a log.
 #[derive(Default)]
 struct Counts {
     lines: u64,

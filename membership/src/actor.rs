@@ -24,16 +24,13 @@ use tokio_util::sync::CancellationToken;
 /// Most datagrams that are handled in a row while timers are due. After a pause of this process, replies of other members wait in
 /// the socket. Handling them first keeps the timers from declaring those members failed.
 const MAX_IN_A_ROW: u32 = 64;
-/// Time limit for resolving a seed.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most addresses of one seed that are used.
 const MAX_ADDRESSES: usize = 8;
 /// Pause after the system failed to receive.
 const RECEIVE_RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Shortest interval between two log lines about an address that uses another key.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Command from the member's own program.
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Changes the member's state, and replies once the view has it. With an `incarnation`, changes it only if the member still
@@ -47,7 +44,6 @@ pub(crate) enum Command {
     Leave { done: oneshot::Sender<()> },
 }
 
-/// Seed with its resolved addresses.
 type ResolvedSeed = (String, Vec<SocketAddr>);
 
 pub(crate) struct Actor {
@@ -127,7 +123,6 @@ struct ActorState {
     view: watch::Sender<Arc<View>>,
     failure: watch::Sender<Option<MembershipFailure>>,
     persisted: Option<watch::Sender<PersistedState>>,
-    /// Seeds that are being resolved.
     resolving: BTreeSet<String>,
     resolved: mpsc::Sender<ResolvedSeed>,
     leave_callers: Vec<oneshot::Sender<()>>,

@@ -26,7 +26,6 @@ pub struct ClusterConfig {
     pub schema: SchemaFingerprint,
 }
 
-/// Encoded form of a [`ClusterConfig`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Wire {
     cluster: String,
@@ -47,7 +46,6 @@ impl From<ClusterConfig> for Wire {
     }
 }
 
-/// Decoded values that are not a valid configuration.
 #[derive(Debug, thiserror::Error)]
 #[error("not a cluster configuration")]
 struct InvalidConfig;

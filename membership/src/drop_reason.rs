@@ -3,7 +3,6 @@
 //! Owns: the reasons, and their names in metrics.
 //! Does not own: the checks (`seal`, `message`, `protocol`).
 
-/// Reason for which a datagram was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DropReason {
     TooLarge,

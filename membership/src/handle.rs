@@ -32,7 +32,6 @@ pub struct Membership {
     source: ViewSource,
 }
 
-/// Origin of the view.
 #[derive(Clone, Debug)]
 enum ViewSource {
     Fixed(Arc<watch::Sender<Arc<View>>>),
@@ -248,7 +247,6 @@ impl Membership {
     }
 }
 
-/// State with which a member starts.
 #[derive(Default)]
 struct StartState {
     state: PersistedState,

@@ -104,7 +104,6 @@ impl foca::Identity for Identity {
     }
 }
 
-/// Encoded form of an [`Identity`].
 #[derive(Clone, Serialize, Deserialize)]
 struct Wire {
     id: String,
@@ -145,7 +144,6 @@ impl From<Identity> for Wire {
     }
 }
 
-/// Decoded values that are not a valid identity.
 #[derive(Debug, thiserror::Error)]
 #[error("not an identity")]
 pub(crate) struct InvalidIdentity;
@@ -193,7 +191,6 @@ pub(crate) mod tests {
     use foca::Identity as _;
     use proptest::prelude::*;
 
-    /// Returns a node for tests.
     pub(crate) fn node(name: &str, incarnation: u64, phase: Phase) -> Identity {
         Identity {
             incarnation: Incarnation(incarnation),

@@ -46,7 +46,6 @@ pub(crate) enum Message {
     HaveLeft(Vec<NodeId>),
 }
 
-/// Member with its cluster configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerConfig {
     pub(crate) id: NodeId,
@@ -149,7 +148,6 @@ mod tests {
     use proptest::prelude::*;
     use tidemark_model::data::schema::{MAX_DIMENSIONS, MAX_MEASURES, Schema};
 
-    /// Returns the configuration with the longest encoding.
     fn largest_config() -> ClusterConfig {
         let dimensions = (0..MAX_DIMENSIONS).map(|at| format!("d{at}"));
         let measures = (0..MAX_MEASURES).map(|at| format!("m{at}=count()").parse().unwrap());

@@ -3,11 +3,8 @@
 //! Owns: the longest address, version and cluster name, and the characters that they may have.
 //! Does not own: what the texts mean (`identity`, `cluster_config`).
 
-/// Longest address of a member, in bytes.
 pub(crate) const MAX_ADDRESS_BYTES: usize = 128;
-/// Longest version of a program, in bytes.
 pub(crate) const MAX_VERSION_BYTES: usize = 32;
-/// Longest name of a cluster, in bytes.
 pub(crate) const MAX_CLUSTER_BYTES: usize = 64;
 
 /// Returns `true` if a text has at most `max_bytes` bytes, all of them visible ASCII, so that it is safe in a log.

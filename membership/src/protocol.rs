@@ -72,7 +72,6 @@ pub(crate) enum Action {
     Count(MetricUpdate),
 }
 
-/// Change of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MetricUpdate {
     Dropped(DropReason),
@@ -318,7 +317,6 @@ impl Protocol {
         }
     }
 
-    /// Handles the addresses of a seed that was resolved.
     pub(crate) fn seed_resolved(&mut self, addresses: &[SocketAddr]) {
         for &address in addresses {
             self.announce_to(address);

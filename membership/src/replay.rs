@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 /// Random prefix of all nonces of one incarnation of a sender.
 pub(crate) type NoncePrefix = [u8; 16];
 
-/// Most senders that are tracked.
 pub(crate) const MAX_SENDERS: usize = 1024;
 
 /// Latest datagrams of a sender. Bit `n` stands for the datagram `n` before the latest.

@@ -13,9 +13,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use tidemark_model::cluster::member::{Incarnation, NodeId};
 
-/// Most nodes that are remembered.
 pub(crate) const MAX_NODES: usize = 10_000;
-/// Most bytes that are read of a file.
 const MAX_FILE_BYTES: u64 = 2 << 20;
 
 /// Node that the member has seen, with its gossip address.
@@ -25,7 +23,6 @@ pub(crate) struct KnownNode {
     pub(crate) gossip: SocketAddr,
 }
 
-/// Folder with the files.
 #[derive(Clone, Debug)]
 pub(crate) struct StateFolder(PathBuf);
 

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 type Key = (Instant, u64);
 
-/// Pending timers.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     timers: BTreeMap<Key, Timer<Identity>>,
@@ -33,7 +32,6 @@ impl Timers {
         self.timers.insert(key, timer);
     }
 
-    /// Returns the time of the next timer.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.timers.first_key_value().map(|((at, _), _)| *at)
     }

@@ -28,7 +28,6 @@ struct PresentMember {
     suspect_until: Option<Instant>,
 }
 
-/// Time limits of failure detection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FailureTiming {
     /// Silence after which `foca` declares a member down.
@@ -82,7 +81,6 @@ impl Roster {
         }
     }
 
-    /// Sets the identity of the member itself.
     pub(crate) fn set_own(&mut self, own: Identity) {
         self.own = own;
         self.view_changed = true;

@@ -269,7 +269,6 @@ impl QueryError {
         Self { field: field.into(), message: message.to_string(), unknown: None }
     }
 
-    /// Creates the error of a field whose name the schema lacks.
     fn unknown(field: impl Into<String>, name: UnknownName, message: impl ToString) -> Self {
         Self { unknown: Some(name), ..Self::new(field, message) }
     }
@@ -294,7 +293,6 @@ impl Query {
         self.filters.iter().any(|filter| matches!(filter.predicate, Predicate::Part(_)))
     }
 
-    /// Largest limit of this query.
     pub(crate) fn max_limit(&self) -> usize {
         if self.is_part() { MAX_PART_LIMIT } else { MAX_LIMIT }
     }

@@ -104,12 +104,10 @@ impl Admission {
         self.memory_used_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the memory budget.
     pub(crate) fn memory_budget_bytes(&self) -> u64 {
         self.memory_budget_bytes
     }
 
-    /// Returns the limit of bytes in flight.
     pub(crate) fn in_flight_limit_bytes(&self) -> usize {
         self.in_flight_bytes
     }

@@ -84,14 +84,12 @@ pub(crate) struct AntiEntropy {
     planted: Planted,
 }
 
-/// Pending work with one peer.
 #[derive(Clone, Debug, Default)]
 struct PeerWork {
     compare: Vec<ShardId>,
     push: Vec<ShardId>,
 }
 
-/// Dependencies of [`AntiEntropy`].
 pub(crate) struct AntiEntropyParts {
     pub(crate) shards: ShardCount,
     pub(crate) replication: Replication,
@@ -210,7 +208,6 @@ impl AntiEntropy {
         pending_work
     }
 
-    /// Returns the shards with blocks in the journal.
     fn journaled_shards(&self) -> BTreeSet<ShardId> {
         self.resources.journal.buckets().into_iter().map(|(_, shard, _)| shard).collect()
     }
@@ -486,7 +483,6 @@ impl AntiEntropy {
     }
 }
 
-/// Merges two lists of pending comparisons.
 fn merged(
     mut one: BTreeMap<NodeId, Vec<ShardId>>,
     other: BTreeMap<NodeId, Vec<ShardId>>,

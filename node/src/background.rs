@@ -26,7 +26,6 @@ use tokio_util::sync::CancellationToken;
 /// Timeout for a shard to count the blocks of the journal.
 const RECOVER_WITHIN: Duration = Duration::from_secs(3600);
 
-/// Running background tasks.
 pub(crate) struct BackgroundTasks {
     flusher: Arc<Flusher>,
     flushing: JoinHandle<()>,

@@ -54,7 +54,6 @@ impl fmt::Debug for ChangeNotifier {
 }
 
 impl ChangeNotifier {
-    /// Returns whether there are subscribers.
     pub(crate) fn has_subscribers(&self) -> bool {
         self.subscribers.receiver_count() > 0
     }

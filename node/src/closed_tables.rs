@@ -20,7 +20,6 @@ const MAX_MERGED_EVENTS: usize = 1 << 20;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClosedTables(BTreeMap<BucketStart, Arc<BucketTables>>);
 
-/// Tables of a bucket.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BucketTables {
     tables: Vec<Arc<SizedTable>>,
@@ -49,7 +48,6 @@ impl SizedTable {
 }
 
 impl ClosedTables {
-    /// Returns the tables of a bucket.
     pub(crate) fn of(&self, start: BucketStart) -> Option<&BucketTables> {
         self.0.get(&start).map(Arc::as_ref)
     }
@@ -141,17 +139,14 @@ impl BucketTables {
         self.tables.iter().flat_map(|sized| sized.table.rows().sites())
     }
 
-    /// Returns the number of tables.
     pub(crate) fn len(&self) -> usize {
         self.tables.len()
     }
 
-    /// Returns the number of events.
     pub(crate) fn events(&self) -> usize {
         self.tables.iter().map(|table| table.events()).sum()
     }
 
-    /// Returns the size in memory.
     pub(crate) fn bytes(&self) -> u64 {
         self.tables.iter().map(|table| table.bytes).sum()
     }

@@ -55,12 +55,10 @@ impl CommitSnapshot {
         &self.tables
     }
 
-    /// Returns a copy with other tables.
     pub(crate) fn with_tables(&self, tables: ClosedTables) -> Self {
         Self { tables, ..self.clone() }
     }
 
-    /// Returns a copy with the next version.
     pub(crate) fn next_version(&self) -> Self {
         Self { version: self.version + 1, ..self.clone() }
     }

@@ -42,7 +42,6 @@ use tidemark_model::data::time::{BucketStart, Clock};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Poll interval of the flusher.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Doublings of that interval while flushes fail, up to two seconds: senders may wait for the space that a flush frees.
 const MOST_DOUBLINGS: u32 = 2;
@@ -61,7 +60,6 @@ const HAND_OUT_WITHIN: Duration = Duration::from_secs(30);
 /// Time for which a flush waits for a comparison with other owners.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
 
-/// Flushes the buckets of a node.
 pub(crate) struct Flusher {
     pub(crate) id: NodeId,
     pub(crate) resources: Arc<ShardResources>,
@@ -78,7 +76,6 @@ pub(crate) struct Flusher {
     pub(crate) format: Mutex<FormatChoice>,
 }
 
-/// Result of a round of flushes.
 struct RoundResult {
     flushed: Vec<BucketStart>,
     has_failed: bool,

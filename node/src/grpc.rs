@@ -36,7 +36,6 @@ use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// State that the services share.
 #[derive(Clone)]
 pub(crate) struct Services(Arc<Inner>);
 

@@ -31,7 +31,6 @@ impl HandOver {
         let _ = self.shards.set(shards);
     }
 
-    /// Returns the current snapshot.
     pub(crate) fn current(&self) -> Arc<CommitSnapshot> {
         Arc::clone(&self.current.borrow())
     }

@@ -65,7 +65,6 @@ pub(crate) enum HistoryError {
     Coverage(#[from] CoverageError),
 }
 
-/// Outage of the store.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreOutage {
     /// Last error.
@@ -164,7 +163,6 @@ impl NodeHistory {
         &self.store
     }
 
-    /// Returns the current outage of the store, if there is one.
     pub(crate) fn outage(&self) -> Option<StoreOutage> {
         self.lock_outage().clone()
     }
@@ -318,7 +316,6 @@ impl NodeHistory {
         }
     }
 
-    /// Saves the known records if they have changed.
     pub(crate) async fn save_known_records(&self) {
         let committed = self.committed();
         let (Some(history), Some(identity)) = (committed.history().cloned(), self.identity()) else { return };

@@ -37,7 +37,6 @@ const COORDINATOR_ROUTES: [&str; 11] = [
 /// Response to requests for a coordinator.
 const WRONG_MEMBER: &str = "this is the port of a node: ask a coordinator, which has port 8100 by default";
 
-/// Data that the pages show.
 pub(crate) struct Pages {
     pub(crate) registry: Arc<Mutex<Registry>>,
     pub(crate) shards: Vec<ShardHandle>,
@@ -50,7 +49,6 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    /// Adds the node's pages to a router.
     pub(crate) fn add_to(self, router: Router, access: &Access) -> Router {
         let Self { registry, shards, recovered, drain, routing } = self;
         let pages = COORDINATOR_ROUTES

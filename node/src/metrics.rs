@@ -266,7 +266,6 @@ impl NodeMetrics {
     }
 }
 
-/// Metrics of replication and anti-entropy.
 #[derive(Clone, Debug, Default)]
 struct RepairMetrics {
     peer_failures: Family<NodeLabel, Counter>,
@@ -327,7 +326,6 @@ impl NodeMeter {
         ReasonLabels { node: self.node.clone(), reason }
     }
 
-    /// Returns the metrics of the ingest pipeline.
     pub(crate) fn flow(&self) -> &FlowMeter {
         &self.flow
     }

@@ -64,13 +64,11 @@ impl Planted {
         Self { bug: Some(bug) }
     }
 
-    /// Returns whether the node has this defect.
     #[cfg(feature = "planted-bugs")]
     pub(crate) fn has(self, bug: Bug) -> bool {
         self.bug == Some(bug)
     }
 
-    /// Returns `false`.
     #[cfg(not(feature = "planted-bugs"))]
     #[allow(clippy::unused_self, reason = "with the feature it is used")]
     pub(crate) const fn has(self, _: Bug) -> bool {

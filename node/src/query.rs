@@ -46,7 +46,6 @@ pub(crate) struct NodePartial {
     pub(crate) answered: Vec<ShardId>,
 }
 
-/// Reason why this node does not answer a query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QueryRefused {
     /// Retry later.

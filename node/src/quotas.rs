@@ -87,7 +87,6 @@ impl QuotaTracker {
         }
     }
 
-    /// Returns whether there are any quotas.
     pub(crate) fn are_set(&self) -> bool {
         self.events.rate().is_some() || self.bytes.rate().is_some() || self.limit_size()
     }

@@ -18,7 +18,6 @@ use tidemark_proto::v1;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Interval of checking the journal.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Time for which a full journal refuses blocks before the node becomes read-only: the next commit may free space.
 const FULL_FOR: Duration = Duration::from_secs(3);
@@ -38,14 +37,12 @@ pub(crate) struct ReadOnlySwitch {
     pub(crate) min_owners: NonZeroUsize,
 }
 
-/// Change of membership that the node should make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transition {
     /// Become read-only, if other nodes can take over.
     EnterReadOnly,
     /// Become read-only, if other nodes also have space for this node's blocks.
     EnterReadOnlyIfPeersHaveSpace,
-    /// Join again.
     Rejoin,
 }
 

@@ -32,7 +32,6 @@ pub enum ReadPass {
 }
 
 impl ReadPass {
-    /// Returns the pass without results.
     pub(crate) fn without_results(&self) -> Self {
         match self {
             Self::UrlSums(_) => Self::UrlSums(Arc::default()),

@@ -64,7 +64,6 @@ pub(crate) fn rebuild_shard(id: ShardId, resources: &ShardResources) -> RebuiltS
     RebuiltShard { shard, unreadable }
 }
 
-/// The journal cannot read a block.
 struct UnreadableBlock;
 
 /// Reads a block; `None` if commits cover it meanwhile.
@@ -91,10 +90,8 @@ pub(crate) async fn wait_for_journal(resources: &ShardResources, shard: ShardId)
     let _ = waiting.await;
 }
 
-/// Uncommitted blocks of a bucket.
 pub(crate) struct UncommittedBlocks {
     pub(crate) blocks: Vec<v1::Block>,
-    /// Blocks that could not be read.
     pub(crate) unreadable: Vec<BlockId>,
 }
 

@@ -11,7 +11,6 @@ use tidemark_model::data::shard::ApplyOutcome;
 use tidemark_proto::v1;
 use tidemark_proto::v1::RefusalReason;
 
-/// Time after which a refused sender should retry.
 const RETRY_AFTER_MS: u32 = 100;
 
 /// Creates a refusal. Its reason decides whether the sender should retry.
@@ -45,7 +44,6 @@ pub(crate) fn accept(block: &v1::Block, outcome: &ApplyOutcome) -> v1::BlockAck 
     }
 }
 
-/// Refuses a block.
 pub(crate) fn refuse(block: &v1::Block, refusal: impl Into<v1::Refusal>) -> v1::BlockAck {
     v1::BlockAck { refused: Some(refusal.into()), ..empty_ack(block) }
 }

@@ -25,7 +25,6 @@ use tokio::sync::Semaphore;
 use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
-/// Interval between deletions of old copies.
 const EXPIRE_EVERY: Duration = Duration::from_secs(600);
 
 /// Keeps copies of refused events.
@@ -96,7 +95,6 @@ impl RefusedEvents {
         }
     }
 
-    /// Returns the newest copies that match a request.
     pub(crate) async fn list(
         &self,
         request: v1::ListRefusedRequest,

@@ -19,7 +19,6 @@ use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 
-/// Interval between syncs.
 const SYNC_EVERY: Duration = Duration::from_secs(5);
 /// Space that stays free on the disk. The journal of counted events needs it more.
 const MIN_FREE_BYTES: u64 = 256 << 20;
@@ -33,7 +32,6 @@ const MAX_REPLY_BYTES: usize = 8 << 20;
 const MAX_EVENTS: usize = 10_000;
 const DEFAULT_EVENTS: usize = 100;
 
-/// Producer of all records.
 const PRODUCER: ProducerId = ProducerId::from_u128(1);
 
 /// Failure to write copies. They are lost.
@@ -97,7 +95,6 @@ impl RefusedStore {
         Ok(())
     }
 
-    /// Returns the newest copies that match a request.
     pub(crate) fn list(&self, request: &v1::ListRefusedRequest) -> Result<v1::ListRefusedReply, StoreError> {
         let mut search = Search::new(request);
         if let Some(store) = self.opened(false, 0)? {
@@ -204,7 +201,6 @@ impl OpenStore {
     }
 }
 
-/// Divides copies into records of a limited size.
 fn records(request: v1::KeepRefusedRequest, most_bytes: usize) -> Vec<v1::KeepRefusedRequest> {
     let most_bytes = most_bytes.min(RECORD_BYTES);
     let v1::KeepRefusedRequest { events, left_out, counted } = request;

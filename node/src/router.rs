@@ -38,7 +38,6 @@ pub(crate) struct Router {
     pub(crate) routing: watch::Receiver<Arc<ShardRouting>>,
     /// Handles of this node's shards, by shard number.
     pub(crate) local_shards: Vec<ShardHandle>,
-    /// Journal of this node.
     pub(crate) journal: Journal,
     pub(crate) peers: Arc<Peers>,
     pub(crate) min_owners: NonZeroUsize,
@@ -197,7 +196,6 @@ impl Router {
         Ok((shard, WriteTargets { writers: routing.writers(shard), is_retry }))
     }
 
-    /// Sends a block to another node.
     async fn send_to_peer(&self, peer: &Member, block: v1::Block, targets: WriteTargets) -> v1::BlockAck {
         let header = without_columns(&block);
         let reply = self.peers.send_block(peer, block, targets).await;

@@ -140,7 +140,6 @@ impl ShardRouting {
         self.view.read_only().iter().any(|node| node.id == self.me)
     }
 
-    /// Returns the member state of this node.
     pub(crate) fn state(&self) -> MemberState {
         self.view.member(&self.me).map_or(MemberState::Joining, |me| me.state)
     }

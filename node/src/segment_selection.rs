@@ -48,7 +48,6 @@ pub(crate) struct SelectedCold {
     pub(crate) days: Vec<DayStart>,
 }
 
-/// Segments that a query reads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SelectedSegments {
     pub(crate) segments: Vec<SelectedSegment>,

@@ -40,7 +40,6 @@ pub(crate) async fn open_port(port: Port) -> std::io::Result<(Port, SocketAddr)>
 /// Requests per connection that clients may cancel before the node reads them.
 const TAKEN_BACK: usize = 1_000;
 
-/// Returns the limits of the port.
 pub(crate) fn limits(connections: NonZeroUsize) -> Limits {
     Limits {
         keep_alive: Duration::from_secs(10),
@@ -85,7 +84,6 @@ const SERVICES: &[&str] = &[
     <RefusedEventsServer<Services> as NamedService>::NAME,
 ];
 
-/// Returns the routes of all gRPC services.
 pub(crate) async fn routes(services: Services) -> Result<Routes, tonic_reflection::server::Error> {
     let ingest = IngestServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let cluster = ClusterServer::new(services.clone())

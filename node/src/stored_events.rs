@@ -37,7 +37,6 @@ const PARALLEL: usize = 2;
 /// Attempts for a search. Blocks that leave the journal during a search require another one.
 const TRIES: usize = 3;
 
-/// Events that a node has found.
 pub(crate) struct LocalEvents {
     /// The newest first.
     pub(crate) events: Vec<v1::StoredEvent>,
@@ -57,7 +56,6 @@ pub(crate) struct EventFinder {
     searches: Semaphore,
 }
 
-/// Search with the shards that it covers.
 struct SearchJob {
     search: EventSearch,
     /// By shard: whether it is searched.
@@ -65,7 +63,6 @@ struct SearchJob {
     until: Instant,
 }
 
-/// Events of one source.
 struct SourceEvents {
     bucket: BucketStart,
     newest: NewestEvents<v1::StoredEvent>,

@@ -146,7 +146,6 @@ impl Dialer {
     }
 }
 
-/// Connector for TLS connections.
 fn connector(
     tls: ClientTls,
 ) -> impl tower::Service<

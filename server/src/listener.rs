@@ -154,7 +154,6 @@ impl Acceptor {
         }
     }
 
-    /// Returns the next connection.
     async fn next(&mut self) -> (TcpStream, SocketAddr, OpenConnection) {
         let permit = self.permit().await;
         loop {

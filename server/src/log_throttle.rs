@@ -7,7 +7,6 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Shortest interval between two messages.
 const EVERY: Duration = Duration::from_secs(10);
 
 /// Lets a message through at most every ten seconds.

@@ -110,7 +110,6 @@ fn main() -> ExitCode {
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Prints the result of a seed.
 fn print_result(schedule: &Schedule, outcome: &Outcome, with_trace: bool, bug: Option<&str>) {
     let mut out = std::io::stdout().lock();
     // The reader may have closed the pipe.

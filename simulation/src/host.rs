@@ -34,7 +34,6 @@ pub(crate) struct Host {
     pub(crate) every: Duration,
 }
 
-/// Process on a host.
 pub(crate) struct RunningProcess {
     runtime: Runtime,
     main: JoinHandle<()>,

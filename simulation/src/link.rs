@@ -58,7 +58,6 @@ impl Connect for SimConnect {
     }
 }
 
-/// Connection of a link.
 struct SimLink {
     net: Arc<Net>,
     process: Process,
@@ -171,7 +170,6 @@ async fn response(inbox: &mut Inbox) -> Result<http::response::Parts, Status> {
     }
 }
 
-/// Returns the request's deadline.
 fn timeout_of(request: &Request<Body>) -> Option<Duration> {
     let text = request.headers().get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;

@@ -87,7 +87,6 @@ impl Net {
         state.resume_stalled(now);
     }
 
-    /// Returns the links that are cut.
     pub(crate) fn cuts(&self) -> Vec<(HostId, HostId)> {
         self.lock().0.cuts.iter().copied().collect()
     }

@@ -23,7 +23,6 @@ use tempfile::TempDir;
 use tidemark_model::data::time::EventTime;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Interval between checks of connections.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Settings of a world.

@@ -25,7 +25,6 @@ const CHECKPOINT_EVERY: u64 = 10;
 /// Time for which readers can use an old version.
 pub(crate) const READABLE_FOR: Duration = Duration::from_secs(86_400);
 
-/// File of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableEntry {
     pub(crate) size_bytes: u64,
@@ -66,13 +65,11 @@ pub(crate) struct TableChange {
 
 pub(crate) struct TableLog<'a> {
     pub(crate) files: &'a FlatFiles,
-    /// Folder of the table.
     pub(crate) folder: String,
     /// Start of the paths within the folder that the log may delete.
     pub(crate) own_files: &'static str,
 }
 
-/// Object of a log.
 enum LogObject {
     Version(u64),
     Checkpoint(u64),

@@ -16,7 +16,6 @@ use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 
-/// Default number of shards.
 const SHARDS: u32 = 64;
 const URLS: u64 = 200_000;
 /// Number of batches that are prepared before a measurement, and sent repeatedly under new identities.

@@ -30,7 +30,6 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Version that members report.
 const VERSION: &str = "test";
 
 /// Clock that the test sets.
@@ -55,7 +54,6 @@ impl Clock for TestClock {
     }
 }
 
-/// Running node.
 struct Running {
     node: Node,
     token: CancellationToken,

@@ -23,7 +23,6 @@ use tidemark_tests::processes::{Process, free_port};
 
 const READY: &str = "coordinator is listening";
 const SITE: &str = "crash.example";
-/// Number of URLs.
 const URLS: u64 = 500;
 
 struct Node {

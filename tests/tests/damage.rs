@@ -59,7 +59,6 @@ impl Site {
         self.cluster.folder.path().join("history")
     }
 
-    /// Returns the data folder of the node.
     fn data(&self) -> PathBuf {
         self.cluster.folder.path().join("n0")
     }

@@ -43,7 +43,6 @@ fn collect(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Returns all Markdown files of the repository.
 fn documents() -> Vec<PathBuf> {
     let mut found = Vec::new();
     collect(&repository(), "md", &mut found);

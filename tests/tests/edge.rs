@@ -19,7 +19,6 @@ use tidemark_tests::secured::Secured;
 const NODE_READY: &str = "coordinator is listening";
 const EDGE_READY: &str = "the edge is listening";
 const SITE: &str = "edge.example";
-/// Number of concurrent clients.
 const CLIENTS: u64 = 16;
 /// Runs tests one at a time, because one of them measures latency.
 static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -65,7 +64,6 @@ impl TestWorld {
         edge
     }
 
-    /// Returns the views by URL.
     async fn views(&self) -> BTreeMap<String, u64> {
         let question = json!({"site": SITE, "from": "-1h", "groupBy": ["url"], "limit": 10_000});
         let rows = Http::new(&self.http).rows(question).await;

@@ -14,7 +14,6 @@ use tokio::time::{Instant, sleep};
 
 const BUDGET_MIB: u64 = 256;
 
-/// Returns the peak memory of the process.
 fn peak_bytes(process: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();

@@ -26,7 +26,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 const DOCUMENT: &str = include_str!("../../docs/metrics.md");
 
-/// Metric, as documented or as exported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Metric {
     kind: String,
@@ -238,7 +237,6 @@ async fn exercise(cluster: &Cluster, stem: &str, count: u64) {
     assert!(updates.message().await.unwrap().is_some());
 }
 
-/// Calls a method that does not exist.
 async fn unknown_method(url: &str, path: &str) {
     let channel = tonic::transport::Endpoint::from_shared(url.to_owned()).unwrap().connect().await.unwrap();
     let mut client = tonic::client::Grpc::new(channel);

@@ -37,7 +37,6 @@ fn is_skipped(test: &str) -> bool {
     why.is_some()
 }
 
-/// Members on the hosts of a network.
 struct Cluster {
     nodes: BTreeMap<usize, Member>,
     coordinators: BTreeMap<usize, Member>,

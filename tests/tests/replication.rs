@@ -354,7 +354,6 @@ fn states(view: &View) -> Vec<MemberState> {
     view.nodes().map(|node| node.state).collect()
 }
 
-/// Waits until the coordinator sees two active nodes.
 async fn until_all_active(cluster: &Cluster) {
     cluster.until("both nodes are active", |cluster| are_active(&cluster.seen_by_coordinator.borrow())).await;
 }

@@ -108,7 +108,6 @@ impl TestWorld {
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
     }
 
-    /// Returns the number of refusals by reason.
     async fn refused(&self) -> BTreeMap<String, u64> {
         let (status, text) = self.get("/metrics", "admin").await;
         assert_eq!(status, 200);
@@ -149,7 +148,6 @@ fn wire_question(site: &str) -> v1::Query {
     v1::Query { site: site.to_owned(), from: "-1h".to_owned(), ..v1::Query::default() }
 }
 
-/// Returns the status code of a call.
 fn code<T>(result: Result<T, Status>) -> Code {
     result.err().map_or(Code::Ok, |status| {
         // The message of a refusal contains no details.

@@ -15,7 +15,6 @@ use tidemark_tests::http::until_ready;
 use tidemark_tests::processes::start_all;
 use tokio::time::Instant;
 
-/// Span that the collector received.
 #[derive(Clone, Debug)]
 struct ReceivedSpan {
     service: String,

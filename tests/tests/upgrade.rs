@@ -82,7 +82,6 @@ fn now() -> EventTime {
     SystemClock.now()
 }
 
-/// Returns the flags of the new schema.
 fn new_schema() -> [String; 4] {
     let dimensions = DEFAULT_DIMENSIONS.iter().chain(&["colour"]).copied().collect::<Vec<_>>().join(",");
     let measures = DEFAULT_MEASURES.iter().chain(&["likes=count(like)", "read_ms=sum(read_ms)"]).copied();
@@ -94,7 +93,6 @@ fn borrowed(flags: &[String]) -> Vec<&str> {
     flags.iter().map(String::as_str).collect()
 }
 
-/// Nodes and coordinators.
 struct Cluster {
     nodes: Vec<Member>,
     /// Coordinator with the old schema until the end.
@@ -195,7 +193,6 @@ async fn until_committed(coordinator: &Member, site: &str, to: &str) {
     .await;
 }
 
-/// Continuous events.
 struct Streaming {
     sent: Arc<AtomicU64>,
     acknowledged: Arc<AtomicU64>,

@@ -18,14 +18,11 @@ use tidemark_compare::export::Date;
 const KEY: &str = "TIDEMARK_API_KEY";
 /// Time limit of a request. Products compute a report when it is requested.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Largest reply.
 const MAX_BODY_BYTES: usize = 64 << 20;
 /// Attempts for a request that is refused because of too many requests.
 const MAX_ATTEMPTS: u32 = 5;
-/// Longest pause between two attempts.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-/// API of another product.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ApiAddress {
     product: ApiProduct,
@@ -87,7 +84,6 @@ impl ApiOptions {
         }
     }
 
-    /// Reads the pages of these days.
     pub(super) async fn read(
         &self,
         ApiAddress { product, url }: &ApiAddress,

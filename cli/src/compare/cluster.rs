@@ -17,7 +17,6 @@ const BUSY_RETRY: Duration = Duration::from_millis(500);
 /// Attempts for a query while the coordinator is busy.
 const MAX_ATTEMPTS: u32 = 60;
 
-/// Coordinator of a cluster.
 pub(super) struct Cluster {
     pub(super) address: String,
     pub(super) client: QueryClient,

@@ -17,7 +17,6 @@ use tidemark_model::data::digits::thousands;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 
-/// Compares the cluster with the one at `other`.
 pub(super) async fn run(options: &CompareOptions, other: &String) -> anyhow::Result<()> {
     let ours = Cluster::connect(&options.coordinator.at, options.connection.dial([&options.coordinator.at])?)
         .await?;

@@ -22,13 +22,11 @@ use tidemark_model::data::digits::thousands;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 
-/// Events per post.
 const BATCH: usize = 500;
 /// Attempts for a post that is not accepted.
 const MAX_ATTEMPTS: u32 = 10;
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Response to a post.
 #[derive(Debug, Default, Deserialize)]
 struct Posted {
     accepted: u64,
@@ -41,7 +39,6 @@ struct Rejected {
     reason: String,
 }
 
-/// Stores an export's days.
 pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Export) -> anyhow::Result<()> {
     let address = &options.coordinator.at;
     let cluster = Cluster::connect(address, options.connection.dial([address])?).await?;

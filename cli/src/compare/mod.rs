@@ -137,7 +137,6 @@ fn percent(text: &str) -> Result<f64, String> {
     valid.ok_or_else(|| format!("{text:?} is not a percentage: give a number from 0 to 100, like 5%"))
 }
 
-/// Compares the numbers of a cluster with an export or with another cluster.
 pub(crate) async fn run(options: &CompareOptions) -> anyhow::Result<()> {
     if let Some(other) = &options.with {
         return clusters::run(options, other).await;

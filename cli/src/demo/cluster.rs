@@ -22,13 +22,10 @@ use tidemark_server::open_files;
 use tidemark_server::port::Port;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Names of the nodes.
 const NAMES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
-/// Time limit for the nodes to find each other.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A running cluster.
 pub(super) struct DemoCluster {
     nodes: Vec<Node>,
     coordinator: RunningCoordinator,
@@ -130,7 +127,6 @@ impl DemoCluster {
         Ok(Self { nodes, coordinator, stop_nodes, _gossip: gossip.drop_guard() })
     }
 
-    /// Returns the addresses of all members.
     pub(super) fn addresses(&self) -> ClusterAddresses {
         ClusterAddresses {
             nodes: self.nodes.iter().map(|node| local_address(node.address())).collect(),
@@ -138,7 +134,6 @@ impl DemoCluster {
         }
     }
 
-    /// Waits until all members have stopped.
     pub(super) async fn stopped(self) {
         self.coordinator.stopped().await;
         drop(self.stop_nodes);

@@ -148,7 +148,6 @@ impl EventCounter {
     }
 }
 
-/// Writes the segments of days.
 struct DayWriter {
     store: Store,
     schema: Arc<Schema>,

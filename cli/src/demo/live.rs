@@ -19,7 +19,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 use tokio_util::sync::CancellationToken;
 use v1::value::Kind;
 
-/// Interval between redraws of the table.
 const DRAW_EVERY: Duration = Duration::from_secs(1);
 /// Interval between printed lines, without a terminal.
 const PRINT_EVERY: Duration = Duration::from_secs(5);
@@ -34,7 +33,6 @@ const MAX_WIDTH: usize = 100;
 /// Width of a column of numbers.
 const NUMBER_WIDTH: usize = 11;
 
-/// Shows the traffic until `shutdown`.
 pub(super) async fn show(
     addresses: &ClusterAddresses,
     progress: watch::Receiver<TrafficProgress>,
@@ -74,7 +72,6 @@ struct TrafficSnapshot {
     facts: v1::Facts,
 }
 
-/// Numbers of a page, or of all pages.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct PageStats {
     url: String,
@@ -171,7 +168,6 @@ fn status(snapshot: &Result<TrafficSnapshot, ClientError>, progress: TrafficProg
     format!("{} views sent · {completeness}{}", thousands(progress.events), fresh.unwrap_or_default())
 }
 
-/// Formats the snapshot as a single line.
 fn line(snapshot: &Result<TrafficSnapshot, ClientError>, progress: TrafficProgress) -> String {
     match snapshot {
         Ok(TrafficSnapshot { top, all, .. }) => {

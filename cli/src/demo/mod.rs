@@ -29,13 +29,11 @@ use tokio_util::sync::CancellationToken;
 use traffic::{SITE, TrafficGenerator};
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// Numbers of page views per second.
 const RATES: RangeInclusive<f64> = 0.01..=100_000.0;
 /// Limit for events of the history, so that it takes seconds.
 const MAX_HISTORY_EVENTS: f64 = 1_500_000.0;
 /// Length of the past that is sent like current events.
 const BACKFILL: Duration = Duration::from_secs(30 * 60);
-/// Limit for these events.
 const MAX_BACKFILL_EVENTS: f64 = 400_000.0;
 
 /// Settings of the demo.
@@ -89,13 +87,11 @@ pub(crate) struct DemoSettings {
     seed: u64,
 }
 
-/// Parses the number of page views per second.
 fn rate(text: &str) -> Result<f64, String> {
     let rate = text.parse().ok().filter(|rate| RATES.contains(rate));
     rate.ok_or_else(|| format!("it must be a number from {} to {}", RATES.start(), RATES.end()))
 }
 
-/// Range of the demo's events.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct DemoRange {
     /// Start of the history.
@@ -123,7 +119,6 @@ impl DemoRange {
     }
 }
 
-/// Runs the demo until `shutdown`.
 pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) -> anyhow::Result<()> {
     // The history takes some seconds. A port that is taken is an error before that.
     drop((listen(settings.listen, "--listen").await?, listen(settings.http, "--http").await?));

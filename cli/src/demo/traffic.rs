@@ -23,10 +23,8 @@ pub(super) const SITE: &str = "demo.example";
 const BACKFILL_STEP: Duration = Duration::from_secs(60);
 /// Interval between batches of current events.
 const TICK: Duration = Duration::from_millis(100);
-/// Events per batch at most.
 const MAX_BATCH: usize = 8_192;
 
-/// Progress of the traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct TrafficProgress {
     /// Acknowledged events.
@@ -35,7 +33,6 @@ pub(super) struct TrafficProgress {
     pub(super) backfilled: f64,
 }
 
-/// Sends traffic to a cluster.
 pub(super) struct TrafficGenerator {
     producer: Producer,
     newsroom: Newsroom,
@@ -57,12 +54,10 @@ impl TrafficGenerator {
         Ok(Self { producer, newsroom, schedule, progress: watch::Sender::default() })
     }
 
-    /// Returns the current progress, and its changes.
     pub(super) fn progress(&self) -> watch::Receiver<TrafficProgress> {
         self.progress.subscribe()
     }
 
-    /// Sends events until `shutdown`.
     pub(super) async fn run(mut self, shutdown: CancellationToken) -> anyhow::Result<()> {
         shutdown.run_until_cancelled(self.send()).await.unwrap_or(Ok(()))
     }
@@ -93,7 +88,6 @@ impl TrafficGenerator {
     }
 }
 
-/// Times until which events are sent.
 #[derive(Clone, Copy, Debug)]
 struct SendSchedule {
     first: EventTime,

@@ -18,7 +18,6 @@ impl Severity {
     }
 }
 
-/// A problem and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Finding {
     pub(super) severity: Severity,

@@ -16,7 +16,6 @@ use tidemark_proto::v1::analytics_client::AnalyticsClient;
 
 /// Range in which events may not be committed yet, so that a node or its journal can have the only copy.
 const UNCOMMITTED: &str = "-48h";
-/// Time limit for a reply.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Replies of the given node about the cluster, at the beginning and at the end.
@@ -30,7 +29,6 @@ pub(super) struct NodeReport {
     pub(super) uncertainty: Duration,
 }
 
-/// Reply of a coordinator about the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct CoordinatorReport {
     /// Name of the coordinator if the node knows it, otherwise its address.
@@ -38,7 +36,6 @@ pub(super) struct CoordinatorReport {
     pub(super) report: Result<v1::Flow, String>,
 }
 
-/// Observed state of a cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Observation {
     pub(super) now: EventTime,
@@ -56,7 +53,6 @@ pub(super) struct Observation {
 }
 
 impl Observation {
-    /// Reports if at least one member answered.
     pub(super) fn has_replies(&self) -> bool {
         self.node.is_ok() || self.coordinators.iter().any(|seen| seen.report.is_ok())
     }
@@ -95,13 +91,11 @@ impl Observation {
         }
     }
 
-    /// Returns the nodes with their status.
     pub(super) fn nodes(&self) -> impl Iterator<Item = (&v1::Member, &v1::StatusReply)> {
         let nodes = self.members().iter().filter(|member| member.role == "node");
         nodes.filter_map(|member| Some((member, member.status.as_ref()?)))
     }
 
-    /// Returns the nodes with their health.
     pub(super) fn healths(&self) -> impl Iterator<Item = (&str, &v1::NodeHealth)> {
         self.nodes().filter_map(|(member, status)| Some((member.id.as_str(), status.health.as_ref()?)))
     }
@@ -113,7 +107,6 @@ impl Observation {
     }
 }
 
-/// Observes the cluster for `watch_for`.
 pub(super) async fn gather(
     to: &str,
     at: &str,

@@ -12,13 +12,10 @@ use tokio::net::TcpStream;
 /// Certificate that a member presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberCertificate {
-    /// Name of the member.
     pub(super) subject: String,
-    /// End of its validity.
     pub(super) not_after: EventTime,
 }
 
-/// Time limit for a handshake.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the certificates of members, given as name and `host:port`. Members that do not answer, or present an untrusted certificate, are

@@ -43,7 +43,6 @@ pub(crate) struct DoctorOptions {
     json: bool,
 }
 
-/// Checks the cluster and prints the findings.
 pub(crate) async fn run(options: &DoctorOptions) -> anyhow::Result<()> {
     let to = &options.node.address;
     let at = &options.coordinator.at;

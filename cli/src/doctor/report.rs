@@ -4,7 +4,6 @@ use super::finding::Finding;
 use super::gather::Observation;
 use serde_json::json;
 
-/// Formats the findings for people.
 pub(super) fn text(observed: &Observation, findings: &[Finding]) -> String {
     let mut text = format!("{}\n", summary(observed));
     if findings.is_empty() {
@@ -36,7 +35,6 @@ fn summary(observed: &Observation) -> String {
     format!("{}, {}{placed}.", counted(of("node"), "node"), counted(coordinators, "coordinator"))
 }
 
-/// Formats the findings for programs.
 pub(super) fn json(observed: &Observation, findings: &[Finding]) -> String {
     let members: Vec<_> = observed
         .members()

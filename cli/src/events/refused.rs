@@ -78,7 +78,6 @@ impl EventsOptions {
     }
 }
 
-/// Lists refused events, or sends them again.
 pub(super) async fn run(options: &EventsOptions) -> anyhow::Result<()> {
     let request = options.refused_request(SystemClock.now())?;
     let mut client = options.connect_to_refused().await?;

@@ -24,7 +24,6 @@ pub(crate) struct RebuildOptions {
     pub(crate) tool: MaintenanceOptions,
 }
 
-/// Rebuilds the range, and prints the result.
 pub(crate) async fn run(options: &RebuildOptions) -> anyhow::Result<()> {
     let (from, to) = options.range.buckets()?;
     let tool = &options.tool;

@@ -16,7 +16,6 @@ use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
 
-/// Time limit for a connection.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Options of `tidemark receipt`.

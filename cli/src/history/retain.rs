@@ -26,7 +26,6 @@ pub(crate) struct RetainOptions {
     pub(crate) retention: RetentionSettings,
 }
 
-/// Lists expired data, and deletes it with `--delete`.
 pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
     let tool = &options.tool;
     let retention = options.retention.retention();

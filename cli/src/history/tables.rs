@@ -26,7 +26,6 @@ pub(crate) struct TablesOptions {
     pub(crate) tool: MaintenanceOptions,
 }
 
-/// Updates the tables, and prints their versions.
 pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
     let tool = &options.tool;
     let (store, catalog) = open(&tool.store, tool.cluster.shards).await?;

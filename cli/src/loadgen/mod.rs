@@ -170,7 +170,6 @@ fn run_name(text: &str) -> Result<String, String> {
         .ok_or_else(|| format!("{text:?} is not a valid name: give up to 40 of a-z, 0-9 and -"))
 }
 
-/// Runs the load and prints its report.
 pub(crate) async fn run(options: &LoadgenOptions) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     match options.find_max {

@@ -51,7 +51,6 @@ pub(crate) struct ImportCommand {
     skip_old: bool,
 }
 
-/// Imports the logs and prints a report of each.
 pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
     let logs = &command.logs;
     let dial = logs.node.connection.dial([&logs.node.address])?;

@@ -22,11 +22,9 @@ use tidemark_logs::tally::{LineSample, Tally};
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::time::EventTime;
 
-/// Interval between redraws of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
 /// Longer names of files are cut beside the progress bar.
 const LONGEST_NAME: usize = 40;
-/// Largest number of hosts in a report or hint.
 const MOST_HOSTS: usize = 10;
 const MS_PER_YEAR: i64 = 366 * 86_400_000;
 

@@ -50,7 +50,6 @@ fn speed(text: &str) -> Result<Speed, String> {
     }
 }
 
-/// Replays the logs and prints a report of each.
 pub(crate) async fn run(command: &ReplayCommand) -> anyhow::Result<()> {
     let mut copies = Vec::new();
     let mut opened = |file: &PathBuf| {

@@ -18,7 +18,6 @@ use tidemark_logs::replay::ReplayReport;
 use tidemark_logs::tally::{LineSample, Tally};
 use tidemark_model::data::digits::thousands;
 
-/// Lines of a report and their values.
 struct ReportTable(Grid);
 
 impl ReportTable {
@@ -91,7 +90,6 @@ fn describe(reason: &str, lines: u64, LineSample { numbers, text }: &LineSample)
     format!(" {word} {}{further}: {reason}{example}\n", names.join(", "))
 }
 
-/// Returns the report of a replay as a table.
 pub(super) fn text(file: &Path, report: &ReplayReport) -> String {
     let mut lines = ReportTable::new(file);
     lines.add("lines", thousands(report.tally.lines));
@@ -107,7 +105,6 @@ pub(super) fn text(file: &Path, report: &ReplayReport) -> String {
     lines.draw() + &unusable_lines(&report.tally)
 }
 
-/// Returns the report of an import as a table.
 pub(super) fn import_text(file: &Path, report: &ImportReport) -> String {
     let mut lines = ReportTable::new(file);
     lines.add("lines", thousands(report.known + report.tally.lines));
@@ -128,7 +125,6 @@ pub(super) fn import_text(file: &Path, report: &ImportReport) -> String {
     lines.draw() + &unusable_lines(&report.tally) + &too_old
 }
 
-/// Returns the report of a replay as JSON.
 pub(super) fn json(file: &Path, report: &ReplayReport) -> Value {
     let mut value =
         common_json(file, &report.tally, &report.formats, &report.hosts, &report.totals, report.took);
@@ -141,7 +137,6 @@ pub(super) fn json(file: &Path, report: &ReplayReport) -> Value {
     value
 }
 
-/// Returns the report of an import as JSON.
 pub(super) fn import_json(file: &Path, report: &ImportReport) -> Value {
     let mut value =
         common_json(file, &report.tally, &report.formats, &report.hosts, &report.totals, report.took);

@@ -276,7 +276,6 @@ fn name_flags(message: &str) -> String {
 }
 
 impl QueryOptions {
-    /// Returns the query.
     pub(crate) fn query(&self) -> v1::Query {
         let text = |option: &Option<String>| option.clone().unwrap_or_default();
         v1::Query {
@@ -296,7 +295,6 @@ impl QueryOptions {
         }
     }
 
-    /// Returns the properties of the query that shape the table.
     pub(crate) fn shape(&self) -> QueryShape {
         QueryShape {
             groups: self.by.len(),

@@ -15,7 +15,6 @@ use toml::{Table, Value};
 
 /// Dimensions that an alert watches by default.
 const DEFAULT_WATCH: [&str; 2] = ["url", "site"];
-/// Most characters of a name.
 const MAX_NAME: usize = 64;
 
 /// Alerts and summaries.
@@ -43,7 +42,6 @@ impl fmt::Debug for NamedAlert {
     }
 }
 
-/// Keys of the table of an alert.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AlertFields {

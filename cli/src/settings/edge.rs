@@ -18,7 +18,6 @@ use tidemark_edge::{ConfigError, EdgeConfig, ForwardingTargets, Sites, VisitorMo
 use tidemark_journal::SyncPolicy;
 use tidemark_model::data::canonical::KeepParams;
 
-/// Default address of an edge.
 const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8200);
 
 /// Values of `--visitor`.

@@ -33,15 +33,19 @@ fn with_destination_list(table: &mut Table) {
     }
 }
 
-/// Errors of a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigFileError {
-    /// Correct the syntax.
     Syntax(String),
     /// Remove the key, or spell it like one of the valid ones.
-    UnknownKey { key: String, valid: Vec<String> },
-    /// Give another value.
-    BadValue { key: String, value: String, message: String },
+    UnknownKey {
+        key: String,
+        valid: Vec<String>,
+    },
+    BadValue {
+        key: String,
+        value: String,
+        message: String,
+    },
 }
 
 impl fmt::Display for ConfigFileError {

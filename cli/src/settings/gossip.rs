@@ -12,7 +12,6 @@ use tidemark_membership::{ClusterConfig, ClusterKey};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
 
-/// Default name of a cluster.
 const DEFAULT_CLUSTER: &str = "tidemark";
 
 /// Settings for finding other members.
@@ -83,7 +82,6 @@ impl GossipSettings {
         )))
     }
 
-    /// Returns the key that encrypts gossip.
     pub(crate) fn key(&self) -> ClusterKey {
         match &self.cluster_key {
             Some(text) => ClusterKey::of(text),

@@ -40,7 +40,6 @@ pub(crate) struct StoreSettings {
 }
 
 impl StoreSettings {
-    /// Returns the location of history.
     pub(crate) fn location(&self) -> StoreLocation {
         self.store.clone().unwrap_or_else(|| history_in(&self.data))
     }
@@ -140,7 +139,6 @@ pub(crate) struct RetentionSettings {
 }
 
 impl RetentionSettings {
-    /// Returns the retention for `tidemark_history`.
     pub(crate) fn retention(&self) -> Retention {
         Retention { five_minutes: self.keep_five_minutes, raw: self.keep_raw, days: self.keep_days }
     }

@@ -33,9 +33,7 @@ use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, Schema}
 use tidemark_model::data::sharding::ShardCount;
 use values::MeasureList;
 
-/// Default address of a coordinator.
 pub(crate) const DEFAULT_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8100);
-/// Default address of a node.
 pub(crate) const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7100);
 
 /// The configuration file.
@@ -133,7 +131,6 @@ pub(crate) struct ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// Returns the calendars of sites.
     pub(crate) fn calendars(&self) -> SiteCalendars {
         SiteCalendars::new(self.site_timezone.iter().cloned(), self.site_week_start.iter().cloned())
     }

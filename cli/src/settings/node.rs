@@ -419,12 +419,10 @@ fn space(text: &str) -> Result<ByteSize, String> {
     }
 }
 
-/// Parses a destination.
 fn destination(text: &str) -> Result<DestinationSettings, String> {
     text.parse()
 }
 
-/// Derives a node's name from its address.
 fn id_of(address: SocketAddr) -> Result<NodeId, UsageError> {
     let name = if address.ip().is_unspecified() {
         format!("node-{}", address.port())

@@ -19,10 +19,8 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{EventTime, parse_offset};
 use tracing_subscriber::EnvFilter;
 
-/// Longest time limit.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// A number of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ByteSize(pub(crate) u64);
 
@@ -150,7 +148,6 @@ pub(crate) fn since(text: &str) -> Result<String, String> {
     EventTime::parse(text, EventTime::EPOCH).map(|_| text.to_owned()).map_err(|_| message())
 }
 
-/// Parses an address to listen on.
 pub(crate) fn listen(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| {
         format!("{text:?} is not an address to listen on: give IP:PORT, like 127.0.0.1:7100 (0.0.0.0 is every interface)")
@@ -184,7 +181,6 @@ pub(crate) fn site(text: &str) -> Result<String, String> {
     site.map_err(|_| format!("{text:?} is not a site: give a host name, like example.com"))
 }
 
-/// Parses the name of a node.
 pub(crate) fn node_id(text: &str) -> Result<NodeId, String> {
     NodeId::new(text).map_err(|error| error.to_string())
 }
@@ -203,12 +199,10 @@ pub(crate) fn host_port(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses the name of a zone.
 pub(crate) fn zone(text: &str) -> Result<Zone, String> {
     text.parse().map_err(|error: ZoneError| error.to_string())
 }
 
-/// Checks the secret of a cluster.
 pub(crate) fn cluster_key(text: &str) -> Result<String, String> {
     if text.chars().count() >= 16 {
         Ok(text.to_owned())
@@ -217,7 +211,6 @@ pub(crate) fn cluster_key(text: &str) -> Result<String, String> {
     }
 }
 
-/// Checks the secret for hashing visitors.
 pub(crate) fn visitor_key(text: &str) -> Result<String, String> {
     cluster_key(text)
 }
@@ -227,7 +220,6 @@ pub(crate) fn edge_site(text: &str) -> Result<String, String> {
     Sites::parse([text]).map(|_| text.to_owned()).map_err(|error| error.to_string())
 }
 
-/// Parses the largest size of a post.
 pub(crate) fn body_size(text: &str) -> Result<ByteSize, String> {
     let bytes = size(text)?;
     let most = tidemark_proto::MAX_BATCH_BYTES as u64;
@@ -238,13 +230,11 @@ pub(crate) fn body_size(text: &str) -> Result<ByteSize, String> {
     }
 }
 
-/// Parses a number of owners.
 pub(crate) fn replication(text: &str) -> Result<Replication, String> {
     let owners = text.parse().ok().and_then(Replication::new);
     owners.ok_or_else(|| format!("{text:?} is not a number of owners: give 1 to {}", Replication::MAX))
 }
 
-/// Parses a number of shards.
 pub(crate) fn shard_count(text: &str) -> Result<ShardCount, String> {
     let count = text.parse().ok().and_then(ShardCount::new);
     count.ok_or_else(|| {
@@ -266,7 +256,6 @@ pub(crate) fn site_or_all(text: &str) -> Result<String, String> {
     if text == "*" { Ok(text.to_owned()) } else { site(text) }
 }
 
-/// Parses the location of history.
 pub(crate) fn location(text: &str) -> Result<StoreLocation, String> {
     match text.parse() {
         // History in memory would end with the process, and other commands could not read it.
@@ -278,12 +267,10 @@ pub(crate) fn location(text: &str) -> Result<StoreLocation, String> {
     }
 }
 
-/// Parses the identity of a store.
 pub(crate) fn store_identity(text: &str) -> Result<StoreIdentity, String> {
     text.parse().map_err(|error: IdentityError| error.to_string())
 }
 
-/// Parses the time of acknowledgements.
 pub(crate) fn sync_policy(text: &str) -> Result<SyncPolicy, String> {
     text.parse().map_err(|error: SyncPolicyError| error.to_string())
 }
@@ -303,7 +290,6 @@ pub(crate) fn measures(text: &str) -> Result<MeasureList, String> {
     measures.collect::<Result<_, _>>().map(MeasureList).map_err(|error| error.to_string())
 }
 
-/// Checks a log filter.
 pub(crate) fn log_filter(text: &str) -> Result<String, String> {
     match EnvFilter::builder().parse(text) {
         Ok(_) => Ok(text.to_owned()),

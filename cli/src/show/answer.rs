@@ -10,14 +10,11 @@ use tidemark_coordinator::readable_url;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
-/// Label of a group without a value.
 const NO_VALUE: &str = "(none)";
-/// Placeholder for a missing number.
 const NO_NUMBER: &str = "-";
 /// Prefix of columns with the numbers of the compared range.
 const VERSUS: &str = "versus.";
 
-/// Properties of a query that shape the table of its answer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QueryShape {
     /// Number of group columns.
@@ -44,15 +41,12 @@ pub(crate) fn table(answer: &v1::Answer, shape: &QueryShape, max_width: Option<u
     grid.draw(max_width)
 }
 
-/// Cells of a table as text.
 pub(crate) struct TableCells {
-    /// Title and alignment of each column.
     pub(crate) titles: Vec<(String, Align)>,
     /// Cells of each row, by column.
     pub(crate) rows: Vec<Vec<String>>,
 }
 
-/// Formats the cells of an answer.
 pub(crate) fn cells(answer: &v1::Answer, shape: &QueryShape) -> TableCells {
     let timezone = answer.facts.as_ref().map_or("", |facts| facts.timezone.as_str());
     let columns = columns(&answer.columns, shape, if timezone.is_empty() { "UTC" } else { timezone });

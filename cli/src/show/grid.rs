@@ -15,7 +15,6 @@ const STYLE: TableStyle = TableStyle::new()
 /// Shortest width to which text is cut.
 const SHORTEST_TEXT: usize = 16;
 
-/// Alignment of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Align {
     /// Text, which may be cut if there is no space.
@@ -24,7 +23,6 @@ pub(crate) enum Align {
     Right,
 }
 
-/// A table of texts.
 #[derive(Clone, Debug)]
 pub(crate) struct Grid {
     columns: Vec<(String, Align)>,
@@ -32,7 +30,6 @@ pub(crate) struct Grid {
 }
 
 impl Grid {
-    /// Creates an empty table with these columns.
     pub(crate) fn new(columns: Vec<(String, Align)>) -> Self {
         Self { columns, rows: Vec::new() }
     }

@@ -6,14 +6,10 @@ use tidemark_model::data::digits::thousands;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// Unit of a measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MeasureUnit {
-    /// A count.
     Count,
-    /// Milliseconds.
     Milliseconds,
-    /// Bytes.
     Bytes,
     /// A part of a whole.
     Share,

@@ -36,12 +36,10 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 const TREND: u16 = 13;
 /// Smallest width of a text column on a narrow screen.
 const LEAST_TEXT: u16 = 12;
-/// Space between columns.
 const SPACING: u16 = 2;
 /// Width of the column that counts hidden columns.
 const HIDDEN: u16 = 3;
 
-/// Draws the screen.
 pub(super) fn draw(frame: &mut Frame<'_>, model: &WatchModel, shape: &QueryShape) {
     let big = model.query.group_by.is_empty() && !model.trends.is_empty();
     let [title, body, chart, below, keys] = Layout::vertical([

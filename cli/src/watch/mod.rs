@@ -51,7 +51,6 @@ fn every(text: &str) -> Result<Duration, String> {
     possible.then_some(every).ok_or_else(|| format!("{text} is not between 100ms and 60s"))
 }
 
-/// Watches until the user quits.
 pub(crate) async fn run(options: &WatchOptions) -> anyhow::Result<()> {
     if options.query.all {
         return Err(UsageError::new("--all: is only possible with tidemark query".to_owned()).into());
@@ -187,7 +186,6 @@ impl WatchSession<'_> {
     }
 }
 
-/// Applies an event of the subscription to the model.
 fn apply(model: &mut WatchModel, subscription: &Subscription, event: SubscriptionEvent) -> Effect {
     match event {
         SubscriptionEvent::Connected { at } => model.connection = Connection::Connected { at },

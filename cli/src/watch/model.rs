@@ -18,7 +18,6 @@ const MAX_TRENDS: usize = 40;
 /// Number of ticks for which a changed row is marked.
 const MARK_TICKS: u64 = 2;
 
-/// A key with an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Key {
     Up,
@@ -31,17 +30,14 @@ pub(super) enum Key {
     Char(char),
 }
 
-/// Effect of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// Redraw the screen.
     Draw,
     /// Subscribe again, because the queries have changed.
     Subscribe,
     Quit,
 }
 
-/// State of the connection to the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Connection {
     Connecting,
@@ -176,7 +172,6 @@ impl WatchModel {
         }
     }
 
-    /// Sets new sparklines.
     pub(super) fn set_trends(&mut self, answer: &v1::Answer) {
         let mut trends: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
         let mut times = BTreeSet::new();

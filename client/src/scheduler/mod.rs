@@ -189,7 +189,6 @@ impl DeliveryScheduler {
         }
     }
 
-    /// Adds a new block of a batch.
     pub(crate) fn add(&mut self, batch: u64, block: v1::Block, bytes: usize, now: Instant) {
         let key = BlockKey { batch, shard: block.shard, seq: block.seq };
         self.batches.insert((key.shard, key.seq), batch);
@@ -315,7 +314,6 @@ impl DeliveryScheduler {
         }
     }
 
-    /// Handles a node's reply to a block.
     pub(crate) fn acknowledged(&mut self, from: &str, ack: v1::BlockAck, now: Instant) {
         // An unknown block has been completed already.
         if let Some(&batch) = self.batches.get(&(ack.shard, ack.seq)) {
@@ -440,7 +438,6 @@ impl DeliveryScheduler {
         }
     }
 
-    /// Returns `true` after [`close`](Self::close).
     pub(crate) fn is_closing(&self) -> bool {
         self.closing
     }

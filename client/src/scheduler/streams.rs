@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Limits on the blocks in flight on one stream.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StreamLimits {
     pub(crate) blocks: usize,
@@ -121,7 +120,6 @@ impl Streams {
         }
     }
 
-    /// Counts a block that is sent.
     pub(super) fn add_block(&mut self, address: &Arc<str>, bytes: usize, now: Instant) {
         let stream = self.states.entry(Arc::clone(address)).or_insert_with(|| StreamState::new(now));
         if stream.blocks == 0 {
@@ -131,7 +129,6 @@ impl Streams {
         stream.bytes += bytes;
     }
 
-    /// Uncounts a block that is no longer in flight.
     pub(super) fn remove_block(&mut self, address: &str, bytes: usize) {
         if let Some(stream) = self.states.get_mut(address) {
             stream.blocks = stream.blocks.saturating_sub(1);
@@ -158,7 +155,6 @@ impl Streams {
         unparked
     }
 
-    /// Removes and returns all parked blocks.
     pub(super) fn unpark_all(&mut self) -> Vec<BlockKey> {
         self.states.values_mut().flat_map(|stream| std::mem::take(&mut stream.parked)).collect()
     }

@@ -58,7 +58,6 @@ const VISITORS: [&str; 12] = [
     "besucher",
 ];
 
-/// Product that writes a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Product {
     Plausible,
@@ -95,7 +94,6 @@ impl Product {
     }
 }
 
-/// Positions of the columns of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Columns {
     pub(super) product: Product,

@@ -53,7 +53,6 @@ impl DateOrder {
     }
 }
 
-/// Parses a day.
 pub(super) fn parse(text: &str, order: DateOrder) -> Result<Date, String> {
     let text = text.trim();
     let error = || format!("{text:?} is not a day: write it like 2026-12-21");

@@ -4,7 +4,6 @@ use std::fmt;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 
-/// Producer, sequence number and seal time of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchIdentity {
     pub(crate) producer: ProducerId,

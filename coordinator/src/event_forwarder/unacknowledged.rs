@@ -82,7 +82,6 @@ impl DedupKey {
     }
 }
 
-/// Identities of posts that were not acknowledged.
 pub(crate) struct UnacknowledgedPosts {
     clock: Arc<dyn Clock>,
     cache: Mutex<IdentityCache>,

@@ -7,7 +7,6 @@ use serde::ser::SerializeStruct as _;
 use serde::{Serialize, Serializer};
 use tidemark_proto::v1;
 
-/// Serializes a report.
 pub(crate) struct FlowJson<'a>(pub(crate) &'a v1::Flow);
 
 impl Serialize for FlowJson<'_> {

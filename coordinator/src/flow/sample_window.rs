@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 /// Period over which changes are computed.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Maximum age of a sample.
 const MAX_AGE: Duration = Duration::from_secs(60);
 /// Maximum number of samples. It only bounds memory, because samples are taken less often.
 const MAX_SAMPLES: usize = 64;
@@ -63,7 +62,6 @@ impl CounterChange {
 }
 
 impl SampleWindow {
-    /// Adds a sample.
     pub(super) fn push(&mut self, at: Instant, members: &[v1::Member]) {
         let nodes = members.iter().filter_map(|member| {
             let flow = member.status.as_ref()?.flow.clone()?;

@@ -16,7 +16,6 @@ use tidemark_model::data::schema::Schema;
 use tidemark_server::listener::RequestConnection;
 use tokio::sync::Semaphore;
 
-/// Services that the handlers call.
 pub(crate) struct AppState {
     pub(crate) site_names: Arc<SiteNames>,
     pub(crate) queries: Arc<QueryService>,
@@ -27,7 +26,6 @@ pub(crate) struct AppState {
     pub(crate) events: Arc<EventForwarder>,
     pub(crate) refused: Arc<RefusedEventService>,
     pub(crate) readiness: Arc<Readiness>,
-    /// Permits for reading the body of a query.
     pub(crate) body_permits: Semaphore,
 
     pub(crate) metrics: CoordinatorMetrics,

@@ -28,7 +28,6 @@ pub async fn read_body_within(
     Ok(body?)
 }
 
-/// Returns the error for a body that did not arrive before the deadline.
 pub(super) fn slow_body() -> ApiError {
     let error = ApiError::of(Code::DeadlineExceeded, "the body did not arrive in time: send it faster", None);
     error.with_status(StatusCode::REQUEST_TIMEOUT)

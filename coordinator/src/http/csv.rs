@@ -17,14 +17,12 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// Header that says whether an answer in CSV is complete. CSV cannot express the facts.
 const COMPLETE: HeaderName = HeaderName::from_static("x-tidemark-complete");
 
-/// Parameters for the format of an answer.
 #[derive(Debug, Default)]
 pub(super) struct FormatParameters {
     format: String,
     bom: String,
 }
 
-/// Form of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CsvFormat {
     has_byte_order_mark: bool,

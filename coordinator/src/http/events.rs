@@ -34,7 +34,6 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Maximum number of invalid elements with an error message in the response. Further ones have the reason only.
 const MAX_MESSAGES: usize = 100;
 
-/// Response to an accepted post.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Reply {
     accepted: u32,

@@ -26,10 +26,8 @@ use tonic::Code;
 
 /// Attempts for a page that is refused because of too many queries.
 const ATTEMPTS: usize = 20;
-/// Longest pause between two attempts.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
-/// Export that is in progress.
 struct Export {
     app: Arc<AppState>,
     caller: Caller,

@@ -48,7 +48,6 @@ fn about_dashboard(absent: &str) -> String {
     )
 }
 
-/// Serves a file of the dashboard.
 pub(super) async fn file(uri: Uri, headers: HeaderMap) -> Response {
     match asset(uri.path().trim_start_matches('/')) {
         Some(asset) => serve(asset, &headers),

@@ -51,7 +51,6 @@ impl IntoIterator for Pairs {
     }
 }
 
-/// Parses a query.
 pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> Result<v1::Query, ApiError> {
     let mut query = v1::Query::default();
     let mut limit = String::new();
@@ -91,7 +90,6 @@ pub(super) fn parse_limit(text: &str) -> Result<u32, ApiError> {
     })
 }
 
-/// Parses `true` or `false`.
 pub(super) fn parse_flag(name: &str, text: &str) -> Result<bool, ApiError> {
     let invalid = |_| ApiError::invalid_field(name, format!("{} is neither true nor false", quoted(text)));
     text.parse().map_err(invalid)
@@ -113,7 +111,6 @@ fn list(value: &str) -> impl Iterator<Item = String> {
     value.split(',').filter(|part| !part.is_empty()).map(str::to_owned)
 }
 
-/// Parses a condition.
 pub(super) fn filter(text: &str) -> Result<v1::Filter, ApiError> {
     parse_query_filter(text).map_err(|error| ApiError::invalid_field("filter", error))
 }

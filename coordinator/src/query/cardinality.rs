@@ -72,7 +72,6 @@ impl CensusUnion {
         Self { censuses: vec![BottomKSketch::default(); asked], limit }
     }
 
-    /// Adds the census of a node.
     pub(super) fn add(&mut self, theirs: &[BottomKSketch]) {
         for (mine, theirs) in self.censuses.iter_mut().zip(theirs) {
             mine.merge(theirs, self.limit);

@@ -38,7 +38,6 @@ use tidemark_model::query::partial::Partial;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-/// Collects the partials of one query.
 pub(super) struct PartialCollector<'a> {
     pub(super) peers: &'a Peers,
     pub(super) query: &'a Arc<Query>,
@@ -138,7 +137,6 @@ impl PartialCollector<'_> {
         round.finish(half)
     }
 
-    /// Computes the cutoffs that follow from a census.
     async fn cutoffs(
         &self,
         dimensions: &[v1::DimensionOfBucket],

@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Number of replies that are kept.
 const MAX_SAMPLES: usize = 256;
 /// Minimum number of replies for an estimate.
 const MIN_SAMPLES: usize = 20;
@@ -19,7 +18,6 @@ const DEFAULT_HEDGE_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct LatencyTracker(Mutex<VecDeque<Duration>>);
 
 impl LatencyTracker {
-    /// Records the latency of a reply.
     pub(super) fn record(&self, latency: Duration) {
         let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if recent.len() == MAX_SAMPLES {

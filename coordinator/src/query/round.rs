@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Reply of a node.
 pub(super) struct NodeReply<T> {
     pub(super) peer: Arc<Peer>,
     /// Requested shards that the reply covers, ascending.
@@ -27,7 +26,6 @@ pub(super) struct NodeReply<T> {
     pub(super) content: T,
 }
 
-/// Data of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplyData {
     /// No other owner has more.
@@ -37,10 +35,8 @@ pub(super) enum ReplyData {
     Incomplete { rows: u64 },
 }
 
-/// Result of a request.
 type RequestResult<T> = (RequestId, Result<NodeReply<T>, NodeFailure>);
 
-/// Round in progress.
 pub(super) struct FanoutRound<'a, T, M> {
     scheduler: FanoutScheduler,
     /// Sends a request.
@@ -53,18 +49,15 @@ pub(super) struct FanoutRound<'a, T, M> {
     /// Replies that lack data. They count if no other node has it.
     fallbacks: Vec<(RequestId, NodeReply<T>)>,
     hedges: BTreeSet<RequestId>,
-    /// Latencies of all replies.
     latencies: Vec<Duration>,
 }
 
-/// Result of a round.
 pub(super) struct RoundResult<T> {
     /// Replies for disjoint sets of shards.
     pub(super) replies: Vec<NodeReply<T>>,
     pub(super) missing: BTreeMap<u32, MissingShard>,
     /// Refusal of the query as a whole.
     pub(super) refusal: Option<NodeRefusal>,
-    /// Latencies of all replies.
     pub(super) latencies: Vec<Duration>,
 }
 

@@ -37,10 +37,8 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_millis(400);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct RequestId(usize);
 
-/// Cause of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RequestReason {
-    /// First request for these shards.
     First,
     /// The previous reader of these shards failed, or is not ready.
     Failover,
@@ -58,7 +56,6 @@ pub(super) struct ShardRequest {
     pub(super) reason: RequestReason,
 }
 
-/// Decision about a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ReplyVerdict {
     /// The reply counts, and replaces the replies to these requests.
@@ -67,16 +64,16 @@ pub(super) enum ReplyVerdict {
     Discarded,
 }
 
-/// Reason that a shard is missing from the answer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum MissingShard {
-    /// The shard has no reader.
     NoReader,
     /// Last failure of a request for the shard.
-    Failed { peer: Arc<Peer>, reason: Arc<str> },
+    Failed {
+        peer: Arc<Peer>,
+        reason: Arc<str>,
+    },
 }
 
-/// Time limits of a fan-out.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FanoutTiming {
     /// Delay before a slow request is hedged. At most half of the remaining time is used.
@@ -129,7 +126,6 @@ pub(super) struct FanoutScheduler {
 }
 
 impl FanoutScheduler {
-    /// Schedules requests for all shards.
     pub(super) fn for_all_shards(plan: &ReadPlan, timing: FanoutTiming) -> Self {
         Self::new(plan, plan.shards().map(|shard| (shard, None)), timing)
     }
@@ -310,7 +306,6 @@ impl FanoutScheduler {
         ReplyVerdict::Counted { replaces: overlapping.into_iter().collect() }
     }
 
-    /// Records the failure of a request.
     pub(super) fn on_failure(&mut self, id: RequestId, failure: NodeFailure) {
         let requested = self.finish(id);
         self.mark_failed(id, requested.iter(), &failure.reason);

@@ -10,7 +10,6 @@ use tidemark_proto::v1::refused_events_server::RefusedEvents;
 use tidemark_server::access::Caller;
 use tonic::{Request, Response, Status};
 
-/// Implements `RefusedEvents`.
 pub(crate) struct RefusedEventsApi(pub(crate) Arc<RefusedEventService>);
 
 #[tonic::async_trait]

@@ -167,7 +167,6 @@ pub fn refused_to_csv(reply: &v1::ListRefusedReply) -> Vec<u8> {
     })
 }
 
-/// Converts the result of sending events again to JSON.
 pub(crate) fn resent_to_json(reply: &v1::ResendReply) -> Value {
     let rejected = reply.rejected.iter().map(|of| (of.reason().name(), of.events.into()));
     json!({

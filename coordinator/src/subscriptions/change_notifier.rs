@@ -51,7 +51,6 @@ impl ChangeNotifier {
     }
 }
 
-/// Listener of one upstream.
 pub(super) struct ChangeListener {
     /// `None` listens to all sites.
     site: Option<String>,
@@ -65,7 +64,6 @@ impl ChangeListener {
     }
 }
 
-/// All registered listeners.
 #[derive(Default)]
 struct ChangeListeners(Mutex<Vec<Weak<ChangeListener>>>);
 

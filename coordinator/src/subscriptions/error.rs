@@ -6,7 +6,6 @@ use tidemark_model::query::QueryError;
 use tidemark_server::access::Forbidden;
 use tidemark_server::listener::TooManyStreams;
 
-/// Reason that a subscription is refused, or has ended.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum SubscriptionError {
     /// Send as many subscriptions as the message permits.

@@ -18,14 +18,12 @@ use tokio_util::sync::CancellationToken;
 /// Maximum time between two updates. A heartbeat shows the subscriber that the connection is alive.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
-/// Update for a subscriber.
 pub(crate) struct FeedUpdate {
     /// Answer that the subscriber has after the update.
     pub(crate) version: Arc<AnswerVersion>,
     pub(crate) content: UpdateContent,
 }
 
-/// Content of an update.
 pub(crate) enum UpdateContent {
     /// The whole answer.
     Answer,
@@ -36,7 +34,6 @@ pub(crate) enum UpdateContent {
 }
 
 impl FeedUpdate {
-    /// Converts the update to the message of gRPC.
     pub(crate) fn to_wire(&self, subscription: u32) -> v1::Update {
         use v1::update::Kind;
         let version = &self.version;

@@ -31,7 +31,6 @@ use tonic::Code;
 /// Minimum interval at which an incomplete answer is retried.
 const INCOMPLETE_RETRY: Duration = Duration::from_secs(1);
 
-/// Dependencies of all upstreams.
 pub(super) struct UpstreamContext {
     pub(super) queries: Arc<QueryService>,
     pub(super) peers: Arc<Peers>,
@@ -48,7 +47,6 @@ pub(super) struct UpstreamKey {
     pub(super) interval: Duration,
 }
 
-/// Upstreams by key.
 pub(super) type UpstreamRegistry = DashMap<UpstreamKey, Weak<Upstream>>;
 
 /// Registry entry of an upstream. Dropping it removes the entry.
@@ -67,7 +65,6 @@ impl Drop for UpstreamRegistration {
 /// State of an upstream, as its feeds see it.
 #[derive(Clone)]
 pub(super) enum UpstreamState {
-    /// No answer yet.
     Pending,
     /// Newest answer.
     Answered(Arc<AnswerVersion>),

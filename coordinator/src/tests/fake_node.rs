@@ -33,7 +33,6 @@ use tonic::{Request, Response, Status, Streaming};
 /// Reason of nodes that [lack history](Behavior::LacksHistory).
 pub(super) const HISTORY_GAP: &str = "history cannot be read";
 
-/// Kind of a call to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NodeCall {
     Partial,
@@ -44,35 +43,28 @@ pub(super) enum NodeCall {
     Status,
 }
 
-/// Behavior of a fake node.
 #[derive(Clone, Debug)]
 pub(super) enum Behavior {
     Healthy,
     /// Never replies to calls of this kind.
     HangsOn(NodeCall),
-    /// Delays each reply.
     Slow(Duration),
     /// Never replies to queries that are not limited to a part of the values.
     HangsOnWholeSites,
-    /// Fails each call with this status.
     Fails(Status),
-    /// Is not ready for these shards.
     NotReadyFor(Vec<u32>),
     /// Has no data, and says that it cannot read history.
     LacksHistory,
     /// Reports these digests of old days: the first one if it may share totals, otherwise the second one.
     SeesOldDaysAs(u64, u64),
-    /// Reports these nodes as missing.
     ReportsMissing(Vec<String>),
     /// Sends a partial that matches no query.
     SendsGarbage,
-    /// Refuses all rows.
     RefusesRows(v1::RefusalReason),
     /// Counts the events of the first half of the shards, and refuses the others as overloaded.
     HalfOverloaded,
 }
 
-/// Fake node.
 pub(super) struct FakeNode {
     pub(super) member: Member,
     state: Arc<FakeNodeState>,
@@ -122,7 +114,6 @@ impl FakeNode {
         Self { _stop: Some(stop.drop_guard()), ..node }
     }
 
-    /// Returns the gRPC services of the node.
     pub(super) fn routes(&self) -> Routes {
         let (_, health) = tonic_health::server::health_reporter();
         let cluster = ClusterServer::from_arc(Arc::clone(&self.state))
@@ -135,7 +126,6 @@ impl FakeNode {
         *self.state.behavior.lock().unwrap() = behavior;
     }
 
-    /// Sets the reply to status calls.
     pub(super) fn set_status(&self, status: v1::StatusReply) {
         *self.state.status.lock().unwrap() = status;
     }

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Complete response.
 pub(super) struct Reply {
     pub(super) status: u16,
     /// Status line and headers, in lower case.

@@ -159,7 +159,6 @@ impl PausedCluster {
         (reply.status(), to_bytes(reply.into_body(), usize::MAX).await.unwrap().to_vec())
     }
 
-    /// Returns the answer to a query.
     pub(super) async fn query(&self, query: &Value) -> Value {
         let (status, body) = self.request(Method::POST, "/v1/query", query.to_string()).await;
         assert_eq!(status, 200, "{}", String::from_utf8_lossy(&body));
@@ -170,7 +169,6 @@ impl PausedCluster {
         client_of(self.router.clone())
     }
 
-    /// Returns the value of a metric.
     pub(super) async fn metric(&self, name: &str) -> u64 {
         let (_, body) = self.request(Method::GET, "/metrics", String::new()).await;
         let text = String::from_utf8(body).unwrap();
@@ -185,7 +183,6 @@ fn client_of(router: Router) -> AnalyticsClient<Link> {
     AnalyticsClient::new(net.connect("here:1").unwrap())
 }
 
-/// Returns a view of these nodes.
 pub(super) fn view_of(nodes: &[FakeNode]) -> View {
     View::new(nodes.iter().map(|node| node.member.clone()).collect()).unwrap()
 }

@@ -113,7 +113,6 @@ impl TestCluster {
         http_client::request_with(self.address, "POST", path, headers, body.as_ref()).await
     }
 
-    /// Returns the answer to a query.
     pub(super) async fn query(&self, query: &Value) -> Value {
         let reply = self.post("/v1/query", query.to_string()).await;
         assert_eq!(reply.status, 200, "{}", reply.text());
@@ -142,7 +141,6 @@ impl Drop for TestCluster {
     }
 }
 
-/// Returns the rules of nodes that match these settings.
 pub(super) fn rules(config: &CoordinatorConfig) -> ShardRules {
     ShardRules {
         schema: Arc::clone(&config.schema),
@@ -175,7 +173,6 @@ pub(super) fn ingest(
     }
 }
 
-/// Returns the dependencies of a coordinator.
 pub(super) fn parts(
     view: watch::Receiver<Arc<View>>,
     port: Port,

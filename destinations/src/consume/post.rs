@@ -22,7 +22,6 @@ const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), most: Dura
 /// Longest delay that a response may ask for.
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
-/// Outcome of a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum PostedMessage {
     /// The message has no value.
@@ -37,7 +36,6 @@ pub(super) enum PostedMessage {
     Refused { code: String, message: String },
 }
 
-/// Response to an accepted post.
 #[derive(Debug, Deserialize)]
 struct Accepted {
     accepted: u64,
@@ -50,7 +48,6 @@ struct RejectedEvent {
     reason: String,
 }
 
-/// Error of a coordinator.
 #[derive(Debug, Deserialize)]
 struct Refusal {
     code: String,

@@ -127,7 +127,6 @@ pub(crate) fn begin(archive: &Archive, settings: &str) -> (SegmentExporter, Arc<
 /// Response of a server: status, `Retry-After` and body.
 pub(crate) type Response = (u16, Option<&'static str>, String);
 
-/// Request that a server received.
 pub(crate) struct Request {
     pub(crate) headers: HeaderMap,
     pub(crate) query: String,

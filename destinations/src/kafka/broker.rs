@@ -13,7 +13,6 @@ pub(crate) const PARTITIONS: i32 = 3;
 /// Largest batch of records that the broker accepts.
 const MAX_BYTES: usize = 100_000;
 
-/// Record of a topic.
 #[derive(Debug)]
 pub(crate) struct StoredRecord {
     pub(crate) timestamp_ms: i64,

@@ -36,7 +36,6 @@ const NONCE_BYTES: usize = 24;
 const KEY_BYTES: usize = 32;
 const KEY_FILE: &str = "key";
 
-/// Open spool.
 pub(super) struct ForwardingSpool {
     journal: Journal,
     cipher: XChaCha20Poly1305,
@@ -46,7 +45,6 @@ pub(super) struct ForwardingSpool {
     next: AtomicU64,
 }
 
-/// A stored request.
 pub(super) struct SpoolEntry {
     entry: Entry,
     pub(super) stored_at: EventTime,
@@ -136,7 +134,6 @@ impl ForwardingSpool {
         SpoolEntry { entry, stored_at: EventTime::from_unix_ms(stored_at), request: block.and_then(open) }
     }
 
-    /// Deletes a request.
     pub(super) fn remove(&self, SpoolEntry { entry, .. }: &SpoolEntry) {
         let mut delivered = Coverage::default();
         delivered.insert(entry.id.producer, entry.id.seq);

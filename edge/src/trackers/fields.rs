@@ -15,7 +15,6 @@ const MAX_PROPERTIES: usize = 16;
 /// Longest engaged time of an event. Old versions of Plausible's tracker send the time since 1970.
 const MAX_ENGAGED: Duration = Duration::from_secs(30 * 86_400);
 
-/// Parses a body in JSON.
 pub(super) fn parse_json(body: &[u8]) -> Result<Value, String> {
     serde_json::from_str(&crate::json::readable(body))
         .map_err(|error| format!("the body is not valid JSON: {error}"))
@@ -57,7 +56,6 @@ pub(super) fn time_ms(field: &str, time: &str) -> Result<Option<i64>, String> {
     json::time_ms(field, &Value::String(time.to_owned())).map(Some).map_err(|error| error.to_string())
 }
 
-/// Returns the error for a field with a wrong value.
 pub(super) fn wrong(field: &str, value: &str, takes: &'static str) -> String {
     WrongValue::new(field, &Value::String(value.to_owned()), takes).to_string()
 }

@@ -27,7 +27,6 @@ use xxhash_rust::xxh3::xxh3_64;
 /// missing.
 const MAX_PASSES: u32 = 4;
 
-/// Bucket and number of a commit.
 type CommitKey = (BucketStart, u64);
 
 /// Records and damage that a refresh found.
@@ -44,7 +43,6 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// Adds the changes to a history.
     pub(super) fn apply(self, history: History) -> History {
         let mut history = self.apply_replacements(history);
         for record in self.commits {

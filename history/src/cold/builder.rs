@@ -27,7 +27,6 @@ pub(crate) struct LocalDay {
 }
 
 impl LocalDay {
-    /// Returns the day of a bucket.
     pub(crate) fn of(bucket: BucketStart, calendar: &Calendar) -> Self {
         let end = calendar.step_end(Granularity::Day, bucket);
         Self {

@@ -18,7 +18,6 @@ const MAX_CHUNK_BYTES: u64 = 1 << 30;
 
 const MALFORMED: &str = "a chunk is malformed";
 
-/// Encoder of chunks.
 pub(super) struct Encoder(zstd::bulk::Compressor<'static>);
 
 impl Encoder {
@@ -62,7 +61,6 @@ impl Encoder {
     }
 }
 
-/// Decoder of chunks.
 pub(super) struct Decoder(zstd::bulk::Decompressor<'static>);
 
 impl Decoder {

@@ -419,7 +419,6 @@ impl ColdFooter {
         position.map_or(0..0, |position| position..position + 1)
     }
 
-    /// Returns whether the footer has the index of a site.
     pub(crate) fn has_index(&self, position: usize) -> bool {
         !self.site(position).index.is_empty()
     }

@@ -17,7 +17,6 @@ use tidemark_model::data::schema::{Aggregate, Measure};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::{Field, Predicate};
 
-/// Table that answers for a slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     SiteTotals,

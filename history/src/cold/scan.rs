@@ -81,7 +81,6 @@ impl ColdPlan {
     }
 }
 
-/// Scan of one site.
 struct SiteScan<'a> {
     plan: &'a ColdPlan,
     site: &'a str,
@@ -270,7 +269,6 @@ impl SiteScan<'_> {
         Ok(self.passes.get(&field).cloned())
     }
 
-    /// Adds the rows to the rollups.
     fn finish(mut self, builder: &mut RollupBuilder<'_>) -> Result<(), SegmentError> {
         if self.rows.is_empty() {
             return Ok(());

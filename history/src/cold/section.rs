@@ -88,12 +88,10 @@ impl SectionReader {
         })
     }
 
-    /// Returns the heads of all slices.
     pub(crate) fn heads(&self) -> Vec<SliceHead> {
         self.index.slices.iter().map(|slice| slice.head).collect()
     }
 
-    /// Reads all of a slice.
     pub(crate) fn slice(&mut self, position: usize) -> Result<Slice, SegmentError> {
         let index = Arc::clone(&self.index);
         let slice = &index.slices[position];

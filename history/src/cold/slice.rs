@@ -19,7 +19,6 @@ pub(super) const KIND: usize = 1;
 /// Position of the first dimension.
 pub(super) const DIMENSIONS: usize = 2;
 
-/// Returns the number of fields.
 pub(super) fn field_count(schema: &Schema) -> usize {
     DIMENSIONS + schema.dimensions().len()
 }
@@ -86,7 +85,6 @@ impl SliceHead {
     }
 }
 
-/// Returns the bucket that is `count` buckets later.
 pub(super) fn after_buckets(start: BucketStart, count: u32) -> Option<BucketStart> {
     BucketStart::from_unix_seconds(start.as_unix_seconds().checked_add(count.checked_mul(BUCKET_SECONDS)?)?)
 }

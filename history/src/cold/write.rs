@@ -74,12 +74,10 @@ impl ColdWriter {
         section.push(&slice, &mut self.encoder)
     }
 
-    /// Returns the size of all that it holds.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.file.len() + self.section.as_ref().map_or(0, SectionWriter::memory_bytes)
     }
 
-    /// Returns the number of events.
     pub(crate) fn event_count(&self) -> u64 {
         let sites = self.sites.iter().chain(self.section.as_ref().map(|section| &section.site));
         sites.map(|site| site.events).sum()

@@ -81,7 +81,6 @@ impl<'a> ColdFile<'a> {
     }
 }
 
-/// Kind of new cold tables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ColdKind {
     /// Tables of this UTC day. They move into their month when the raw events of `expires_with` expire.

@@ -21,7 +21,6 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
-/// Coverage by bucket and shard.
 pub(crate) type CoverageByBucket = BTreeMap<BucketStart, BTreeMap<ShardId, Coverage>>;
 
 /// Returns whether the day has only cold tables or rows of days, because its other segments are no longer kept.
@@ -89,7 +88,6 @@ impl Compactor {
         Ok(coverage)
     }
 
-    /// Stores the coverage of a day.
     pub(crate) async fn put_coverage(
         &self,
         day: DayStart,

@@ -134,13 +134,11 @@ impl<'a> ShardBatches<'a> {
     }
 }
 
-/// Returns the first bucket of a day.
 pub(crate) fn first_bucket(day: DayStart) -> BucketStart {
     BucketStart::containing(day.time())
 }
 
 impl Compactor {
-    /// Makes and stores the segments of a day.
     pub(crate) async fn make(
         &self,
         day_rows: &DayRows,
@@ -208,13 +206,11 @@ impl Compactor {
     }
 }
 
-/// Parameters for writing a segment.
 #[derive(Clone)]
 struct SegmentEncoder {
     schema: Arc<Schema>,
     shards: Vec<ShardId>,
     count: ShardCount,
-    /// Maximum number of rows in a row group.
     rows: usize,
 }
 
@@ -244,7 +240,6 @@ impl SegmentEncoder {
     }
 }
 
-/// Groups rollups by bucket.
 pub(crate) fn by_bucket(buckets: &[Arc<Bucket>]) -> BTreeMap<BucketStart, Vec<Arc<Bucket>>> {
     let mut by_bucket: BTreeMap<BucketStart, Vec<Arc<Bucket>>> = Default::default();
     for bucket in buckets {

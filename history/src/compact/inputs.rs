@@ -52,7 +52,6 @@ impl InputGroup {
         Self { schema, rollups: Vec::new(), raw: Vec::new(), cold: Vec::new(), raw_rows: 0 }
     }
 
-    /// Returns the approximate number of all rows.
     pub(crate) fn rows(&self) -> u64 {
         self.rollups.iter().map(|rollup| rollup.segment.rows).sum::<u64>() + self.raw_rows
     }
@@ -139,7 +138,6 @@ struct LoadedPart {
     facts: Vec<((String, BucketStart, ShardId), SiteFacts)>,
 }
 
-/// Loads inputs.
 #[derive(Clone, Debug)]
 pub(crate) struct InputLoader {
     pub(crate) segment_store: SegmentStore,

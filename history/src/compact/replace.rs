@@ -22,7 +22,6 @@ use tidemark_proto::v1;
 /// Maximum number of successive replacement numbers that other writers may take.
 const MAX_NUMBERS: u32 = 64;
 
-/// Result of an attempt.
 #[derive(Debug)]
 pub(crate) enum ReplaceAttempt {
     Done(Arc<ReplacementRecord>),
@@ -81,7 +80,6 @@ impl Compactor {
         Err(CompactError::Busy)
     }
 
-    /// Creates the message that replaces these days.
     pub(crate) fn replacement(&self, reason: &str, days: Vec<v1::ReplacedDay>) -> v1::Replacement {
         v1::Replacement {
             shard_count: self.settings.shards.get(),

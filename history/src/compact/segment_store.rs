@@ -79,7 +79,6 @@ impl SegmentStore {
         retry(&self.retry(path), pending(), || self.store.put(path, bytes.clone())).await
     }
 
-    /// Reads a range of an object.
     pub(crate) async fn range(&self, path: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
         let range = std::slice::from_ref(&range);
         Ok(retry(&self.retry(path), pending(), || self.store.get_ranges(path, range))
@@ -101,7 +100,6 @@ impl SegmentStore {
         Ok(ColdFooter::parse(segment, &self.tail(segment).await?, self.shards)?)
     }
 
-    /// Reads the requested rows of a cold table.
     pub(crate) async fn cold_rows(
         &self,
         footer: &ColdFooter,
@@ -116,7 +114,6 @@ impl SegmentStore {
         Ok(work::run_on_own_thread(move || plan.read(parts)).await?)
     }
 
-    /// Reads the footer of a rollup segment.
     pub(crate) async fn footer(&self, segment: &v1::Segment) -> Result<Footer, ObjectError> {
         let path = &segment.path;
         let footer = Footer::parse(segment, &self.tail(segment).await?)?;
@@ -131,7 +128,6 @@ impl SegmentStore {
         }
     }
 
-    /// Reads the selected rows of a rollup segment.
     pub(crate) async fn rows(
         &self,
         footer: &Footer,
@@ -161,7 +157,6 @@ impl SegmentStore {
         Ok(blocks)
     }
 
-    /// Reads a whole table.
     pub(crate) async fn table(&self, segment: &v1::Segment) -> Result<StoredTable, ObjectError> {
         let bytes = self.get(&segment.path).await?;
         let segment = segment.clone();

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::{FactsRow, SegmentRows};
 
-/// Returns the rows and facts of one site.
 pub(crate) fn of_site(rows: &SegmentRows, site: &str) -> SegmentRows {
     let Ok(at) = rows.sites.binary_search_by(|known| known.as_str().cmp(site)) else {
         return SegmentRows::new(Arc::clone(&rows.schema));

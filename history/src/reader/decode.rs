@@ -21,7 +21,6 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Decoded rollups, by bucket.
 pub(super) type LoadedRollups = Arc<[Arc<Bucket>]>;
 
-/// Segment with a parsed footer.
 #[derive(Debug)]
 pub(super) struct OpenSegment {
     footer: Footer,
@@ -116,7 +115,6 @@ impl OpenSegment {
     }
 }
 
-/// Decoder of rollups.
 #[derive(Debug)]
 pub(super) struct RollupDecoder {
     pub(super) opened: Arc<OpenSegment>,
@@ -155,7 +153,6 @@ impl RollupDecoder {
     }
 }
 
-/// Verifies the checksum of a whole segment.
 pub(super) fn check_whole(segment: &v1::Segment, bytes: &[u8]) -> Result<(), SegmentError> {
     if xxh3_64(bytes) == segment.checksum {
         return Ok(());

@@ -19,7 +19,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Minimum of the limit on bytes in flight, in KiB.
 const MIN_ROOM_KIB: u64 = 32 << 10;
 
-/// Fetches bytes of segments.
 #[derive(Debug)]
 pub(super) struct Fetcher {
     store: Store,
@@ -32,7 +31,6 @@ pub(super) struct Fetcher {
     fetched_bytes: AtomicU64,
 }
 
-/// Allowed source of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ByteSource {
     /// The disk cache, then the store.

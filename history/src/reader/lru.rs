@@ -21,7 +21,6 @@ impl<K: Eq + Hash, V> Lru<K, V> {
         Self { entries: LruCache::unbounded(), bytes: 0, limit }
     }
 
-    /// Returns the size of all entries.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -16,14 +16,12 @@ use tidemark_proto::v1;
 /// Approximate overhead of an entry beside its key and value: entries in two maps.
 const ENTRY_BYTES: usize = 256;
 
-/// Identity of a segment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct SegmentKey {
     path: String,
     checksum: u64,
 }
 
-/// Cache key of decoded rollups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct RollupsKey {
     segment: SegmentKey,
@@ -32,7 +30,6 @@ pub(super) struct RollupsKey {
     filter: Option<RowShardFilter>,
 }
 
-/// Cache key of rows of a cold table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ColdKey {
     pub(super) segment: SegmentKey,
@@ -110,7 +107,6 @@ impl MemoryCache {
         Self { held: Mutex::new(Lru::new(limit)), hasher: RandomState::new() }
     }
 
-    /// Returns the size of all entries.
     pub(super) fn bytes(&self) -> u64 {
         self.held().bytes()
     }

@@ -311,7 +311,6 @@ impl Inner {
     }
 }
 
-/// Load of decoded rollups.
 struct RollupLoad<'a> {
     inner: &'a Inner,
     segment: &'a v1::Segment,

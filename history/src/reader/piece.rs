@@ -14,7 +14,6 @@ const MAGIC: [u8; 8] = *b"tmpiece1";
 pub(super) const HEADER_BYTES: u64 = 16;
 const SUFFIX: &str = ".piece";
 
-/// Byte range of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Piece {
     /// Hash of the path and the checksum. The checksum is necessary, because a store that was emptied and filled again has
@@ -34,12 +33,10 @@ impl Piece {
         Self { object, start: range.start, end: range.end }
     }
 
-    /// Returns the length of the range.
     pub(super) fn len(&self) -> u64 {
         self.end.saturating_sub(self.start)
     }
 
-    /// Returns the size of the file.
     pub(super) fn file_bytes(&self) -> u64 {
         self.len().saturating_add(HEADER_BYTES)
     }
@@ -60,7 +57,6 @@ impl Piece {
         Some(Self { object, start, end }).filter(|piece| start < end && piece.file_name() == name)
     }
 
-    /// Returns the header for a content.
     pub(super) fn header(&self, content: &[u8]) -> [u8; HEADER_BYTES as usize] {
         let mut header = [0; HEADER_BYTES as usize];
         header[..8].copy_from_slice(&MAGIC);

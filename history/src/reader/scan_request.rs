@@ -36,7 +36,6 @@ pub struct ScanRequest {
 }
 
 impl ScanRequest {
-    /// Returns the request with another time range.
     pub(super) fn at(&self, (from, to): (BucketStart, BucketStart)) -> Self {
         Self { from, to, ..self.clone() }
     }
@@ -90,7 +89,6 @@ impl ScanRequest {
         }
     }
 
-    /// Estimates the size on the heap.
     pub(super) fn heap_bytes(&self) -> usize {
         let texts =
             |texts: &[String]| -> usize { texts.iter().map(|text| text.len() + size_of::<String>()).sum() };

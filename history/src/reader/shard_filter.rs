@@ -46,7 +46,6 @@ impl RowShardFilter {
     }
 }
 
-/// Filter for one segment.
 #[derive(Debug)]
 pub(super) struct SegmentFilter<'a> {
     /// Predicate for single rows. `None` if only whole buckets are excluded.

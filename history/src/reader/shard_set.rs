@@ -79,7 +79,6 @@ impl ShardSet {
         both
     }
 
-    /// Returns the size on the heap.
     pub(super) fn heap_bytes(&self) -> usize {
         self.words.capacity() * size_of::<u64>()
     }

@@ -22,7 +22,6 @@ pub(super) struct Chunk {
     pub(super) unpacker: Rc<RefCell<Unpacker>>,
 }
 
-/// Receiver of the pages of a chunk.
 pub(super) trait PageSink {
     /// Receives the dictionary, before any data page. Not all chunks have one.
     fn dictionary(&mut self, body: &[u8], len: usize) -> Result<(), FormatError>;

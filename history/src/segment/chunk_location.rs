@@ -8,7 +8,6 @@ use parquet::basic::Compression;
 use parquet::file::metadata::ColumnChunkMetaData;
 use std::ops::Range;
 
-/// Location of a column chunk or bloom filter.
 #[derive(Clone, Debug)]
 pub(super) struct ChunkLocation {
     pub(super) bytes: Range<u64>,

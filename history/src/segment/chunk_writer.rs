@@ -38,7 +38,6 @@ const BLOOM_ERROR: f64 = 0.01;
 /// Maximum size of a text in statistics. Longer ones are cut.
 const BOUND_BYTES: usize = 64;
 
-/// Values of a column.
 pub(super) struct ColumnValues<'a> {
     /// Per row: true if it has a value, false for NULL.
     pub(super) present: Vec<bool>,
@@ -231,7 +230,6 @@ impl PageList {
     }
 }
 
-/// Values as pages contain them.
 enum PageContent<'a> {
     /// Positions in a dictionary.
     Ids {
@@ -313,7 +311,6 @@ impl<'a> PageContent<'a> {
         }
     }
 
-    /// Returns a filter on the texts.
     fn bloom_filter(&self) -> Result<Sbbf, ParquetError> {
         let texts = match self {
             Self::Ids { dictionary: Dictionary::Texts(texts), .. } | Self::Texts(texts) => texts.as_slice(),

@@ -65,7 +65,6 @@ impl<F: FnMut(Option<u64>)> PageSink for IntegerSink<F> {
     }
 }
 
-/// Collection of texts.
 pub(super) trait AddText {
     /// Adds a text and returns its id. Almost all texts are added once.
     fn add(&mut self, text: &str) -> u32;

@@ -76,7 +76,6 @@ fn zigzag(input: &mut &[u8]) -> Option<u64> {
 const BLOCK: usize = 128;
 const PART: usize = 32;
 
-/// Appends the encoding of integers.
 pub(super) fn write(values: &[u64], out: &mut Vec<u8>) {
     let first = values.first().copied().unwrap_or_default();
     for number in [BLOCK as u64, (BLOCK / PART) as u64, values.len() as u64, to_zigzag(first)] {

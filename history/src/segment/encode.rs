@@ -16,7 +16,6 @@ use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::{FactsRow, SegmentRows};
 use tidemark_proto::v1;
 
-/// Encoder for the columns of a row group.
 pub(super) struct RowGroupEncoder<'a> {
     rows: &'a SegmentRows,
     slice: RowSlice,
@@ -65,7 +64,6 @@ impl<'a> RowGroupEncoder<'a> {
         self.sites.iter().map(of).collect()
     }
 
-    /// Returns the values of a column.
     pub(super) fn column(&self, kind: ColumnKind) -> Result<ColumnValues<'_>, WriteError> {
         let rows = self.rows;
         Ok(match kind {

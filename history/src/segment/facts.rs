@@ -16,7 +16,6 @@ use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1::Reason;
 
-/// Facts of a site in a row group.
 pub(super) struct GroupFacts {
     /// Position of the site in the row group.
     pub(super) site: usize,
@@ -25,7 +24,6 @@ pub(super) struct GroupFacts {
     pub(super) facts: SiteFacts,
 }
 
-/// Reads the facts of a row group.
 pub(super) fn read(
     columns: &VerifiedColumns<'_>,
     group: &GroupPlan,

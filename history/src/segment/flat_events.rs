@@ -165,7 +165,6 @@ impl FlatEvents {
     }
 }
 
-/// Parses a text of the column `producer`.
 pub(super) fn parse_producer(text: &str) -> Result<ProducerId, FormatError> {
     let number = u128::from_str_radix(text, 16).map_err(|_| "a producer is not a hexadecimal number")?;
     Ok(ProducerId::from_u128(number))

@@ -57,7 +57,6 @@ struct ColumnPlaces {
     url: Option<usize>,
 }
 
-/// Metadata of a row group.
 #[derive(Debug)]
 pub(super) struct RowGroupInfo {
     /// First and last shard of each run of shards.
@@ -179,7 +178,6 @@ pub(super) fn check_tail<'a>(segment: &v1::Segment, tail: &'a Bytes) -> Result<&
     Ok(metadata)
 }
 
-/// Decodes Parquet metadata.
 pub(super) fn decode_metadata(bytes: &[u8]) -> Result<ParquetMetaData, FormatError> {
     if !is_footer(bytes) {
         return Err("its footer has fields of other types than Parquet's".into());
@@ -219,7 +217,6 @@ impl ParsedFooter {
         Ok(Self { path: segment.path.clone(), head, content, groups })
     }
 
-    /// Returns the index, if the segment is a table.
     pub(super) fn table(&self) -> Option<&TableIndex> {
         match &self.content {
             Content::Rows(_) => None,
@@ -227,7 +224,6 @@ impl ParsedFooter {
         }
     }
 
-    /// Returns the columns, if the segment has rows.
     pub(super) fn layout(&self) -> Option<&Layout> {
         match &self.content {
             Content::Rows(layout) => Some(layout),

@@ -13,7 +13,6 @@ use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BUCKET_SECONDS;
 use tidemark_proto::v1;
 
-/// Key of the index in the metadata.
 pub(super) const KEY: &str = "tidemark.index";
 
 /// Encodes an index as base64, because metadata values are text.

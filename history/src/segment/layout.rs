@@ -26,7 +26,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use tidemark_model::data::schema::{Aggregate, Schema};
 
-/// Content of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnKind {
     Time,
@@ -54,7 +53,6 @@ pub(super) enum DerivedNumber {
     Percentile(u32),
 }
 
-/// Columns of facts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FactColumn {
     Shard,
@@ -87,7 +85,6 @@ const FACTS: [(&str, FactColumn); 7] = [
     ("rejected", FactColumn::Reasons),
 ];
 
-/// Column of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Column {
     pub(super) name: String,
@@ -99,7 +96,6 @@ pub(super) struct Column {
 pub(super) struct Layout(Vec<Column>);
 
 impl Layout {
-    /// Returns the position of a column.
     pub(super) fn position(&self, kind: ColumnKind) -> Option<usize> {
         self.columns().iter().position(|column| column.kind == kind)
     }
@@ -140,7 +136,6 @@ impl Layout {
         &self.0
     }
 
-    /// Converts the layout to a Parquet schema.
     pub(super) fn to_parquet(&self) -> Result<TypePtr, ParquetError> {
         let fields = self.0.iter().map(Column::to_parquet).collect::<Result<Vec<_>, _>>()?;
         Ok(Arc::new(Type::group_type_builder("rollup").with_fields(fields).build()?))

@@ -17,7 +17,6 @@ const MAX_PAGE_BYTES: u64 = 64 << 20;
 /// Slot of a row with NULL.
 pub(super) const NULL: u32 = u32::MAX;
 
-/// Values of a page.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PageValues<'a> {
     /// Positions in the dictionary of the chunk.
@@ -30,7 +29,6 @@ pub(super) enum PageValues<'a> {
     Lengths(&'a [u64], &'a [u8]),
 }
 
-/// Data page.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Page<'a> {
     /// Position of each row's value, or [`NULL`]. `None` if no row is NULL.

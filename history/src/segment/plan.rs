@@ -135,7 +135,6 @@ pub(super) struct RowSpan {
     pub(super) rows: Range<u32>,
 }
 
-/// Returns the ranges of rows.
 pub(super) fn row_ranges(spans: &[RowSpan]) -> Vec<Range<u32>> {
     spans.iter().map(|span| span.rows.clone()).collect()
 }

@@ -170,7 +170,6 @@ impl RawSearch<'_> {
     }
 }
 
-/// Search in a row group.
 struct GroupSearch<'a> {
     of: RawSearch<'a>,
     group: &'a RowGroupMetaData,

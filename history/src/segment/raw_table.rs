@@ -54,10 +54,8 @@ use tidemark_proto::v1;
 const GROUP_EVENTS: usize = 131_072;
 /// Size of properties from which a row group ends, for the same reason.
 const GROUP_PROPERTY_BYTES: usize = 32 << 20;
-/// Key of the rejected events in the metadata.
 const REJECTED_KEY: &str = "tidemark.rejected";
 
-/// Content of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RawColumn {
     Time,
@@ -82,7 +80,6 @@ pub(super) enum RawColumn {
     Origin,
 }
 
-/// Columns of a segment by name, in order.
 pub(super) type RawColumns = Vec<(String, RawColumn)>;
 
 /// Returns the columns of a schema. Readers compute them again.
@@ -121,7 +118,6 @@ pub(super) fn columns_of(schema: &Schema, has_properties: bool) -> RawColumns {
     columns
 }
 
-/// Returns the columns of a table.
 pub(super) fn table_columns_of(schema: &Schema, has_properties: bool) -> RawColumns {
     let mut columns = columns_of(schema, has_properties);
     for (name, column) in [("position", RawColumn::Position), ("origin", RawColumn::Origin)] {
@@ -200,7 +196,6 @@ pub struct RawWriter {
     events: EventTableBuilder,
     /// Rejected events of finished row groups, as blocks without other events.
     rejected: Vec<u8>,
-    /// Number of blocks.
     blocks: usize,
 }
 

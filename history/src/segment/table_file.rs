@@ -30,7 +30,6 @@ use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
-/// Largest number of rows in a row group.
 const GROUP_ROWS: usize = 1 << 17;
 
 /// Type of a column.
@@ -148,7 +147,6 @@ fn bounds(times: &ColumnValues<'_>, known: Option<(i64, i64)>) -> Option<(i64, i
     })
 }
 
-/// Content of a column of rows.
 #[derive(Clone, Copy)]
 enum RowsColumn {
     Period,

@@ -6,7 +6,6 @@
 //! The `parquet` crate trusts page headers: a wrong one makes it panic or reserve gigabytes. If a footer declares two
 //! thousand million flags, the crate iterates over all of them.
 
-/// Kind of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PageKind {
     /// Data page of version 1.
@@ -15,7 +14,6 @@ pub(super) enum PageKind {
     Other,
 }
 
-/// Encoding of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
     Plain,
@@ -28,7 +26,6 @@ pub(super) enum Encoding {
     Other,
 }
 
-/// Header of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PageHeader {
     pub(super) kind: PageKind,
@@ -101,7 +98,6 @@ impl<'a> ThriftReader<'a> {
         Self(bytes)
     }
 
-    /// Returns the remaining input.
     pub(super) fn rest(&self) -> &'a [u8] {
         self.0
     }

@@ -207,7 +207,6 @@ pub fn write_rollup(
     writer.finish()
 }
 
-/// Returns the settings that all segments share.
 pub(super) fn base_properties() -> WriterPropertiesBuilder {
     WriterProperties::builder()
         .set_created_by("tidemark".to_owned())

@@ -414,7 +414,6 @@ impl Store {
     }
 }
 
-/// Path of the object whose text is the identity.
 fn identity_path() -> String {
     ObjectPath::Identity.to_string()
 }

@@ -144,7 +144,6 @@ impl Cell {
     }
 }
 
-/// Facts by site.
 pub(super) type FactsBySite = BTreeMap<String, SiteFacts>;
 
 /// Compares facts. Ignores the number of duplicate events unless `duplicates` is set, because raw events do not contain it.

@@ -23,7 +23,6 @@ use tidemark_proto::v1::value::Kind;
 /// Numbers by time step and groups.
 pub(super) type Rows = BTreeMap<(u32, Vec<String>), Vec<Option<u64>>>;
 
-/// Way to ask the tables.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Reading {
     /// The planner chooses.
@@ -93,7 +92,6 @@ pub(super) fn random_question(
     query
 }
 
-/// Returns each cold table with the days that name it.
 pub(super) fn cold_tables(world: &World) -> Vec<(v1::Segment, Vec<DayStart>)> {
     let mut tables: BTreeMap<String, (v1::Segment, Vec<DayStart>)> = BTreeMap::new();
     for day in world.catalog.current().all_days() {

@@ -114,7 +114,6 @@ pub(crate) fn path(n: u32) -> String {
     format!("rollup/5m/2015-05-17/10-00/a-{n:016x}.parquet")
 }
 
-/// Requests everything.
 pub(crate) fn all() -> ScanRequest {
     let schema = Schema::default();
     ScanRequest {
@@ -136,7 +135,6 @@ pub(crate) fn of_site(site: &str) -> ScanRequest {
     ScanRequest { site: Some(site.to_owned()), with_urls: false, ..all() }
 }
 
-/// Includes the rows of all shards.
 pub(crate) fn keep_all(shards: ShardCount) -> ShardFilter {
     ShardFilter { shards: shards.shards().collect(), in_memory: BTreeMap::new() }
 }
@@ -153,7 +151,6 @@ pub(crate) fn config(shards: ShardCount) -> ReaderConfig {
     }
 }
 
-/// Creates a store with these segments.
 pub(crate) async fn store_of(segments: &[&TestSegment]) -> (FaultyStore, Store) {
     let faulty = FaultyStore::new(Arc::new(InMemory::new()), 7);
     let store = Store::of(Arc::new(faulty.clone()));

@@ -63,7 +63,6 @@ impl TestDisk {
         self.0.changed.notify_all();
     }
 
-    /// Waits until `reached` returns `true`.
     pub(crate) fn wait_until(&self, reached: impl Fn(&FaultPlan) -> bool) {
         let (_plan, timeout) =
             self.0.changed.wait_timeout_while(self.plan(), super::PATIENCE, |plan| !reached(plan)).unwrap();

@@ -22,7 +22,6 @@ fn reopen(disk: &TestDisk, config: JournalConfig) -> (Journal, Recovered) {
     Journal::open_on(config, ShardCount::DEFAULT, Arc::new(disk.clone()), Duration::ZERO).unwrap()
 }
 
-/// Returns the file number of each live block.
 fn file_numbers(journal: &Journal) -> Vec<u32> {
     journal.blocks(shard(2)).iter().map(|entry| entry.at.file).collect()
 }

@@ -29,7 +29,6 @@ pub(super) fn most_events(form: WireFormat, is_sent_twice: bool) -> u64 {
 /// Function that generates the events of a batch again for each attempt.
 pub(super) type Rows = Arc<dyn Fn() -> Vec<v1::Event> + Send + Sync>;
 
-/// Times, since the start of the run, at which evenly spaced events were due.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DueTimes {
     first: Duration,

@@ -20,7 +20,6 @@ use tokio::time::Instant;
 
 /// URLs in one query: the largest number that a filter accepts.
 const URLS: usize = 1_000;
-/// Concurrent queries.
 const ASKED: usize = 4;
 /// Differences of each kind (bucket, url, a dimension) that are listed; further ones are only counted.
 const MAX_OF_A_KIND: usize = 20;
@@ -143,7 +142,6 @@ pub async fn check(
     Ok(verdict)
 }
 
-/// Comparison for one site.
 struct SiteCheck<'a> {
     client: &'a QueryClient,
     names: &'a TrafficNames,

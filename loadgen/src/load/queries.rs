@@ -24,7 +24,6 @@ use tokio_util::sync::CancellationToken;
 
 /// Concurrent queries. Further ones wait here, and the wait counts in their latency.
 const MAX_IN_FLIGHT: usize = 256;
-/// Interval of updates to subscribers.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns a random query about a random site, and its position in [`QUERY_KINDS`].

@@ -50,7 +50,6 @@ pub struct Schedule {
     pub duration: Duration,
 }
 
-/// Serializes a duration in seconds.
 pub(super) fn seconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_f64(duration.as_secs_f64())
 }

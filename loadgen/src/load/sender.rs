@@ -52,13 +52,11 @@ struct BatchSeal {
     sealed_at: EventTime,
 }
 
-/// Client for one of the wire formats.
 enum Transport {
     Blocks(Box<Producer>),
     Rows(RowSender),
 }
 
-/// Producer of a load test.
 pub(super) struct Sender {
     options: Arc<RunOptions>,
     number: u32,

@@ -135,7 +135,6 @@ impl LoadStats {
     }
 }
 
-/// Largest number of parts in a timeline.
 const MAX_PARTS: u32 = 600;
 
 /// Measurements by part of the run, and in total. An acknowledgement or an answer belongs to the part in which it was due.

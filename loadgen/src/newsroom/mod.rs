@@ -32,7 +32,6 @@ const BOTS_PER_VIEW: f64 = 0.12;
 const READS_ON: f64 = 0.53;
 /// The same for readers who came for a story that everybody shares.
 const READS_ON_AFTER_SHARED: f64 = 0.2;
-/// Maximum number of pages per visit.
 const MAX_PAGES: u32 = 30;
 /// Fraction of articles that readers share.
 const SHARES: f64 = 0.012;

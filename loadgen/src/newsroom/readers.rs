@@ -110,7 +110,6 @@ const NEWSLETTERS: std::ops::Range<usize> = 12..14;
 const SHARED: [(f64, usize); 7] =
     [(0.42, 7), (0.26, 5), (0.1, 8), (0.08, 9), (0.07, 0), (0.05, 4), (0.02, 10)];
 
-/// Origin of a visit.
 pub(super) struct Origin {
     pub(super) dimensions: Vec<DimensionsEntry>,
     to_front: f64,

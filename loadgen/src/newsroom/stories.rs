@@ -144,7 +144,6 @@ const LASTING: [(&str, &str, f64); 6] = [
     ("/subscribe/", "Subscribe", 0.3),
 ];
 
-/// Page of the newspaper.
 #[derive(Clone)]
 pub(super) struct Page {
     pub(super) url: Bytes,

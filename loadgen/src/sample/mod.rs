@@ -43,7 +43,6 @@ pub struct SampleLog {
     variation: LogNormal<f64>,
 }
 
-/// Outcome of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Ok,

@@ -10,7 +10,6 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 const PEOPLE: usize = 2_940;
 const BOTS: usize = 60;
 
-/// One visitor.
 #[derive(Clone)]
 pub(super) struct Visitor {
     pub(super) address: String,
@@ -89,7 +88,6 @@ const BOT_AGENTS: [&str; 10] = [
     "curl/8.5.0",
 ];
 
-/// Returns all visitors that are people.
 pub(super) fn people(random: &mut StdRng) -> Vec<Visitor> {
     let mut people: Vec<Visitor> = Vec::with_capacity(PEOPLE);
     for _ in 0..PEOPLE {

@@ -6,7 +6,6 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-/// Page or file of the site.
 #[derive(Clone)]
 pub(super) struct Page {
     pub(super) path: String,

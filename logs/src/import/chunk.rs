@@ -19,7 +19,6 @@ const AHEAD: usize = 4_096;
 
 type LineResult = Result<Vec<u8>, LineFault>;
 
-/// Log file or pipe.
 pub(super) enum LogSource {
     File(LogReader),
     /// Lines that a thread reads; `None` at the end.

@@ -16,7 +16,6 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 
-/// Version of the file format.
 const FORMAT: u32 = 1;
 /// Number of first lines that have a hash each; also the distance between later hashes.
 const DENSE_LINES: u64 = 1_024;
@@ -86,7 +85,6 @@ pub(super) struct KnownLog {
     /// Hashes of the log's beginnings.
     hashes: Vec<u64>,
     pub(super) pending: Option<Pending>,
-    /// File that stores this state.
     #[serde(skip)]
     file: PathBuf,
 }
@@ -154,12 +152,10 @@ impl KnownLogs {
         }
     }
 
-    /// Returns true if an imported log had lines of the site's host.
     pub(super) fn has_own_host(&self) -> bool {
         self.folder.join(OWN_HOST).exists()
     }
 
-    /// Records that a log had lines of the site's host.
     pub(super) fn note_own_host(&self) -> anyhow::Result<()> {
         let file = self.folder.join(OWN_HOST);
         File::create(&file)

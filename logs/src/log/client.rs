@@ -6,7 +6,6 @@
 use std::net::IpAddr;
 use tidemark_model::data::visitor::parse_address;
 
-/// Client of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Client<'a> {
     Address(IpAddr),

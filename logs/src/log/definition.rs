@@ -35,7 +35,6 @@ pub enum DefinitionError {
     Unreadable(String),
 }
 
-/// Part of a definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Text(String),

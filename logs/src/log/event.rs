@@ -84,7 +84,6 @@ impl<'a> LogEvent<'a> {
         }
     }
 
-    /// Returns a copy that does not borrow from the line.
     pub(super) fn into_owned(self) -> LogEvent<'static> {
         let owned = |value: Cow<'_, [u8]>| Cow::Owned(value.into_owned());
         LogEvent {

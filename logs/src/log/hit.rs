@@ -37,7 +37,6 @@ pub(super) struct Hit<'a> {
     pub(super) load_ms: Option<i64>,
 }
 
-/// First line of an HTTP request.
 #[derive(Clone, Debug)]
 pub(super) struct HttpRequest<'a> {
     /// Empty if the log does not have it.

@@ -14,7 +14,6 @@ const WRAPPED: [&str; 3] = ["log", "message", "MESSAGE"];
 /// Nesting depth beyond which objects are ignored.
 const DEEPEST: usize = 4;
 
-/// Content of a JSON line.
 pub(super) enum JsonLine {
     Hit(Hit<'static>),
     /// Wrapped line of another format.
@@ -72,7 +71,6 @@ fn text_of(number: &Number) -> String {
     text.strip_suffix(".0").map(str::to_owned).unwrap_or(text)
 }
 
-/// Finds the fields of a request in an object.
 struct Collector<'a> {
     fields: RequestFields<'static>,
     client: Option<&'a str>,

@@ -12,7 +12,6 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 use tidemark_model::data::timestamp::whole_number;
 
-/// A field of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Field {
     /// Time, or the time of day if the line has the date apart.
@@ -48,7 +47,6 @@ pub(super) enum Field {
     Duration(Unit),
 }
 
-/// Unit of a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     Seconds,
@@ -238,7 +236,6 @@ impl<'a> RequestFields<'a> {
         }
     }
 
-    /// Returns true if the line has a URL or a request.
     pub(super) fn has_target(&self) -> bool {
         self.target.is_some() || self.sent_target.is_some() || self.request.is_some()
     }

@@ -7,7 +7,6 @@ use regex::bytes::Regex;
 use std::borrow::Cow;
 use tidemark_model::data::enrich::{LinkTags, UserAgent};
 
-/// Compiles a constant pattern.
 pub(super) fn constant_pattern(pattern: &str) -> Regex {
     match Regex::new(pattern) {
         Ok(regex) => regex,

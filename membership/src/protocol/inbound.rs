@@ -30,7 +30,6 @@ struct Namesake {
     is_up: bool,
 }
 
-/// Decoded packet of `foca`.
 struct Packet {
     header: Header<Identity>,
     updates: Vec<foca::Member<Identity>>,
@@ -50,7 +49,6 @@ impl Packet {
 }
 
 impl Protocol {
-    /// Handles a message.
     pub(crate) fn receive(&mut self, envelope: &Envelope, from: SocketAddr, now: Now) {
         if self.lifecycle != Lifecycle::Running {
             return;

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 /// Number of times that a member repeats that it leaves.
 const LEAVE_ROUNDS: u32 = 6;
-/// Interval between two repetitions.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(80);
 
 impl Protocol {

@@ -193,7 +193,6 @@ impl Clock for VirtualClock {
     }
 }
 
-/// Settings of a member, which a test may change.
 #[derive(Clone)]
 pub(crate) struct Start {
     pub(crate) config: MembershipConfig,

@@ -6,7 +6,6 @@ use tidemark_membership::{ClusterConfig, MembershipFailure};
 use tidemark_model::cluster::member::MemberState;
 use tidemark_model::data::schema::{Measure, Schema};
 
-/// Returns a node with an additional measure.
 fn with_measure(name: &str, line: &str) -> Start {
     let mut measures = Schema::default().measures().to_vec();
     measures.push(line.parse::<Measure>().unwrap());

@@ -6,7 +6,6 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Bits of a mask.
 const BITS: u64 = 512;
 /// Words of a mask.
 pub const WORDS: usize = (BITS / 64) as usize;

@@ -260,12 +260,10 @@ impl DecodedBlock {
         buckets.len()
     }
 
-    /// Returns the number of strings in the dictionary.
     pub(crate) fn text_count(&self) -> usize {
         self.ends.len()
     }
 
-    /// Returns a string of the dictionary.
     pub(crate) fn text(&self, id: u32) -> &str {
         let id = id as usize;
         let start = if id == 0 { 0 } else { self.ends[id - 1] as usize };
@@ -484,7 +482,6 @@ impl DecodedBlock {
         Ok(())
     }
 
-    /// Returns the bucket of an event.
     pub(crate) fn bucket_of(&self, at: usize) -> BucketStart {
         BucketStart::containing(EventTime::from_unix_ms(self.time_ms[at]))
     }

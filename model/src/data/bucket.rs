@@ -69,11 +69,9 @@ pub(crate) struct Site {
 
 const _: () = assert!(MAX_DIMENSIONS <= u32::BITS as usize);
 
-/// Largest number of names in [`Site::missed_names`].
 pub(crate) const MAX_MISSED_NAMES: usize = 16;
 /// Number of ids in the dictionary of a dimension that are not values.
 const SPECIAL_IDS: usize = 2;
-/// Origin of a rollup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BucketOrigin {
     /// Counted from blocks.
@@ -221,13 +219,11 @@ impl Bucket {
         self.rows_of(site).zip(dimension).map_or(0, |(site, dimension)| site.value_set(dimension).len())
     }
 
-    /// Returns the rows of a site.
     pub(crate) fn rows_of(&self, site: &str) -> Option<SiteRows<'_>> {
         let id = self.site_names.find(site)?;
         Some(SiteRows::new(self, id, self.table.rows_of(id)))
     }
 
-    /// Returns the rows of each site.
     pub(crate) fn rows_by_site(&self) -> Vec<SiteRows<'_>> {
         let rows = self.table.rows_by_site(self.sites.len());
         (0..).zip(rows).map(|(id, rows)| SiteRows::new(self, id, rows)).collect()
@@ -312,7 +308,6 @@ impl Bucket {
         }
     }
 
-    /// Adds the facts of a site.
     pub(crate) fn add_facts(&mut self, site: &str, facts: &SiteFacts) {
         let site = self.site(site);
         Arc::make_mut(&mut self.sites)[site as usize].facts.merge(facts);

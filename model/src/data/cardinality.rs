@@ -35,7 +35,6 @@ pub(crate) struct ValueSet {
     has_other: bool,
 }
 
-/// State of sets that exceed the limit.
 #[derive(Clone, Debug)]
 struct OverLimit {
     /// Smallest hashes, as many as the limit.

@@ -80,7 +80,6 @@ impl Column {
         }
     }
 
-    /// Appends zeros.
     pub(crate) fn extend_zeros(&mut self, len: usize) {
         match self {
             Self::Zeros(all) => *all += len,
@@ -122,7 +121,6 @@ impl Column {
         })
     }
 
-    /// Returns the values of some rows.
     pub(crate) fn values(&self, rows: &RowSet) -> Cow<'_, [u64]> {
         Cow::Owned(match self {
             Self::Zeros(_) => vec![0; rows.len()],
@@ -134,7 +132,6 @@ impl Column {
         })
     }
 
-    /// Returns a column of some rows.
     pub(crate) fn select(&self, rows: &RowSet) -> Self {
         match self {
             Self::Zeros(_) => Self::Zeros(rows.len()),
@@ -173,12 +170,10 @@ impl Column {
         }
     }
 
-    /// Returns the positions of all rows.
     pub(crate) fn all(&self) -> RowSet {
         RowSet { range: 0..self.len(), rest: Vec::new() }
     }
 
-    /// Returns true if all values are 0.
     pub(crate) fn is_zero(&self) -> bool {
         matches!(self, Self::Zeros(_))
     }

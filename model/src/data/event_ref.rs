@@ -145,7 +145,6 @@ pub(crate) fn as_text(bytes: &[u8]) -> Result<&str, Reason> {
     std::str::from_utf8(bytes).map_err(|_| Reason::InvalidUtf8)
 }
 
-/// Source of an [`EventRef`].
 pub(crate) trait AsEventRef {
     /// Reads this event into `event`.
     ///

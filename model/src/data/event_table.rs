@@ -378,7 +378,6 @@ impl EventTable {
     }
 }
 
-/// Encoder of the events of a table as blocks.
 struct BlockEncoder<'a> {
     table: &'a EventTable,
     schema: &'a Schema,

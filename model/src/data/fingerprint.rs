@@ -9,7 +9,6 @@
 use crate::data::schema::{MAX_DIMENSIONS, MAX_MEASURES, Schema};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Largest number of names.
 const MAX_NAMES: usize = MAX_DIMENSIONS + MAX_MEASURES;
 const NAME_BYTES: usize = 8;
 

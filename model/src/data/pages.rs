@@ -73,13 +73,11 @@ impl Pages {
         }
     }
 
-    /// Returns the URLs of a site.
     pub(crate) fn of_site(&self, site: u32) -> SiteUrls<'_> {
         static NONE: SitePages = SitePages { pages: Vec::new(), has_salts: false };
         SiteUrls { all: self, site, of_site: self.sites.get(site as usize).unwrap_or(&NONE) }
     }
 
-    /// Returns the number of pages.
     pub(crate) fn len(&self) -> usize {
         self.pages.len()
     }
@@ -95,7 +93,6 @@ impl Pages {
         }));
     }
 
-    /// Returns the size on the heap in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         let sites: usize = self.sites.iter().map(|site| site.pages.capacity() * size_of::<u32>()).sum();
         self.text.capacity()
@@ -112,7 +109,6 @@ impl Pages {
     }
 }
 
-/// URLs of one site.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SiteUrls<'a> {
     all: &'a Pages,
@@ -121,12 +117,10 @@ pub(crate) struct SiteUrls<'a> {
 }
 
 impl<'a> SiteUrls<'a> {
-    /// Returns the number of URLs.
     pub(crate) fn len(self) -> usize {
         self.of_site.pages.len()
     }
 
-    /// Returns the URL with this id.
     pub(crate) fn get(self, url: u32) -> &'a str {
         self.all.text(self.of_site.pages[url as usize])
     }

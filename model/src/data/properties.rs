@@ -49,7 +49,6 @@ impl PropertiesColumn {
         }
     }
 
-    /// Returns true if no event has properties.
     pub(crate) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }

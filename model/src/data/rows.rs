@@ -179,7 +179,6 @@ impl RankedTexts {
     }
 }
 
-/// Converter from rollups to rows.
 struct RowConverter<'a> {
     schema: &'a Arc<Schema>,
     parts: &'a [RollupPart<'a>],

@@ -1,6 +1,5 @@
 //! Suggestions for misspelled names.
 
-/// Most suggestions for a name.
 const MAX_SUGGESTIONS: usize = 3;
 
 /// Returns the candidates that `name` may be a misspelling of, the most similar first.

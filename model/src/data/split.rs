@@ -112,7 +112,6 @@ pub fn split_with(
     split_events(header, events, splitting, canonical::url, rules, now)
 }
 
-/// Fields of a batch apart from its events.
 struct BatchHeader<'a> {
     producer: &'a Bytes,
     seq: u64,

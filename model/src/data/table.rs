@@ -31,7 +31,6 @@ pub(crate) struct Table {
     pub(crate) cells: Cells,
 }
 
-/// Contents of the rows.
 #[derive(Clone, Debug)]
 pub(crate) enum Cells {
     /// Each row is an event.
@@ -87,7 +86,6 @@ impl SiteFacts {
 }
 
 impl Table {
-    /// Makes an empty table of events.
     pub(crate) fn of_events(schema: &Schema) -> Self {
         Self::with_cells(schema, Cells::Events(EventColumns::new(schema)))
     }
@@ -114,7 +112,6 @@ impl Table {
         Self { groups, url_starts, site: Column::default(), url, dimensions, cells: Cells::Events(events) }
     }
 
-    /// Makes an empty table of measures.
     pub(crate) fn of_measures(schema: &Schema) -> Self {
         let measures = schema.measures().iter().map(|measure| MeasureColumn::new(&measure.aggregate));
         Self::with_cells(schema, Cells::Measures(measures.collect()))
@@ -131,7 +128,6 @@ impl Table {
         }
     }
 
-    /// Returns the number of rows.
     pub(crate) fn len(&self) -> usize {
         self.url.len()
     }
@@ -141,7 +137,6 @@ impl Table {
         self.len() - self.site.len()
     }
 
-    /// Returns the rows of a site.
     pub(crate) fn rows_of(&self, site: u32) -> RowSet {
         let range = self.groups.get(site as usize).cloned().unwrap_or_default();
         if range.len() == self.grouped_len() && site == 0 && self.site.is_zero() {
@@ -240,7 +235,6 @@ impl Table {
         }
     }
 
-    /// Returns the size on the heap in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         let cells = match &self.cells {
             Cells::Events(events) => events.heap_bytes(),

@@ -73,7 +73,6 @@ pub struct VisitTracker {
     visits: HashMap<u64, Visit>,
     /// Groups of visits by the arrival of their last event. The latest comes last.
     groups: VecDeque<VisitGroup>,
-    /// Memory of all visits.
     bytes: usize,
     max_bytes: usize,
     changes: u64,
@@ -266,7 +265,6 @@ impl VisitTracker {
         number
     }
 
-    /// Forgets the visits of the oldest groups.
     fn forget_groups(&mut self, count: usize) {
         let Some(last) = self.groups.drain(..count).next_back() else { return };
         let bytes = &mut self.bytes;

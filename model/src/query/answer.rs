@@ -55,7 +55,6 @@ fn may_lack_rows(partial: &Partial, query: &Query) -> bool {
     rows.values().any(|&rows| rows >= query.limit)
 }
 
-/// Names of the answer's columns.
 fn columns(query: &Query) -> Vec<String> {
     let time = (query.granularity != Granularity::All).then(|| "time".to_owned());
     let groups = query.group_by.iter().map(|field| field.name().to_owned());

@@ -31,7 +31,6 @@ const fn derived(
     DerivedMeasure { name, sum, minus, per }
 }
 
-/// All derived measures.
 static DERIVED: [DerivedMeasure; 6] = [
     derived("bounces", "visits", Some("continued_visits"), None),
     derived("bounce_rate", "visits", Some("continued_visits"), Some("visits")),
@@ -190,7 +189,6 @@ impl DerivedQuery {
     }
 }
 
-/// Source of a column of the answer.
 enum ColumnSource {
     /// Column of the inputs.
     Copied(usize),

@@ -25,7 +25,6 @@ use tidemark_proto::v1;
 pub const DEFAULT_EVENTS: usize = 100;
 /// Largest limit.
 pub const MAX_EVENTS: usize = 10_000;
-/// Name of the kind of an event in conditions.
 const KIND: &str = "kind";
 
 /// Valid search.

@@ -7,7 +7,6 @@ use crate::data::measure::MeasureColumn;
 use crate::query::Statistic;
 use tidemark_proto::v1::value::Kind;
 
-/// Computes a statistic of a row.
 pub(crate) fn read(column: &MeasureColumn, row: usize, statistic: Statistic) -> Option<Kind> {
     match column {
         MeasureColumn::Integers(values) => Some(Kind::Integer(values[row])),

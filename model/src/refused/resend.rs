@@ -16,9 +16,7 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tidemark_proto::v1;
 
-/// Largest number of events of a batch. Each is a block of its own.
 const MAX_EVENTS: usize = 1_000;
-/// Largest size of the events of a batch.
 const MAX_BYTES: usize = 2 << 20;
 
 /// Event to send again.

@@ -19,7 +19,6 @@ const BATCH_BYTES: u64 = 1 << 20;
 /// Messages in the send queue.
 const WAITING: usize = 2;
 
-/// Stream of blocks to another node.
 pub(crate) type BlockBatchStream = ReceiverStream<Result<v1::BlockBatch, Status>>;
 
 impl AntiEntropy {

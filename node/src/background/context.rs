@@ -10,7 +10,6 @@ use crate::shard::{ShardHandle, ShardResources};
 use std::sync::Arc;
 use tidemark_model::data::time::Clock;
 
-/// Dependencies of the background tasks.
 pub(crate) struct TaskContext {
     pub(crate) config: NodeConfig,
     pub(crate) clock: Arc<dyn Clock>,

@@ -20,11 +20,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Interval of looking for days to compact.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Interval of looking for changes that tables lack. Nodes commit their buckets within seconds of each other, and one version can have all of them.
 const UPDATE_TABLES_EVERY: Duration = Duration::from_secs(10);
-/// Interval of deleting expired data.
 const RETAIN_EVERY: Duration = Duration::from_secs(3600);
 
 /// Source of compactors. There are none until the store has answered.

@@ -17,7 +17,6 @@ use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Interval of measuring the shards.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// Interval of reading the resident memory of the process.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

@@ -32,7 +32,6 @@ const PARALLEL: usize = 1;
 /// Logged differences of a bucket. All are counted.
 const MAX_LOGGED: usize = 5;
 
-/// Bucket and number, which identify a commit.
 type Key = (BucketStart, u64);
 
 pub(super) struct CommitVerifier {

@@ -8,7 +8,6 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Format of commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CommitFormat {
     /// Format 2: a segment of rows and one of raw events.

@@ -20,7 +20,6 @@ use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
 use tonic::{Request, Response, Status};
 
-/// Timeout of a status request to another node.
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
 
 /// State of a node that cannot write to its data disk.

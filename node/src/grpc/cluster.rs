@@ -287,7 +287,6 @@ impl v1::cluster_server::Cluster for Services {
     }
 }
 
-/// Returns the node that a request gives up.
 pub(super) fn forgotten_node(request: &v1::ForgetRequest) -> Result<NodeId, Status> {
     NodeId::new(&*request.node).map_err(|error| Status::invalid_argument(format!("node: {error}")))
 }

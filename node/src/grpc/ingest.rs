@@ -47,7 +47,6 @@ const BLOCKS_PER_GROUP: usize = 256;
 /// Concurrent blocks of one batch of rows. Without event ids a batch has at most one block per shard. Each event with an id is a block of
 /// its own, and more of them would fill the queues to other nodes.
 const BLOCKS_AT_A_TIME: usize = 1024;
-/// Most names in a log message.
 const MAX_LOGGED_NAMES: usize = 8;
 
 impl Inner {

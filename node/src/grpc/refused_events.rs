@@ -13,9 +13,7 @@ use tidemark_server::access::Caller;
 use tidemark_server::refused_events::limit_sites;
 use tonic::{Request, Response, Status};
 
-/// Largest message of a copy, in bytes.
 const MAX_MESSAGE_BYTES: usize = 1_024;
-/// Size of an id.
 const ID_BYTES: usize = 16;
 
 impl Services {

@@ -11,7 +11,6 @@ use tidemark_proto::SCHEMA_METADATA;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-/// Returns the status for a query that cannot be parsed.
 pub(super) fn parse_error(error: &QueryError, id: &NodeId) -> Status {
     match &error.unknown {
         Some(unknown) => unknown_name(unknown, id),

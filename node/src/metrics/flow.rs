@@ -260,7 +260,6 @@ impl FlowMeter {
         }
     }
 
-    /// Counts a committed bucket.
     pub(crate) fn flushed(&self) {
         self.flushed.fetch_add(1, Ordering::Relaxed);
     }
@@ -300,12 +299,10 @@ impl FlowMeter {
         self.flush_due_since.set(due.values().min().map_or(0, |since| since.as_unix_ms() / 1000));
     }
 
-    /// Sets whether this node verifies its commits.
     pub(crate) fn verifies(&self, verifies: bool) {
         self.verifies.store(verifies, Ordering::Relaxed);
     }
 
-    /// Counts a verified commit.
     pub(crate) fn verified(&self, bucket: BucketStart, is_equal: bool, took: Duration) {
         self.verified.add(1);
         self.differing.add(u64::from(!is_equal));
@@ -324,7 +321,6 @@ impl FlowMeter {
         self.unverified_since.set(since.into());
     }
 
-    /// Adds a destination of this node.
     pub(crate) fn destination(&self, name: &str) -> Arc<DestinationMeter> {
         let meter = Arc::new(self.destination_metrics.of(&self.node, name));
         self.lock_destinations().push(Arc::clone(&meter));

@@ -11,7 +11,6 @@ const FAILURES: u32 = 3;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Circuit breaker of one node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CircuitBreaker {
     failures: u32,

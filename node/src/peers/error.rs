@@ -12,31 +12,17 @@ pub(crate) enum PeerError {
     /// Nothing was sent. Wait, then send the same block again.
     #[error("the queue to the owner at {address} is full ({bytes} bytes)")]
     Full {
-        /// Address of the node.
         address: String,
         /// Limit of the queue.
         bytes: usize,
     },
     /// Nothing was sent: the node's circuit breaker is open after repeated failures. Send the same block again later.
     #[error("the owner at {address} failed repeatedly and is not called for a moment")]
-    CircuitOpen {
-        /// Address of the node.
-        address: String,
-    },
+    CircuitOpen { address: String },
     /// The block may have been counted. Send the same block again.
     #[error("the owner at {address} cannot be reached: {message}")]
-    Unreachable {
-        /// Address of the node.
-        address: String,
-        /// Message of the connection.
-        message: String,
-    },
+    Unreachable { address: String, message: String },
     /// The block may have been counted. Send the same block again.
     #[error("the owner at {address} did not answer within {waited:?}")]
-    NoReply {
-        /// Address of the node.
-        address: String,
-        /// Timeout that passed.
-        waited: Duration,
-    },
+    NoReply { address: String, waited: Duration },
 }

@@ -29,7 +29,6 @@ const BLOCKS: usize = 512;
 /// Blocks in the queue.
 const WAITING: usize = 4096;
 
-/// Settings of all send queues.
 #[derive(Clone, Debug)]
 pub(crate) struct SendSettings {
     pub(crate) shards: ShardCount,
@@ -41,7 +40,6 @@ pub(crate) struct SendSettings {
 
 type Reply = Result<v1::BlockAck, PeerError>;
 
-/// A block to send.
 pub(super) struct OutgoingBlock {
     block: v1::Block,
     targets: WriteTargets,
@@ -128,7 +126,6 @@ impl SendQueue {
     }
 }
 
-/// Sends the queued blocks in batches.
 struct BatchSender {
     address: Arc<str>,
     client: ClusterClient<Link>,

@@ -13,7 +13,6 @@ use tidemark_model::query::Query;
 use tidemark_model::query::partial::TooManyRows;
 use tidemark_model::query::scan::{DistinctCounts, ScanResult};
 
-/// Result of one scan.
 pub(super) struct ScannedPiece {
     scanned: ScanResult,
     is_committed: bool,

@@ -26,7 +26,6 @@ const MAX_ROWS: u64 = 2_000_000;
 /// Time after which an unused entry is dropped.
 const IDLE: Duration = Duration::from_secs(90);
 
-/// Identifies equal queries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct CacheKey {
     /// The query with absolute times.
@@ -44,14 +43,12 @@ impl CacheKey {
     }
 }
 
-/// Cache of partials.
 pub(super) struct PartialCache {
     entries: Mutex<HashMap<CacheKey, Arc<CacheEntry>>>,
     /// Next version. Versions are unique, even across restarts of this node.
     versions: AtomicU64,
 }
 
-/// Entry of one query.
 pub(super) struct CacheEntry {
     /// Locked during an update, so that equal queries wait for it.
     pub(super) partial: tokio::sync::Mutex<Option<CachedPartial>>,
@@ -186,7 +183,6 @@ async fn drop_idle(cache: Weak<PartialCache>) {
     }
 }
 
-/// Merges the active visitors of several shards.
 pub(super) fn merge_active(all: &mut Option<ScanResult>, more: Option<ScanResult>) {
     match (all, more) {
         (Some(all), Some(more)) => all.merge(&more),

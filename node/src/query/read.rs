@@ -52,11 +52,9 @@ impl ShardViews {
     }
 }
 
-/// Reason why a read ends early.
 pub(super) enum ReadStopped {
     /// A piece cannot be read because commits have changed.
     Outdated,
-    /// The read cannot succeed.
     Refused(QueryRefused),
 }
 
@@ -364,7 +362,6 @@ pub(super) struct ReadAttempt<'a> {
     is_last_try: bool,
 }
 
-/// Result of a read.
 pub(super) struct ReadResult {
     /// The pass, with its results.
     pub(super) pass: ReadPass,

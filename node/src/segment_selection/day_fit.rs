@@ -10,7 +10,6 @@ use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Predicate, Query, SiteSelection};
 
-/// Fit of a day's rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DayFit {
     /// Each row is within one step.
@@ -34,7 +33,6 @@ fn zones<'a>(query: &Query, rows: &'a DayRows) -> Vec<&'a ZoneRows> {
     }
 }
 
-/// Returns how a day's rows fit a query.
 pub(super) fn day_fit(query: &Query, rows: &DayRows) -> DayFit {
     if matches!(query.granularity, Granularity::FiveMinutes | Granularity::Hour) {
         return DayFit::None;
@@ -104,7 +102,6 @@ impl OtherDays {
         (!noons.is_empty()).then_some(Self { rows, noons })
     }
 
-    /// Returns the names of the time zones.
     pub(super) fn timezones(&self) -> impl Iterator<Item = &String> {
         self.noons.keys()
     }

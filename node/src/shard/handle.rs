@@ -30,7 +30,6 @@ use tidemark_model::query::scan::DimensionOfBucket;
 use tidemark_proto::v1;
 use tokio::sync::watch;
 
-/// Current actor of a shard.
 #[derive(Clone, Debug)]
 pub(super) enum ActorState {
     Up { actor: ActorRef<ShardMsg>, shard: SharedShard },

@@ -112,7 +112,6 @@ impl ShardState {
         }
     }
 
-    /// Returns the shard's number and resources.
     pub(super) fn resources(&self) -> (ShardId, Arc<ShardResources>) {
         (self.shard.id(), Arc::clone(&self.resources))
     }

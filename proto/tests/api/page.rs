@@ -56,7 +56,6 @@ struct Page<'a> {
     reached: BTreeSet<&'a str>,
 }
 
-/// Generates the page.
 pub(crate) fn of(descriptors: &FileDescriptorSet) -> String {
     let page = Page::of(descriptors);
     let mut text = INTRODUCTION.to_owned();
@@ -86,7 +85,6 @@ pub(crate) fn undocumented(descriptors: &FileDescriptorSet) -> Vec<String> {
     undocumented
 }
 
-/// Escapes text for a cell of a table.
 pub(crate) fn cell(text: &str) -> String {
     let parts = text.split('`').enumerate().map(|(at, part)| {
         let part = part.replace('|', "\\|").replace('\n', " ");

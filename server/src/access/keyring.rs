@@ -80,7 +80,6 @@ impl Keyring {
         }
     }
 
-    /// Replaces the tokens by those of the file.
     fn replace(&self, file: &TokenFile, now: EventTime) {
         let mut keys = self.keys.write().unwrap_or_else(PoisonError::into_inner);
         let mut next = HashMap::with_capacity(file.tokens.len());

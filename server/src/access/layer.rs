@@ -116,7 +116,6 @@ async fn guard(State(access): State<Access>, mut request: Request, next: Next) -
     next.run(request).await
 }
 
-/// Reason why a request is refused.
 enum Denial {
     Unknown(TokenRejection),
     Forbidden(Forbidden),

@@ -76,10 +76,6 @@ pub fn requirement_of(path: &str) -> Requirement {
 }
 
 impl Requirement {
-    /// Checks the permission of a caller.
-    ///
-    /// # Errors
-    /// If the caller does not have it.
     pub(crate) fn check(self, caller: &Caller) -> Result<(), Option<Forbidden>> {
         match (self, caller) {
             (Self::Open, _) | (_, Caller::Member | Caller::Anyone) => Ok(()),

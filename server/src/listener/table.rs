@@ -29,7 +29,6 @@ pub struct TooManyStreams {
 #[derive(Clone, Debug)]
 pub struct OpenStream(#[expect(dead_code, reason = "released when dropped")] Arc<OwnedSemaphorePermit>);
 
-/// The open connections of a port.
 #[derive(Debug)]
 pub(super) struct ConnectionTable {
     started: Instant,

@@ -15,7 +15,6 @@ struct ServerLabel {
     server: ServerKind,
 }
 
-/// Metrics of the connections of a process's servers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConnectionMetrics {
     open: Family<ServerLabel, Gauge>,

@@ -15,7 +15,6 @@ pub(crate) const OTHER: &str = "other";
 /// Service that every server offers beside its own.
 const HEALTH: &str = "grpc.health.v1.Health";
 
-/// gRPC method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Method {
     /// Service and method without the package, like `Cluster/QueryPartial`.
@@ -54,7 +53,6 @@ impl Default for MethodTable {
 }
 
 impl MethodTable {
-    /// Returns the method of a path.
     pub(crate) fn of(&self, path: &str) -> Method {
         self.by_path.get(path).unwrap_or(&self.other).clone()
     }

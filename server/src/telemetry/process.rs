@@ -8,7 +8,6 @@
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-/// Registers the metrics of the process.
 pub(crate) fn register(registry: &mut Registry, version: &str) {
     let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
     let labels = vec![("version", version.to_owned()), ("profile", profile.to_owned())];
@@ -36,7 +35,6 @@ mod linux {
     use prometheus_client::registry::Unit;
     use std::fmt;
 
-    /// Collector for this process.
     #[derive(Debug)]
     pub(super) struct Process;
 

@@ -49,7 +49,6 @@ fn times() -> Histogram {
 
 type Times<L> = Family<L, Histogram, fn() -> Histogram>;
 
-/// Metrics of gRPC calls and HTTP requests.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestMetrics {
     calls: Family<CallLabels, Counter>,
@@ -110,7 +109,6 @@ impl RequestMetrics {
         }
     }
 
-    /// Counts an HTTP request that was answered.
     pub(crate) fn answered(&self, server: ServerKind, route: &str, status: u16, began: Instant) {
         let route = route.to_owned();
         let labels = RouteLabels { server, route: route.clone() };
@@ -131,7 +129,6 @@ pub(crate) struct ActiveCall {
 }
 
 impl ActiveCall {
-    /// Sets the status of the call.
     pub(crate) fn ends_with(&mut self, code: Code) {
         self.code = code;
     }

@@ -31,7 +31,6 @@ pub(crate) struct NodeSlot {
     had_bad_disk: bool,
 }
 
-/// Cluster in a simulated world.
 pub(crate) struct Cluster {
     pub(crate) world: World,
     pub(crate) settings: Arc<ClusterSettings>,
@@ -166,7 +165,6 @@ impl Cluster {
         present.map(|slot| slot.host).collect()
     }
 
-    /// Returns true if a node is leaving.
     pub(crate) fn is_any_leaving(&self) -> bool {
         self.slots.iter().any(|slot| slot.is_leaving && self.world.is_running(slot.host))
     }

@@ -24,13 +24,10 @@ use tokio_util::sync::CancellationToken;
 
 /// Time for which the load continues after all faults have ended.
 const LOAD_CONTINUES_FOR: Duration = Duration::from_secs(1);
-/// Timeout of each step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval between attempts of a check.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Offset of all clocks that closes every bucket.
 const CLOCK_OFFSET: Duration = Duration::from_secs(400);
-/// Timeout of a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Result of a check: the reason if it has not passed yet.

@@ -26,7 +26,6 @@ const ROWS_EVERY: Duration = Duration::from_millis(500);
 const ROWS: u64 = 4;
 /// Number of batches after which a producer ends and a new one starts.
 const RENEW_AFTER: u64 = 60;
-/// Timeout of an acknowledgement.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer than any simulation.
 const FOR_EVER: Duration = Duration::from_secs(3600);

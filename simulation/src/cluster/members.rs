@@ -27,7 +27,6 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const NODE_PORT: u16 = 7100;
 pub(crate) const COORDINATOR_PORT: u16 = 8100;
 const GOSSIP_PORT: u16 = 7101;
-/// Timeout of a node's departure.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Defect that is planted in a cluster, to check that simulations find it.
@@ -52,7 +51,6 @@ pub fn defects() -> Vec<(String, Defect)> {
     Vec::new()
 }
 
-/// Settings that all members of a cluster share.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterSettings {
     pub(crate) shards: ShardCount,
@@ -64,7 +62,6 @@ pub(crate) struct ClusterSettings {
     pub(crate) nodes: Vec<String>,
     /// Addresses of coordinators, without port.
     pub(crate) coordinators: Vec<String>,
-    /// Number of producers.
     pub(crate) producers: usize,
     pub(crate) start: EventTime,
     pub(crate) defect: Defect,
@@ -183,7 +180,6 @@ pub(crate) async fn node(
     drain_millis.store(took, Ordering::Relaxed);
 }
 
-/// Runs a coordinator.
 pub(crate) async fn coordinator(context: HostContext, settings: Arc<ClusterSettings>) {
     let id = NodeId::new(context.name()).unwrap();
     let mut registry = Registry::default();

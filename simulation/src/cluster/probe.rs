@@ -10,7 +10,6 @@ use crate::context::HostContext;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval between queries.
 const EVERY: Duration = Duration::from_millis(350);
 
 /// Sends queries until the process ends.

@@ -26,12 +26,10 @@ pub(crate) struct ViewCounts {
     pub(crate) facts: v1::Facts,
 }
 
-/// Returns a connection to a port of a host.
 pub(crate) fn link(context: &HostContext, host: &str, port: u16) -> Link {
     context.connect().connect(&format!("{host}:{port}")).unwrap()
 }
 
-/// Returns a client for a node's admin interface.
 pub(crate) fn admin(context: &HostContext, host: &str, port: u16) -> AdminClient<Link> {
     AdminClient::new(link(context, host, port))
 }

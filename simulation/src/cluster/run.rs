@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 /// Number of producers: one of blocks, one of rows.
 const PRODUCERS: usize = 2;
-/// Default number of trace lines that are kept.
 const TRACE_LINES: usize = 4_000;
 
 /// Options of a simulation.
@@ -95,7 +94,6 @@ fn run(schedule: &Schedule, options: Options, tracker: &SharedTracker) -> Outcom
     }
 }
 
-/// Starts a cluster.
 fn start_cluster(schedule: &Schedule, options: Options, tracker: &SharedTracker) -> Cluster {
     let usual = WorldConfig::new(schedule.seed);
     let bucket = BucketStart::containing(usual.start);

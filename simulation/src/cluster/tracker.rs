@@ -12,11 +12,9 @@ use tidemark_proto::v1;
 
 /// Site of all events.
 pub(crate) const SITE: &str = "simulated.example";
-/// Number of URLs.
 const URLS: u64 = 20;
 /// Ages of events in turn, in seconds. Late events settle and are flushed while faults are still active.
 const AGES_S: [u64; 5] = [0, 0, 420, 900, 0];
-/// Largest number of violations that are kept.
 const KEPT: usize = 20;
 
 /// Start of a bucket in seconds, and the number of a URL.
@@ -47,7 +45,6 @@ pub(crate) struct DeliveryTracker {
     pub(crate) violations: Vec<String>,
 }
 
-/// Tracker that hosts and the driver share.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedTracker(Arc<Mutex<DeliveryTracker>>);
 
@@ -56,7 +53,6 @@ impl SharedTracker {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns all violations so far.
     pub(crate) fn violations(&self) -> Vec<String> {
         self.lock().violations.clone()
     }
@@ -84,14 +80,12 @@ impl DeliveryTracker {
         }
     }
 
-    /// Marks events as acknowledged.
     pub(crate) fn acknowledge(&mut self, batch: &Batch) {
         for cell in batch.iter() {
             *self.acknowledged.entry(*cell).or_default() += 1;
         }
     }
 
-    /// Records a violation.
     pub(crate) fn add_violation(&mut self, what: String) {
         if self.violations.len() < KEPT {
             self.violations.push(what);
@@ -163,7 +157,6 @@ fn event(number: u64, now: EventTime) -> (v1::Event, Cell) {
     (event, (BucketStart::containing(time).as_unix_seconds(), url as u32))
 }
 
-/// Formats a simulated time.
 pub(crate) fn format_time(elapsed: Duration) -> String {
     format!("at {:.2} s", elapsed.as_secs_f64())
 }

@@ -50,7 +50,6 @@ impl Net {
         Some((id, opened))
     }
 
-    /// Returns true if the connection is not broken.
     pub(crate) fn is_connected(&self, connection: ConnectionId) -> bool {
         self.lock().0.connections.contains_key(&connection)
     }

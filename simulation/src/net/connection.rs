@@ -32,7 +32,6 @@ pub(crate) struct IncomingCall {
 
 pub(crate) type Listener = mpsc::UnboundedSender<IncomingCall>;
 
-/// Id of a call and its connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallAddress {
     pub(crate) connection: ConnectionId,

@@ -35,10 +35,8 @@ impl Default for LinkQuality {
     }
 }
 
-/// Status of a host on the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HostStatus {
-    /// A process is running.
     Running,
     /// The machine is running without a process, and refuses connections.
     Refusing,

@@ -9,7 +9,6 @@ use std::fmt;
 use tonic::Status;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Piece of a call.
 #[derive(Debug)]
 pub(crate) enum Piece {
     Request(Box<http::request::Parts>),

@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Host on the network.
 #[derive(Debug)]
 pub(crate) struct HostEntry {
     pub(crate) name: String,
@@ -43,7 +42,6 @@ pub(crate) struct Datagram {
 #[derive(Debug)]
 pub(crate) enum Message {
     Datagram(Datagram),
-    /// Requests a connection.
     Connect(ConnectionId),
     /// Accepts or refuses a connection.
     Accept(ConnectionId, bool),

@@ -18,7 +18,6 @@ use tidemark_server::port::Port;
 use tidemark_simulation::HostContext;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Port of the service.
 pub(crate) const PORT: u16 = 7000;
 
 /// Counters of the test services, over all starts.

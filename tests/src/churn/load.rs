@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 /// Site of all events.
 pub const SITE: &str = "churn.example";
-/// Number of URLs.
 const URLS: u64 = 509;
 /// Interval at which a producer reads acknowledgements.
 const NOTE_EVERY: Duration = Duration::from_millis(50);

@@ -17,7 +17,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Largest number of unanswered queries to a coordinator.
 const OPEN: usize = 4;
-/// Timeout of a query.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// Query and its result.

@@ -5,7 +5,6 @@
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use std::collections::BTreeMap;
 
-/// Parsed Markdown file.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
     /// Anchors of its headings, in GitHub's form.

@@ -13,7 +13,6 @@ mod wording;
 use super::finding::Finding;
 use super::gather::Observation;
 
-/// Runs all checks; the most severe findings come first.
 pub(super) fn all(observed: &Observation) -> Vec<Finding> {
     let mut findings = Vec::new();
     members::check(observed, &mut findings);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-/// Maximum number of names that are listed.
 const MAX_NAMES: usize = 3;
 
 /// Formats as `2.5 %`.

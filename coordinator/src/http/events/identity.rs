@@ -21,7 +21,6 @@ const KEY: &str = "Idempotency-Key";
 /// Maximum length of a key. UUIDs, hashes and paths are much shorter.
 const MAX_KEY_BYTES: usize = 1_024;
 
-/// Identity of a post, as given by the caller.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum GivenIdentity {
     None,
@@ -29,7 +28,6 @@ pub(super) enum GivenIdentity {
     Key { key: Vec<u8>, sealed_at: Option<EventTime> },
 }
 
-/// Identity of a batch, as given by the caller.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct GivenBatch {
     producer: ProducerId,

@@ -366,7 +366,6 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     prop::collection::vec(event, 0..120)
 }
 
-/// Scheduler under test, with the expected state.
 struct Model {
     scheduler: FanoutScheduler,
     plan: ReadPlan,

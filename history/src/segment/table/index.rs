@@ -19,7 +19,6 @@ use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
-/// Key of the index in the metadata.
 pub(in crate::segment) const KEY: &str = "tidemark.table";
 
 #[derive(Clone, PartialEq, Message)]
@@ -70,7 +69,6 @@ pub(super) struct PlaceMessage {
     pub(super) checksum: u64,
 }
 
-/// Facts of a site.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct FactsMessage {
     #[prost(message, repeated, tag = "1")]
@@ -232,12 +230,10 @@ impl TableIndex {
         Ok(index)
     }
 
-    /// Returns the position of a column.
     pub(in crate::segment) fn position(&self, column: RawColumn) -> Option<usize> {
         self.columns.iter().position(|(_, known)| *known == column)
     }
 
-    /// Returns the position of a site.
     pub(in crate::segment) fn site(&self, name: &str) -> Option<usize> {
         self.sites.binary_search_by(|site| site.name.as_str().cmp(name)).ok()
     }
@@ -263,7 +259,6 @@ impl TableIndex {
         facts.ok_or_else(|| "the facts of a site are malformed".into())
     }
 
-    /// Estimates the size on the heap.
     pub(in crate::segment) fn heap_bytes(&self) -> usize {
         let origins =
             self.origins.iter().map(|origin| size_of_val(origin) + size_of_val(origin.shards.as_slice()));

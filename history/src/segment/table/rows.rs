@@ -30,7 +30,6 @@ pub(in crate::segment) type TableFacts = (BucketStart, ShardId, SiteFacts);
 /// Totals of a site: the bucket and first shard of each row, and the selected measures.
 pub(in crate::segment) type TableTotals = (Vec<(BucketStart, ShardId)>, Vec<MeasureColumn>);
 
-/// Returns the columns that a plan reads.
 pub(in crate::segment) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<RawColumn> {
     let mut columns = Vec::new();
     if index.only_bucket().is_none() {

@@ -8,7 +8,6 @@ use crate::store::transport::READ_TIMEOUT;
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 use std::time::Duration;
 
-/// Failure to open a store.
 #[derive(Debug)]
 pub(super) enum CloudError {
     Setting(BadSetting),

@@ -21,7 +21,6 @@ const KEEP: Duration = Duration::from_secs(60);
 /// Timeout of a request to the agent, which runs on the same machine.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Token that the agent expects.
 pub(super) enum AgentToken {
     None,
     Text(String),
@@ -29,7 +28,6 @@ pub(super) enum AgentToken {
     File(PathBuf),
 }
 
-/// Credentials of a container.
 pub(super) struct ContainerCredentials {
     url: String,
     token: AgentToken,

@@ -22,7 +22,6 @@ use settings::{BadSetting, CloudSettings};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Function that opens stores of one kind.
 type OpenStore = fn(&str, &CloudSettings, &Path) -> Result<Arc<dyn ObjectStore>, CloudError>;
 
 /// Opens a cloud store. `options` are pairs like (`AWS_REGION`, `eu-central-1`).

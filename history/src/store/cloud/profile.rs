@@ -34,7 +34,6 @@ pub(super) struct Profile {
     values: BTreeMap<String, String>,
 }
 
-/// Credentials of a profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ProfileCredentials {
     Keys { id: String, secret: String, token: Option<String> },

@@ -27,7 +27,6 @@ impl BadSetting {
 #[derive(Clone, Debug, Default)]
 pub(super) struct CloudSettings {
     values: BTreeMap<String, String>,
-    /// Home folder of the user.
     home: Option<PathBuf>,
 }
 

@@ -57,7 +57,6 @@ impl PeerRecord {
 /// Nodes whose blocks are accounted for, each up to an incarnation. The key is [`NodeId::key`].
 pub type KnownPeers = BTreeMap<u64, Incarnation>;
 
-/// Effect of a view on the peers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerChanges {
     /// Peers that turned out to be unreconciled.

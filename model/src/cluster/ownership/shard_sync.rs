@@ -14,7 +14,6 @@ use crate::cluster::member::NodeId;
 use std::collections::BTreeSet;
 use std::mem::take;
 
-/// State of one shard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ShardSyncState {
     pub(super) is_writer: bool,
@@ -37,7 +36,6 @@ pub(super) struct ShardSyncState {
 }
 
 impl ShardSyncState {
-    /// This node became an owner of the shard.
     pub(super) fn gain(&mut self) {
         let is_target = self.is_target;
         self.lose();

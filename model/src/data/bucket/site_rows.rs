@@ -30,12 +30,10 @@ impl<'a> SiteRows<'a> {
         Self { bucket, id, name: bucket.site_names.get(id), site: &bucket.sites[id as usize], rows }
     }
 
-    /// Returns the number of rows.
     pub(crate) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Returns true if there are rows.
     pub(crate) fn has_rows(&self) -> bool {
         self.rows.len() > 0
     }
@@ -54,7 +52,6 @@ impl<'a> SiteRows<'a> {
         &self.site.missed_names
     }
 
-    /// Returns the URLs of the site.
     pub(crate) fn urls(&self) -> SiteUrls<'a> {
         self.bucket.pages.of_site(self.id)
     }
@@ -84,12 +81,10 @@ impl<'a> SiteRows<'a> {
         self.url_ids().iter().map(|&url| is_wanted[url as usize]).collect()
     }
 
-    /// Returns the id of each row's URL.
     pub(crate) fn url_ids(&self) -> Cow<'a, [u32]> {
         self.bucket.table.url.ids(&self.rows)
     }
 
-    /// Returns the id of each row's value.
     pub(crate) fn dimension_ids(&self, dimension: usize) -> Cow<'a, [u32]> {
         self.bucket.table.dimensions[dimension].ids(&self.rows)
     }

@@ -13,7 +13,6 @@ use std::borrow::Cow;
 /// Most layers of encoding that are removed. A text with more of them is none that programs make, and stays as it is.
 const MAX_LAYERS: usize = 8;
 
-/// Part of a URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Path,

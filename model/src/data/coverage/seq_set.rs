@@ -132,7 +132,6 @@ impl SeqSet {
         self.side_by_side(other).all(|shared| shared.mine & shared.theirs == 0)
     }
 
-    /// Returns the size on the heap in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         if self.0.spilled() { self.0.capacity() * size_of::<Span>() } else { 0 }
     }

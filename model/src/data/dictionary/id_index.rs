@@ -9,7 +9,6 @@
 //!
 //! Only the low half of a hash is used, because the high bits of a URL's hash are the same in the whole shard.
 
-/// Missing id.
 pub(crate) const NO_ID: u32 = u32::MAX;
 
 /// Ids by hash. They must count up from 0 in the order of insertion.

@@ -39,7 +39,6 @@ static NAME_AND_VERSION: LazyLock<Regex> =
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| Table::new(include_str!("../../../data/bots.tsv")));
 
-/// Program that fetches pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bot {
     pub(super) name: &'static str,

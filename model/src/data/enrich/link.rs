@@ -5,7 +5,6 @@
 use crate::data::canonical::spelling::{parameters, without_html};
 use std::borrow::Cow;
 
-/// Meaning of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Meaning {
     Source,

@@ -36,7 +36,6 @@ static WITHOUT_PAGE: LazyLock<Regex> = LazyLock::new(|| {
 const NOTHING: [&[u8]; 9] =
     [b"", b"-", b"(direct)", b"(none)", b"(not set)", b"direct", b"none", b"null", b"undefined"];
 
-/// Meaning of a referrer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Referrer<'a> {
     /// No page with a link: a typed address, a bookmark, or a file.

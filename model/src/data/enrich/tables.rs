@@ -40,7 +40,6 @@ impl<const TABLES: usize> Names<TABLES> {
     }
 }
 
-/// Compiles a pattern of this module.
 pub(super) fn constant_pattern(pattern: &str) -> Regex {
     match Regex::new(pattern) {
         Ok(regex) => regex,
@@ -53,7 +52,6 @@ pub(super) fn lines(table: &str) -> impl Iterator<Item = &str> {
     table.lines().filter(|line| !is_comment(line))
 }
 
-/// Returns true for comments and empty lines.
 pub(super) fn is_comment(line: &str) -> bool {
     line.starts_with('#') || line.trim().is_empty()
 }

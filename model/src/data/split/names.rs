@@ -8,7 +8,6 @@ use crate::data::dictionary::Dictionary;
 use crate::data::event_ref::as_text;
 use tidemark_proto::v1::Reason;
 
-/// Name of a dimension or value.
 #[derive(Clone, Copy)]
 pub(super) struct ColumnName {
     /// Id of the column in the blocks of this batch; `None` if the name is too long, or if the blocks have no room for another column. This stays so for the
@@ -60,7 +59,6 @@ impl<'a> ColumnNames<'a> {
         Ok(found)
     }
 
-    /// Returns the number of names.
     pub(super) fn len(&self) -> usize {
         self.dictionary.len()
     }

@@ -84,7 +84,6 @@ impl EventColumns {
         }
     }
 
-    /// Returns a copy of some events.
     pub(crate) fn select(&self, rows: &RowSet) -> Self {
         Self {
             kind: self.kind.select(rows),

@@ -37,7 +37,6 @@ pub struct DevicePlace {
 }
 
 impl DevicePlace {
-    /// Returns true for the first view of a visit.
     pub(super) fn is_first(&self) -> bool {
         self.views <= 1
     }

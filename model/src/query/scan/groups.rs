@@ -98,7 +98,6 @@ impl Groups {
     }
 }
 
-/// Groups after a split.
 struct NewGroups {
     /// Keys before the split.
     old: Vec<u32>,

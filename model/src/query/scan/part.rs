@@ -110,7 +110,6 @@ pub(super) fn parts_of<'a>(buckets: &[&'a Bucket], query: &Query) -> Vec<Part<'a
     parts
 }
 
-/// Returns the rows of the sites that a query reads.
 pub(super) fn selected_sites<'a>(bucket: &'a Bucket, query: &Query) -> Vec<SiteRows<'a>> {
     let mut sites = match &query.site {
         SiteSelection::One(site) => bucket.rows_of(site).into_iter().collect(),

@@ -32,7 +32,6 @@ const MAX_URL_SUMS: usize = 5_000_000;
 
 /// URLs that upper bounds select for each row of the answer. This is enough unless a visitor has several events of a page, or many pages are alike.
 const CANDIDATES_PER_ROW: usize = 8;
-/// Number of partitions by hash.
 const PARTS: usize = 64;
 
 /// The query orders more URLs than a node may hold for it. Narrow the range or filter.
@@ -76,7 +75,6 @@ impl OtherUrls {
     }
 }
 
-/// Key of a sum.
 #[derive(Clone, Copy)]
 struct UrlKey<'a> {
     /// Hash of the page and the time step.
@@ -94,7 +92,6 @@ struct Candidate<'a> {
     sum: u64,
 }
 
-/// Partition of the URLs by hash.
 #[derive(Debug, Default)]
 struct HashPart {
     index: IdIndex,

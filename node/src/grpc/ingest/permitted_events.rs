@@ -14,7 +14,6 @@ use tidemark_server::access::Caller;
 /// Refused events of a batch, each with its position and reason.
 pub(super) type RefusedRows = Vec<(u32, Reason, Bytes)>;
 
-/// Result of removing the events that a sender may not send.
 pub(super) struct PermittedEvents {
     /// Original positions of the remaining events. Empty if the sender may send events of all sites.
     left: Vec<u32>,

@@ -22,7 +22,6 @@ use tidemark_model::query::scan::{
 /// Buckets that the window of `active`, with events slightly ahead of the clock, can touch.
 const MAX_ACTIVE_BUCKETS: usize = 3;
 
-/// Reason why a shard has no view for a query.
 pub(in crate::shard) enum ViewError {
     /// Other nodes own it.
     NotOwned,

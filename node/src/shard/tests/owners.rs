@@ -107,7 +107,6 @@ async fn an_owner_with_a_full_journal_refuses_blocks_before_it_counts_them() {
     }
 }
 
-/// Creates a block with one event.
 fn one_block() -> v1::Block {
     let rules = SplitRules {
         schema: None,

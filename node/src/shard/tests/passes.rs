@@ -50,7 +50,6 @@ async fn top(cluster: &TestCluster, measures: &[&str]) -> Partial {
     Partial::from_wire(reply.partial.unwrap(), &query).unwrap()
 }
 
-/// Returns the rows of the answer.
 fn rows(partial: Partial, measures: &[&str]) -> Vec<v1::Row> {
     answer(partial, &query(measures), EventTime::from_unix_ms(NOW_MS)).rows
 }

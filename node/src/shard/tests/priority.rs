@@ -29,7 +29,6 @@ fn now() -> EventTime {
     EventTime::from_unix_ms(NOW_MS)
 }
 
-/// Creates a block with one event.
 fn block(seq: u64) -> v1::Block {
     let keep_params = KeepParams::default();
     let shards = ShardCount::new(SHARDS).unwrap();
@@ -39,7 +38,6 @@ fn block(seq: u64) -> v1::Block {
     v1::Block { seq, ..block }
 }
 
-/// Returns the views that a shard has.
 async fn views(shard: &ShardHandle) -> u64 {
     let wire = v1::Query { site: "example.com".into(), from: "-2h".into(), ..v1::Query::default() };
     let context = |version: u64| QueryContext {
