@@ -64,9 +64,9 @@ pub fn split_as_producer(batch: &v1::EventBatch, shards: ShardCount) -> Option<S
 pub fn check_encodings_agree(encoded: &EncodedBatch, batch: &v1::EventBatch) {
     let rules = rules_of_node(shards(16));
     let encoded = split_encoded(encoded, &rules, NOW);
-    let read = split(batch, &rules, NOW);
+    let from_messages = split(batch, &rules, NOW);
     let parts = |split: SplitBatch| (split.blocks, split.rejected, split.ignored);
-    assert_eq!(encoded.map(parts), read.map(parts));
+    assert_eq!(encoded.map(parts), from_messages.map(parts));
 }
 
 /// Splits a batch with arbitrary bytes as events, and checks that each event is in a block or rejected.
@@ -101,11 +101,11 @@ fn check_canonical_events(batch: &v1::EventBatch) {
     let again = v1::EventBatch { events: events.clone(), ..batch.clone() };
     let again = split_as_node(&again, shards(1)).expect("what was split can be split");
     assert!(again.rejected.is_empty(), "{:?} of {events:?}", again.rejected);
-    let mut read = check_block(&again.blocks[0], shards(1)).expect("what was split can be read");
-    for events in [&mut events, &mut read] {
+    let mut reread = check_block(&again.blocks[0], shards(1)).expect("what was split can be read");
+    for events in [&mut events, &mut reread] {
         sort(events);
     }
-    assert_eq!(events, read);
+    assert_eq!(events, reread);
 }
 
 fn sort(events: &mut Vec<v1::Event>) {
@@ -157,7 +157,7 @@ fn ask(shard: &Shard) {
     let scanned = scan([&buckets[..]].into_iter(), &QUERY, &context);
     let Ok(partial) = scanned.partial.checked() else { return };
     let wire = partial.to_wire();
-    let read = Partial::from_wire(wire.clone(), &QUERY).expect("what was written can be read");
-    assert_eq!(read.to_wire(), wire);
+    let decoded = Partial::from_wire(wire.clone(), &QUERY).expect("what was written can be read");
+    assert_eq!(decoded.to_wire(), wire);
     assert!(answer(partial, &QUERY, NOW).rows.len() <= 10);
 }

@@ -92,7 +92,7 @@ impl AlertConfig {
             );
         }
         let is_known = |name: &str| {
-            ["url", "site"].contains(&name) || schema.dimensions().iter().any(|known| known == name)
+            ["url", "site"].contains(&name) || schema.dimensions().iter().any(|dimension| dimension == name)
         };
         if let Some(unknown) = self.watch.iter().find(|name| !is_known(name)) {
             return Err(

@@ -94,8 +94,8 @@ impl AlertTask {
             ticks.tick().await;
             let now = self.queries.now();
             for watched in &mut self.watched {
-                let read = watched.read(now).await;
-                watched.log(&self.alert.name, read.err());
+                let outcome = watched.read(now).await;
+                watched.log(&self.alert.name, outcome.err());
                 for incident in watched.detector.judge() {
                     self.outbox.push(incident);
                 }
@@ -128,8 +128,8 @@ impl AlertTask {
         summary.attempts += 1;
         summary.next_attempt = now.plus(RETRY);
         let is_last = summary.attempts >= SUMMARY_ATTEMPTS;
-        let read = Summary::read(&self.queries, &self.alert.site, period).await;
-        let message = match read {
+        let outcome = Summary::read(&self.queries, &self.alert.site, period).await;
+        let message = match outcome {
             Ok(numbers) if numbers.is_complete() || is_last => {
                 Some(numbers.message(&self.alert, &self.calendar, (summary.interval, period), now))
             }

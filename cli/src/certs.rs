@@ -90,11 +90,11 @@ fn ca(folder: &Path, now: OffsetDateTime) -> anyhow::Result<(Issuer<'static, Key
     let certificate = folder.join(CA_FILE);
     let key = folder.join(CA_KEY_FILE);
     if certificate.exists() || key.exists() {
-        let read = |file: &Path| {
+        let read_pem = |file: &Path| {
             std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
         };
-        let certificate = read(&certificate)?;
-        let key = read(&key)?;
+        let certificate = read_pem(&certificate)?;
+        let key = read_pem(&key)?;
         let key = KeyPair::from_pem(&key).context("ca.key is not a private key")?;
         let issuer = Issuer::from_ca_cert_pem(&certificate, key).context("ca.crt is not a CA certificate")?;
         return Ok((issuer, certificate, false));

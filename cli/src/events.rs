@@ -245,7 +245,7 @@ impl EventsOptions {
             fields.chain(properties.filter(|text| !text.is_empty()).map(|text| format!("properties={text}")));
         let mut state = vec![if event.commit > 0 { "committed" } else { "counted" }];
         state.extend(event.late.then_some("late"));
-        state.extend(event.handed_on.iter().map(|of| of.destination.as_str()));
+        state.extend(event.handed_on.iter().map(|delivery| delivery.destination.as_str()));
         let url = format!("{site}{}", readable_url(&text("url")));
         let fields = fields.collect::<Vec<String>>().join(" ");
         [text("time"), text("kind"), url, text("visitor"), fields, state.join(", ")]

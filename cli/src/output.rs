@@ -102,7 +102,7 @@ mod tests {
         let json = "{\"title\":\"\u{9b}1m é\u{7f}\"}";
         let escaped = with_escaped_controls(json);
         assert_eq!(escaped, r#"{"title":"\u009b1m é\u007f"}"#);
-        let read = |json: &str| serde_json::from_str::<serde_json::Value>(json).unwrap();
-        assert_eq!(read(&escaped), read(json));
+        let parse = |json: &str| serde_json::from_str::<serde_json::Value>(json).unwrap();
+        assert_eq!(parse(&escaped), parse(json));
     }
 }

@@ -159,11 +159,12 @@ fn the_page_of_settings_matches_the_command_line() {
         std::fs::write(&path, &expected).unwrap();
         return;
     }
-    let found = std::fs::read_to_string(&path).unwrap_or_default();
-    let differs = found.lines().zip(expected.lines()).position(|(found, expected)| found != expected);
-    let line = differs.unwrap_or_else(|| found.lines().count().min(expected.lines().count())) + 1;
+    let actual = std::fs::read_to_string(&path).unwrap_or_default();
+    let differs =
+        actual.lines().zip(expected.lines()).position(|(actual_line, expected)| actual_line != expected);
+    let line = differs.unwrap_or_else(|| actual.lines().count().min(expected.lines().count())) + 1;
     assert!(
-        found == expected,
+        actual == expected,
         "docs/settings.md differs from the command line, from line {line} on. To write it again:\n\
          TIDEMARK_WRITE=1 cargo test -p tidemark --bin tidemark settings_page"
     );

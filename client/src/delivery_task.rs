@@ -262,8 +262,8 @@ impl DeliveryTask {
     async fn load_from_disk(&mut self) {
         let keys = self.scheduler.blocks_to_load();
         if let Some(spool) = self.spool.clone().filter(|_| !keys.is_empty()) {
-            let read = move || keys.into_iter().map(|key| (key, spool.read(key))).collect::<Vec<_>>();
-            for (key, block) in work::run(read).await {
+            let read_blocks = move || keys.into_iter().map(|key| (key, spool.read(key))).collect::<Vec<_>>();
+            for (key, block) in work::run(read_blocks).await {
                 self.scheduler.loaded(key, block, Instant::now());
             }
         }

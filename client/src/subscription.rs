@@ -231,9 +231,9 @@ impl Subscription {
                     .map_err(|error| StreamError::ChangeMismatch { question: number, error })?;
                 let added = change.added.len();
                 let changed = change.changed.len();
-                let gone = change.gone.len();
+                let removed = change.gone.len();
                 self.last_change = Some(change);
-                SubscriptionEvent::Answer { question: number, is_change: true, added, changed, gone }
+                SubscriptionEvent::Answer { question: number, is_change: true, added, changed, gone: removed }
             }
         };
         question.resume = update.resume;

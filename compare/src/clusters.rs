@@ -348,12 +348,16 @@ struct Common {
 
 impl Common {
     fn of([ours, theirs]: &[v1::Description; 2]) -> Self {
-        let dimensions = |of: &v1::Description| of.dimensions.iter().cloned().collect::<BTreeSet<String>>();
+        let dimensions = |description: &v1::Description| {
+            description.dimensions.iter().cloned().collect::<BTreeSet<String>>()
+        };
         // Other kinds are computed from these.
-        let measures = |of: &v1::Description| {
-            let stored = of.measures.iter().flat_map(|measure| match measure.kind.as_str() {
+        let measures = |description: &v1::Description| {
+            let stored = description.measures.iter().flat_map(|measure| match measure.kind.as_str() {
                 "count" | "sum" | "unique" => vec![measure.name.clone()],
-                "distribution" => ["count", "p50", "p95"].map(|of| format!("{}.{of}", measure.name)).to_vec(),
+                "distribution" => {
+                    ["count", "p50", "p95"].map(|statistic| format!("{}.{statistic}", measure.name)).to_vec()
+                }
                 _ => Vec::new(),
             });
             stored.collect::<BTreeSet<String>>()

@@ -239,10 +239,11 @@ fn time_zone(numbers: &Numbers) -> Cause {
     let local = &numbers.site_days;
     let exported = &numbers.days;
     let is_same = numbers.timezone == numbers.site_timezone;
-    let of = |days: &Days, day: &Date| days.get(day).copied().unwrap_or(0);
+    let views_on = |days: &Days, day: &Date| days.get(day).copied().unwrap_or(0);
     let days: BTreeSet<&Date> =
         if is_same { BTreeSet::new() } else { local.keys().chain(exported.keys()).collect() };
-    let differences = || days.iter().map(|day| signed(of(local, day)) - signed(of(exported, day)));
+    let differences =
+        || days.iter().map(|day| signed(views_on(local, day)) - signed(views_on(exported, day)));
     let more: i64 = differences().filter(|difference| *difference > 0).sum();
     let less: i64 = -differences().filter(|difference| *difference < 0).sum::<i64>();
     Cause { kind: CauseKind::TimeZone, views: more - less, counted: Some(more.max(less).unsigned_abs()) }

@@ -375,10 +375,10 @@ impl<C: Coordinator> Reader<'_, C> {
             add(entry.or_insert_with(|| NumbersRow { day, url, ..NumbersRow::default() }));
         };
         for row in &views.rows {
-            add(row, &|of| (of.views, of.visitors) = (count(row, at + 1), count(row, at + 2)));
+            add(row, &|numbers| (numbers.views, numbers.visitors) = (count(row, at + 1), count(row, at + 2)));
         }
         for row in &bots.rows {
-            add(row, &|of| of.bots = count(row, at + 1));
+            add(row, &|numbers| numbers.bots = count(row, at + 1));
         }
         Ok((rows.into_values().collect(), views.facts.rejected, views.complete && bots.complete))
     }

@@ -50,7 +50,7 @@ pub fn explain(cause: &Cause, numbers: &Numbers) -> String {
 pub fn count_of(count: u64, noun: &str) -> String {
     match (count, noun.split_once(" of ")) {
         (1, _) => format!("1 {noun}"),
-        (_, Some((noun, of))) => format!("{} {noun}s of {of}", thousands(count)),
+        (_, Some((noun, complement))) => format!("{} {noun}s of {complement}", thousands(count)),
         (_, None) => format!("{} {noun}s", thousands(count)),
     }
 }

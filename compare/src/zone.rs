@@ -69,11 +69,11 @@ fn days_of(hours: &Hours, offset: i64) -> Days {
 /// Returns the differences per day, as a part of all views. Both products are scaled to the same total, because other causes affect all days
 /// alike.
 fn misfit(theirs: &Days, ours: &Days) -> f64 {
-    let of = |days: &Days, day| days.get(day).copied().unwrap_or(0) as f64;
-    let total = |days: &Days| theirs.keys().map(|day| of(days, day)).sum::<f64>().max(1.0);
+    let views_on = |days: &Days, day| days.get(day).copied().unwrap_or(0) as f64;
+    let total = |days: &Days| theirs.keys().map(|day| views_on(days, day)).sum::<f64>().max(1.0);
     let all_theirs = total(theirs);
     let all_ours = total(ours);
-    theirs.keys().map(|day| (of(theirs, day) / all_theirs - of(ours, day) / all_ours).abs()).sum()
+    theirs.keys().map(|day| (views_on(theirs, day) / all_theirs - views_on(ours, day) / all_ours).abs()).sum()
 }
 
 /// Returns the name of a time zone for people: `Etc/GMT+5` is `UTC-5`.

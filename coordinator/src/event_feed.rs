@@ -118,7 +118,7 @@ impl EventFeed {
     async fn search(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
         self.places.clear();
         self.readers = self.current_readers();
-        let known = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
+        let all_replied = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
         let mut checked = self.checked.clone();
         if !self.is_first {
             let since = self.queries.now().minus(CATCH_UP);
@@ -128,8 +128,8 @@ impl EventFeed {
         loop {
             match self.queries.find_events(&checked, None).await {
                 Ok(mut reply) => {
-                    self.needs_search = !known;
-                    if !known {
+                    self.needs_search = !all_replied;
+                    if !all_replied {
                         sleep(RETRY).await;
                     }
                     if !self.is_first && !reply.next.is_empty() {
@@ -148,7 +148,7 @@ impl EventFeed {
     async fn arrivals(&mut self) -> v1::EventsReply {
         let mut newest = NewestEvents::new(self.checked.search.limit);
         let mut left_out = 0;
-        let mut found = 0;
+        let mut arrived = 0;
         for (_, reply) in self.call().await {
             let Ok(reply) = reply else {
                 self.needs_search = true;
@@ -158,12 +158,12 @@ impl EventFeed {
             for event in reply.events {
                 if let Some(place) = place_of(&event).filter(|place| !self.sent.contains(place)) {
                     newest.add(place, event);
-                    found += 1;
+                    arrived += 1;
                 }
             }
         }
         self.needs_search |= self.readers != self.current_readers();
-        left_out += found - newest.len() as u64;
+        left_out += arrived - newest.len() as u64;
         let events = newest.into_events().map(|(_, event)| event).collect();
         let timezone = self.checked.timezone.clone();
         v1::EventsReply { events, left_out, timezone, ..v1::EventsReply::default() }

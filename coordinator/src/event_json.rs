@@ -201,13 +201,13 @@ impl<'a> RawElements<'a> {
         }
         for (index, element) in (0..).zip(self.first) {
             match event(element, &post) {
-                Ok(read) => {
-                    body.events.push(read.event);
+                Ok(parsed) => {
+                    body.events.push(parsed.event);
                     body.indexes.push(index);
-                    for name in &read.unknown {
+                    for name in &parsed.unknown {
                         count_name(&mut body.unknown, name);
                     }
-                    for name in &read.rounded {
+                    for name in &parsed.rounded {
                         count_name(&mut body.rounded, name);
                     }
                 }
@@ -271,7 +271,7 @@ fn count_name(counts: &mut BTreeMap<String, u32>, name: &str) {
 
 /// Parses a single event. Returns `None` if it is not valid.
 pub(crate) fn read_one(element: &[u8]) -> Option<v1::Event> {
-    event(&json::utf8(element), &PostFields::default()).ok().map(|read| read.event)
+    event(&json::utf8(element), &PostFields::default()).ok().map(|parsed| parsed.event)
 }
 
 #[derive(Default)]

@@ -150,7 +150,7 @@ impl FlowPoller {
     async fn report(&self, placed: &mut Option<(Arc<View>, v1::PlacementReply)>) -> v1::Flow {
         let view = Arc::clone(self.peers.plan().view());
         let placement = match placed {
-            Some((of, placement)) if *of == view => placement.clone(),
+            Some((placed_view, placement)) if *placed_view == view => placement.clone(),
             _ => {
                 let placement = Placement::of(&view, self.shards, self.replication).to_wire();
                 *placed = Some((Arc::clone(&view), placement.clone()));

@@ -55,30 +55,30 @@ impl SiteNames {
             return None;
         }
         let is_due = {
-            let known = self.known();
-            let is_stale = known.asked.is_none_or(|asked| {
-                asked < since && (asked.elapsed() >= CACHE_TTL || known.spelling_of(&site).is_none())
+            let cache = self.known();
+            let is_stale = cache.asked.is_none_or(|asked| {
+                asked < since && (asked.elapsed() >= CACHE_TTL || cache.spelling_of(&site).is_none())
             });
-            is_stale && !known.sites.contains(&*site)
+            is_stale && !cache.sites.contains(&*site)
         };
         if is_due {
             self.refresh().await;
         }
-        let known = self.known();
+        let cache = self.known();
         // A node without a reply may have events under the given name.
-        if !known.is_complete || known.sites.contains(&*site) {
+        if !cache.is_complete || cache.sites.contains(&*site) {
             return None;
         }
         let bare = || site.strip_prefix("www.").filter(|bare| bare.contains('.')).map(str::to_owned);
-        known.spelling_of(&site).or_else(bare)
+        cache.spelling_of(&site).or_else(bare)
     }
 
     /// Lists the sites of all nodes.
     async fn refresh(&self) {
-        let found = list_sites(&self.peers, &Caller::Member, Deadline::after(LIST_TIMEOUT)).await;
-        let mut known = self.known();
-        known.sites.extend(found.sites);
-        (known.is_complete, known.asked) = (found.complete, Some(Instant::now()));
+        let listing = list_sites(&self.peers, &Caller::Member, Deadline::after(LIST_TIMEOUT)).await;
+        let mut cache = self.known();
+        cache.sites.extend(listing.sites);
+        (cache.is_complete, cache.asked) = (listing.complete, Some(Instant::now()));
     }
 
     /// Adds sites with similar names to a complete answer without rows, if the site has no events at all.
@@ -92,11 +92,11 @@ impl SiteNames {
         if self.known().asked.is_none_or(|asked| asked.elapsed() >= CACHE_TTL) {
             self.refresh().await;
         }
-        let known = self.known();
-        if known.is_complete && !known.sites.contains(&*site) {
-            let sites = known.sites.iter().filter(|name| caller.may(Scope::Query, name).is_ok());
-            let found = similar(&site, sites.map(String::as_str));
-            facts.similar_sites = found.into_iter().map(str::to_owned).collect();
+        let cache = self.known();
+        if cache.is_complete && !cache.sites.contains(&*site) {
+            let sites = cache.sites.iter().filter(|name| caller.may(Scope::Query, name).is_ok());
+            let suggestions = similar(&site, sites.map(String::as_str));
+            facts.similar_sites = suggestions.into_iter().map(str::to_owned).collect();
         }
     }
 
@@ -128,9 +128,9 @@ impl SiteNames {
                 let other = self.other_name(name, since).await;
                 // Events with other spellings may follow before the nodes list this one.
                 if has_spellings(name) {
-                    let mut known = self.known();
-                    if known.sites.len() < MAX_SITES {
-                        known.sites.insert(other.clone().unwrap_or_else(|| name.to_lowercase()));
+                    let mut cache = self.known();
+                    if cache.sites.len() < MAX_SITES {
+                        cache.sites.insert(other.clone().unwrap_or_else(|| name.to_lowercase()));
                     }
                 }
                 last = (event.site.clone(), other.map(bytes::Bytes::from));

@@ -124,7 +124,8 @@ fn cell(value: &Value) -> v1::Value {
         Value::Bool(flag) => Some(Kind::Text(flag.to_string())),
         // Destinations that got the event.
         Value::Array(handed_on) => {
-            let names: Vec<&str> = handed_on.iter().filter_map(|of| of["destination"].as_str()).collect();
+            let names: Vec<&str> =
+                handed_on.iter().filter_map(|delivery| delivery["destination"].as_str()).collect();
             Some(Kind::Text(names.join(" ")))
         }
         _ => None,

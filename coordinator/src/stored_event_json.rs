@@ -72,7 +72,8 @@ pub(crate) fn event_json(stored: &v1::StoredEvent, calendar: &Calendar) -> Value
     }
     if !stored.handed_on.is_empty() {
         let handed_on = stored.handed_on.iter();
-        let handed_on = handed_on.map(|of| json!({ "destination": of.destination, "at": time(of.at_ms) }));
+        let handed_on = handed_on
+            .map(|delivery| json!({ "destination": delivery.destination, "at": time(delivery.at_ms) }));
         json["handedOn"] = handed_on.collect();
     }
     json

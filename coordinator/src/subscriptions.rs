@@ -87,7 +87,8 @@ impl Subscriptions {
         let stream = connection.map(RequestConnection::open_stream).transpose();
         let permit = Arc::clone(&self.permits).try_acquire_owned();
         let full = |_| SubscriptionError::Full { max: self.max };
-        let opened = stream.map_err(SubscriptionError::from).and_then(|of| Ok((of, permit.map_err(full)?)));
+        let opened =
+            stream.map_err(SubscriptionError::from).and_then(|stream| Ok((stream, permit.map_err(full)?)));
         let (stream, permit) = opened.inspect_err(|_| self.context.metrics.subscription_refused())?;
         let notifier = self.notifier();
         Ok(SiteChanges {
@@ -162,11 +163,11 @@ impl Subscriptions {
             Upstream::start(query, interval, Arc::clone(&self.context), self.notifier(), registration)
         };
         match self.upstreams.entry(key.clone()) {
-            Entry::Occupied(mut known) => match known.get().upgrade() {
+            Entry::Occupied(mut entry) => match entry.get().upgrade() {
                 Some(upstream) => upstream,
                 None => {
                     let upstream = start();
-                    known.insert(Arc::downgrade(&upstream));
+                    entry.insert(Arc::downgrade(&upstream));
                     upstream
                 }
             },

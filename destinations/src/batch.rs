@@ -97,7 +97,7 @@ impl Batch {
             if filter.passes(&event) {
                 let is_full = counted.len() >= MAX_COUNTS;
                 match counted.entry(destination.encode(&event)) {
-                    Entry::Occupied(mut known) => known.get_mut().count += 1,
+                    Entry::Occupied(mut entry) => entry.get_mut().count += 1,
                     Entry::Vacant(_) if is_full => uncounted += 1,
                     Entry::Vacant(new) => {
                         let body = new.key().clone();

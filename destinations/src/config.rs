@@ -281,8 +281,8 @@ mod tests {
             (r#"out={kind="webhook", secret_file="/no/such"}"#, "cannot read the secret in /no/such"),
             (r#"out={kind="webhook", secret_env="NO_SUCH_VARIABLE"}"#, "NO_SUCH_VARIABLE is not set"),
         ] {
-            let found = check(text).unwrap_err();
-            assert!(found.contains(error), "{text}: {found}");
+            let message = check(text).unwrap_err();
+            assert!(message.contains(error), "{text}: {message}");
         }
     }
 

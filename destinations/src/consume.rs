@@ -175,23 +175,23 @@ impl Consumer {
 
     async fn read_all(&self, look_every: Duration) -> Result<(), ConsumeError> {
         let ConsumerConfig { brokers, topic, until_end, .. } = &self.config;
-        let mut known = BTreeSet::new();
-        let first = connect(brokers, topic, &known).await.map_err(ConsumeError::Kafka)?;
-        known.extend(first.iter().map(PartitionClient::partition));
-        let added = stream::unfold(known, |mut known| async move {
+        let mut connected = BTreeSet::new();
+        let first = connect(brokers, topic, &connected).await.map_err(ConsumeError::Kafka)?;
+        connected.extend(first.iter().map(PartitionClient::partition));
+        let added = stream::unfold(connected, |mut connected| async move {
             if *until_end {
                 return None;
             }
             tokio::time::sleep(look_every).await;
-            let found = connect(brokers, topic, &known).await.unwrap_or_else(|error| {
+            let new_partitions = connect(brokers, topic, &connected).await.unwrap_or_else(|error| {
                 tracing::warn!(error, "cannot look for new partitions: retrying");
                 Vec::new()
             });
-            for partition in found.iter().map(PartitionClient::partition) {
+            for partition in new_partitions.iter().map(PartitionClient::partition) {
                 tracing::info!(partition, "reading a new partition");
-                known.insert(partition);
+                connected.insert(partition);
             }
-            Some((stream::iter(found), known))
+            Some((stream::iter(new_partitions), connected))
         });
         let partitions = stream::iter(first).chain(added.flatten());
         partitions.map(Ok).try_for_each_concurrent(None, |partition| self.read(partition)).await

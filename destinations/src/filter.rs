@@ -27,8 +27,8 @@ impl EventFilter {
                 "kind" => Field::Kind,
                 name if schema.dimension_index(name).is_some() => Field::Dimension(name.to_owned()),
                 name => {
-                    let known = schema.dimensions().iter().map(String::as_str);
-                    return Err(unknown(name, ["site", "url", "kind"].into_iter().chain(known)));
+                    let dimensions = schema.dimensions().iter().map(String::as_str);
+                    return Err(unknown(name, ["site", "url", "kind"].into_iter().chain(dimensions)));
                 }
             };
             Ok((field, Predicate::parse(&filter)?))

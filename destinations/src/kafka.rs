@@ -72,16 +72,17 @@ impl Kafka {
 pub(crate) async fn connect(
     brokers: &[String],
     topic: &str,
-    known: &BTreeSet<i32>,
+    skipped: &BTreeSet<i32>,
 ) -> Result<Vec<PartitionClient>, String> {
     let backoff = BackoffConfig { deadline: Some(RETRY_FOR), ..BackoffConfig::default() };
     let client = ClientBuilder::new(brokers.to_vec()).client_id("tidemark").backoff_config(backoff);
     let client = client.build().await.map_err(|error| error.to_string())?;
     let topics = client.list_topics().await.map_err(|error| error.to_string())?;
-    let found = topics.into_iter().find(|found| found.name == topic && !found.partitions.is_empty());
-    let found = found.ok_or_else(|| format!("the topic {topic} does not exist: create it"))?;
+    let metadata =
+        topics.into_iter().find(|metadata| metadata.name == topic && !metadata.partitions.is_empty());
+    let metadata = metadata.ok_or_else(|| format!("the topic {topic} does not exist: create it"))?;
     let mut partitions = Vec::new();
-    for partition in found.partitions.difference(known).copied() {
+    for partition in metadata.partitions.difference(skipped).copied() {
         let connected = client.partition_client(topic, partition, UnknownTopicHandling::Error);
         partitions.push(connected.await.map_err(|error| error.to_string())?);
     }

@@ -25,8 +25,8 @@ impl Mapping {
             let value = || schema.reads_value(name).then(|| Field::Value(name.to_owned()));
             fixed.or_else(dimension).or_else(value).ok_or_else(|| {
                 let fixed = Field::FIXED.iter().map(|(name, _)| *name);
-                let known = schema.dimensions().iter().chain(schema.values()).map(String::as_str);
-                unknown(name, fixed.chain(known))
+                let schema_names = schema.dimensions().iter().chain(schema.values()).map(String::as_str);
+                unknown(name, fixed.chain(schema_names))
             })
         };
         table.iter().map(|(name, from)| Ok((name.clone(), field(from)?))).collect::<Result<_, _>>().map(Self)

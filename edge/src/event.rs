@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn bots_are_requests_and_not_views_but_servers_that_post_are_not_bots() {
-        let of = |agent: &'static str, kind: &'static str| {
+        let event_of = |agent: &'static str, kind: &'static str| {
             let posted = PostedEvent {
                 kind: kind.into(),
                 values: [("engaged_ms".to_owned(), 7)].into(),
@@ -306,15 +306,15 @@ mod tests {
             builder().event(posted, &RequestContext { agent: agent.as_bytes(), ..context() }).unwrap().event
         };
         let crawler = "Mozilla/5.0 (compatible; GPTBot/1.2; +https://openai.com/gptbot)";
-        let bot = of(crawler, "view");
+        let bot = event_of(crawler, "view");
         assert_eq!(&bot.kind[..], OTHER_REQUEST.as_bytes());
         assert_eq!((dimensions(&bot)["browser"], dimensions(&bot)["request"]), ("GPTBot", "ai crawler"));
         assert_eq!(
-            (&of(crawler, "engage").kind[..], of(crawler, "engage").values.len()),
+            (&event_of(crawler, "engage").kind[..], event_of(crawler, "engage").values.len()),
             (OTHER_REQUEST.as_bytes(), 0)
         );
-        assert_eq!(&of("curl/8.5.0", "view").kind[..], b"view");
-        assert_eq!(dimensions(&of("curl/8.5.0", "view"))["device"], "other");
+        assert_eq!(&event_of("curl/8.5.0", "view").kind[..], b"view");
+        assert_eq!(dimensions(&event_of("curl/8.5.0", "view"))["device"], "other");
     }
 
     #[test]

@@ -45,8 +45,8 @@ impl CountryDatabase {
 
     /// Returns the country of an address as two capital letters; `None` if it is unknown.
     pub fn country(&self, address: IpAddr) -> Option<String> {
-        let found = self.0.lookup(address).ok()?;
-        let code = COUNTRY_PATHS.iter().find_map(|place| found.decode_path::<&str>(place).ok().flatten())?;
+        let record = self.0.lookup(address).ok()?;
+        let code = COUNTRY_PATHS.iter().find_map(|place| record.decode_path::<&str>(place).ok().flatten())?;
         let is_code = code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_alphabetic());
         is_code.then(|| code.to_ascii_uppercase())
     }
@@ -63,13 +63,13 @@ mod tests {
     #[test]
     fn addresses_have_the_country_of_the_database_in_each_supported_layout() {
         let geo = CountryDatabase::open(&data("countries.mmdb")).unwrap();
-        let of = |text: &str| geo.country(text.parse().unwrap());
-        assert_eq!(of("203.0.113.7").as_deref(), Some("DE"));
-        assert_eq!(of("2001:db8:1::7").as_deref(), Some("FR"));
-        assert_eq!(of("198.51.100.1").as_deref(), Some("JP"), "country_code");
-        assert_eq!(of("198.51.100.200").as_deref(), Some("BR"), "country");
-        assert_eq!(of("192.0.2.1"), None, "a record without a country");
-        assert_eq!(of("10.0.0.1"), None, "no record");
+        let country_of = |text: &str| geo.country(text.parse().unwrap());
+        assert_eq!(country_of("203.0.113.7").as_deref(), Some("DE"));
+        assert_eq!(country_of("2001:db8:1::7").as_deref(), Some("FR"));
+        assert_eq!(country_of("198.51.100.1").as_deref(), Some("JP"), "country_code");
+        assert_eq!(country_of("198.51.100.200").as_deref(), Some("BR"), "country");
+        assert_eq!(country_of("192.0.2.1"), None, "a record without a country");
+        assert_eq!(country_of("10.0.0.1"), None, "no record");
     }
 
     #[test]

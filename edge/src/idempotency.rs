@@ -61,8 +61,8 @@ impl IdempotencyCache {
         if !counted {
             ids.counted.remove(&id);
             ids.order.retain(|other| *other != id);
-        } else if let Some(known) = ids.counted.get_mut(&id) {
-            *known = true;
+        } else if let Some(is_counted) = ids.counted.get_mut(&id) {
+            *is_counted = true;
         }
     }
 }

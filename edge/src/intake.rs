@@ -115,13 +115,13 @@ impl Intake {
         let age = config.batch_age;
         let task = async move {
             let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
-            let found = producer.found();
+            let spooled = producer.found();
             tracing::info!(
-                events = found.events,
-                blocks = found.blocks,
+                events = spooled.events,
+                blocks = spooled.blocks,
                 "the edge accepts events and sends its spool"
             );
-            for damage in &found.damaged {
+            for damage in &spooled.damaged {
                 tracing::error!(?damage, "spool is damaged: some events are lost");
             }
             let mut batcher = EventBatcher {

@@ -277,10 +277,10 @@ mod tests {
         let visit = |visit: &str| {
             posted(&format!(r#"{{"url":"/","visit":{visit}}}"#), SenderClock::default()).unwrap().visit
         };
-        let known =
+        let parsed =
             visit(r#"{"id":"x","views":2,"ms":5,"page":"/a","url":"/","referrer":null,"more":1}"#).unwrap();
         assert_eq!(
-            (known.id.as_str(), known.views, known.ms, known.page.as_deref()),
+            (parsed.id.as_str(), parsed.views, parsed.ms, parsed.page.as_deref()),
             ("x", 2, Some(5), Some("/a"))
         );
         assert_eq!(visit(r#"{"id":"x","views":2}"#).unwrap().url, None, "as earlier trackers send it");

@@ -44,10 +44,10 @@ impl TrackerScript {
     pub(crate) fn reply(&self, headers: &HeaderMap) -> Response<Body> {
         let zipped = !self.gzip.is_empty() && accepts_gzip(headers);
         let tag = format!("\"{}{}\"", self.tag, if zipped { "-gz" } else { "" });
-        let known = headers.get_all(IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
-        let is_known = known
-            .flat_map(|value| value.split(','))
-            .any(|known| matches!(known.trim(), "*") || known.trim().trim_start_matches("W/") == tag);
+        let if_none_match = headers.get_all(IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
+        let is_known = if_none_match.flat_map(|value| value.split(',')).any(|candidate| {
+            matches!(candidate.trim(), "*") || candidate.trim().trim_start_matches("W/") == tag
+        });
         let mut reply = Response::new(match (is_known, zipped) {
             (true, _) => Body::empty(),
             (false, true) => Body::from(self.gzip.clone()),

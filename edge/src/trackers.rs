@@ -122,8 +122,8 @@ impl TrackerRequest<'_> {
 
     /// Returns the site of the first page that belongs to one of the edge, or its only site.
     fn known_site(&self, pages: &[&str]) -> Option<String> {
-        let known = pages.iter().find_map(|page| self.sites.known(&host_of(page)?));
-        known.or(self.sites.only()).map(str::to_owned)
+        let site = pages.iter().find_map(|page| self.sites.known(&host_of(page)?));
+        site.or(self.sites.only()).map(str::to_owned)
     }
 }
 

@@ -261,14 +261,14 @@ mod tests {
         for key in [None, Some("sixteen characters".to_owned())] {
             let folder = tempfile::tempdir().unwrap();
             let visitors = Visitors::new(VisitorMode::Daily { key }, folder.path(), entropy());
-            let of = |ms| at(&visitors, "a.example", ADDRESS, "agent", later(MS_PER_DAY + ms));
-            let before = of(-60_000);
-            assert_eq!([of(1), of(STAY_MS), of(2 * STAY_MS)], [before; 3]);
+            let visitor_at = |ms| at(&visitors, "a.example", ADDRESS, "agent", later(MS_PER_DAY + ms));
+            let before = visitor_at(-60_000);
+            assert_eq!([visitor_at(1), visitor_at(STAY_MS), visitor_at(2 * STAY_MS)], [before; 3]);
             let newcomer =
                 at(&visitors, "a.example", "203.0.113.9", "agent", later(MS_PER_DAY + 2 * STAY_MS));
-            let back = of(3 * STAY_MS + 1);
+            let back = visitor_at(3 * STAY_MS + 1);
             assert_ne!(back, before, "half an hour later it is another visit");
-            assert_eq!(of(MS_PER_DAY - 2 * STAY_MS), back);
+            assert_eq!(visitor_at(MS_PER_DAY - 2 * STAY_MS), back);
             assert_ne!(newcomer, back);
         }
     }
@@ -313,14 +313,14 @@ mod tests {
     fn with_a_key_several_edges_identify_the_same_visitors() {
         let key = "sixteen characters".to_owned();
         let folder = tempfile::tempdir().unwrap();
-        let of = |mode: VisitorMode, now| {
+        let visitor_in = |mode: VisitorMode, now| {
             at(&Visitors::new(mode, folder.path(), entropy()), "a.example", ADDRESS, "agent", now)
         };
         let daily = VisitorMode::Daily { key: Some(key.clone()) };
-        assert_eq!(of(daily.clone(), DAY), of(daily.clone(), later(5)));
-        assert_ne!(of(daily.clone(), DAY), of(daily, later(MS_PER_DAY)));
+        assert_eq!(visitor_in(daily.clone(), DAY), visitor_in(daily.clone(), later(5)));
+        assert_ne!(visitor_in(daily.clone(), DAY), visitor_in(daily, later(MS_PER_DAY)));
         let fixed = VisitorMode::Fixed { key };
-        assert_eq!(of(fixed.clone(), DAY), of(fixed, later(400 * MS_PER_DAY)));
-        assert_eq!(of(VisitorMode::None, DAY), 0);
+        assert_eq!(visitor_in(fixed.clone(), DAY), visitor_in(fixed, later(400 * MS_PER_DAY)));
+        assert_eq!(visitor_in(VisitorMode::None, DAY), 0);
     }
 }

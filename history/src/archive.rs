@@ -53,8 +53,8 @@ impl ArchiveReader {
             // The previous table leaves memory before the next one is read.
             *unread = Default::default();
             let bytes = fetch.await?;
-            let read = move || read_table(&segment, &bytes)?.to_blocks(&segment.path);
-            *unread = (raw.path.clone(), work::run_on_own_thread(read).await?);
+            let decode = move || read_table(&segment, &bytes)?.to_blocks(&segment.path);
+            *unread = (raw.path.clone(), work::run_on_own_thread(decode).await?);
         }
         Ok(unread.1.remove(&flush).ok_or_else(lacks_flush)?)
     }

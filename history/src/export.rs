@@ -84,13 +84,13 @@ pub fn raw_segments_of(day: &DayHistory) -> Vec<RawSegment> {
     let committed =
         day.commits().filter_map(|commit| Some((commit.number(), commit.message().raw.as_ref()?)));
     let segments = replaced.chain(committed).filter(|(_, segment)| segment.rows > 0);
-    let mut found: Vec<RawSegment> = segments
+    let mut raw_segments: Vec<RawSegment> = segments
         .filter_map(|(commit, segment)| {
             Some(RawSegment { name: flush_name(segment)?, segment: segment.clone(), commit })
         })
         .collect();
-    found.sort_by(|a, b| a.name.cmp(&b.name));
-    found
+    raw_segments.sort_by(|a, b| a.name.cmp(&b.name));
+    raw_segments
 }
 
 /// Progress of a destination in the segments of a day.

@@ -156,16 +156,16 @@ impl Compactor {
         Ok((rewritten.report(), Some(replaced)))
     }
 
-    /// Returns the times of the visitor's events in these segments. Reads those that are not `known` yet.
+    /// Returns the times of the visitor's events in these segments. Reads those that are not `cached` yet.
     async fn times_in_all(
         &self,
         segments: &[v1::Segment],
         request: &ForgetRequest,
-        known: &mut TimesBySegment,
+        cached: &mut TimesBySegment,
     ) -> Result<BTreeSet<i64>, CompactError> {
         let unread: Vec<v1::Segment> =
-            segments.iter().filter(|segment| !known.contains_key(&segment.path)).cloned().collect();
-        let read = stream::iter(unread).map(|segment| async move {
+            segments.iter().filter(|segment| !cached.contains_key(&segment.path)).cloned().collect();
+        let reads = stream::iter(unread).map(|segment| async move {
             let times = if is_table(&segment) {
                 let table = self.loader.segment_store.table(&segment).await?;
                 let request = request.clone();
@@ -175,11 +175,11 @@ impl Compactor {
             };
             Ok::<_, CompactError>((segment.path, times))
         });
-        let mut read = read.buffered(PARALLEL);
-        while let Some((path, times)) = read.try_next().await? {
-            known.insert(path, times);
+        let mut reads = reads.buffered(PARALLEL);
+        while let Some((path, times)) = reads.try_next().await? {
+            cached.insert(path, times);
         }
-        Ok(segments.iter().filter_map(|segment| known.get(&segment.path)).flatten().copied().collect())
+        Ok(segments.iter().filter_map(|segment| cached.get(&segment.path)).flatten().copied().collect())
     }
 
     /// Rewrites the segments that have events at these times. A view and its mark can be in different segments. A dry run writes nothing.

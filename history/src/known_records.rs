@@ -32,12 +32,12 @@ pub struct KnownRecords {
 impl KnownRecords {
     /// Returns the newest records of a history, including lost ones.
     pub fn of(history: &History) -> Self {
-        let mut known = Self::default();
+        let mut records = Self::default();
         for day in history.all_days() {
-            known.commits.extend(day.newest_commits());
-            known.replacements.extend(day.newest_replacement().map(|number| (day.start(), number)));
+            records.commits.extend(day.newest_commits());
+            records.replacements.extend(day.newest_replacement().map(|number| (day.start(), number)));
         }
-        known
+        records
     }
 
     /// Reads the records that the node of a data folder knew of this store. Blocks.
@@ -59,11 +59,11 @@ impl KnownRecords {
         if lines.next() != Some(store.to_string().as_str()) {
             return Ok(Self::default());
         }
-        let mut known = Self::default();
+        let mut records = Self::default();
         for line in lines {
-            known.add(line).ok_or_else(damaged)?;
+            records.add(line).ok_or_else(damaged)?;
         }
-        Ok(known)
+        Ok(records)
     }
 
     fn add(&mut self, line: &str) -> Option<()> {
@@ -110,9 +110,9 @@ mod tests {
         assert_eq!(KnownRecords::read(folder.path(), STORE).unwrap(), KnownRecords::default());
         let bucket = BucketStart::from_unix_seconds(86_700).unwrap();
         let day = DayStart::from_unix_seconds(0).unwrap();
-        let known = KnownRecords { commits: [(bucket, 2)].into(), replacements: [(day, 7)].into() };
-        known.write(folder.path(), STORE).unwrap();
-        assert_eq!(KnownRecords::read(folder.path(), STORE).unwrap(), known);
+        let records = KnownRecords { commits: [(bucket, 2)].into(), replacements: [(day, 7)].into() };
+        records.write(folder.path(), STORE).unwrap();
+        assert_eq!(KnownRecords::read(folder.path(), STORE).unwrap(), records);
         let other = KnownRecords::read(folder.path(), StoreIdentity::new(2)).unwrap();
         assert_eq!(other, KnownRecords::default());
     }
@@ -121,8 +121,8 @@ mod tests {
     fn a_changed_file_expects_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let bucket = BucketStart::from_unix_seconds(300).unwrap();
-        let known = KnownRecords { commits: [(bucket, 2)].into(), ..KnownRecords::default() };
-        known.write(folder.path(), STORE).unwrap();
+        let records = KnownRecords { commits: [(bucket, 2)].into(), ..KnownRecords::default() };
+        records.write(folder.path(), STORE).unwrap();
         let file = folder.path().join(FILE);
         let text = fs::read_to_string(&file).unwrap();
         for changed in

@@ -90,7 +90,7 @@ impl KnownStoreFile {
         forget: Option<StoreIdentity>,
     ) -> Result<Self, KnownStoreError> {
         let expected = match read(&data)? {
-            Some(line) => parse(&line).map(|known| known.identity),
+            Some(line) => parse(&line).map(|store| store.identity),
             None if is_used => Some(StoreIdentity::UNKNOWN),
             None => {
                 // A node that cannot write here has no journal either, and the journal reports the error.
@@ -122,10 +122,10 @@ impl KnownStoreFile {
     ///
     /// # Errors
     /// If the file cannot be written. It then has its previous content.
-    pub fn keep(&self, known: &KnownStore) -> io::Result<()> {
+    pub fn keep(&self, store: &KnownStore) -> io::Result<()> {
         match read_known_store(&self.data) {
-            Ok(Some(kept)) if kept == *known => Ok(()),
-            _ => write_file(&self.data, FILE, &format!("{} {}", known.identity, known.location)),
+            Ok(Some(kept)) if kept == *store => Ok(()),
+            _ => write_file(&self.data, FILE, &format!("{} {}", store.identity, store.location)),
         }
     }
 }
@@ -158,9 +158,9 @@ mod tests {
         assert_eq!(expected(&data, false, None), None);
         // The node was killed before it joined a store.
         assert_eq!(expected(&data, true, None), None);
-        let known = KnownStore { identity: ONE, location: "/a folder/history".to_owned() };
-        KnownStoreFile::open(data.clone(), true, None).unwrap().keep(&known).unwrap();
-        assert_eq!((expected(&data, true, None), read_known_store(&data).unwrap()), (Some(ONE), Some(known)));
+        let store = KnownStore { identity: ONE, location: "/a folder/history".to_owned() };
+        KnownStoreFile::open(data.clone(), true, None).unwrap().keep(&store).unwrap();
+        assert_eq!((expected(&data, true, None), read_known_store(&data).unwrap()), (Some(ONE), Some(store)));
     }
 
     #[test]
@@ -174,8 +174,8 @@ mod tests {
     #[test]
     fn only_the_store_that_is_named_is_forgotten() {
         let folder = tempfile::tempdir().unwrap();
-        let known = KnownStore { identity: ONE, location: String::new() };
-        KnownStoreFile::open(folder.path().to_owned(), false, None).unwrap().keep(&known).unwrap();
+        let store = KnownStore { identity: ONE, location: String::new() };
+        KnownStoreFile::open(folder.path().to_owned(), false, None).unwrap().keep(&store).unwrap();
         assert_eq!(expected(folder.path(), true, Some(ONE)), None);
         for other in [StoreIdentity::new(2), StoreIdentity::UNKNOWN] {
             assert_eq!(expected(folder.path(), true, Some(other)), Some(ONE));

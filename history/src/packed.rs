@@ -122,12 +122,12 @@ mod tests {
 
     #[test]
     fn coverage_overlaps_where_a_shard_has_the_same_block_twice() {
-        let of = |wire: &[v1::ShardCoverage]| PackedCoverage::new(4, wire).unwrap();
-        let one = of(&[part(1, 0..4), part(3, 0..4)]);
+        let packed = |wire: &[v1::ShardCoverage]| PackedCoverage::new(4, wire).unwrap();
+        let one = packed(&[part(1, 0..4), part(3, 0..4)]);
         assert_eq!(
-            one.overlap(&of(&[part(0, 0..4), part(1, 4..8), part(3, 3..9)])).map(ShardId::get),
+            one.overlap(&packed(&[part(0, 0..4), part(1, 4..8), part(3, 3..9)])).map(ShardId::get),
             Some(3)
         );
-        assert_eq!(one.overlap(&of(&[part(0, 0..4), part(1, 4..8), part(3, 4..9)])), None);
+        assert_eq!(one.overlap(&packed(&[part(0, 0..4), part(1, 4..8), part(3, 4..9)])), None);
     }
 }

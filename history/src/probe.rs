@@ -87,7 +87,7 @@ async fn one_after_the_other(
     }
     match store.create(path, second).await? {
         CreateOutcome::Created => return Ok(Some("it replaced an object")),
-        CreateOutcome::Taken(found) if found != first => return Ok(Some("it changed an object")),
+        CreateOutcome::Taken(existing) if existing != first => return Ok(Some("it changed an object")),
         CreateOutcome::Taken(_) => {}
     }
     Ok((store.get(path).await? != first).then_some("it changed an object"))
@@ -108,7 +108,7 @@ async fn at_once(store: &Store, path: &str, unique: u64) -> Result<Option<&'stat
     let there = store.get(path).await?;
     let won = |(who, outcome): (u8, &CreateOutcome)| match outcome {
         CreateOutcome::Created => contents(unique, who) == there,
-        CreateOutcome::Taken(found) => *found == there,
+        CreateOutcome::Taken(existing) => *existing == there,
     };
     let winners = outcomes.iter().filter(|outcome| **outcome == CreateOutcome::Created).count();
     let agreed = (0..RACERS).zip(&outcomes).all(won);
@@ -197,11 +197,11 @@ fn decode_facts(bytes: &[u8]) -> Result<ClusterFacts, RecordError> {
 }
 
 fn check_facts(store: &Store, shards: ShardCount, bytes: &[u8]) -> Result<(), ClusterError> {
-    let found = decode_facts(bytes)?.shard_count;
+    let shard_count = decode_facts(bytes)?.shard_count;
     let configured = shards.get();
-    if found == configured {
+    if shard_count == configured {
         Ok(())
     } else {
-        Err(ClusterError::Shards { store: store.to_string(), found, configured })
+        Err(ClusterError::Shards { store: store.to_string(), found: shard_count, configured })
     }
 }

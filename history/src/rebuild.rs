@@ -81,13 +81,13 @@ impl RebuildRequest {
     /// Narrows the copied rows of a segment to those that are not recounted.
     fn narrow(&self, rollup: &mut RollupInput) {
         let all = Selection::everything(rollup.footer.schema());
-        let of = |site: &Arc<str>| Selection { sites: Some(vec![site.to_string()]), ..all.clone() };
-        let mine = self.site.as_ref().map_or_else(|| all.clone(), of);
+        let select_site = |site: &Arc<str>| Selection { sites: Some(vec![site.to_string()]), ..all.clone() };
+        let mine = self.site.as_ref().map_or_else(|| all.clone(), select_site);
         let before = Selection { to: self.from, ..mine.clone() };
         let after = Selection { from: self.to, ..mine.clone() };
         let within = Selection { from: self.from, to: self.to, rows: false, ..mine };
         let others = self.site.as_ref().map(|site| {
-            let others = rollup.footer.sites().filter(|known| *known != &**site).map(str::to_owned);
+            let others = rollup.footer.sites().filter(|name| *name != &**site).map(str::to_owned);
             Selection { sites: Some(others.collect()), ..all.clone() }
         });
         let taken = others.into_iter().chain([before, after]);
@@ -110,8 +110,8 @@ fn buckets_of(day: &DayHistory, request: &RebuildRequest) -> Result<Vec<BucketSt
     };
     let starts: Vec<BucketStart> =
         starts.filter(|&bucket| request.includes(bucket) && !is_lost(bucket)).collect();
-    if let Some(&gone) = starts.iter().find(|&&bucket| raw_segments(day, bucket).is_empty()) {
-        return Err(RebuildError::RawGone(gone));
+    if let Some(&expired) = starts.iter().find(|&&bucket| raw_segments(day, bucket).is_empty()) {
+        return Err(RebuildError::RawGone(expired));
     }
     if !starts.is_empty() && is_expired(day) && !request.includes_all_of(day.start()) {
         return Err(RebuildError::FiveMinutesGone(day.start()));

@@ -52,7 +52,7 @@ pub async fn receipts(
     let days = history.all_days();
     let days = days.filter(|day| day.start().time() < to.time() && day.start().end() > from.time());
     let wanted: Vec<(v1::Segment, bool)> = days.flat_map(|day| segments(day, from, to)).collect();
-    let read = stream::iter(wanted).map(|(segment, of_day)| {
+    let reads = stream::iter(wanted).map(|(segment, of_day)| {
         let segment_store = &segment_store;
         async move {
             let footer = segment_store.footer(&segment).await?;
@@ -63,9 +63,9 @@ pub async fn receipts(
             Ok::<_, ObjectError>((segment_store.rows(&footer, &selection).await?, of_day))
         }
     });
-    let mut read = read.buffer_unordered(PARALLEL);
+    let mut reads = reads.buffer_unordered(PARALLEL);
     let mut receipts = Receipts::new();
-    while let Some((rows, of_day)) = read.try_next().await? {
+    while let Some((rows, of_day)) = reads.try_next().await? {
         add(&mut receipts, &rows, of_day);
     }
     for (segment, days) in cold_tables(&history) {

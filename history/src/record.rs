@@ -150,23 +150,23 @@ fn payload(kind: RecordKind, bytes: &[u8]) -> Result<&[u8], RecordFault> {
     if bytes[..shown] != MAGIC[..shown] {
         return Err(RecordFault::NotARecord);
     }
-    let found = bytes.len() as u64;
+    let actual = bytes.len() as u64;
     let Some((header, payload)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
-        return Err(RecordFault::Truncated { expected: HEADER_BYTES as u64, found });
+        return Err(RecordFault::Truncated { expected: HEADER_BYTES as u64, found: actual });
     };
     let &[_, _, _, _, version, found_kind, l0, l1, l2, l3, ref checksum @ ..] = header;
     match version {
         0 => return Err(RecordFault::NotARecord),
         FIRST_VERSION..=VERSION => {}
-        found => return Err(RecordFault::NewerVersion { found }),
+        newer => return Err(RecordFault::NewerVersion { found: newer }),
     }
     if found_kind != kind as u8 {
         return Err(RecordFault::OtherKind { expected: kind, found: found_kind });
     }
     let expected = u64::from(u32::from_le_bytes([l0, l1, l2, l3])) + HEADER_BYTES as u64;
-    match expected.cmp(&found) {
-        std::cmp::Ordering::Greater => return Err(RecordFault::Truncated { expected, found }),
-        std::cmp::Ordering::Less => return Err(RecordFault::TooLong { extra: found - expected }),
+    match expected.cmp(&actual) {
+        std::cmp::Ordering::Greater => return Err(RecordFault::Truncated { expected, found: actual }),
+        std::cmp::Ordering::Less => return Err(RecordFault::TooLong { extra: actual - expected }),
         std::cmp::Ordering::Equal => {}
     }
     if xxh3_64(payload) == u64::from_le_bytes(*checksum) { Ok(payload) } else { Err(RecordFault::Checksum) }
@@ -189,8 +189,8 @@ mod tests {
 
     #[test]
     fn a_record_is_read_back_as_it_was_written() {
-        let read: v1::Commit = decode(RecordKind::Commit, &record()).unwrap();
-        assert_eq!((read.writer.as_str(), read.attempt), ("n1", 7));
+        let decoded: v1::Commit = decode(RecordKind::Commit, &record()).unwrap();
+        assert_eq!((decoded.writer.as_str(), decoded.attempt), ("n1", 7));
     }
 
     #[test]

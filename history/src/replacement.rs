@@ -195,12 +195,12 @@ impl DayCoverage {
     /// # Errors
     /// If the object is damaged or invalid.
     pub fn decode(shard_count: u32, segment: &v1::Segment, bytes: &[u8]) -> Result<Self, RecordFault> {
-        let found = bytes.len() as u64;
+        let actual = bytes.len() as u64;
         let expected = segment.size_bytes;
-        if found < expected {
-            return Err(RecordFault::Truncated { expected, found });
+        if actual < expected {
+            return Err(RecordFault::Truncated { expected, found: actual });
         }
-        if found != expected || xxh3_64(bytes) != segment.checksum {
+        if actual != expected || xxh3_64(bytes) != segment.checksum {
             return Err(RecordFault::Checksum);
         }
         let message: v1::DayCoverage = record::decode(RecordKind::Coverage, bytes)?;

@@ -196,12 +196,12 @@ fn reply(request: &ReceivedRequest, status: StatusCode, body: String) -> Respons
 async fn read_body(body: Body, bytes_per_second: Option<u32>) -> Result<Bytes, axum::Error> {
     let Some(rate) = bytes_per_second else { return axum::body::to_bytes(body, usize::MAX).await };
     let mut parts = body.into_data_stream();
-    let mut read = Vec::new();
+    let mut bytes = Vec::new();
     while let Some(part) = parts.try_next().await? {
-        read.extend_from_slice(&part);
+        bytes.extend_from_slice(&part);
         tokio::time::sleep(Duration::from_secs_f64(part.len() as f64 / f64::from(rate))).await;
     }
-    Ok(read.into())
+    Ok(bytes.into())
 }
 
 async fn respond(
@@ -240,11 +240,11 @@ async fn get(
 ) -> Result<Response, S3Error> {
     let range = headers.get(RANGE).and_then(|value| byte_range(value.to_str().ok()?));
     let options = GetOptions { range: range.clone(), head: is_head, ..GetOptions::default() };
-    let found = objects.get_opts(key, options).await?;
-    let meta = found.meta.clone();
-    let part = found.range.clone();
+    let object = objects.get_opts(key, options).await?;
+    let meta = object.meta.clone();
+    let part = object.range.clone();
     let length = part.end - part.start;
-    let content = if is_head { Body::empty() } else { Body::from_stream(found.into_stream()) };
+    let content = if is_head { Body::empty() } else { Body::from_stream(object.into_stream()) };
     let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
     let mut response = (status, content).into_response();
     let fields = [
@@ -276,16 +276,16 @@ async fn list(objects: &InMemory, query: &str) -> Result<Response, S3Error> {
     let parameters: HashMap<_, _> = url::form_urlencoded::parse(query.as_bytes()).collect();
     let parameter = |name: &str| parameters.get(name).map_or("", AsRef::as_ref);
     let after = parameter("start-after").max(parameter("continuation-token"));
-    let mut found: Vec<ObjectMeta> = objects.list(None).try_collect().await?;
-    found.retain(|object| {
+    let mut listing: Vec<ObjectMeta> = objects.list(None).try_collect().await?;
+    listing.retain(|object| {
         let key = object.location.as_ref();
         key.starts_with(parameter("prefix")) && key > after
     });
-    found.sort_unstable_by(|a, b| a.location.cmp(&b.location));
-    let has_more = found.len() > PAGE_OBJECTS;
-    found.truncate(PAGE_OBJECTS);
+    listing.sort_unstable_by(|a, b| a.location.cmp(&b.location));
+    let has_more = listing.len() > PAGE_OBJECTS;
+    listing.truncate(PAGE_OBJECTS);
     let mut text = String::from("<ListBucketResult>");
-    for object in &found {
+    for object in &listing {
         // Writing to a string does not fail.
         let _ = write!(
             text,
@@ -295,7 +295,7 @@ async fn list(objects: &InMemory, query: &str) -> Result<Response, S3Error> {
             object.last_modified.to_rfc3339()
         );
     }
-    if let Some(last) = found.last().filter(|_| has_more) {
+    if let Some(last) = listing.last().filter(|_| has_more) {
         let _ =
             write!(text, "<NextContinuationToken>{}</NextContinuationToken>", escape(last.location.as_ref()));
     }

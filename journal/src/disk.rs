@@ -143,13 +143,13 @@ impl DiskFile for File {
     }
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {
-        let found = match fs::metadata(path) {
-            Ok(found) => found,
+        let at_path = match fs::metadata(path) {
+            Ok(metadata) => metadata,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(error),
         };
         let open = self.metadata()?;
-        Ok((found.dev(), found.ino()) == (open.dev(), open.ino()))
+        Ok((at_path.dev(), at_path.ino()) == (open.dev(), open.ino()))
     }
 }
 

@@ -94,9 +94,9 @@ mod tests {
         let first = read(&file, ShardCount::DEFAULT).unwrap().records.remove(0);
         let body = file[first.at.start + first.frame..first.at.end].to_vec();
         append_framed(&mut file, 5, &body);
-        let read = read(&file, ShardCount::DEFAULT).unwrap();
-        assert!(read.has_header && read.bad.is_empty());
-        assert_eq!(read.records.len(), 2);
-        assert_eq!((&read.records[1].id, &read.records[1].block), (&first.id, &first.block));
+        let contents = read(&file, ShardCount::DEFAULT).unwrap();
+        assert!(contents.has_header && contents.bad.is_empty());
+        assert_eq!(contents.records.len(), 2);
+        assert_eq!((&contents.records[1].id, &contents.records[1].block), (&first.id, &first.block));
     }
 }

@@ -104,11 +104,11 @@ pub(crate) struct Index {
 impl Index {
     /// Sets the size of a file, and adds the file if it is new.
     pub(crate) fn set_file_bytes(&mut self, file: FileNumber, bytes: u64) {
-        let known = self.files.len();
+        let files_before = self.files.len();
         let entry = self.files.entry(file).or_default();
         self.totals.disk_bytes = self.totals.disk_bytes - entry.bytes + bytes;
         entry.bytes = bytes;
-        self.totals.files += self.files.len() - known;
+        self.totals.files += self.files.len() - files_before;
     }
 
     /// Adds a block. Returns `false` without a change if the block is live already or has no buckets.
@@ -201,7 +201,7 @@ impl Index {
 
     fn lists_of(&self, shard: ShardId) -> impl Iterator<Item = (&(ShardId, BucketStart), &Vec<u32>)> {
         let first = BucketStart::containing(tidemark_model::data::time::EventTime::EPOCH);
-        self.lists.range((shard, first)..).take_while(move |((of, _), _)| *of == shard)
+        self.lists.range((shard, first)..).take_while(move |((list_shard, _), _)| *list_shard == shard)
     }
 
     /// Returns the buckets with live blocks and the number of those blocks, by time.
@@ -218,8 +218,8 @@ impl Index {
         for (&(_, bucket), list) in &self.lists {
             let Some(&first) = list.first() else { continue };
             let place = self.slots[first as usize].entry().place();
-            let known = oldest.entry(bucket).or_insert(place);
-            *known = place.min(*known);
+            let earliest = oldest.entry(bucket).or_insert(place);
+            *earliest = place.min(*earliest);
         }
         let mut buckets: Vec<BucketStart> = oldest.keys().copied().collect();
         buckets.sort_by_key(|bucket| oldest[bucket]);
@@ -230,7 +230,7 @@ impl Index {
     pub(crate) fn trim(&mut self, shard: ShardId, bucket: BucketStart, covered: &Coverage) -> Trimmed {
         let mut trimmed = Trimmed::default();
         let Some(list) = self.lists.get_mut(&(shard, bucket)) else { return trimmed };
-        let mut gone = Vec::new();
+        let mut emptied = Vec::new();
         list.retain(|&number| {
             let slot = &mut self.slots[number as usize];
             let keep = !covered.contains(slot.producer, slot.seq);
@@ -238,14 +238,14 @@ impl Index {
                 slot.uncovered -= 1;
             }
             if slot.uncovered == 0 {
-                gone.push(number);
+                emptied.push(number);
             }
             keep
         });
         if list.is_empty() {
             self.lists.remove(&(shard, bucket));
         }
-        for number in gone {
+        for number in emptied {
             trimmed.files.extend(self.remove(number));
         }
         trimmed.active_is_dead = self.active_is_dead();
@@ -271,8 +271,8 @@ impl Index {
         if self.active == Some(file) || self.files.get(&file)?.live > 0 {
             return None;
         }
-        let gone = self.files.remove(&file)?;
-        self.totals.disk_bytes -= gone.bytes;
+        let removed = self.files.remove(&file)?;
+        self.totals.disk_bytes -= removed.bytes;
         self.totals.files -= 1;
         Some(file)
     }

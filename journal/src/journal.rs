@@ -342,9 +342,9 @@ impl Journal {
         }
         let file = file_path(&inner.config.dir, entry.at.file);
         let mut bytes = vec![0; entry.at.bytes as usize];
-        let read = inner.disk.open(&file).and_then(|file| file.read_exact_at(&mut bytes, entry.at.offset));
+        let outcome = inner.disk.open(&file).and_then(|file| file.read_exact_at(&mut bytes, entry.at.offset));
         let damaged = |file| ReadError::Damaged { id: entry.id, file, offset: entry.at.offset };
-        match read {
+        match outcome {
             Ok(()) => {}
             // If the index still has the file, the journal did not delete it.
             Err(error)

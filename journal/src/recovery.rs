@@ -174,9 +174,9 @@ impl Recovery<'_> {
     fn check_shard_count(&self, path: &Path, scanned: &FileScan) -> Result<(), OpenError> {
         match scanned.header {
             Some(header) if header.shards != self.shards.get() => {
-                let found = header.shards;
+                let stored = header.shards;
                 let given = self.shards.get();
-                Err(OpenError::ShardCount { file: path.to_owned(), found, given })
+                Err(OpenError::ShardCount { file: path.to_owned(), found: stored, given })
             }
             _ => Ok(()),
         }

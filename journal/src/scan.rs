@@ -16,12 +16,12 @@ pub(crate) struct FileScan {
     pub(crate) records: usize,
 }
 
-/// Calls `found` with the offset and content of each record. If it returns `false`, the record counts as invalid.
+/// Calls `on_record` with the offset and content of each record. If it returns `false`, the record counts as invalid.
 ///
 /// Fails with the version of a valid header or record if that version is unknown.
 pub(crate) fn scan<'a>(
     bytes: &'a [u8],
-    mut found: impl FnMut(usize, Record<'a>) -> bool,
+    mut on_record: impl FnMut(usize, Record<'a>) -> bool,
 ) -> Result<FileScan, u32> {
     let mut scanned = FileScan::default();
     let mut at = 0;
@@ -37,7 +37,7 @@ pub(crate) fn scan<'a>(
     let mut salt = scanned.header.map(|header| header.salt);
     while at < bytes.len() {
         let end = match Record::parse(&bytes[at..], salt) {
-            Ok(record) if found(at, record) => {
+            Ok(record) if on_record(at, record) => {
                 salt = Some(record.salt);
                 scanned.records += 1;
                 at += record.bytes;
@@ -65,8 +65,8 @@ impl FileScan {
 /// Returns the offset of the first valid record at or after `from`, or the length of `bytes` if there is none.
 fn next_record(bytes: &[u8], from: usize, salt: Option<Salt>) -> usize {
     let mut at = from;
-    while let Some(found) = bytes.get(at..).and_then(find_marker) {
-        at += found;
+    while let Some(distance) = bytes.get(at..).and_then(find_marker) {
+        at += distance;
         if !matches!(Record::parse(&bytes[at..], salt), Err(RecordError::Damaged)) {
             return at;
         }
@@ -108,8 +108,8 @@ mod tests {
     #[test]
     fn an_intact_file_has_all_records_and_no_invalid_range() {
         let (bytes, starts) = file(5);
-        let (found, scanned) = offsets(&bytes);
-        assert_eq!((found, scanned.bad.len(), scanned.records), (starts, 0, 5));
+        let (record_offsets, scanned) = offsets(&bytes);
+        assert_eq!((record_offsets, scanned.bad.len(), scanned.records), (starts, 0, 5));
     }
 
     #[test]
@@ -124,8 +124,8 @@ mod tests {
         let end = bytes.len();
         encode(&mut bytes, 5, id(1, 2, 2), &[bucket(1)], &block(1, 2, 2, 50));
         bytes[start + 20] ^= 1;
-        let (found, scanned) = offsets(&bytes);
-        assert_eq!(found.len(), 2);
+        let (record_offsets, scanned) = offsets(&bytes);
+        assert_eq!(record_offsets.len(), 2);
         assert_eq!(scanned.bad.as_slice(), std::slice::from_ref(&(start..end)));
     }
 
@@ -133,8 +133,8 @@ mod tests {
     fn a_damaged_header_loses_no_record() {
         let (mut bytes, starts) = file(3);
         bytes[20] ^= 0xFF;
-        let (found, scanned) = offsets(&bytes);
-        assert_eq!((found, scanned.header), (starts, None));
+        let (record_offsets, scanned) = offsets(&bytes);
+        assert_eq!((record_offsets, scanned.header), (starts, None));
         assert_eq!(scanned.bad.as_slice(), std::slice::from_ref(&(0..FILE_HEADER_BYTES)));
     }
 

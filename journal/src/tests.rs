@@ -87,9 +87,9 @@ pub(crate) fn append_later(
 pub(crate) fn live(journal: &Journal) -> Vec<u64> {
     let entries = journal.blocks(shard(2));
     for entry in &entries {
-        let read = journal.read(entry).unwrap();
-        let producer = u128::from_be_bytes(read.producer.as_ref().try_into().unwrap());
-        assert_eq!(read, block(producer, 2, entry.id.seq, read.columns.len()));
+        let stored = journal.read(entry).unwrap();
+        let producer = u128::from_be_bytes(stored.producer.as_ref().try_into().unwrap());
+        assert_eq!(stored, block(producer, 2, entry.id.seq, stored.columns.len()));
     }
     entries.iter().map(|entry| entry.id.seq).collect()
 }

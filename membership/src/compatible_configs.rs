@@ -16,7 +16,7 @@ pub(crate) struct CompatibleConfigs(VecDeque<u64>);
 impl CompatibleConfigs {
     /// Returns `true` if the configuration of this fingerprint is known to be compatible, and marks it as used.
     pub(crate) fn contains(&mut self, fingerprint: u64) -> bool {
-        let at = self.0.iter().position(|known| *known == fingerprint);
+        let at = self.0.iter().position(|candidate| *candidate == fingerprint);
         if let Some(at) = at.filter(|at| *at > 0) {
             self.0.remove(at);
             self.0.push_front(fingerprint);

@@ -117,28 +117,28 @@ struct Wire {
 }
 
 impl From<Identity> for Wire {
-    fn from(of: Identity) -> Self {
-        let mut version = of.version;
-        if of.is_read_only {
+    fn from(identity: Identity) -> Self {
+        let mut version = identity.version;
+        if identity.is_read_only {
             version.truncate(MAX_VERSION_BYTES - READ_ONLY.len());
             version.push_str(READ_ONLY);
         }
         Self {
-            id: of.id.to_string(),
-            incarnation: of.incarnation.0,
-            role: match of.role {
+            id: identity.id.to_string(),
+            incarnation: identity.incarnation.0,
+            role: match identity.role {
                 Role::Node => 0,
                 Role::Coordinator => 1,
             },
-            phase: match of.phase {
+            phase: match identity.phase {
                 Phase::Is(MemberState::Joining) => 0,
                 Phase::Is(MemberState::Active) => 1,
                 Phase::Is(MemberState::Leaving) => 2,
                 Phase::Gone => 3,
             },
-            gossip: of.gossip,
-            address: of.address,
-            zone: of.zone.map(|zone| zone.to_string()),
+            gossip: identity.gossip,
+            address: identity.address,
+            zone: identity.zone.map(|zone| zone.to_string()),
             version,
         }
     }

@@ -65,14 +65,14 @@ impl Roster {
         now: Instant,
     ) -> Self {
         let others = remembered.into_iter().filter(|node| node.id != own.id);
-        let known: BTreeMap<_, _> = others.map(|node| (node.id, node.gossip)).collect();
+        let known_nodes: BTreeMap<_, _> = others.map(|node| (node.id, node.gossip)).collect();
         Self {
             own,
             present: BTreeMap::new(),
             failed: BTreeSet::new(),
             read_only: BTreeMap::new(),
-            grace: (!known.is_empty()).then(|| now + JOIN_GRACE),
-            known,
+            grace: (!known_nodes.is_empty()).then(|| now + JOIN_GRACE),
+            known: known_nodes,
             known_changed: false,
             is_full: false,
             timing,
@@ -258,8 +258,8 @@ impl Roster {
 
     /// Returns the nodes to remember if they changed since the last call.
     pub(crate) fn take_known(&mut self) -> Option<Vec<KnownNode>> {
-        let known = self.known.iter().map(|(id, gossip)| KnownNode { id: id.clone(), gossip: *gossip });
-        std::mem::take(&mut self.known_changed).then(|| known.collect())
+        let nodes = self.known.iter().map(|(id, gossip)| KnownNode { id: id.clone(), gossip: *gossip });
+        std::mem::take(&mut self.known_changed).then(|| nodes.collect())
     }
 
     /// Returns the known nodes that are not present. They may have left unnoticed, or be looking for this member.

@@ -376,13 +376,13 @@ impl AntiEntropy {
     pub(crate) async fn compare_before_flush(&self, shards: &[ShardId], within: Duration) {
         let pending_work = self.ownership().to_check();
         let view = self.view();
-        let compare = pending_work.into_iter().filter_map(|(with, of)| {
-            let of: Vec<ShardId> = of.into_iter().filter(|shard| shards.contains(shard)).collect();
-            Some((view.member(&with)?.clone(), of)).filter(|(_, of)| !of.is_empty())
+        let compare = pending_work.into_iter().filter_map(|(with, pending)| {
+            let common: Vec<ShardId> = pending.into_iter().filter(|shard| shards.contains(shard)).collect();
+            Some((view.member(&with)?.clone(), common)).filter(|(_, common)| !common.is_empty())
         });
-        let compare = compare.map(|(node, of)| {
+        let compare = compare.map(|(node, common)| {
             let compare = async move {
-                if let Err(error) = self.compare_with(&node, &of).await {
+                if let Err(error) = self.compare_with(&node, &common).await {
                     tracing::debug!(node = %node.id, %error, "flushing without a comparison");
                 }
             };
@@ -488,10 +488,10 @@ fn merged(
     other: BTreeMap<NodeId, Vec<ShardId>>,
 ) -> BTreeMap<NodeId, Vec<ShardId>> {
     for (with, shards) in other {
-        let of = one.entry(with).or_default();
-        of.extend(shards);
-        of.sort_unstable();
-        of.dedup();
+        let combined = one.entry(with).or_default();
+        combined.extend(shards);
+        combined.sort_unstable();
+        combined.dedup();
     }
     one
 }

@@ -68,7 +68,8 @@ impl CommitSnapshot {
         let mut changed = BTreeSet::new();
         let Some(history) = &self.history else { return changed };
         // Compaction changes the form of commits, but not their blocks.
-        let count = |of: BucketHistory<'_>| of.through + of.commits.len() as u64;
+        let count =
+            |commit_count: BucketHistory<'_>| commit_count.through + commit_count.commits.len() as u64;
         for day in history.all_days() {
             let earlier = before.history.as_ref().and_then(|history| history.day(day.start()));
             if !earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, day)) {
@@ -94,7 +95,7 @@ impl CommitSnapshot {
             replacement.is_some_and(|replacement| replacement.number == number)
         };
         let days = self.days.iter().filter(|(day, (number, _))| holds(day, *number));
-        let days = days.map(|(day, known)| (*day, known.clone())).collect();
+        let days = days.map(|(day, entry)| (*day, entry.clone())).collect();
         Self { history: Some(history), days, ..self.next_version() }
     }
 
@@ -156,23 +157,23 @@ impl CommitSnapshot {
         let day = DayStart::of(bucket);
         // An expired day has no coverage. Its blocks cannot be repeated.
         if of_bucket.through > 0 && history.coverage_segment(day).is_some() {
-            let (_, known) = self.days.get(&day).ok_or(day)?;
-            covered.merge(&known.of(bucket, shard));
+            let (_, day_coverage) = self.days.get(&day).ok_or(day)?;
+            covered.merge(&day_coverage.of(bucket, shard));
         }
         Ok((!covered.is_empty()).then_some(covered))
     }
 
     /// Returns all blocks of a shard that known commits cover.
     pub fn all_blocks(&self, shard: ShardId) -> Coverage {
-        let mut known = Coverage::default();
+        let mut all = Coverage::default();
         for blocks in self.replaced.values().filter_map(|of_day| of_day.get(&shard)) {
-            known.merge(blocks);
+            all.merge(blocks);
         }
         let days = self.history.iter().flat_map(|history| history.all_days());
         for commit in days.flat_map(|day| day.commits()) {
-            known.merge(&commit.coverage(shard));
+            all.merge(&commit.coverage(shard));
         }
-        known
+        all
     }
 }
 

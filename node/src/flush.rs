@@ -279,8 +279,8 @@ impl Flusher {
                     self.metrics.flushed(&record);
                     tracing::info!(node = %self.id, bucket = %bucket.time(), number, rows = record.rows(), blocks = record.blocks(), "committed a bucket");
                     if self.resources.planted.has(Bug::SkipCoverageCheck) {
-                        for (shard, of) in coverage.iter() {
-                            self.resources.journal.trim(*shard, bucket, of);
+                        for (shard, blocks) in coverage.iter() {
+                            self.resources.journal.trim(*shard, bucket, blocks);
                         }
                     }
                 }
@@ -288,8 +288,8 @@ impl Flusher {
                     tracing::info!(bucket = %bucket.time(), number, writer = theirs.message().writer, "another node committed first; flushing the rest");
                     self.return_duplicates(bucket, duplicates);
                     if self.resources.planted.has(Bug::IgnoreConflict) {
-                        for (shard, of) in coverage.iter() {
-                            self.resources.journal.trim(*shard, bucket, of);
+                        for (shard, blocks) in coverage.iter() {
+                            self.resources.journal.trim(*shard, bucket, blocks);
                         }
                     }
                 }

@@ -226,7 +226,7 @@ impl NodeHistory {
             let expected = match self.known_store.expected() {
                 // A new node asks the others for the cluster's store.
                 None => peers.identity(self.known_store.forgotten()).await,
-                known => known,
+                remembered => remembered,
             };
             let joining = async {
                 let identity = join(&self.store, self.shards, expected, unique).await?;
@@ -285,9 +285,9 @@ impl NodeHistory {
     /// Saves the store's identity, so that the next start knows it.
     async fn remember_store(&self, identity: StoreIdentity) {
         let _ = self.identity.set(identity);
-        let known = KnownStore { identity, location: self.store.to_string() };
+        let store = KnownStore { identity, location: self.store.to_string() };
         let known_store = Arc::clone(&self.known_store);
-        if let Err(error) = tidemark_server::work::run(move || known_store.keep(&known)).await {
+        if let Err(error) = tidemark_server::work::run(move || known_store.keep(&store)).await {
             // Not fatal, even with a full disk: only commits free space there.
             tracing::warn!(%error, "cannot remember the store's identity");
         }
@@ -296,8 +296,8 @@ impl NodeHistory {
     /// Reads the records that this node knew before it stopped.
     async fn read_known_records(&self, identity: StoreIdentity) -> KnownRecords {
         let data = self.known_store.data().to_owned();
-        let read = tidemark_server::work::run(move || KnownRecords::read(&data, identity)).await;
-        read.unwrap_or_else(|error| {
+        let records = tidemark_server::work::run(move || KnownRecords::read(&data, identity)).await;
+        records.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check the newest commits");
             KnownRecords::default()
         })
@@ -323,10 +323,10 @@ impl NodeHistory {
         let data = self.known_store.data().to_owned();
         let save = move || {
             let mut saved = saved.lock().unwrap_or_else(PoisonError::into_inner);
-            let known = KnownRecords::of(&history);
-            if *saved != known {
-                known.write(&data, identity)?;
-                *saved = known;
+            let records = KnownRecords::of(&history);
+            if *saved != records {
+                records.write(&data, identity)?;
+                *saved = records;
             }
             Ok::<_, std::io::Error>(())
         };
@@ -382,10 +382,10 @@ impl NodeHistory {
             if self.lock_unlisted_sites().days.contains(&key) {
                 continue;
             }
-            let read = holds.day.days.iter().map(|segment| self.reader.sites(segment));
+            let reads = holds.day.days.iter().map(|segment| self.reader.sites(segment));
             let footers = holds.day.cold.iter().map(|segment| self.reader.cold_footer(segment));
             match tokio::try_join!(
-                futures::future::try_join_all(read),
+                futures::future::try_join_all(reads),
                 futures::future::try_join_all(footers)
             ) {
                 Ok((names, footers)) => {

@@ -226,8 +226,8 @@ impl NodeMetrics {
         for &why in IgnoredWhy::ALL.iter() {
             meter.ignored(why, 0);
         }
-        for read in READ_FOR_LIVE.iter() {
-            meter.live_query_answered_times(read, 0);
+        for extent in READ_FOR_LIVE.iter() {
+            meter.live_query_answered_times(extent, 0);
         }
         let refusals = (1..).map_while(|number| RefusalReason::try_from(number).ok());
         for reason in refusals {
@@ -397,13 +397,13 @@ impl NodeMeter {
         self.metrics.queries.get_or_create(&self.label()).inc();
     }
 
-    /// Counts an answered repeated query. `read` is the data that was read for it.
-    pub(crate) fn live_query_answered(&self, read: &'static str) {
-        self.live_query_answered_times(read, 1);
+    /// Counts an answered repeated query. `extent` is the data that was read for it.
+    pub(crate) fn live_query_answered(&self, extent: &'static str) {
+        self.live_query_answered_times(extent, 1);
     }
 
-    fn live_query_answered_times(&self, read: &'static str, times: u64) {
-        self.metrics.live.get_or_create(&LiveLabels { node: self.node.clone(), read }).inc_by(times);
+    fn live_query_answered_times(&self, extent: &'static str, times: u64) {
+        self.metrics.live.get_or_create(&LiveLabels { node: self.node.clone(), read: extent }).inc_by(times);
     }
 
     pub(crate) fn block_lost(&self) {

@@ -158,7 +158,7 @@ impl QueryExecutor {
         pass: &ReadPass,
     ) -> (Vec<ShardId>, Vec<ShardView>) {
         let span = span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read shards", shards = shards.len()));
-        let read = async {
+        let views = async {
             let shown = self.views_now(shards, ctx, pass).await;
             let asked = shards.iter().zip(shown).map(|(shard, shown)| async {
                 match shown {
@@ -168,7 +168,7 @@ impl QueryExecutor {
             });
             join_all(asked).await
         };
-        self.answers(shards, read.instrument(span).await)
+        self.answers(shards, views.instrument(span).await)
     }
 
     /// Reads the shards on all cores, without their actors; `None` for a shard whose actor must do work first.
@@ -216,12 +216,12 @@ impl QueryExecutor {
         results: Vec<Result<T, ShardError>>,
     ) -> (Vec<ShardId>, Vec<T>) {
         let mut answered = Vec::new();
-        let mut found = Vec::new();
+        let mut parts = Vec::new();
         for (shard, result) in shards.iter().zip(results) {
             match result {
                 Ok(part) => {
                     answered.push(shard.id());
-                    found.push(part);
+                    parts.push(part);
                 }
                 Err(error) => {
                     if let Some(left_out) = self.log_throttles.silent_shard.due() {
@@ -230,7 +230,7 @@ impl QueryExecutor {
                 }
             }
         }
-        (answered, found)
+        (answered, parts)
     }
 
     fn busy(&self) -> QueryRefused {

@@ -157,9 +157,9 @@ mod tests {
         EventTime::from_unix_ms(1_700_000_000_000 + ms)
     }
 
-    fn quotas(of: SiteQuotas) -> QuotaTracker {
+    fn quotas(limits: SiteQuotas) -> QuotaTracker {
         let times = RateMultipliers::new([("large.example".to_owned(), NonZeroU32::new(20).unwrap())]);
-        QuotaTracker::new(SiteQuotas { times, ..of })
+        QuotaTracker::new(SiteQuotas { times, ..limits })
     }
 
     fn take(quotas: &QuotaTracker, site: &str, events: u32, now: EventTime) -> Result<(), OverQuota> {

@@ -79,8 +79,8 @@ impl ReadPass {
         let mut all = ScanResult::new(query);
         match self {
             Self::UrlSums(sums) => {
-                for found in open.iter() {
-                    all.merge(&sums.add_scanned(found, query));
+                for scanned in open.iter() {
+                    all.merge(&sums.add_scanned(scanned, query));
                 }
             }
             Self::Everything | Self::Live(_) | Self::Winners(_) => all.merge_all(open),

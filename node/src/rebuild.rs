@@ -54,9 +54,9 @@ pub(crate) fn rebuild_shard(id: ShardId, resources: &ShardResources) -> RebuiltS
         if let Err(error) = restored {
             tracing::error!(shard = %id, %error, "cannot count a block of the journal");
         }
-        let mut known = Coverage::default();
-        known.insert(entry.id.producer, entry.id.seq);
-        shard.add_known(&known);
+        let mut journaled = Coverage::default();
+        journaled.insert(entry.id.producer, entry.id.seq);
+        shard.add_known(&journaled);
     }
     if !entries.is_empty() {
         tracing::debug!(shard = %id, blocks = entries.len(), took = ?started.elapsed(), "rebuilt the shard from the journal");
@@ -102,17 +102,17 @@ pub(crate) fn uncommitted_blocks(
     bucket: BucketStart,
     covered: &Coverage,
 ) -> UncommittedBlocks {
-    let mut found = UncommittedBlocks { blocks: Vec::new(), unreadable: Vec::new() };
+    let mut uncommitted = UncommittedBlocks { blocks: Vec::new(), unreadable: Vec::new() };
     for entry in resources.journal.blocks_of(shard, bucket) {
         if !covered.contains(entry.id.producer, entry.id.seq) {
             match read_block(resources, &entry) {
-                Some(Ok(block)) => found.blocks.push(block),
-                Some(Err(UnreadableBlock)) => found.unreadable.push(entry.id),
+                Some(Ok(block)) => uncommitted.blocks.push(block),
+                Some(Err(UnreadableBlock)) => uncommitted.unreadable.push(entry.id),
                 None => {}
             }
         }
     }
-    found
+    uncommitted
 }
 
 /// Counts these blocks into a rollup of the bucket.
@@ -124,7 +124,7 @@ pub(crate) fn build_rollup(
 ) -> Option<Arc<Bucket>> {
     let mut made = Shard::new(shard, resources.rules.clone());
     for block in blocks {
-        if let Err(error) = made.restore(block, &|of| of == bucket) {
+        if let Err(error) = made.restore(block, &|start| start == bucket) {
             tracing::error!(%shard, %error, "cannot count a block of the journal");
         }
     }

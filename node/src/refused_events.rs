@@ -80,8 +80,8 @@ impl RefusedEvents {
     /// Keeps the copies of another member.
     pub(crate) async fn keep(&self, request: v1::KeepRefusedRequest) {
         let now = self.clock.now();
-        for of in &request.left_out {
-            self.queue.leave_out(of.site.clone(), of.reason(), of.events);
+        for left_out in &request.left_out {
+            self.queue.leave_out(left_out.site.clone(), left_out.reason(), left_out.events);
         }
         for event in request.events {
             self.queue.add(event, now);

@@ -266,9 +266,9 @@ impl<'a> Search<'a> {
             self.seen.insert(event.id.clone());
             self.reply.events.push(event);
         }
-        for of in record.left_out {
-            if self.matches(&of.site, of.reason) {
-                *self.left_out.entry((of.site, of.reason)).or_default() += of.events;
+        for left_out in record.left_out {
+            if self.matches(&left_out.site, left_out.reason) {
+                *self.left_out.entry((left_out.site, left_out.reason)).or_default() += left_out.events;
             }
         }
         true

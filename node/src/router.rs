@@ -71,7 +71,7 @@ impl Router {
             // A block of an unknown shard is refused later.
             let writers =
                 self.shards.shard(block.shard).map(|shard| routing.writers(shard)).unwrap_or_default();
-            match groups.iter_mut().find(|(of, _)| *of == writers) {
+            match groups.iter_mut().find(|(group_writers, _)| *group_writers == writers) {
                 Some((_, group)) => group.push(block),
                 None => groups.push((writers, vec![block])),
             }
@@ -107,7 +107,7 @@ impl Router {
         let mut acks = self.send_to_owners(&blocks, false).await;
         loop {
             let differs = |ack: &v1::BlockAck| {
-                ack.refused.as_ref().is_some_and(|of| of.reason() == RefusalReason::OwnersDiffer)
+                ack.refused.as_ref().is_some_and(|refusal| refusal.reason() == RefusalReason::OwnersDiffer)
             };
             let refused: Vec<usize> = (0..acks.len()).filter(|&at| differs(&acks[at])).collect();
             if refused.is_empty() || Instant::now() + VIEWS_DIFFER_PAUSE >= deadline {

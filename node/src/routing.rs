@@ -98,8 +98,9 @@ impl ShardRouting {
     /// Returns whether this node is reconciled with all these nodes in their current incarnations. Any other node may have blocks that are
     /// missing here.
     pub(crate) fn has_reconciled_with(&self, nodes: &[v1::SeenNode]) -> bool {
-        let is_reconciled =
-            |of: &v1::SeenNode| self.reconciled.get(&of.key).is_some_and(|up_to| of.incarnation <= up_to.0);
+        let is_reconciled = |seen: &v1::SeenNode| {
+            self.reconciled.get(&seen.key).is_some_and(|up_to| seen.incarnation <= up_to.0)
+        };
         nodes.iter().all(is_reconciled)
     }
 
@@ -181,9 +182,9 @@ mod tests {
             let view = Arc::new(View::new(members).unwrap());
             let routing = ShardRouting::of(id("a"), Arc::clone(&view), true, shards, Replication::DEFAULT);
             ownership.update(&view, &routing.placement);
-            for (with, of) in ownership.to_compare().into_iter().filter(|_| compares) {
-                let comparison = ownership.begin_comparison(&with, &of);
-                let done: BTreeSet<ShardId> = of.into_iter().collect();
+            for (with, shards) in ownership.to_compare().into_iter().filter(|_| compares) {
+                let comparison = ownership.begin_comparison(&with, &shards);
+                let done: BTreeSet<ShardId> = shards.into_iter().collect();
                 let result = Compared { complete: done.clone(), done, ..Compared::default() };
                 ownership.finish_comparison(&comparison, &result);
             }

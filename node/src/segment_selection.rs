@@ -135,19 +135,19 @@ pub(crate) fn select_segments(
     as_days: &BTreeSet<DayStart>,
     filter: &ShardFilter,
 ) -> SelectedSegments {
-    let mut found = SelectedSegments::default();
+    let mut selected = SelectedSegments::default();
     let ranges: Vec<(EventTime, EventTime)> = ranges_of(query).collect();
     let in_ranges = ranges.iter().flat_map(|range| days_of(history, *range)).map(|day| day.start());
     let days: BTreeSet<DayStart> = in_ranges.chain(as_days.iter().copied()).collect();
     for day in days.iter().filter_map(|&day| history.day(day)) {
         for damage in history.damage_of(day.start()) {
-            found.gaps.insert(damage.to_string());
+            selected.gaps.insert(damage.to_string());
         }
         let as_day = as_days.contains(&day.start());
         let cold = day.replacement().map_or(&[][..], |holds| &holds.day.cold);
         let is_cold = !cold.is_empty() && (as_day || is_without_five_minutes(day));
         if is_cold {
-            found.add_cold(day.start(), cold);
+            selected.add_cold(day.start(), cold);
             if day.open_buckets().next().is_none() {
                 continue;
             }
@@ -163,11 +163,11 @@ pub(crate) fn select_segments(
         let end = needed.last().map_or(BucketStart::containing(day.start().end()), |last| last.next());
         let request = Arc::new(scan_request(query, schema, first, end));
         if !is_cold {
-            found.add_replacement(query, day, &needed, &request, as_day, filter);
+            selected.add_replacement(query, day, &needed, &request, as_day, filter);
         }
-        found.add_commits(query, day, &needed, &request, filter);
+        selected.add_commits(query, day, &needed, &request, filter);
     }
-    found
+    selected
 }
 
 impl SelectedSegments {
@@ -332,7 +332,7 @@ mod tests {
 
     /// A compacted day with daily rows, and optionally five-minute rows.
     fn compacted(start: DayStart, with_five_minutes: bool) -> v1::ReplacedDay {
-        let of = DaySegment { day: start, writer: NodeId::new("a").unwrap(), attempt: 1, n: 1 };
+        let name = DaySegment { day: start, writer: NodeId::new("a").unwrap(), attempt: 1, n: 1 };
         let segment =
             |path: ObjectPath| v1::Segment { path: path.to_string(), rows: 1, ..v1::Segment::default() };
         let through = |bucket: BucketStart| v1::ReplacedBucket {
@@ -344,10 +344,10 @@ mod tests {
             day_start_s: start.as_unix_seconds(),
             buckets: start.buckets().map(through).collect(),
             five_minutes: with_five_minutes
-                .then(|| segment(ObjectPath::DayFiveMinutes(of.clone())))
+                .then(|| segment(ObjectPath::DayFiveMinutes(name.clone())))
                 .into_iter()
                 .collect(),
-            days: vec![segment(ObjectPath::DayRollup(of))],
+            days: vec![segment(ObjectPath::DayRollup(name))],
             coverage: Some(segment(ObjectPath::Coverage { day: start, attempt: 1 })),
             ..v1::ReplacedDay::default()
         }
@@ -379,13 +379,13 @@ mod tests {
 
     fn found(query: &Query, history: &History) -> (Vec<String>, BTreeSet<String>) {
         let days = whole_days(query, history);
-        let found = select_segments(query, &Schema::default(), history, &days, &ShardFilter::default());
+        let selected = select_segments(query, &Schema::default(), history, &days, &ShardFilter::default());
         let name = |source: &SelectedSegment| {
             let range = format!("{} to {}", source.request.from.time(), source.request.to.time());
             (source.segment.path[..20].to_owned(), range)
         };
-        let names = found.segments.iter().map(name).map(|(path, range)| format!("{path} {range}"));
-        (names.collect(), found.gaps)
+        let names = selected.segments.iter().map(name).map(|(path, range)| format!("{path} {range}"));
+        (names.collect(), selected.gaps)
     }
 
     #[test]
@@ -432,17 +432,19 @@ mod tests {
         let now = EventTime::parse_rfc3339("2015-05-17T00:00:00Z").unwrap();
         let query = Query::parse(&wire, &Schema::default(), now).unwrap();
         let days = whole_days(&query, &history);
-        let found = select_segments(&query, &Schema::default(), &history, &days, &ShardFilter::default());
-        assert!(found.gaps.is_empty());
+        let selected = select_segments(&query, &Schema::default(), &history, &days, &ShardFilter::default());
+        assert!(selected.gaps.is_empty());
         let counted = |site: &str| -> Vec<String> {
-            let rows = found.segments.iter().flat_map(|read| {
-                let rows =
-                    DayRows::of_record(read.day, &history.day(read.day).unwrap().replacement().unwrap().day);
+            let rows = selected.segments.iter().flat_map(|source| {
+                let rows = DayRows::of_record(
+                    source.day,
+                    &history.day(source.day).unwrap().replacement().unwrap().day,
+                );
                 let starts: Vec<BucketStart> =
                     rows.of_site(site).spans.iter().map(|(start, _)| *start).collect();
                 starts
                     .into_iter()
-                    .map(|start| (start, read.other_days.as_ref().unwrap().start_of(site, start)))
+                    .map(|start| (start, source.other_days.as_ref().unwrap().start_of(site, start)))
             });
             let in_range = rows.filter(|(_, counts_at)| (query.from..query.to).contains(&counts_at.time()));
             in_range.map(|(start, _)| start.time().to_string()[8..13].to_owned()).collect()
@@ -450,7 +452,8 @@ mod tests {
         assert_eq!(counted("berlin.example"), ["09T22", "10T00"]);
         assert_eq!(counted("ny.example"), ["10T04", "11T00"]);
         assert_eq!(counted("utc.example"), ["10T00"]);
-        let zones: BTreeSet<&str> = found.other_days.iter().map(|(timezone, _)| timezone.as_str()).collect();
+        let zones: BTreeSet<&str> =
+            selected.other_days.iter().map(|(timezone, _)| timezone.as_str()).collect();
         assert_eq!(zones, ["Europe/Berlin", "UTC"].into());
     }
 

@@ -103,17 +103,17 @@ impl EventFinder {
         let mut tries = 1;
         loop {
             let sources = EventSources::list(&self.resources.journal, &self.history, &job);
-            let (mut found, is_outdated) = self.search(sources, &job).await;
+            let (mut result, is_outdated) = self.search(sources, &job).await;
             if is_outdated && tries < TRIES {
                 tries += 1;
                 continue;
             }
             if is_outdated {
-                found.gaps.insert("commits changed repeatedly during the search; ask again".to_owned());
-                found.ask_another_owner = true;
+                result.gaps.insert("commits changed repeatedly during the search; ask again".to_owned());
+                result.ask_another_owner = true;
             }
-            self.add_destinations(&mut found.events).await;
-            return found;
+            self.add_destinations(&mut result.events).await;
+            return result;
         }
     }
 
@@ -135,27 +135,27 @@ impl EventFinder {
         let mut last: Option<BucketStart> = None;
         let searches = sources.into_iter().map(|source| self.search_source(source, Arc::clone(job)));
         let mut searches = futures::stream::iter(searches).buffered(PARALLEL);
-        while let Some(found) = searches.next().await {
-            let is_next_bucket = last.is_some_and(|last| last != found.bucket);
+        while let Some(source_events) = searches.next().await {
+            let is_next_bucket = last.is_some_and(|last| last != source_events.bucket);
             if is_next_bucket
-                && (!newest.admits(found.bucket.end().as_unix_ms() - 1)
-                    || found.is_cut
+                && (!newest.admits(source_events.bucket.end().as_unix_ms() - 1)
+                    || source_events.is_cut
                     || Instant::now() >= job.until)
             {
-                searched_from = found.bucket.end().max(searched_from);
+                searched_from = source_events.bucket.end().max(searched_from);
                 break;
             }
-            if found.is_cut {
-                let bucket = found.bucket.time();
+            if source_events.is_cut {
+                let bucket = source_events.bucket.time();
                 gaps.insert(format!(
                     "not all events of the bucket {bucket} were searched in time: narrow the search"
                 ));
             }
-            last = Some(found.bucket);
-            is_outdated |= found.is_outdated;
-            ask_another_owner |= found.gap.is_some();
-            gaps.extend(found.gap);
-            newest.merge(found.newest);
+            last = Some(source_events.bucket);
+            is_outdated |= source_events.is_outdated;
+            ask_another_owner |= source_events.gap.is_some();
+            gaps.extend(source_events.gap);
+            newest.merge(source_events.newest);
         }
         newest.remove_before(searched_from.as_unix_ms());
         let events = newest.into_events().map(|(_, event)| event).collect();
@@ -173,28 +173,28 @@ impl EventFinder {
     }
 
     async fn search_segment(&self, segment: CommittedSegment, job: Arc<SearchJob>) -> SourceEvents {
-        let mut found = SourceEvents::new(segment.bucket, &job);
+        let mut events = SourceEvents::new(segment.bucket, &job);
         let bytes = match self.history.store().get(&segment.segment.path).await {
             Ok(bytes) => bytes,
             Err(error) => {
-                found.gap = Some(error.to_string());
-                return found;
+                events.gap = Some(error.to_string());
+                return events;
             }
         };
         let shards = self.resources.rules.shards;
         tidemark_server::work::run(move || {
-            let of = RawSearch {
+            let search = RawSearch {
                 search: &job.search,
                 flushes: &segment.flushes,
                 shards,
                 wanted_shards: &job.wanted_shards,
             };
-            let searched = search_raw(&segment.segment, &bytes, of, &mut found.newest);
-            found.gap = searched.err().map(|error| error.to_string());
-            for event in found.newest.events_mut() {
+            let searched = search_raw(&segment.segment, &bytes, search, &mut events.newest);
+            events.gap = searched.err().map(|error| error.to_string());
+            for event in events.newest.events_mut() {
                 event.committed_at_ms = segment.committed_at_ms;
             }
-            found
+            events
         })
         .await
     }
@@ -207,23 +207,23 @@ fn search_journal(
     entries: &[Entry],
     job: &SearchJob,
 ) -> SourceEvents {
-    let mut found = SourceEvents::new(bucket, job);
+    let mut result = SourceEvents::new(bucket, job);
     let mut decoded = DecodedBlock::default();
     for entry in entries.iter().rev() {
         if Instant::now() >= job.until {
-            found.is_cut = true;
+            result.is_cut = true;
             break;
         }
         match read_block(resources, entry, &mut decoded) {
             Ok(true) => {
                 let events = BlockPart::of(&decoded, bucket, &resources.rules).events;
-                job.search.search_block((entry.id, &decoded), bucket, &events, &mut found.newest);
+                job.search.search_block((entry.id, &decoded), bucket, &events, &mut result.newest);
             }
-            Ok(false) => found.is_outdated = true,
-            Err(error) => found.gap = Some(error),
+            Ok(false) => result.is_outdated = true,
+            Err(error) => result.gap = Some(error),
         }
     }
-    found
+    result
 }
 
 /// Reads a block. Returns false if commits cover it meanwhile.

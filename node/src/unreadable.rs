@@ -39,7 +39,7 @@ impl UnreadableBlocks {
     /// Removes the blocks of a shard before it is rebuilt.
     pub(crate) fn forget(&self, shard: ShardId) {
         if self.has_any() {
-            self.retain(|of, _| *of != shard);
+            self.retain(|entry_shard, _| *entry_shard != shard);
         }
     }
 
@@ -48,8 +48,8 @@ impl UnreadableBlocks {
         if self.has_any() {
             let mut counted = Coverage::default();
             counted.insert(id.producer, id.seq);
-            self.retain(|of, lacking| {
-                if *of == id.shard {
+            self.retain(|shard, lacking| {
+                if *shard == id.shard {
                     *lacking = lacking.without(&counted);
                 }
                 !lacking.is_empty()

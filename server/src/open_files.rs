@@ -47,12 +47,12 @@ fn fitting<const PORTS: usize>(
     configured: [NonZeroUsize; PORTS],
 ) -> [NonZeroUsize; PORTS] {
     let available = open_files - OTHER_FILES.min(open_files / 4);
-    let wanted = configured.iter().map(|&of| Limits::total_connections(of)).fold(0, usize::saturating_add);
+    let wanted = configured.iter().map(|&max| Limits::total_connections(max)).fold(0, usize::saturating_add);
     if wanted <= available {
         return configured;
     }
     let factor = available as f64 / wanted as f64;
-    configured.map(|of| NonZeroUsize::new((of.get() as f64 * factor) as usize).unwrap_or(NonZeroUsize::MIN))
+    configured.map(|max| NonZeroUsize::new((max.get() as f64 * factor) as usize).unwrap_or(NonZeroUsize::MIN))
 }
 
 #[cfg(test)]
@@ -68,7 +68,7 @@ mod tests {
         assert_eq!(fitting(20_000, of([1_000, 10_000])), of([1_000, 10_000]));
         assert_eq!(fitting(usize::MAX, of([1_000, 10_000])), of([1_000, 10_000]));
         let fitting = fitting(1_024, of([1_000, 10_000]));
-        let total: usize = fitting.iter().map(|&of| Limits::total_connections(of)).sum();
+        let total: usize = fitting.iter().map(|&max| Limits::total_connections(max)).sum();
         assert!((700..=768).contains(&total), "{fitting:?}");
         assert_eq!(fitting[1].get() / fitting[0].get(), 10);
     }

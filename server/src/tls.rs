@@ -153,9 +153,9 @@ impl ClientTls {
     /// # Errors
     /// If there are none.
     pub fn with_system_roots() -> Result<Self, TlsError> {
-        let found = rustls_native_certs::load_native_certs();
+        let native = rustls_native_certs::load_native_certs();
         let mut roots = RootCertStore::empty();
-        if roots.add_parsable_certificates(found.certs).0 == 0 {
+        if roots.add_parsable_certificates(native.certs).0 == 0 {
             return Err(TlsError::NoRoots("the system has none: name the cluster's CA with --ca".to_owned()));
         }
         Self::with_roots(roots)
@@ -210,10 +210,10 @@ async fn follow(folder: PathBuf, loaded: watch::Sender<Arc<Loaded>>) {
             () = loaded.closed() => return,
             () = sleep(POLL_INTERVAL) => {}
         }
-        let known = Arc::clone(&loaded.borrow());
+        let current = Arc::clone(&loaded.borrow());
         let reading = folder.clone();
         match work::run(move || read_files(&reading)).await {
-            Ok(files) if files == known.files => last_error = None,
+            Ok(files) if files == current.files => last_error = None,
             files => match files.and_then(|files| Loaded::of(&folder, files)) {
                 Ok(fresh) => {
                     tracing::info!(folder = %folder.display(), "certificates reloaded");
@@ -236,16 +236,16 @@ fn read(file: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 fn read_files(folder: &Path) -> Result<[Vec<u8>; 3], TlsError> {
-    let read = |name: &str| read(&folder.join(name));
-    Ok([read(CA_FILE)?, read(CERTIFICATE_FILE)?, read(KEY_FILE)?])
+    let read_named = |name: &str| read(&folder.join(name));
+    Ok([read_named(CA_FILE)?, read_named(CERTIFICATE_FILE)?, read_named(KEY_FILE)?])
 }
 
 fn certificates(file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bad = |message: String| TlsError::File { file: file.to_owned(), message };
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match found.map_err(|error| bad(error.to_string()))? {
-        found if found.is_empty() => Err(bad("contains no PEM certificate".to_owned())),
-        found => Ok(found),
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    match parsed.map_err(|error| bad(error.to_string()))? {
+        certificates if certificates.is_empty() => Err(bad("contains no PEM certificate".to_owned())),
+        certificates => Ok(certificates),
     }
 }
 

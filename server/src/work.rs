@@ -127,7 +127,7 @@ mod tests {
     async fn the_own_thread_ends_with_its_work() {
         let (ends, ended) = std::sync::mpsc::channel::<()>();
         thread_local!(static ENDS: std::cell::OnceCell<std::sync::mpsc::Sender<()>> = const { std::cell::OnceCell::new() });
-        let done = run_on_own_thread(move || ENDS.with(|of| of.set(ends).is_ok()));
+        let done = run_on_own_thread(move || ENDS.with(|slot| slot.set(ends).is_ok()));
         assert!(done.await);
         // The sender is dropped when the thread ends.
         let waited = ended.recv_timeout(std::time::Duration::from_secs(10));

@@ -175,11 +175,11 @@ impl SimDisk {
                 fs::remove_file(&kept_at)?;
             }
         }
-        let mut gone = Vec::new();
+        let mut lost = Vec::new();
         for (path, file_state) in files.iter_mut() {
             if !file_state.entry_is_durable && random.happens(0.5) {
                 fs::remove_file(path)?;
-                gone.push(path.clone());
+                lost.push(path.clone());
                 continue;
             }
             let unsynced = file_state.written.saturating_sub(file_state.durable);
@@ -192,7 +192,7 @@ impl SimDisk {
             let len = file.metadata()?.len();
             *file_state = FileState { written: len, durable: len, entry_is_durable: true };
         }
-        for path in gone.iter() {
+        for path in lost.iter() {
             files.remove(path);
         }
         Ok(())
@@ -286,9 +286,9 @@ impl Disk for MountedDisk {
         for (path, file_state) in &mut state.files {
             file_state.entry_is_durable |= path.parent() == Some(dir);
         }
-        let gone: Vec<PathBuf> =
+        let deleted: Vec<PathBuf> =
             state.deleted.keys().filter(|path| path.parent() == Some(dir)).cloned().collect();
-        for path in gone {
+        for path in deleted {
             if let Some((kept_at, _)) = state.deleted.remove(&path) {
                 fs::remove_file(kept_at)?;
             }

@@ -49,7 +49,7 @@ pub fn find(
     schedule_of: fn(u64) -> Schedule,
     defect: Defect,
 ) -> Option<(u64, String)> {
-    let mut found: Option<(u64, String)> = None;
+    let mut first_failure: Option<(u64, String)> = None;
     let options = Options { defect, trace_lines: Some(0) };
     run_seeds(
         seeds,
@@ -57,14 +57,14 @@ pub fn find(
         |seed| simulate(&schedule_of(seed), options),
         |seed, outcome| {
             let Some(what) = outcome.violations.first() else { return true };
-            if found.as_ref().is_none_or(|(first, _)| seed < *first) {
+            if first_failure.as_ref().is_none_or(|(first, _)| seed < *first) {
                 let what: String = what.chars().take(140).collect();
-                found = Some((seed, what.replace('\n', " ")));
+                first_failure = Some((seed, what.replace('\n', " ")));
             }
             false
         },
     );
-    found
+    first_failure
 }
 
 /// Formats the result of a simulation, with the command that replays it.

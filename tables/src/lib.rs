@@ -95,8 +95,8 @@ impl FromStr for TableName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let known = Self::ALL.into_iter().find(|table| table.as_str() == text);
-        known.ok_or_else(|| format!("{text:?} is not a table: give rows, receipts, raw or events"))
+        let parsed = Self::ALL.into_iter().find(|table| table.as_str() == text);
+        parsed.ok_or_else(|| format!("{text:?} is not a table: give rows, receipts, raw or events"))
     }
 }
 
@@ -332,8 +332,8 @@ fn new_columns(
     // Old files keep columns that the schema has lost.
     let mut columns = before.columns.clone();
     for column in wanted {
-        match columns.iter().find(|known| known.name == column.name) {
-            Some(known) if known.column_type != column.column_type => {
+        match columns.iter().find(|existing| existing.name == column.name) {
+            Some(existing) if existing.column_type != column.column_type => {
                 return Err(TableError::ColumnType { table, column: column.name });
             }
             Some(_) => {}

@@ -225,7 +225,7 @@ impl TableLog<'_> {
         put(self.files, &self.path("_last_checkpoint"), last.into()).await?;
 
         let earlier = |object: &ObjectInfo| match LogObject::parse(&object.path) {
-            Some(LogObject::Version(of) | LogObject::Checkpoint(of)) => of < number,
+            Some(LogObject::Version(version) | LogObject::Checkpoint(version)) => version < number,
             None => false,
         };
         let versions =
@@ -265,7 +265,7 @@ fn checkpoint_name(number: u64) -> String {
 impl TableState {
     /// Applies an action of a version or checkpoint. Unknown ones have no effect on the files.
     pub(crate) fn apply(&mut self, action: &Value) {
-        let text = |of: &Value, name: &str| of[name].as_str().unwrap_or_default().to_owned();
+        let text = |object: &Value, name: &str| object[name].as_str().unwrap_or_default().to_owned();
         if let Some(metadata) = action.get("metaData").filter(|value| !value.is_null()) {
             self.id = text(metadata, "id");
             self.columns = columns_from(&text(metadata, "schemaString"));

@@ -177,7 +177,7 @@ fn resident_bytes(pid: u32) -> u64 {
 /// Returns batches of events with many pages and visitors on `sites` sites. They have no times, so the time of sealing applies.
 pub fn prepared(sites: u64) -> Vec<Vec<v1::Event>> {
     let mut random = SplitMix64::new(1);
-    let mut pick = |of: u64| random.next() % of;
+    let mut pick = |bound: u64| random.next() % bound;
     let dimension = |key: &'static str, value: String| v1::event::DimensionsEntry {
         key: Bytes::from_static(key.as_bytes()),
         value: value.into(),

@@ -328,7 +328,9 @@ pub async fn assert_covered_once(store: &Store, shards: u32) {
         let replaced = catalog.day_coverage(day.start()).await.unwrap();
         for bucket in day.open_buckets() {
             for &shard in &shards {
-                let mut covered = replaced.as_ref().map_or_else(Coverage::default, |of| of.of(bucket, shard));
+                let mut covered = replaced
+                    .as_ref()
+                    .map_or_else(Coverage::default, |day_coverage| day_coverage.of(bucket, shard));
                 for commit in day.bucket(bucket).commits {
                     let more = commit.coverage(shard);
                     assert!(covered.is_disjoint(&more), "{} covers blocks again", commit.path());

@@ -109,23 +109,23 @@ impl KnownLog {
             ("elastic-apache-combined", "log.gz", LogFormat::Combined),
             ("usagov-bitly-clicks", "ndjson.gz", LogFormat::Bitly),
         ];
-        let mut found = Vec::new();
+        let mut available = Vec::new();
         for (name, ending, format) in logs {
             let path = folder.join(format!("{name}.{ending}"));
             if path.exists() {
-                found.push(Self::open(path, &folder.join(format!("{name}.answers.json")), format));
+                available.push(Self::open(path, &folder.join(format!("{name}.answers.json")), format));
             } else {
                 // Written to the terminal directly, because the test runner hides the output of passing tests.
                 let _ = writeln!(std::io::stderr().lock(), "SKIPPED: {name} is not in {}", folder.display());
             }
         }
-        found
+        available
     }
 
     /// Returns an integer from the answers, by path: `totals.hits`.
     pub fn number(&self, path: &str) -> u64 {
-        let found = path.split('.').fold(&self.answers, |value, key| &value[key]);
-        found.as_u64().unwrap_or_else(|| panic!("the answers have no number {path}"))
+        let answer = path.split('.').fold(&self.answers, |value, key| &value[key]);
+        answer.as_u64().unwrap_or_else(|| panic!("the answers have no number {path}"))
     }
 
     /// Replays the unchanged log into a node.
@@ -196,9 +196,9 @@ pub async fn assert_answers(log: &KnownLog, site: &str, at: &str) -> v1::Facts {
         let day = text(&row.values[0]);
         let hits = log.answers["utc_days"][&day[..10]]["hits"].as_u64().unwrap();
         let visitors = page_views.in_step(86_400, &day);
-        let read = self::numbers(row, 1);
-        assert_eq!(read[0], hits);
-        assert!(read[1].abs_diff(visitors) * 50 <= visitors, "{} instead of {visitors}", read[1]);
+        let actual = self::numbers(row, 1);
+        assert_eq!(actual[0], hits);
+        assert!(actual[1].abs_diff(visitors) * 50 <= visitors, "{} instead of {visitors}", actual[1]);
     }
     assert_eq!(days.rows.len(), log.answers["utc_days"].as_object().unwrap().len());
 
@@ -269,13 +269,17 @@ fn assert_buckets(log: &KnownLog, page_views: &PageViews, series: v1::Answer) {
     assert_eq!(series.rows.len(), expected.len());
     for row in &series.rows {
         let time = text(&row.values[0]);
-        let read = numbers(row, 1);
+        let actual = numbers(row, 1);
         let hits = expected[&time]["hits"].as_u64().unwrap();
         let visitors = page_views.in_step(300, &time);
-        assert_eq!(read[0], hits, "hits at {time}");
+        assert_eq!(actual[0], hits, "hits at {time}");
         // Small numbers are exact.
         let slack = if visitors <= EXACT_MAX { 0 } else { visitors / 50 };
-        assert!(read[1].abs_diff(visitors) <= slack, "{} visitors instead of {visitors} at {time}", read[1]);
+        assert!(
+            actual[1].abs_diff(visitors) <= slack,
+            "{} visitors instead of {visitors} at {time}",
+            actual[1]
+        );
     }
 }
 

@@ -154,15 +154,17 @@ impl ManyUrls {
         let mut groups: Vec<UrlsOfShards> = Vec::new();
         for (shard, urls) in shards.shards().zip(by_shard) {
             match groups.last_mut().filter(|(_, of_group)| of_group.len() < GROUP_ROWS) {
-                Some((of, of_group)) => {
-                    of.push(shard);
+                Some((group_shards, of_group)) => {
+                    group_shards.push(shard);
                     of_group.extend(urls);
                 }
                 None => groups.push((vec![shard], urls)),
             }
         }
-        let rows: Vec<(Vec<ShardId>, SegmentRows)> =
-            groups.into_iter().map(|(of, urls)| (of.clone(), self.rows(at, of[0], urls))).collect();
+        let rows: Vec<(Vec<ShardId>, SegmentRows)> = groups
+            .into_iter()
+            .map(|(group_shards, urls)| (group_shards.clone(), self.rows(at, group_shards[0], urls)))
+            .collect();
         let groups: Vec<RowGroup<'_>> = rows.iter().map(|(shards, rows)| RowGroup { shards, rows }).collect();
         write_rollup(&groups, BUCKET_SECONDS, shards).unwrap()
     }

@@ -12,11 +12,11 @@ use std::process::Command;
 
 /// Returns the released program, unpacked into `folder`. Prints a notice and returns `None` if there is none for this machine.
 pub fn released_program(test: &str, folder: &Path) -> Option<PathBuf> {
-    let found = match std::env::var_os("TIDEMARK_RELEASED") {
+    let located = match std::env::var_os("TIDEMARK_RELEASED") {
         Some(program) => Ok(program.into()),
         None => unpack(&test_data().with_file_name("released"), folder),
     };
-    match found.and_then(|program| runs(&program).map(|()| program)) {
+    match located.and_then(|program| runs(&program).map(|()| program)) {
         Ok(program) => Some(program),
         Err(why) => {
             // Written to the terminal directly, because the test runner hides the output of passing tests.

@@ -42,7 +42,7 @@ impl Counts {
 
     /// Returns the subjects of the list with at least this number of views.
     fn subjects_above(&self, views: u64) -> impl Iterator<Item = &str> {
-        let large = self.by_subject.iter().filter(move |&(_, &of)| of >= views);
+        let large = self.by_subject.iter().filter(move |&(_, &subject_views)| subject_views >= views);
         large.map(|(subject, _)| subject.as_str())
     }
 

@@ -97,19 +97,19 @@ impl Detector {
 
     /// Returns subjects that may be unusual, but whose usual views are not known yet.
     pub fn unknown(&self) -> Vec<String> {
-        let mut found: Vec<(u64, &str)> = Vec::new();
+        let mut candidates: Vec<(u64, &str)> = Vec::new();
         for window in self.more_windows() {
             for subject in self.recent_subjects() {
                 let views = window.views(subject).least;
                 if self.is_notable(views, &window) && self.usual.of(subject) == UsualRate::Unknown {
-                    found.push((views, subject));
+                    candidates.push((views, subject));
                 }
             }
         }
-        found.sort_unstable_by(|one, other| other.cmp(one));
+        candidates.sort_unstable_by(|one, other| other.cmp(one));
         let mut subjects: Vec<String> = Vec::new();
-        for (_, subject) in found {
-            if subjects.len() < MAX_LOOKUPS && !subjects.iter().any(|known| known == subject) {
+        for (_, subject) in candidates {
+            if subjects.len() < MAX_LOOKUPS && !subjects.iter().any(|listed| listed == subject) {
                 subjects.push(subject.to_owned());
             }
         }
@@ -140,7 +140,7 @@ impl Detector {
         let lasting: Vec<(String, Direction)> = self
             .incidents
             .keys()
-            .filter(|(subject, of)| !self.may_have_ended(subject, *of))
+            .filter(|(subject, direction)| !self.may_have_ended(subject, *direction))
             .cloned()
             .collect();
         for key in lasting {
@@ -203,11 +203,11 @@ impl Detector {
     }
 
     fn find_more(&self) -> Vec<Incident> {
-        let mut found: HashMap<&str, Incident> = HashMap::new();
+        let mut incidents: HashMap<&str, Incident> = HashMap::new();
         for window in self.more_windows() {
             for subject in self.recent_subjects() {
                 let views = window.views(subject).least;
-                if found.contains_key(subject) || !self.is_notable(views, &window) {
+                if incidents.contains_key(subject) || !self.is_notable(views, &window) {
                     continue;
                 }
                 let (usual, compared) = match self.usual.of(subject) {
@@ -218,18 +218,18 @@ impl Detector {
                 };
                 let seconds = window.length.as_secs_f64();
                 if is_far_more(views as f64, compared * seconds * self.usual.factor()) {
-                    found.insert(
+                    incidents.insert(
                         subject,
                         self.incident(subject, Direction::More, views, usual, window.length),
                     );
                 }
             }
         }
-        found.into_values().collect()
+        incidents.into_values().collect()
     }
 
     fn find_fewer(&mut self) -> Vec<Incident> {
-        let mut found: HashMap<&str, Incident> = HashMap::new();
+        let mut incidents: HashMap<&str, Incident> = HashMap::new();
         let mut as_usual: Vec<String> = Vec::new();
         for window in FEWER_WINDOWS.iter().filter_map(|&length| self.samples.window(length)) {
             let seconds = window.length.as_secs_f64();
@@ -244,13 +244,13 @@ impl Detector {
                 } else if self.seen_as_usual.contains(subject) && is_far_fewer(views.most as f64, tolerated) {
                     let incident =
                         || self.incident(subject, Direction::Fewer, views.most, usual, window.length);
-                    found.entry(subject).or_insert_with(incident);
+                    incidents.entry(subject).or_insert_with(incident);
                 }
             }
         }
-        let found = found.into_values().collect();
+        let incidents = incidents.into_values().collect();
         self.seen_as_usual.extend(as_usual);
-        found
+        incidents
     }
 
     fn incident(

@@ -69,9 +69,9 @@ pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Ex
     ))?;
     if posted.duplicate > 0 {
         let all = thousands(posted.accepted);
-        let known = thousands(posted.duplicate);
+        let duplicates = thousands(posted.duplicate);
         output::note(&format!(
-            "{known} of {all} pages and days had been imported before, and stay as they were"
+            "{duplicates} of {all} pages and days had been imported before, and stay as they were"
         ));
     }
     match posted.rejected.first() {

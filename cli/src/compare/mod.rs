@@ -191,12 +191,12 @@ fn read_export(file: &Path) -> anyhow::Result<Export> {
     let mut bytes = Vec::new();
     // One byte more than the limit shows that a file is too large.
     let limit = MAX_EXPORT_BYTES as u64 + 1;
-    let read = if file.as_os_str() == "-" {
+    let outcome = if file.as_os_str() == "-" {
         std::io::stdin().lock().take(limit).read_to_end(&mut bytes)
     } else {
         std::fs::File::open(file).and_then(|file| file.take(limit).read_to_end(&mut bytes))
     };
-    read.with_context(|| format!("cannot read {}", file.display()))?;
+    outcome.with_context(|| format!("cannot read {}", file.display()))?;
     let export = Export::read(&bytes);
     Ok(export.map_err(|error| UsageError::new(format!("{}: {error}", file.display())))?)
 }

@@ -141,7 +141,7 @@ impl EventCounter {
                 shards: self.rules.shards,
             };
             for block in split(&batch, &rules, end)?.blocks {
-                shard.restore(&block, &|of| of == bucket)?;
+                shard.restore(&block, &|start| start == bucket)?;
             }
         }
         Ok(shard.forget(bucket))

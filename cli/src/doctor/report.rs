@@ -22,7 +22,7 @@ fn counted(count: usize, one: &str) -> String {
 
 fn summary(observed: &Observation) -> String {
     let members = observed.members();
-    let of = |role: &str| members.iter().filter(|member| member.role == role).count();
+    let count_role = |role: &str| members.iter().filter(|member| member.role == role).count();
     let placed = observed.placement().map_or_else(String::new, |placement| {
         let shards = placement.shard_count as usize;
         let owners = placement.replication as usize;
@@ -31,8 +31,8 @@ fn summary(observed: &Observation) -> String {
     });
     // The coordinator of the demo and of `node --single` is no member.
     let answering = observed.coordinators.iter().filter(|seen| seen.report.is_ok()).count();
-    let coordinators = of("coordinator").max(answering);
-    format!("{}, {}{placed}.", counted(of("node"), "node"), counted(coordinators, "coordinator"))
+    let coordinators = count_role("coordinator").max(answering);
+    format!("{}, {}{placed}.", counted(count_role("node"), "node"), counted(coordinators, "coordinator"))
 }
 
 pub(super) fn json(observed: &Observation, findings: &[Finding]) -> String {

@@ -143,47 +143,49 @@ fn nothing_is_found_in_a_healthy_cluster() {
 
 #[test]
 fn absent_members_are_found() {
-    is_found(Warning, "node-missing", "c", |of| of.node.as_mut().unwrap().after.missing = vec!["c".into()]);
+    is_found(Warning, "node-missing", "c", |observed| {
+        observed.node.as_mut().unwrap().after.missing = vec!["c".into()]
+    });
     // No other node has its events.
-    let only_copy = found(|of| {
-        of.node.as_mut().unwrap().after.missing = vec!["c".into()];
-        facts(of).complete = false;
+    let only_copy = found(|observed| {
+        observed.node.as_mut().unwrap().after.missing = vec!["c".into()];
+        facts(observed).complete = false;
     });
     assert!(only_copy.contains(&(Critical, "node-missing", "c".to_owned())), "{only_copy:?}");
-    is_found(Warning, "node-slow", "a", |of| member(of).status = None);
-    is_found(Warning, "node-not-active", "a", |of| member(of).state = "joining".into());
-    let silent = found(|of| {
-        member(of).doubtful = true;
-        report_of(of).members[0].doubtful = true;
-        of.views.clear();
+    is_found(Warning, "node-slow", "a", |observed| member(observed).status = None);
+    is_found(Warning, "node-not-active", "a", |observed| member(observed).state = "joining".into());
+    let silent = found(|observed| {
+        member(observed).doubtful = true;
+        report_of(observed).members[0].doubtful = true;
+        observed.views.clear();
     });
     let checks: Vec<&str> = silent.iter().map(|(_, check, _)| *check).collect();
     assert_eq!(checks, ["member-silent", "owners-too-few"]);
-    let gone = found(|of| of.node = Err("connection refused".into()));
-    assert_eq!(gone, [(Critical, "node-unreachable", "http://a:7100".to_owned())]);
+    let findings = found(|observed| observed.node = Err("connection refused".into()));
+    assert_eq!(findings, [(Critical, "node-unreachable", "http://a:7100".to_owned())]);
 }
 
 #[test]
 fn disagreement_between_members_is_found() {
     // The others run the released version 0.1.0.
-    is_found(Warning, "versions-differ", "cluster", |of| member(of).version = VERSION.into());
-    is_found(Critical, "settings-differ", "cluster", |of| health(of).shard_count = 4);
-    is_found(Critical, "settings-differ", "cluster", |of| {
-        report_of(of).placement.as_mut().unwrap().replication = 3;
+    is_found(Warning, "versions-differ", "cluster", |observed| member(observed).version = VERSION.into());
+    is_found(Critical, "settings-differ", "cluster", |observed| health(observed).shard_count = 4);
+    is_found(Critical, "settings-differ", "cluster", |observed| {
+        report_of(observed).placement.as_mut().unwrap().replication = 3;
     });
-    is_found(Warning, "views-differ", "b", |of| _ = of.views[0].1.remove("a"));
-    is_found(Critical, "coordinator-sees-others", "front", |of| report_of(of).members.clear());
-    is_found(Critical, "coordinator-unreachable", "front", |of| {
-        of.coordinators[0].report = Err("refused".into())
+    is_found(Warning, "views-differ", "b", |observed| _ = observed.views[0].1.remove("a"));
+    is_found(Critical, "coordinator-sees-others", "front", |observed| report_of(observed).members.clear());
+    is_found(Critical, "coordinator-unreachable", "front", |observed| {
+        observed.coordinators[0].report = Err("refused".into())
     });
     for (reason, is_bad) in [("seal", true), ("facts", true), ("version", true), ("replay", false)] {
         let part = |count| vec![v1::StagePart { name: reason.into(), count }];
-        let found = found(|of| {
-            health(of).gossip_dropped = part(5);
-            let before = &mut of.node.as_mut().unwrap().before.members[0];
+        let findings = found(|observed| {
+            health(observed).gossip_dropped = part(5);
+            let before = &mut observed.node.as_mut().unwrap().before.members[0];
             before.status.as_mut().unwrap().health.as_mut().unwrap().gossip_dropped = part(4);
         });
-        assert_eq!(!found.is_empty(), is_bad, "{reason}: {found:?}");
+        assert_eq!(!findings.is_empty(), is_bad, "{reason}: {findings:?}");
     }
     // Datagrams that were dropped before the observation are no finding.
     let part = vec![v1::StagePart { name: "seal".into(), count: 5 }];
@@ -199,30 +201,30 @@ fn disagreement_between_members_is_found() {
 
 #[test]
 fn shards_without_their_owners_are_found() {
-    is_found(Warning, "replication-not-met", "cluster", |of| {
-        of.node.as_mut().unwrap().placement.owners[0].settled = 1;
+    is_found(Warning, "replication-not-met", "cluster", |observed| {
+        observed.node.as_mut().unwrap().placement.owners[0].settled = 1;
     });
-    is_found(Critical, "owners-too-few", "cluster", |of| {
-        let report = of.node.as_mut().unwrap();
+    is_found(Critical, "owners-too-few", "cluster", |observed| {
+        let report = observed.node.as_mut().unwrap();
         report.after.members.remove(1);
         for owners in report.placement.owners.iter_mut() {
             owners.writers.truncate(1);
         }
-        report_of(of).members.remove(1);
-        of.views.clear();
+        report_of(observed).members.remove(1);
+        observed.views.clear();
     });
 }
 
 #[test]
 fn a_node_that_is_alone_on_purpose_needs_no_other_owners() {
-    let alone = |of: &mut Observation| {
-        let report = of.node.as_mut().unwrap();
+    let alone = |observed: &mut Observation| {
+        let report = observed.node.as_mut().unwrap();
         report.after.members.truncate(1);
         for owners in report.placement.owners.iter_mut() {
             owners.writers.truncate(1);
         }
-        report_of(of).members.truncate(1);
-        of.views.clear();
+        report_of(observed).members.truncate(1);
+        observed.views.clear();
     };
     assert_eq!(found(alone), []);
     let mut single = healthy();
@@ -232,43 +234,43 @@ fn a_node_that_is_alone_on_purpose_needs_no_other_owners() {
 
 #[test]
 fn shards_that_do_not_answer_are_found() {
-    is_found(Critical, "shards-down", "a", |of| health(of).shards_down = 1);
-    is_found(Warning, "shards-not-ready", "a", |of| status(of).shards_ready = 1);
-    is_found(Warning, "recovering", "a", |of| {
-        health(of).recovering = true;
-        status(of).shards_ready = 0;
+    is_found(Critical, "shards-down", "a", |observed| health(observed).shards_down = 1);
+    is_found(Warning, "shards-not-ready", "a", |observed| status(observed).shards_ready = 1);
+    is_found(Warning, "recovering", "a", |observed| {
+        health(observed).recovering = true;
+        status(observed).shards_ready = 0;
     });
 }
 
 #[test]
 fn a_journal_that_is_full_or_not_trimmed_is_found() {
-    is_found(Critical, "journal-full", "a", |of| {
-        status(of).flow.as_mut().unwrap().journal_refuses = "the journal's disk is full".into();
+    is_found(Critical, "journal-full", "a", |observed| {
+        status(observed).flow.as_mut().unwrap().journal_refuses = "the journal's disk is full".into();
     });
-    is_found(Warning, "journal-near-limit", "a", |of| health(of).journal_bytes = 90);
-    let old = |of: &mut Observation, age_s: u32| {
-        status(of).oldest_uncommitted_s = NOW_S - age_s;
-        status(of).flow.as_mut().unwrap().oldest_unflushed_s = NOW_S - age_s;
-        status(of).journal_blocks = 7;
+    is_found(Warning, "journal-near-limit", "a", |observed| health(observed).journal_bytes = 90);
+    let old = |observed: &mut Observation, age_s: u32| {
+        status(observed).oldest_uncommitted_s = NOW_S - age_s;
+        status(observed).flow.as_mut().unwrap().oldest_unflushed_s = NOW_S - age_s;
+        status(observed).journal_blocks = 7;
     };
-    is_found(Warning, "journal-not-trimmed", "a", |of| old(of, 3600));
+    is_found(Warning, "journal-not-trimmed", "a", |observed| old(observed, 3600));
     assert_eq!(found(|of| old(of, 600)), []);
 }
 
 #[test]
 fn limits_are_found_when_they_are_near_and_only_then() {
-    is_found(Critical, "store-away", "a", |of| health(of).store_away = "timed out".into());
-    is_found(Warning, "memory-near-limit", "a", |of| health(of).memory_bytes = 90);
-    is_found(Warning, "in-flight-near-limit", "a", |of| health(of).in_flight_bytes = 90);
-    is_found(Warning, "disk-near-full", "a", |of| health(of).disk_free_bytes = Some(799));
+    is_found(Critical, "store-away", "a", |observed| health(observed).store_away = "timed out".into());
+    is_found(Warning, "memory-near-limit", "a", |observed| health(observed).memory_bytes = 90);
+    is_found(Warning, "in-flight-near-limit", "a", |observed| health(observed).in_flight_bytes = 90);
+    is_found(Warning, "disk-near-full", "a", |observed| health(observed).disk_free_bytes = Some(799));
     for change in [
-        |of: &mut Observation| health(of).memory_bytes = 89,
-        |of: &mut Observation| health(of).in_flight_bytes = 89,
-        |of: &mut Observation| health(of).disk_free_bytes = Some(800),
-        |of: &mut Observation| health(of).disk_free_bytes = None,
-        |of: &mut Observation| {
-            health(of).journal_bytes = 1_000_000;
-            health(of).journal_limit_bytes = 0;
+        |observed: &mut Observation| health(observed).memory_bytes = 89,
+        |observed: &mut Observation| health(observed).in_flight_bytes = 89,
+        |observed: &mut Observation| health(observed).disk_free_bytes = Some(800),
+        |observed: &mut Observation| health(observed).disk_free_bytes = None,
+        |observed: &mut Observation| {
+            health(observed).journal_bytes = 1_000_000;
+            health(observed).journal_limit_bytes = 0;
         },
     ] {
         assert_eq!(found(change), []);
@@ -277,21 +279,23 @@ fn limits_are_found_when_they_are_near_and_only_then() {
 
 #[test]
 fn clocks_are_compared_within_the_uncertainty_of_the_request() {
-    is_found(Warning, "clocks-apart", "a", |of| health(of).time_ms += 2011);
-    is_found(Warning, "clocks-apart", "a", |of| health(of).time_ms -= 3_600_000);
+    is_found(Warning, "clocks-apart", "a", |observed| health(observed).time_ms += 2011);
+    is_found(Warning, "clocks-apart", "a", |observed| health(observed).time_ms -= 3_600_000);
     assert_eq!(found(|of| health(of).time_ms += 2010), []);
 }
 
 #[test]
 fn incomplete_answers_and_lost_events_are_found() {
-    is_found(Critical, "partial-answers", "cluster", |of| facts(of).complete = false);
-    is_found(Critical, "no-answer", "cluster", |of| of.answer = Some(Err("too many queries".into())));
-    is_found(Warning, "events-rejected", "cluster", |of| facts(of).rejected = 20);
-    is_found(Warning, "events-late", "cluster", |of| facts(of).late = 100);
-    is_found(Warning, "names-ignored", "cluster", |of| facts(of).ignored = vec!["author".into()]);
+    is_found(Critical, "partial-answers", "cluster", |observed| facts(observed).complete = false);
+    is_found(Critical, "no-answer", "cluster", |observed| {
+        observed.answer = Some(Err("too many queries".into()))
+    });
+    is_found(Warning, "events-rejected", "cluster", |observed| facts(observed).rejected = 20);
+    is_found(Warning, "events-late", "cluster", |observed| facts(observed).late = 100);
+    is_found(Warning, "names-ignored", "cluster", |observed| facts(observed).ignored = vec!["author".into()]);
     for (condition, severity) in [(v1::Condition::Questionable, Warning), (v1::Condition::OnFire, Critical)] {
-        is_found(severity, "way-of-events", "counted", |of| {
-            let stage = &mut report_of(of).stages[0];
+        is_found(severity, "way-of-events", "counted", |observed| {
+            let stage = &mut report_of(observed).stages[0];
             stage.set_condition(condition);
             stage.explanation = "Something is slow.".into();
         });
@@ -306,11 +310,11 @@ fn a_few_events_of_a_first_try_are_no_finding() {
 
 #[test]
 fn certificates_are_found_two_weeks_before_their_end_and_after_it() {
-    let ends = |of: &mut Observation, left_s: i64| {
-        of.certificates[0].not_after = EventTime::from_unix_ms(NOW_MS + left_s * 1000);
+    let ends = |observed: &mut Observation, left_s: i64| {
+        observed.certificates[0].not_after = EventTime::from_unix_ms(NOW_MS + left_s * 1000);
     };
-    is_found(Warning, "certificate-ends", "a", |of| ends(of, 13 * 86_400));
-    is_found(Critical, "certificate-ended", "a", |of| ends(of, -1));
+    is_found(Warning, "certificate-ends", "a", |observed| ends(observed, 13 * 86_400));
+    is_found(Critical, "certificate-ended", "a", |observed| ends(observed, -1));
     assert_eq!(found(|of| ends(of, 15 * 86_400)), []);
 }
 

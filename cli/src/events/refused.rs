@@ -39,8 +39,8 @@ pub(super) struct RefusedOptions {
 }
 
 fn reason(text: &str) -> Result<Reason, String> {
-    let known = Reason::ALL.into_iter().find(|reason| reason.name() == text);
-    known.ok_or_else(|| {
+    let parsed = Reason::ALL.into_iter().find(|reason| reason.name() == text);
+    parsed.ok_or_else(|| {
         let all: Vec<String> = Reason::ALL.iter().map(|reason| reason.name()).collect();
         format!("{text:?} is not a reason: give {}", all.join(", "))
     })
@@ -129,10 +129,10 @@ fn table(reply: &v1::ListRefusedReply, max_width: Option<usize>) -> String {
     if reply.has_more {
         text += "There are more: raise --limit, or select a --site, --reason or shorter --since.\n";
     }
-    for of in &reply.left_out {
-        let events = of.events;
-        let reason = of.reason().name();
-        let site = if of.site.is_empty() { "no valid site" } else { &of.site };
+    for left_out in &reply.left_out {
+        let events = left_out.events;
+        let reason = left_out.reason().name();
+        let site = if left_out.site.is_empty() { "no valid site" } else { &left_out.site };
         _ = writeln!(text, "Without a copy, because there were too many: {events} {reason} of {site}");
     }
     for missing in reply.missing.iter() {
@@ -146,8 +146,8 @@ fn resent(reply: &v1::ResendReply) -> String {
     if reply.duplicate > 0 {
         _ = write!(text, ", {} had counted before", reply.duplicate);
     }
-    for of in &reply.rejected {
-        _ = write!(text, ", {} refused again ({})", of.events, of.reason().name());
+    for rejected in &reply.rejected {
+        _ = write!(text, ", {} refused again ({})", rejected.events, rejected.reason().name());
     }
     if reply.failed > 0 {
         _ = write!(text, ", {} not acknowledged ({})", reply.failed, reply.failure);

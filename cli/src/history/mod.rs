@@ -55,11 +55,12 @@ impl BucketRange {
     /// If a time is malformed, or the range is empty.
     pub(crate) fn buckets(&self) -> Result<(BucketStart, BucketStart), UsageError> {
         let now = SystemClock.now();
-        let read = |flag: &str, text: &str| {
+        let parse_time = |flag: &str, text: &str| {
             EventTime::parse(text, now).map_err(|error| UsageError::new(format!("{flag}: {error}")))
         };
-        let from = read("--from", self.since.as_ref().or(self.from.as_ref()).map_or("", String::as_str))?;
-        let to = read("--to", &self.to)?;
+        let from =
+            parse_time("--from", self.since.as_ref().or(self.from.as_ref()).map_or("", String::as_str))?;
+        let to = parse_time("--to", &self.to)?;
         let last = BucketStart::containing(to);
         let to = if last.time() < to { last.next() } else { last };
         let from = BucketStart::containing(from);
@@ -109,17 +110,19 @@ async fn open(settings: &StoreSettings, shards: ShardCount) -> anyhow::Result<(S
         output::note(&format!("warning: the newest commits are not checked: {error}"));
         None
     });
-    if let Some(known) = read_known_store(&settings.data)?.filter(|known| Some(known.identity) != identity) {
+    if let Some(known_store) =
+        read_known_store(&settings.data)?.filter(|known_store| Some(known_store.identity) != identity)
+    {
         let data = settings.data.display();
-        if known.location == location.to_string() {
-            let expected = known.identity;
+        if known_store.location == location.to_string() {
+            let expected = known_store.identity;
             anyhow::bail!(
                 "{location} is not the store {expected} that the node of {data} writes to: is it mounted?"
             );
         }
         output::note(&format!(
             "warning: {location} is not the store of the node with the folder {data}, which is {}",
-            known.location
+            known_store.location
         ));
     }
     if let Some(identity) = identity {

@@ -117,7 +117,7 @@ fn segments(
 ) -> Vec<(DayStart, &v1::Segment)> {
     let mut all = Vec::new();
     for day in history.all_days() {
-        let mut found: Vec<&v1::Segment> = Vec::new();
+        let mut segments: Vec<&v1::Segment> = Vec::new();
         let start = day.start();
         if start.end() <= from.time() || to.time() <= start.time() {
             continue;
@@ -127,21 +127,21 @@ fn segments(
                 (from.as_unix_seconds()..to.as_unix_seconds()).contains(&bucket.bucket_start_s)
             };
             match kind {
-                SegmentKind::FiveMinutes => found.extend(&holds.day.five_minutes),
+                SegmentKind::FiveMinutes => segments.extend(&holds.day.five_minutes),
                 SegmentKind::Days => {}
                 SegmentKind::Raw => {
-                    found.extend(holds.day.buckets.iter().filter(asked).flat_map(|bucket| &bucket.raw))
+                    segments.extend(holds.day.buckets.iter().filter(asked).flat_map(|bucket| &bucket.raw))
                 }
             }
         }
         for commit in day.commits().filter(|commit| (from..to).contains(&commit.bucket())) {
             match kind {
-                SegmentKind::FiveMinutes => found.extend(&commit.message().rollup),
+                SegmentKind::FiveMinutes => segments.extend(&commit.message().rollup),
                 SegmentKind::Days => {}
-                SegmentKind::Raw => found.extend(&commit.message().raw),
+                SegmentKind::Raw => segments.extend(&commit.message().raw),
             }
         }
-        all.extend(found.into_iter().map(|segment| (start, segment)));
+        all.extend(segments.into_iter().map(|segment| (start, segment)));
     }
     all
 }

@@ -100,12 +100,17 @@ fn draw(frame: &mut Frame<'_>, timeline: &Timeline, elapsed: Duration, schedule:
     frame.render_widget(Paragraph::new(lines), latencies);
 }
 
-fn latency(of: &str, latencies: Option<&Latencies>) -> String {
+fn latency(label: &str, latencies: Option<&Latencies>) -> String {
     let milliseconds = |share: f64| {
-        let found = latencies.and_then(|latencies| latencies.quantile(share));
-        found.map_or("-".to_owned(), |found| format!("{:.1} ms", found.as_secs_f64() * 1e3))
+        let quantile = latencies.and_then(|latencies| latencies.quantile(share));
+        quantile.map_or("-".to_owned(), |duration| format!("{:.1} ms", duration.as_secs_f64() * 1e3))
     };
-    format!("{of:<26} p50 {}  p99 {}  p99.9 {}", milliseconds(0.5), milliseconds(0.99), milliseconds(0.999))
+    format!(
+        "{label:<26} p50 {}  p99 {}  p99.9 {}",
+        milliseconds(0.5),
+        milliseconds(0.99),
+        milliseconds(0.999)
+    )
 }
 
 #[cfg(test)]

@@ -264,9 +264,12 @@ async fn find_max(options: &LoadgenOptions, p99: Duration, stop: CancellationTok
         }
         let holds = holds(&report, p99);
         search.note(rate, holds);
-        let found = report.total().acknowledged.quantile(0.99).unwrap_or_default();
+        let latency = report.total().acknowledged.quantile(0.99).unwrap_or_default();
         let result = if holds { "holds" } else { "does not hold" };
-        output::note(&format!("{rate:>12.0} events/s  p99 {:>9.2} ms  {result}", found.as_secs_f64() * 1e3));
+        output::note(&format!(
+            "{rate:>12.0} events/s  p99 {:>9.2} ms  {result}",
+            latency.as_secs_f64() * 1e3
+        ));
         trials.push(json!({ "ratePerS": rate, "holds": holds, "report": report::json(&report) }));
     }
     if options.json {

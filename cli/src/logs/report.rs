@@ -73,10 +73,10 @@ impl ReportTable {
 
 /// Returns a line for each reason why lines cannot be used, with an example.
 fn unusable_lines(tally: &Tally) -> String {
-    let of = |(fault, sample): (&LineFault, &LineSample)| {
+    let describe_fault = |(fault, sample): (&LineFault, &LineSample)| {
         describe(&fault.to_string(), tally.faults.get(fault).copied().unwrap_or_default(), sample)
     };
-    tally.faulty_lines.iter().map(of).collect()
+    tally.faulty_lines.iter().map(describe_fault).collect()
 }
 
 fn describe(reason: &str, lines: u64, LineSample { numbers, text }: &LineSample) -> String {

@@ -103,12 +103,12 @@ impl AlertSettings {
 }
 
 impl NamedAlert {
-    fn config(&self, read: impl Fn(&Path) -> Result<String, String>) -> Result<AlertConfig, String> {
+    fn config(&self, read_file: impl Fn(&Path) -> Result<String, String>) -> Result<AlertConfig, String> {
         let fields = &self.fields;
         let secret = |key: &str, text: &Option<String>, file: &Option<PathBuf>| match (text, file) {
             (Some(_), Some(_)) => Err(format!("{key} and {key}_file are both set: give one of them")),
             (Some(text), None) => Ok(Some(Secret(text.clone()))),
-            (None, Some(file)) => read(file).map(|text| Some(Secret(text))),
+            (None, Some(file)) => read_file(file).map(|text| Some(Secret(text))),
             (None, None) => Ok(None),
         };
         let slack = secret("slack", &fields.slack, &fields.slack_file)?.map(Destination::Slack);
@@ -197,16 +197,16 @@ mod tests {
     fn secrets_can_be_in_files() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "https://hooks.example/s\n").unwrap();
-        let read = |path: &Path| {
+        let load_configs = |path: &Path| {
             let text =
                 format!("editors={{site=\"example.com\", webhook_file={:?}}}", path.display().to_string());
             AlertSettings { alerts: vec![alert(&text).unwrap()] }.configs()
         };
-        let config = read(file.path()).unwrap().remove(0);
+        let config = load_configs(file.path()).unwrap().remove(0);
         assert!(
             matches!(&config.destinations[..], [Destination::Webhook(Secret(url))] if url == "https://hooks.example/s")
         );
-        let error = read(Path::new("/missing/file")).unwrap_err().to_string();
+        let error = load_configs(Path::new("/missing/file")).unwrap_err().to_string();
         assert!(error.starts_with("alerts.editors: cannot read /missing/file"), "{error}");
     }
 }

@@ -139,7 +139,7 @@ fn without_site_tables(mut table: Table, command: &Command) -> Result<Table, Con
         }
         for (name, value) in settings {
             let key = format!("sites.{site:?}.{name}");
-            let Some((_, list)) = SITE_SETTINGS.iter().find(|(known, _)| known == name) else {
+            let Some((_, list)) = SITE_SETTINGS.iter().find(|(setting, _)| setting == name) else {
                 let valid = SITE_SETTINGS.iter().map(|(name, _)| (*name).to_owned()).collect();
                 return Err(ConfigFileError::UnknownKey { key, valid });
             };

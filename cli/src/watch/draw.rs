@@ -148,7 +148,7 @@ fn draw_table(
             .map(|(text, (title, align))| Cell::from(aligned(text, *align)).style(trend_style(title, text)))
             .collect();
         if has_trends {
-            let trend = model.trends.get(&row_key(row)).map(|of| sparkline(of)).unwrap_or_default();
+            let trend = model.trends.get(&row_key(row)).map(|values| sparkline(values)).unwrap_or_default();
             cells.push(Cell::from(trend).style(Style::new().cyan()));
         }
         let style =
@@ -169,14 +169,14 @@ fn fitting(widths: &[Constraint], has_trends: bool, room: u16) -> (usize, bool) 
         Constraint::Min(width) | Constraint::Length(width) => width + SPACING,
         _ => SPACING,
     };
-    let of = |shown: usize| widths[..shown].iter().map(least).sum::<u16>();
-    if of(widths.len()) + if has_trends { TREND + SPACING } else { 0 } <= room + SPACING {
+    let width_of = |shown: usize| widths[..shown].iter().map(least).sum::<u16>();
+    if width_of(widths.len()) + if has_trends { TREND + SPACING } else { 0 } <= room + SPACING {
         return (widths.len(), has_trends);
     }
-    if of(widths.len()) <= room + SPACING {
+    if width_of(widths.len()) <= room + SPACING {
         return (widths.len(), false);
     }
-    let fits = |shown: &usize| of(*shown) + HIDDEN <= room;
+    let fits = |shown: &usize| width_of(*shown) + HIDDEN <= room;
     ((1..widths.len()).rev().find(fits).unwrap_or(1), false)
 }
 
@@ -189,13 +189,13 @@ fn trend_style(title: &str, text: &str) -> Style {
     }
 }
 
-fn sparkline(of: &[u64]) -> String {
-    let most = of.iter().copied().max().unwrap_or(0).max(1);
+fn sparkline(values: &[u64]) -> String {
+    let most = values.iter().copied().max().unwrap_or(0).max(1);
     let bar = |&number: &u64| match number {
         0 => ' ',
         number => BARS[((number * (BARS.len() as u64 - 1)).div_ceil(most) as usize).min(BARS.len() - 1)],
     };
-    of[of.len().saturating_sub(TREND.into())..].iter().map(bar).collect()
+    values[values.len().saturating_sub(TREND.into())..].iter().map(bar).collect()
 }
 
 fn draw_chart(frame: &mut Frame<'_>, area: Rect, model: &WatchModel) {

@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn a_change_without_rows_is_not_printed_into_a_pipe() {
         assert!(is_heartbeat(&v1::Change { facts: Some(v1::Facts::default()), ..v1::Change::default() }));
-        let gone = vec![v1::Row::default()];
-        assert!(!is_heartbeat(&v1::Change { gone, ..v1::Change::default() }));
+        let removed = vec![v1::Row::default()];
+        assert!(!is_heartbeat(&v1::Change { gone: removed, ..v1::Change::default() }));
     }
 }

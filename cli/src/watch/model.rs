@@ -182,10 +182,10 @@ impl WatchModel {
             times.insert((*time).to_owned());
             trends.entry(group.join("\u{1f}")).or_default().insert((*time).to_owned(), number);
         }
-        let series = |of: BTreeMap<String, u64>| -> Vec<u64> {
-            times.iter().map(|time| of.get(time).copied().unwrap_or(0)).collect()
+        let series = |by_time: BTreeMap<String, u64>| -> Vec<u64> {
+            times.iter().map(|time| by_time.get(time).copied().unwrap_or(0)).collect()
         };
-        self.trends = trends.into_iter().map(|(row, of)| (row, series(of))).collect();
+        self.trends = trends.into_iter().map(|(row, by_time)| (row, series(by_time))).collect();
     }
 
     /// Advances the clock, and removes old marks.

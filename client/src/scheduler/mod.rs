@@ -238,9 +238,9 @@ impl DeliveryScheduler {
     }
 
     /// Handles a block that was read from disk, or could not be read.
-    pub(crate) fn loaded(&mut self, key: BlockKey, read: Result<v1::Block, String>, now: Instant) {
+    pub(crate) fn loaded(&mut self, key: BlockKey, loaded: Result<v1::Block, String>, now: Instant) {
         let Some(events) = self.only_on_disk.remove(&key) else { return };
-        match read {
+        match loaded {
             Ok(block) => {
                 let bytes = block.columns.len();
                 self.also_on_disk += 1;

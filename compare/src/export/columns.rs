@@ -78,7 +78,7 @@ impl Product {
     }
 
     fn of(names: &[String]) -> Self {
-        let has = |name: &str| names.iter().any(|of| of == name);
+        let has = |name: &str| names.iter().any(|column| column == name);
         if has("nb hits") || has("metadata url") || has("metadata: url") || has("label") && has("pageviews") {
             Self::Matomo
         } else if names
@@ -115,7 +115,7 @@ impl Columns {
         }
         let names: Vec<String> = record.iter().map(normal).collect();
         let find =
-            |known: &[&str]| known.iter().find_map(|known| names.iter().position(|name| name == known));
+            |aliases: &[&str]| aliases.iter().find_map(|alias| names.iter().position(|name| name == alias));
         let page = find(&PAGE)?;
         let views = find(&VIEWS)?;
         let product = Product::of(&names);

@@ -168,11 +168,11 @@ mod tests {
 
     #[test]
     fn the_other_dates_of_a_file_decide_about_an_ambiguous_one() {
-        let read = |others: &[&str]| parse("03/04/2026", DateOrder::of(others.iter().copied()));
-        assert_eq!(read(&["03/25/2026"]).unwrap().to_string(), "2026-03-04");
-        assert_eq!(read(&["25/03/2026"]).unwrap().to_string(), "2026-04-03");
+        let parse_among = |others: &[&str]| parse("03/04/2026", DateOrder::of(others.iter().copied()));
+        assert_eq!(parse_among(&["03/25/2026"]).unwrap().to_string(), "2026-03-04");
+        assert_eq!(parse_among(&["25/03/2026"]).unwrap().to_string(), "2026-04-03");
         for others in [&["03/04/2026"][..], &["25/03/2026", "03/25/2026"]] {
-            assert!(read(others).unwrap_err().contains("write it like 2026-12-21"));
+            assert!(parse_among(others).unwrap_err().contains("write it like 2026-12-21"));
         }
     }
 

@@ -141,8 +141,8 @@ impl UnacknowledgedPosts {
         let hash = key.hash();
         let mut cache = self.lock();
         let mut equal = cache.by_hash.range((hash, 0)..=(hash, u64::MAX));
-        let found = equal.find(|(_, (known, _))| *known == identity).map(|(&(_, number), _)| number);
-        if let Some(number) = found {
+        let entry_number = equal.find(|(_, (cached, _))| *cached == identity).map(|(&(_, number), _)| number);
+        if let Some(number) = entry_number {
             cache.remove(hash, number);
         }
     }

@@ -169,8 +169,8 @@ impl<'a> ClusterStatus<'a> {
     fn by_reason(&self) -> Vec<v1::StagePart> {
         let mut parts: Vec<v1::StagePart> = Vec::new();
         for part in self.nodes.iter().flat_map(|(.., flow)| &flow.rejected_events) {
-            match parts.iter_mut().find(|known| known.name == part.name) {
-                Some(known) => known.count += part.count,
+            match parts.iter_mut().find(|existing| existing.name == part.name) {
+                Some(existing) => existing.count += part.count,
                 None => parts.push(part.clone()),
             }
         }
@@ -332,8 +332,8 @@ impl ClusterStatus<'_> {
     fn delivered(&self, recent: &RecentChanges) -> Option<v1::Stage> {
         let all = || self.nodes.iter().flat_map(|(.., flow)| &flow.destinations);
         let mut by_name: BTreeMap<&str, u64> = BTreeMap::new();
-        for of in all() {
-            *by_name.entry(&of.name).or_default() += of.delivered_events;
+        for destination in all() {
+            *by_name.entry(&destination.name).or_default() += destination.delivered_events;
         }
         if by_name.is_empty() {
             return None;
@@ -348,22 +348,22 @@ impl ClusterStatus<'_> {
             parts,
             ..v1::Stage::default()
         };
-        let lag_of = |of: &v1::DestinationFlow| match of.oldest_waiting_s {
+        let lag_of = |destination: &v1::DestinationFlow| match destination.oldest_waiting_s {
             0 => Duration::ZERO,
             since => self.since(since),
         };
         let mut findings: Vec<Finding> = Vec::new();
-        for of in all() {
-            let name = &of.name;
-            let lag = lag_of(of);
-            if !of.error.is_empty() {
+        for destination in all() {
+            let name = &destination.name;
+            let lag = lag_of(destination);
+            if !destination.error.is_empty() {
                 let condition = if lag > DELIVERY_LAG.1 { OnFire } else { Questionable };
-                findings.push((condition, format!("The destination {name} does not accept events ({}). Events of the last {} wait in history, until --keep-raw ends: check the destination and its settings.", of.error, duration(lag))));
+                findings.push((condition, format!("The destination {name} does not accept events ({}). Events of the last {} wait in history, until --keep-raw ends: check the destination and its settings.", destination.error, duration(lag))));
             } else if lag > DELIVERY_LAG.0 {
                 findings.push((Questionable, format!("The destination {name} lacks events of the last {}. If this does not shrink, it is too slow: use a filter, or a faster service.", duration(lag))));
             }
         }
-        let refused: u64 = all().map(|of| of.refused_events).sum();
+        let refused: u64 = all().map(|destination| destination.refused_events).sum();
         if refused > 0 {
             findings.push((
                 Questionable,

@@ -212,7 +212,12 @@ impl<'a> PlacementJson<'a> {
             shard_count: placement.shard_count,
             replication: placement.replication,
             nodes: placement.nodes.iter().map(MemberJson::of).collect(),
-            owners: owners.map(|of| OwnersJson { writers: &of.writers, settled: of.settled }).collect(),
+            owners: owners
+                .map(|shard_owners| OwnersJson {
+                    writers: &shard_owners.writers,
+                    settled: shard_owners.settled,
+                })
+                .collect(),
         }
     }
 }

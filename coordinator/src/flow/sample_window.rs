@@ -98,7 +98,7 @@ impl SampleWindow {
 
 impl RecentChanges {
     fn add(&mut self, before: &v1::NodeFlow, now: &v1::NodeFlow, seconds: f64) {
-        let rejected = |of: &v1::NodeFlow| of.rejected_events.iter().map(|part| part.count).sum();
+        let rejected = |flow: &v1::NodeFlow| flow.rejected_events.iter().map(|part| part.count).sum();
         self.received.add(before.received_events, now.received_events, seconds);
         self.rejected.add(rejected(before), rejected(now), seconds);
         self.duplicate.add(before.duplicate_events, now.duplicate_events, seconds);
@@ -107,7 +107,9 @@ impl RecentChanges {
         self.flushed.add(before.flushed_buckets, now.flushed_buckets, seconds);
         self.flush_failures.add(before.flush_failures, now.flush_failures, seconds);
         self.verified.add(before.verified_buckets, now.verified_buckets, seconds);
-        let delivered = |of: &v1::NodeFlow| of.destinations.iter().map(|of| of.delivered_events).sum();
+        let delivered = |flow: &v1::NodeFlow| {
+            flow.destinations.iter().map(|destination| destination.delivered_events).sum()
+        };
         self.delivered.add(delivered(before), delivered(now), seconds);
     }
 }

@@ -106,8 +106,8 @@ async fn accept(
     let deadline = Deadline::after(app.events.timeout);
     let _permit = app.events.admit()?;
     let bytes = read_body(body, deadline).await?;
-    let read = event_json::read(&bytes);
-    let mut body = match read.and_then(|body| if may_be_json { Ok(body) } else { body.checked() }) {
+    let parsed = event_json::read(&bytes);
+    let mut body = match parsed.and_then(|body| if may_be_json { Ok(body) } else { body.checked() }) {
         Ok(body) => body,
         Err(error) => {
             if matches!(error, BodyError::Broken(_) | BodyError::NotJson(_) | BodyError::Post(_)) {

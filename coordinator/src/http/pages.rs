@@ -108,8 +108,8 @@ mod tests {
         let (_, gzip) = get(&[(ACCEPT_ENCODING, "gzip, br")]);
         assert_ne!(plain, gzip);
         assert_eq!(get(&[(IF_NONE_MATCH, plain.as_str())]), (StatusCode::NOT_MODIFIED, plain.clone()));
-        let known = [(ACCEPT_ENCODING, "gzip"), (IF_NONE_MATCH, gzip.as_str())];
-        assert_eq!(get(&known), (StatusCode::NOT_MODIFIED, gzip.clone()));
+        let conditional_headers = [(ACCEPT_ENCODING, "gzip"), (IF_NONE_MATCH, gzip.as_str())];
+        assert_eq!(get(&conditional_headers), (StatusCode::NOT_MODIFIED, gzip.clone()));
         assert_eq!(get(&[(IF_NONE_MATCH, gzip.as_str())]).0, StatusCode::OK, "the plain file is another one");
     }
 

@@ -70,9 +70,12 @@ pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> 
             "groupBy" | "group_by" => query.group_by.extend(list(&value)),
             "filter" => query.filters.push(filter(&value)?),
             _ => {
-                let known = "site, from, to, granularity, measures, groupBy, filter, orderBy, limit, versus, timezone, \
+                let parameter_names = "site, from, to, granularity, measures, groupBy, filter, orderBy, limit, versus, timezone, \
                              weekStart and fill";
-                return Err(ApiError::invalid_field(name, format!("is not a parameter: give {known}")));
+                return Err(ApiError::invalid_field(
+                    name,
+                    format!("is not a parameter: give {parameter_names}"),
+                ));
             }
         }
     }

@@ -107,8 +107,12 @@ fn parse(pairs: Pairs, headers: &HeaderMap) -> Result<(v1::EventsRequest, Option
             "limit" => params::set_once(&mut limit, name, value)?,
             "filter" => request.filters.push(params::filter(&value)?),
             _ => {
-                let known = "site, from, to, filter, visitor, limit, before, timezone, format and bom";
-                return Err(ApiError::invalid_field(name, format!("is not a parameter: give {known}")));
+                let parameter_names =
+                    "site, from, to, filter, visitor, limit, before, timezone, format and bom";
+                return Err(ApiError::invalid_field(
+                    name,
+                    format!("is not a parameter: give {parameter_names}"),
+                ));
             }
         }
     }

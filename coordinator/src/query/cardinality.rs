@@ -32,8 +32,9 @@ pub(super) fn contested(replies: &[&v1::PartialReply], share: u32, limit: u32) -
     let mut counted: BTreeMap<(&str, u32, &str), (u64, u64)> = BTreeMap::new();
     for reply in replies {
         for distinct in &reply.distinct_values {
-            let Some(of) = &distinct.of else { continue };
-            let count = counted.entry((&of.site, of.bucket_start_s, &of.dimension)).or_default();
+            let Some(dimension) = &distinct.of else { continue };
+            let count =
+                counted.entry((&dimension.site, dimension.bucket_start_s, &dimension.dimension)).or_default();
             count.0 = count.0.saturating_add(distinct.at_most);
             count.1 += reply.answered.len() as u64;
         }
@@ -57,8 +58,8 @@ pub(super) fn read_census(
 ) -> Option<Vec<BottomKSketch>> {
     let fits = reply.censuses.len() == asked.len()
         && reply.censuses.iter().zip(asked).all(|(census, asked)| census.of.as_ref() == Some(asked));
-    let read = |census: &v1::Census| BottomKSketch::from_wire(&census.hashes);
-    fits.then(|| reply.censuses.iter().map(read).collect()).flatten()
+    let decode_sketch = |census: &v1::Census| BottomKSketch::from_wire(&census.hashes);
+    fits.then(|| reply.censuses.iter().map(decode_sketch).collect()).flatten()
 }
 
 /// Union of the censuses of several nodes, by requested dimension of a bucket.
@@ -81,8 +82,8 @@ impl CensusUnion {
     /// Returns the cutoffs of all dimensions that exceed the limit.
     pub(super) fn cutoffs(&self, asked: &[v1::DimensionOfBucket]) -> Vec<v1::Fold> {
         let cuts = self.censuses.iter().zip(asked);
-        cuts.filter_map(|(census, of)| {
-            Some(v1::Fold { of: Some(of.clone()), max_kept_hash: census.max_kept_hash(self.limit)? })
+        cuts.filter_map(|(census, dimension)| {
+            Some(v1::Fold { of: Some(dimension.clone()), max_kept_hash: census.max_kept_hash(self.limit)? })
         })
         .collect()
     }
@@ -127,8 +128,8 @@ mod tests {
     #[test]
     fn a_reply_that_does_not_match_the_census_is_not_read() {
         let asked = [of("country")];
-        let census = |of: v1::DimensionOfBucket, hashes: &[u8]| v1::CensusReply {
-            censuses: vec![v1::Census { of: Some(of), hashes: hashes.to_vec().into() }],
+        let census = |dimension: v1::DimensionOfBucket, hashes: &[u8]| v1::CensusReply {
+            censuses: vec![v1::Census { of: Some(dimension), hashes: hashes.to_vec().into() }],
         };
         assert_eq!(read_census(&v1::CensusReply::default(), &asked), None);
         assert_eq!(read_census(&census(of("device"), &[]), &asked), None);

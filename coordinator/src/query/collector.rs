@@ -211,8 +211,8 @@ impl PartialCollector<'_> {
                 (false, _) => {
                     let partial = reply.partial.take().unwrap_or_default();
                     let bytes = partial.encoded_len();
-                    let read = work::run_sized(bytes, move || Partial::from_wire(partial, &query)).await;
-                    (Arc::new(read.ok_or_else(unreadable)?), bytes)
+                    let decoded = work::run_sized(bytes, move || Partial::from_wire(partial, &query)).await;
+                    (Arc::new(decoded.ok_or_else(unreadable)?), bytes)
                 }
                 (true, Some(cached)) if cached.reply.answered == answered => {
                     reply.distinct_values.clone_from(&cached.reply.distinct_values);
@@ -239,16 +239,16 @@ impl PartialCollector<'_> {
     ) -> BoxFuture<'static, Result<NodeReply<Vec<BottomKSketch>>, NodeFailure>> {
         let client = self.peers.cluster(&request.peer.address);
         let ShardRequest { peer, shards, .. } = request.clone();
-        let of = dimensions.to_vec();
+        let requested = dimensions.to_vec();
         let message = deadline.request(v1::CensusRequest {
-            of: of.clone(),
+            of: requested.clone(),
             shards: shards.clone(),
             shard_count: self.shard_count,
         });
         async move {
             let reply = client?.take_census(message).await?.into_inner();
-            let read = work::run(move || cardinality::read_census(&reply, &of)).await;
-            let content = read.ok_or_else(unreadable)?;
+            let decoded = work::run(move || cardinality::read_census(&reply, &requested)).await;
+            let content = decoded.ok_or_else(unreadable)?;
             let answered = shards.clone();
             let data = ReplyData::Complete;
             Ok(NodeReply { peer, answered, requested: shards, data, content })

@@ -77,12 +77,12 @@ impl QueryService {
         let send = |request: &ShardRequest| self.request_events(request, &checked.wire, deadline);
         let mut round = FanoutRound::new(&self.peers, &self.metrics, scheduler, send);
         round.run_until(deadline.at()).await;
-        let found = round.finish(deadline);
-        match found.refusal {
+        let collected = round.finish(deadline);
+        match collected.refusal {
             Some(refusal) => Err(refused(refusal)),
             None => {
-                let missing = missing::shard_entries(&self.peers.plan(), &found.missing);
-                let replies = found.replies.into_iter().map(|reply| reply.content).collect();
+                let missing = missing::shard_entries(&self.peers.plan(), &collected.missing);
+                let replies = collected.replies.into_iter().map(|reply| reply.content).collect();
                 Ok(self.merge_events(checked, replies, missing))
             }
         }

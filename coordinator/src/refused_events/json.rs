@@ -59,7 +59,7 @@ impl EventJson {
             Some(Content::Json(bytes) | Content::Other(bytes)) => {
                 match (serde_json::from_slice::<Box<RawValue>>(bytes), std::str::from_utf8(bytes)) {
                     (Ok(json), _) => event = Some(json),
-                    (_, Ok(read)) => text = Some(read.to_owned()),
+                    (_, Ok(utf8)) => text = Some(utf8.to_owned()),
                     // The cut may be within a character.
                     (_, Err(error)) if error.error_len().is_none() => {
                         text = Some(String::from_utf8_lossy(bytes).trim_end_matches('\u{fffd}').to_owned());
@@ -137,8 +137,7 @@ pub fn refused_event_text(event: &v1::RefusedEvent) -> String {
 
 /// Converts refused events to JSON.
 pub fn refused_to_json(reply: &v1::ListRefusedReply) -> String {
-    let left_out =
-        |of: &v1::LeftOutEvents| json!({"site": of.site, "reason": of.reason().name(), "events": of.events});
+    let left_out = |left_out: &v1::LeftOutEvents| json!({"site": left_out.site, "reason": left_out.reason().name(), "events": left_out.events});
     let json = ReplyJson {
         events: reply.events.iter().map(EventJson::of).collect(),
         left_out: reply.left_out.iter().map(left_out).collect(),
@@ -168,7 +167,7 @@ pub fn refused_to_csv(reply: &v1::ListRefusedReply) -> Vec<u8> {
 }
 
 pub(crate) fn resent_to_json(reply: &v1::ResendReply) -> Value {
-    let rejected = reply.rejected.iter().map(|of| (of.reason().name(), of.events.into()));
+    let rejected = reply.rejected.iter().map(|rejected| (rejected.reason().name(), rejected.events.into()));
     json!({
         "sent": reply.sent,
         "counted": reply.counted,

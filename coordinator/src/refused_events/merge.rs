@@ -21,8 +21,8 @@ pub(super) fn merge(
                 merged.events.extend(reply.events);
                 merged.counted.extend(reply.counted);
                 merged.has_more |= reply.has_more;
-                for of in reply.left_out {
-                    *left_out.entry((of.site, of.reason)).or_default() += of.events;
+                for omitted in reply.left_out {
+                    *left_out.entry((omitted.site, omitted.reason)).or_default() += omitted.events;
                 }
             }
             Err(failure) => merged.missing.push(format!("{node} {}", failure.reason)),

@@ -180,8 +180,8 @@ impl FakeNodeState {
         let buckets: Vec<Vec<Arc<Bucket>>> = answered.iter().map(|&shard| self.buckets(shard)).collect();
         let ScanResult { partial, distinct } = scan(buckets.iter().map(Vec::as_slice), &query, &context);
         let bounds = distinct.bounds(answered.len() as u32, share);
-        let distinct_values =
-            bounds.map(|(of, at_most)| v1::DistinctValues { of: Some(write_dimension(of)), at_most });
+        let distinct_values = bounds
+            .map(|(dimension, at_most)| v1::DistinctValues { of: Some(write_dimension(dimension)), at_most });
         v1::PartialReply {
             distinct_values: distinct_values.collect(),
             partial: Some(partial.to_wire()),
@@ -204,16 +204,16 @@ impl FakeNodeState {
     }
 }
 
-fn read_dimension(of: &v1::DimensionOfBucket) -> DimensionOfBucket {
-    let bucket = BucketStart::from_unix_seconds(of.bucket_start_s).unwrap();
-    DimensionOfBucket { site: of.site.clone(), bucket, dimension: of.dimension.clone() }
+fn read_dimension(dimension: &v1::DimensionOfBucket) -> DimensionOfBucket {
+    let bucket = BucketStart::from_unix_seconds(dimension.bucket_start_s).unwrap();
+    DimensionOfBucket { site: dimension.site.clone(), bucket, dimension: dimension.dimension.clone() }
 }
 
-fn write_dimension(of: &DimensionOfBucket) -> v1::DimensionOfBucket {
+fn write_dimension(dimension: &DimensionOfBucket) -> v1::DimensionOfBucket {
     v1::DimensionOfBucket {
-        site: of.site.clone(),
-        bucket_start_s: of.bucket.as_unix_seconds(),
-        dimension: of.dimension.clone(),
+        site: dimension.site.clone(),
+        bucket_start_s: dimension.bucket.as_unix_seconds(),
+        dimension: dimension.dimension.clone(),
     }
 }
 
@@ -306,15 +306,17 @@ impl Cluster for FakeNodeState {
     ) -> Result<Response<v1::CensusReply>, Status> {
         self.enter(NodeCall::Census).await?;
         let request = request.into_inner();
-        let of: Vec<DimensionOfBucket> = request.of.iter().map(read_dimension).collect();
-        let mut merged = vec![BottomKSketch::default(); of.len()];
+        let dimensions: Vec<DimensionOfBucket> = request.of.iter().map(read_dimension).collect();
+        let mut merged = vec![BottomKSketch::default(); dimensions.len()];
         for &shard in &request.shards {
-            for (mine, theirs) in merged.iter_mut().zip(take_census(&self.buckets(shard), &of)) {
+            for (mine, theirs) in merged.iter_mut().zip(take_census(&self.buckets(shard), &dimensions)) {
                 mine.merge(&theirs, self.rules.dimension_values);
             }
         }
-        let census =
-            |(of, census): (_, &BottomKSketch)| v1::Census { of: Some(of), hashes: census.to_wire() };
+        let census = |(dimension, census): (_, &BottomKSketch)| v1::Census {
+            of: Some(dimension),
+            hashes: census.to_wire(),
+        };
         Ok(Response::new(v1::CensusReply {
             censuses: request.of.into_iter().zip(&merged).map(census).collect(),
         }))

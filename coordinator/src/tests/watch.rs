@@ -70,9 +70,8 @@ async fn begin(cluster: &TestCluster, path: &str) -> (TcpStream, String) {
     let head = format!("GET {path} HTTP/1.1\r\nhost: x\r\naccept: text/event-stream\r\n\r\n");
     stream.write_all(head.as_bytes()).await.unwrap();
     let mut response = vec![0; 2_000];
-    let read =
-        timeout(Duration::from_secs(5), stream.read(&mut response)).await.expect("a response").unwrap();
-    (stream, String::from_utf8(response[..read].to_vec()).unwrap())
+    let len = timeout(Duration::from_secs(5), stream.read(&mut response)).await.expect("a response").unwrap();
+    (stream, String::from_utf8(response[..len].to_vec()).unwrap())
 }
 
 #[tokio::test]

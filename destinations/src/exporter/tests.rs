@@ -303,8 +303,8 @@ async fn only_events_that_pass_the_filter_go_out() {
     let more = r#", filter=["url=/7,/2999", "device=mobile"], mapping={id="id", url="url"}"#;
     let (mut exporter, _) = begin(&archive, &webhook(&server, folder.path(), more));
     archive.run(&mut exporter).await;
-    let found: Vec<String> = urls(&server.accepted()).into_values().collect();
-    assert_eq!(found.len(), 2, "{found:?}");
+    let delivered: Vec<String> = urls(&server.accepted()).into_values().collect();
+    assert_eq!(delivered.len(), 2, "{delivered:?}");
     assert_eq!(server.accepted().len(), 1, "in one batch");
 }
 
@@ -356,16 +356,16 @@ async fn a_damaged_segment_does_not_hold_up_the_others() {
 }
 
 fn files(folder: &Path) -> BTreeMap<String, String> {
-    let mut found = BTreeMap::new();
+    let mut contents = BTreeMap::new();
     for entry in std::fs::read_dir(folder).unwrap().flatten() {
         if entry.path().is_dir() {
-            found.append(&mut files(&entry.path()))
+            contents.append(&mut files(&entry.path()))
         } else {
             let name = entry.path().display().to_string();
-            found.insert(name, std::fs::read_to_string(entry.path()).unwrap());
+            contents.insert(name, std::fs::read_to_string(entry.path()).unwrap());
         }
     }
-    found
+    contents
 }
 
 #[tokio::test]

@@ -201,8 +201,8 @@ impl Broker {
             tokio::time::sleep(wait).await;
         }
         let batches = self.batches.lock().unwrap();
-        let found = batches.range((partition, 0)..=(partition, offset)).next_back();
-        let batch = found.filter(|_| offset < end).map(|(_, batch)| batch.as_slice()).unwrap_or_default();
+        let entry = batches.range((partition, 0)..=(partition, offset)).next_back();
+        let batch = entry.filter(|_| offset < end).map(|(_, batch)| batch.as_slice()).unwrap_or_default();
         out.put_i32(0);
         out.put_i32(1);
         put_string(out, TOPIC);

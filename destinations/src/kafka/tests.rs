@@ -23,7 +23,7 @@ async fn kafka_gets_each_event_under_its_id_and_compaction_removes_repetitions()
     let records = broker.records.lock().unwrap();
     assert_eq!(records.len(), 3_000);
     for partition in 0..PARTITIONS {
-        let events = records.keys().filter(|(of, _)| *of == partition).count();
+        let events = records.keys().filter(|(record_partition, _)| *record_partition == partition).count();
         assert!((800..1_200).contains(&events), "{events} in partition {partition}");
     }
     let ((_, key), record) = records.first_key_value().unwrap();

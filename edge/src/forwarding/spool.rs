@@ -70,8 +70,8 @@ impl ForwardingSpool {
         let (journal, _) = Journal::open(config, PRODUCTS).map_err(|error| error.to_string())?;
         let is_empty = journal.usage().blocks == 0;
         let file = folder.join(KEY_FILE);
-        let known = fs::read(&file).ok().and_then(|key| <[u8; KEY_BYTES]>::try_from(key).ok());
-        let key = match known.filter(|_| !is_empty) {
+        let stored_key = fs::read(&file).ok().and_then(|key| <[u8; KEY_BYTES]>::try_from(key).ok());
+        let key = match stored_key.filter(|_| !is_empty) {
             Some(key) => key,
             None => draw_key(&file, &entropy)
                 .map_err(|error| format!("cannot write {}: {error}", file.display()))?,

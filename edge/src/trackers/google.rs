@@ -46,26 +46,26 @@ fn event_of_tag(
     request: &TrackerRequest<'_>,
     fields: &BTreeMap<String, String>,
 ) -> Result<TrackedEvent, String> {
-    let of = |name: &str| fields.get(name).cloned().unwrap_or_default();
-    let url = of("dl");
+    let field = |name: &str| fields.get(name).cloned().unwrap_or_default();
+    let url = field("dl");
     let site = request.site_of("dl", &url)?;
     // Without consent to analytics cookies (`G100`, `G110`), the client has another id on each page.
-    let client = if of("gcs").ends_with('0') { String::new() } else { of("cid") };
+    let client = if field("gcs").ends_with('0') { String::new() } else { field("cid") };
     let mut event = PostedEvent {
-        kind: kind(&of("en")).into(),
-        url: with_campaign(url, ["cn", "cs", "cm", "ck", "cc"].map(of)).into(),
-        referrer: of("dr").into(),
-        visitor: first([of("uid"), client]).into(),
+        kind: kind(&field("en")).into(),
+        url: with_campaign(url, ["cn", "cs", "cm", "ck", "cc"].map(field)).into(),
+        referrer: field("dr").into(),
+        visitor: first([field("uid"), client]).into(),
         ..PostedEvent::default()
     };
-    add_dimension(&mut event, "title", of("dt"));
-    add_engaged(&mut event, &of("_et"));
+    add_dimension(&mut event, "title", field("dt"));
+    add_engaged(&mut event, &field("_et"));
     let parameter = |(name, value): (&String, &String)| {
         let name = name.strip_prefix("ep.").or_else(|| name.strip_prefix("epn."))?;
         Some((name.to_owned(), Value::String(value.clone())))
     };
     let parameters: Map<String, Value> = fields.iter().filter_map(parameter).collect();
-    let id = add_parameters(&mut event, parameters, &of("cu"));
+    let id = add_parameters(&mut event, parameters, &field("cu"));
     Ok(TrackedEvent { site, id, event, ..TrackedEvent::default() })
 }
 
@@ -115,13 +115,13 @@ fn add_parameters(
     mut parameters: Map<String, Value>,
     currency: &str,
 ) -> Option<String> {
-    let of = |parameters: &Map<String, Value>, name: &str| {
+    let parameter = |parameters: &Map<String, Value>, name: &str| {
         parameters.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     };
-    let currency = first([currency.to_owned(), of(&parameters, "currency").unwrap_or_default()]);
+    let currency = first([currency.to_owned(), parameter(&parameters, "currency").unwrap_or_default()]);
     let is_purchase = event.kind == "purchase";
     if is_purchase
-        && let Some(value) = of(&parameters, "value")
+        && let Some(value) = parameter(&parameters, "value")
         && add_revenue(event, &value, &currency)
     {
         parameters.remove("value");
@@ -131,7 +131,7 @@ fn add_parameters(
         parameters.remove(name);
     }
     add_properties(event, &parameters);
-    order_id("google", &of(&parameters, "transaction_id").unwrap_or_default()).filter(|_| is_purchase)
+    order_id("google", &parameter(&parameters, "transaction_id").unwrap_or_default()).filter(|_| is_purchase)
 }
 
 fn kind(name: &str) -> String {

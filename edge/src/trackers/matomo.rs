@@ -52,32 +52,34 @@ fn query_of(request: &str) -> &str {
 
 /// Returns `None` for requests that are no events by design.
 fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<TrackedEvent>, String> {
-    let of = |name: &str| fields.get(name).cloned().unwrap_or_default();
+    let parameter = |name: &str| fields.get(name).cloned().unwrap_or_default();
     let has = |name: &str| fields.get(name).is_some_and(|value| !value.is_empty());
     if fields.get("rec").is_some_and(|rec| rec == "0") {
         return Ok(None);
     }
     let Some(kind) = kind(fields) else { return Ok(None) };
-    let target = first([of("download"), of("link")]);
-    let referrer = of("urlref");
+    let target = first([parameter("download"), parameter("link")]);
+    let referrer = parameter("urlref");
     // An image without a script has only the page that shows it.
     let shown_by = if referrer.is_empty() { request.referer } else { "" };
-    let url = first([of("url"), target.clone(), shown_by.to_owned()]);
+    let url = first([parameter("url"), target.clone(), shown_by.to_owned()]);
     // Servers send the target of a link as its page, also if it belongs to another company.
     let linking = if url == target { request.known_site(&[&url, &referrer]) } else { None };
     let site = linking.map_or_else(|| request.site_of("url", &url), Ok)?;
     let mut event = PostedEvent {
         url: url.into(),
         referrer: referrer.into(),
-        visitor: first([of("uid"), of("cid"), of("_id")]).into(),
-        user_agent: of("ua").into(),
-        address: of("cip").into(),
-        time_ms: time_ms("cdt", &of("cdt"))?,
+        visitor: first([parameter("uid"), parameter("cid"), parameter("_id")]).into(),
+        user_agent: parameter("ua").into(),
+        address: parameter("cip").into(),
+        time_ms: time_ms("cdt", &parameter("cdt"))?,
         ..PostedEvent::default()
     };
     let mut sent_ms = None;
     if has("cdo") {
-        let ago = of("cdo").parse::<i64>().map_err(|_| wrong("cdo", &of("cdo"), "seconds before now"))?;
+        let ago = parameter("cdo")
+            .parse::<i64>()
+            .map_err(|_| wrong("cdo", &parameter("cdo"), "seconds before now"))?;
         let ago_ms = ago.saturating_abs().saturating_mul(1000);
         // Without a time, the event is that old by a clock that shows 0.
         sent_ms = event.time_ms.is_none().then_some(0);
@@ -86,31 +88,31 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
     let mut id = None;
     match kind {
         "purchase" => {
-            id = order_id("matomo", &of("ec_id"));
-            add_revenue(&mut event, &of("revenue"), "");
+            id = order_id("matomo", &parameter("ec_id"));
+            add_revenue(&mut event, &parameter("revenue"), "");
         }
         "goal" => {
-            add_dimension(&mut event, "goal", of("idgoal"));
-            add_revenue(&mut event, &of("revenue"), "");
+            add_dimension(&mut event, "goal", parameter("idgoal"));
+            add_revenue(&mut event, &parameter("revenue"), "");
         }
-        "view" => add_dimension(&mut event, "title", of("action_name")),
-        "search" => add_dimension(&mut event, "search", of("search")),
+        "view" => add_dimension(&mut event, "title", parameter("action_name")),
+        "search" => add_dimension(&mut event, "search", parameter("search")),
         "download" | "outbound_link" => add_dimension(&mut event, "link_url", target),
         "content_impression" | "content_interaction" => {
             for (name, field) in
                 [("content_name", "c_n"), ("content_piece", "c_p"), ("content_target", "c_t")]
             {
-                add_dimension(&mut event, name, of(field));
+                add_dimension(&mut event, name, parameter(field));
             }
         }
         EVENT => {
-            add_dimension(&mut event, "event_category", of("e_c"));
-            add_dimension(&mut event, "event_name", of("e_n"));
-            add_value(&mut event, "event_value", &of("e_v"));
+            add_dimension(&mut event, "event_category", parameter("e_c"));
+            add_dimension(&mut event, "event_name", parameter("e_n"));
+            add_value(&mut event, "event_value", &parameter("e_v"));
         }
         _ => {}
     }
-    event.kind = if kind == EVENT { of("e_a").into() } else { kind.into() };
+    event.kind = if kind == EVENT { parameter("e_a").into() } else { kind.into() };
     let load_ms = LOAD_TIMES.iter().filter_map(|name| fields.get(*name)?.parse::<i64>().ok());
     let load_ms = load_ms.filter(|ms| *ms > 0).fold(0, i64::saturating_add);
     if load_ms > 0 {

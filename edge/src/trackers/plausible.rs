@@ -60,8 +60,8 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
 
 /// Returns the first of these fields that exists. Older trackers send objects as texts in JSON.
 fn object(fields: &Value, names: &[&str]) -> Option<Value> {
-    let found = names.iter().find_map(|name| fields.get(*name).filter(|value| !value.is_null()))?;
-    match found {
+    let field = names.iter().find_map(|name| fields.get(*name).filter(|value| !value.is_null()))?;
+    match field {
         Value::String(json) => serde_json::from_str(json).ok(),
         other => Some(other.clone()),
     }

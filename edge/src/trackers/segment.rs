@@ -59,19 +59,19 @@ fn event(
     is_view: bool,
     sent_ms: Option<i64>,
 ) -> Result<TrackedEvent, String> {
-    let of = |path: &str| posted.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let text_at = |path: &str| posted.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
     let mut properties = posted.get("properties").and_then(Value::as_object).cloned().unwrap_or_default();
     // The properties of a view describe its page, and those of other events may have the address of a product.
     let page = |name: &str| {
-        let of_properties = of(&format!("/properties/{name}"));
-        let of_context = of(&format!("/context/page/{name}"));
+        let of_properties = text_at(&format!("/properties/{name}"));
+        let of_context = text_at(&format!("/context/page/{name}"));
         first(if is_view { [of_properties, of_context] } else { [of_context, of_properties] })
     };
     let url = page("url");
     let site = request.site_of("context.page.url", &url)?;
     let campaign = ["name", "source", "medium", "term", "content"];
-    let url = with_campaign(url, campaign.map(|name| of(&format!("/context/campaign/{name}"))));
-    let name = of("/event");
+    let url = with_campaign(url, campaign.map(|name| text_at(&format!("/context/campaign/{name}"))));
+    let name = text_at("/event");
     let kind = match name.as_str() {
         _ if is_view => "view",
         "Order Completed" | "Completed Order" => "purchase",
@@ -81,9 +81,9 @@ fn event(
         kind: kind.to_owned().into(),
         url: url.into(),
         referrer: page("referrer").into(),
-        visitor: first([of("/userId"), of("/anonymousId")]).into(),
-        user_agent: of("/context/userAgent").into(),
-        address: of("/context/ip").into(),
+        visitor: first([text_at("/userId"), text_at("/anonymousId")]).into(),
+        user_agent: text_at("/context/userAgent").into(),
+        address: text_at("/context/ip").into(),
         time_ms: time_ms("timestamp", &text(posted, "timestamp"))?,
         ..PostedEvent::default()
     };
@@ -107,7 +107,7 @@ fn event(
     }
     add_properties(&mut event, &properties);
     let order = order_id("segment", &text(&fields, "order_id")).filter(|_| kind == "purchase");
-    let id = order.or_else(|| Some(of("/messageId")).filter(|id| !id.is_empty()));
+    let id = order.or_else(|| Some(text_at("/messageId")).filter(|id| !id.is_empty()));
     Ok(TrackedEvent { site, id, sent_ms: self::sent_ms(posted).or(sent_ms), event })
 }
 

@@ -34,9 +34,9 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
 
 /// Returns `None` for the items of a transaction, which is an event itself.
 fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<TrackedEvent>, String> {
-    let of = |name: &str| fields.get(name).cloned().unwrap_or_default();
+    let parameter = |name: &str| fields.get(name).cloned().unwrap_or_default();
     let ms = |name: &str| fields.get(name).and_then(|ms| ms.parse::<i64>().ok());
-    let url = first([of("url"), request.referer.to_owned()]);
+    let url = first([parameter("url"), request.referer.to_owned()]);
     let site = request.site_of("url", &url)?;
     // The application has set a true timestamp by a clock that it trusts.
     let (time_ms, sent_ms) = match ms("ttm") {
@@ -45,17 +45,17 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
     };
     let mut event = PostedEvent {
         url: url.into(),
-        referrer: of("refr").into(),
-        visitor: first([of("uid"), of("duid"), of("nuid")]).into(),
-        user_agent: of("ua").into(),
-        address: of("ip").into(),
+        referrer: parameter("refr").into(),
+        visitor: first([parameter("uid"), parameter("duid"), parameter("nuid")]).into(),
+        user_agent: parameter("ua").into(),
+        address: parameter("ip").into(),
         time_ms,
         ..PostedEvent::default()
     };
     let mut order = None;
-    let kind = match of("e").as_str() {
+    let kind = match parameter("e").as_str() {
         "pv" => {
-            add_dimension(&mut event, "title", of("page"));
+            add_dimension(&mut event, "title", parameter("page"));
             "view".to_owned()
         }
         // The page is still open.
@@ -64,14 +64,14 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
             for (name, field) in
                 [("event_category", "se_ca"), ("event_name", "se_la"), ("event_property", "se_pr")]
             {
-                add_dimension(&mut event, name, of(field));
+                add_dimension(&mut event, name, parameter(field));
             }
-            add_value(&mut event, "event_value", &of("se_va"));
-            of("se_ac")
+            add_value(&mut event, "event_value", &parameter("se_va"));
+            parameter("se_ac")
         }
         "tr" => {
-            add_revenue(&mut event, &of("tr_tt"), &of("tr_cu"));
-            order = order_id("snowplow", &of("tr_id"));
+            add_revenue(&mut event, &parameter("tr_tt"), &parameter("tr_cu"));
+            order = order_id("snowplow", &parameter("tr_id"));
             "purchase".to_owned()
         }
         "ti" => return Ok(None),
@@ -83,11 +83,11 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
             }
             let name = schema_name(&data)?;
             if name == "snowplow_ecommerce_action"
-                && event.dimensions.get("type").is_some_and(|of| of == "transaction")
+                && event.dimensions.get("type").is_some_and(|action| action == "transaction")
             {
                 let contexts = described_contexts(fields);
                 let transaction =
-                    contexts.iter().find(|one| schema_name(one).is_ok_and(|of| of == "transaction"));
+                    contexts.iter().find(|one| schema_name(one).is_ok_and(|schema| schema == "transaction"));
                 let transaction = transaction.and_then(|one| one.get("data")).cloned().unwrap_or_default();
                 add_revenue(&mut event, &text(&transaction, "revenue"), &text(&transaction, "currency"));
                 order = order_id("snowplow", &text(&transaction, "transaction_id"));

@@ -72,9 +72,9 @@ impl CoverageCache {
     fn kept(&self, path: &str) -> Option<Arc<DayCoverage>> {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let at = kept.iter().position(|(each, _)| each == path)?;
-        let found = kept.remove(at)?;
-        let coverage = Arc::clone(&found.1);
-        kept.push_front(found);
+        let entry = kept.remove(at)?;
+        let coverage = Arc::clone(&entry.1);
+        kept.push_front(entry);
         Some(coverage)
     }
 

@@ -236,10 +236,10 @@ impl DayHistory {
 
     /// Returns the bucket and number of all commits that are not replaced, including unreadable ones.
     pub(super) fn commit_keys(&self) -> BTreeSet<(BucketStart, u64)> {
-        let of = |(&bucket, commits): (&BucketStart, &Arc<BucketCommits>)| {
+        let keys_of = |(&bucket, commits): (&BucketStart, &Arc<BucketCommits>)| {
             commits.numbers().into_iter().map(move |number| (bucket, number)).collect::<Vec<_>>()
         };
-        self.buckets.iter().flat_map(of).collect()
+        self.buckets.iter().flat_map(keys_of).collect()
     }
 
     /// Returns the damage that reading the day's records revealed.

@@ -89,13 +89,13 @@ impl History {
         self
     }
 
-    /// Returns this history after a listing of replacements: the store has lost those in `gone`, and has those in `there`.
+    /// Returns this history after a listing of replacements: the store has lost those in `lost`, and has those in `there`.
     #[must_use]
-    pub(super) fn with_list(mut self, gone: &BTreeSet<u64>, there: &BTreeSet<u64>) -> Self {
+    pub(super) fn with_list(mut self, lost: &BTreeSet<u64>, there: &BTreeSet<u64>) -> Self {
         let change = |day: &DayHistory| {
             let number = day.replacement()?.number;
             match day.missing_replacement() {
-                None if gone.contains(&number) => Some(Some(number)),
+                None if lost.contains(&number) => Some(Some(number)),
                 Some(missing) if missing == number && there.contains(&number) => Some(None),
                 _ => None,
             }
@@ -110,13 +110,13 @@ impl History {
             .known
             .iter()
             .chain(self.replacements.faults.keys())
-            .any(|number| gone.contains(number))
+            .any(|number| lost.contains(number))
         {
             let held: BTreeSet<u64> =
                 self.days.values().filter_map(|day| Some(day.replacement()?.number)).collect();
             let replacements = Arc::make_mut(&mut self.replacements);
-            replacements.known.retain(|number| !gone.contains(number) || held.contains(number));
-            replacements.faults.retain(|number, _| !gone.contains(number));
+            replacements.known.retain(|number| !lost.contains(number) || held.contains(number));
+            replacements.faults.retain(|number, _| !lost.contains(number));
         }
         self
     }
@@ -124,13 +124,13 @@ impl History {
     /// Returns this history with damage for each known record that it lacks. The records are those of an earlier history of the
     /// same store.
     #[must_use]
-    pub fn with_known(mut self, known: &KnownRecords) -> Self {
-        for (&bucket, &number) in &known.commits {
+    pub fn with_known(mut self, records: &KnownRecords) -> Self {
+        for (&bucket, &number) in &records.commits {
             if number >= self.next_number(bucket) {
                 self = self.with_faulty_commit(bucket, number, HistoryFault::Missing);
             }
         }
-        for (&day, &number) in &known.replacements {
+        for (&day, &number) in &records.replacements {
             let newest = self.day(day).and_then(|day| day.newest_replacement());
             let is_unreadable = self.replacements.faults.contains_key(&number);
             if newest < Some(number) && !is_unreadable {

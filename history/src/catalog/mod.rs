@@ -99,8 +99,8 @@ impl Catalog {
     }
 
     /// Reports records as damage that this store had before and that are gone.
-    pub fn expect(&self, known: &KnownRecords) {
-        self.publish(|history| history.with_known(known));
+    pub fn expect(&self, records: &KnownRecords) {
+        self.publish(|history| history.with_known(records));
     }
 
     /// Reads new commits and replacements of all members, and retries unreadable ones.
@@ -144,11 +144,11 @@ impl Catalog {
         let path = record.path().to_string();
         let day = DayStart::of(record.bucket());
         // The order matters: an object that is read after the check is in the expected store.
-        let read = || async {
+        let fetch = || async {
             self.store.check_identity().await?;
             self.store.get(&path).await
         };
-        let stored = retry(&self.retry(day), pending(), read).await?;
+        let stored = retry(&self.retry(day), pending(), fetch).await?;
         match CommitRecord::decode(record.bucket(), record.number(), &stored) {
             Ok(stored) if stored == **record => {
                 self.note_commit(Arc::clone(record));

@@ -94,8 +94,8 @@ impl<'a> RefreshPass<'a> {
         if commits.is_empty() && listed.is_empty() && self.is_emptied(scope).await? {
             return Err(CatalogError::Emptied { store: self.store.to_string() });
         }
-        let gone = self.before.replacement_numbers().difference(&listed).copied().collect();
-        let mut changes = Changes { listed, gone, ..Changes::default() };
+        let removed = self.before.replacement_numbers().difference(&listed).copied().collect();
+        let mut changes = Changes { listed, gone: removed, ..Changes::default() };
         self.read_replacements(&mut changes).await?;
         let then = changes.apply_replacements(History::clone(&self.before));
         self.read_commits(&commits, &then, &mut changes).await?;

@@ -82,12 +82,12 @@ impl Compactor {
     async fn receipts_of(&self, group: &InputGroup) -> Result<Receipts, CompactError> {
         let store = &self.loader.segment_store;
         let footers: Vec<_> = group.rollups.iter().map(|input| input.footer.clone()).collect();
-        let read = stream::iter(footers).map(|footer| async move {
+        let reads = stream::iter(footers).map(|footer| async move {
             store.rows(&footer, &Selection { rows: false, ..Selection::everything(footer.schema()) }).await
         });
-        let mut read = read.buffered(self.loader.parallel);
+        let mut reads = reads.buffered(self.loader.parallel);
         let mut receipts = Receipts::new();
-        while let Some(rows) = read.try_next().await? {
+        while let Some(rows) = reads.try_next().await? {
             for row in &rows.facts {
                 let of_site = receipts.entry(rows.sites[row.site as usize].clone()).or_default();
                 of_site.entry(row.bucket).or_default().merge(&row.facts);
@@ -115,8 +115,13 @@ impl Compactor {
         let groups: Vec<InputGroup> =
             sources.iter().map(|source| with_all_values(source, counted.values().sum())).collect();
         let mut batches = ShardBatches::new(&self.loader, &groups, self.settings.rows_at_once);
-        for (of, cutoff) in batches.cutoffs().await?.iter() {
-            cutoffs.entry(of.site).or_default().entry(of.dimension).or_default().insert(of.bucket, cutoff);
+        for (dimension, cutoff) in batches.cutoffs().await?.iter() {
+            cutoffs
+                .entry(dimension.site)
+                .or_default()
+                .entry(dimension.dimension)
+                .or_default()
+                .insert(dimension.bucket, cutoff);
         }
         Ok(cutoffs)
     }

@@ -42,8 +42,8 @@ pub(crate) struct CutoffFinder {
 }
 
 impl CutoffFinder {
-    pub(crate) fn new(of: Vec<DimensionOfBucket>, limit: u32) -> Self {
-        Self { sketches: vec![BottomKSketch::default(); of.len()], of, limit }
+    pub(crate) fn new(dimensions: Vec<DimensionOfBucket>, limit: u32) -> Self {
+        Self { sketches: vec![BottomKSketch::default(); dimensions.len()], of: dimensions, limit }
     }
 
     pub(crate) fn add(&mut self, buckets: &[Arc<Bucket>]) {
@@ -51,18 +51,18 @@ impl CutoffFinder {
         for bucket in buckets {
             by_start.entry(bucket.start()).or_default().push(Arc::clone(bucket));
         }
-        for (of, sketch) in self.of.iter().zip(&mut self.sketches) {
-            let Some(parts) = by_start.get(&of.bucket) else { continue };
-            for found in take_census(parts, std::slice::from_ref(of)) {
-                sketch.merge(&found, self.limit);
+        for (dimension, sketch) in self.of.iter().zip(&mut self.sketches) {
+            let Some(parts) = by_start.get(&dimension.bucket) else { continue };
+            for census in take_census(parts, std::slice::from_ref(dimension)) {
+                sketch.merge(&census, self.limit);
             }
         }
     }
 
     pub(crate) fn finish(self, cutoffs: &mut CardinalityCutoffs) {
-        for (of, sketch) in self.of.into_iter().zip(self.sketches) {
+        for (dimension, sketch) in self.of.into_iter().zip(self.sketches) {
             if let Some(cut) = sketch.max_kept_hash(self.limit) {
-                cutoffs.insert(of, cut);
+                cutoffs.insert(dimension, cut);
             }
         }
     }

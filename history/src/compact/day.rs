@@ -48,14 +48,14 @@ pub(crate) fn replaced_buckets(day: &DayHistory) -> Vec<v1::ReplacedBucket> {
 
 /// Returns the raw segments with all blocks of a bucket; none if some are no longer kept.
 pub(crate) fn raw_segments(day: &DayHistory, bucket: BucketStart) -> Vec<v1::Segment> {
-    let of = day.bucket(bucket);
+    let bucket_history = day.bucket(bucket);
     let replaced = day.replacement().and_then(|replacement| replacement.bucket(bucket));
     let before = replaced.map(|replaced| &replaced.raw);
     if before.is_some_and(Vec::is_empty) {
         return Vec::new();
     }
     let since: Option<Vec<v1::Segment>> =
-        of.commits.iter().map(|commit| commit.message().raw.clone()).collect();
+        bucket_history.commits.iter().map(|commit| commit.message().raw.clone()).collect();
     let Some(since) = since else { return Vec::new() };
     before.into_iter().flatten().cloned().chain(since).collect()
 }

@@ -89,16 +89,16 @@ impl<'a> ShardBatches<'a> {
         let limit = self.loader.limit;
         // If all batches together exceed the limit, at least one of them exceeds its share.
         let share = u64::from(limit) / (self.batches.len().max(1) as u64);
-        let mut found: BTreeSet<DimensionOfBucket> = BTreeSet::new();
+        let mut contested: BTreeSet<DimensionOfBucket> = BTreeSet::new();
         for at in 0..self.batches.len() {
             let loaded = self.load(at).await?;
-            found.append(
+            contested.append(
                 &mut work::run_on_own_thread(move || dimensions_over_limit(&loaded.buckets, share)).await,
             );
         }
-        let found: Vec<DimensionOfBucket> = found.into_iter().collect();
+        let contested: Vec<DimensionOfBucket> = contested.into_iter().collect();
         let mut cutoffs = CardinalityCutoffs::default();
-        for some in found.chunks(MAX_SKETCHES) {
+        for some in contested.chunks(MAX_SKETCHES) {
             let mut finder = CutoffFinder::new(some.to_vec(), limit);
             for at in 0..self.batches.len() {
                 let loaded = self.load(at).await?;
@@ -129,8 +129,8 @@ impl<'a> ShardBatches<'a> {
         let loaded = self.load(at).await?;
         let batch = &self.batches[at];
         let shards = self.loader.segment_store.shards;
-        let of = batch.shards.clone().filter_map(|shard| shards.shard(shard)).collect();
-        Ok((loaded, Arc::clone(&self.groups[batch.group].schema), of))
+        let batch_shards = batch.shards.clone().filter_map(|shard| shards.shard(shard)).collect();
+        Ok((loaded, Arc::clone(&self.groups[batch.group].schema), batch_shards))
     }
 }
 

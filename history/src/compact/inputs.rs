@@ -303,7 +303,7 @@ impl Recount {
             let unreadable = |source| CompactError::Block { bucket: self.bucket, source };
             let id = BlockId::of(block, self.rules.shards).map_err(unreadable)?;
             let shard = self.made.entry(id.shard).or_insert_with(|| Shard::new(id.shard, self.rules.clone()));
-            shard.restore(block, &|of| of == self.bucket).map_err(unreadable)?;
+            shard.restore(block, &|start| start == self.bucket).map_err(unreadable)?;
         }
         Ok(self)
     }

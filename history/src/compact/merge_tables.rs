@@ -71,12 +71,12 @@ impl Compactor {
         {
             let segments: Vec<v1::Segment> = group.iter().map(|table| table.segment.clone()).collect();
             let store = &self.loader.segment_store;
-            let read =
+            let reads =
                 stream::iter(segments.clone()).map(|segment| async move { store.table(&segment).await });
-            let mut read = read.buffered(PARALLEL);
-            let Some(first) = read.try_next().await? else { continue };
+            let mut reads = reads.buffered(PARALLEL);
+            let Some(first) = reads.try_next().await? else { continue };
             let mut writer = work::run_on_own_thread(move || TableWriter::of_table(first)).await;
-            while let Some(table) = read.try_next().await? {
+            while let Some(table) = reads.try_next().await? {
                 let append = move || {
                     writer.append(table);
                     writer

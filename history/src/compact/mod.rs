@@ -120,10 +120,10 @@ impl Compactor {
     pub(crate) fn day_rows(&self, day: &DayHistory, groups: &[InputGroup]) -> DayRows {
         let now = DayRows::new(day.start(), &self.settings.calendars);
         let Some(replacement) = day.replacement().filter(|_| is_expired(day)) else { return now };
-        let known = sites_of(groups, |rollup| rollup.of_days);
+        let with_days = sites_of(groups, |rollup| rollup.of_days);
         let all = sites_of(groups, |_| true);
         let before = DayRows::of_record(day.start(), &replacement.day);
-        all.difference(&known).fold(before, |rows, site| rows.with_site_of(site, &now))
+        all.difference(&with_days).fold(before, |rows, site| rows.with_site_of(site, &now))
     }
 
     /// Returns the replacement of all commits of a day by fewer and larger segments.

@@ -108,10 +108,10 @@ fn encode_without(
 ) -> Result<(Option<EncodedSegment>, Vec<u64>), CompactError> {
     let damaged = |source| CompactError::Block { bucket, source };
     let of_visitor = |block: &DecodedBlock| {
-        let mut found = block.events_of(&request.site, request.visitor);
-        found.extend(block.marks_at(&request.site, times));
-        found.sort_unstable();
-        found
+        let mut events = block.events_of(&request.site, request.visitor);
+        events.extend(block.marks_at(&request.site, times));
+        events.sort_unstable();
+        events
     };
     let mut block = DecodedBlock::default();
     let mut removed = Vec::new();

@@ -54,10 +54,10 @@ impl Reader {
 
 /// Reads once more from the store if the first copy of the bytes may be bad.
 async fn with_second_try<T, F: Future<Output = Result<T, ReadError>>>(
-    read: impl Fn(ByteSource) -> F,
+    read_from: impl Fn(ByteSource) -> F,
 ) -> Result<T, ReadError> {
-    match read(ByteSource::Nearest).await {
-        Err(error) if error.is_damage() => read(ByteSource::Store).await,
+    match read_from(ByteSource::Nearest).await {
+        Err(error) if error.is_damage() => read_from(ByteSource::Store).await,
         other => other,
     }
 }

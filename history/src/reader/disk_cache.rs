@@ -51,14 +51,15 @@ struct DiskIndex {
 impl DiskCache {
     /// Opens the folder, with the files of an earlier run. Returns `None` if the folder cannot be used. Blocks.
     pub(super) fn open(folder: &Path, limit: u64) -> Option<Self> {
-        let found = fs::create_dir_all(folder).and_then(|()| scan(folder));
-        let found = found.inspect_err(|error| {
+        let pieces = fs::create_dir_all(folder).and_then(|()| scan(folder));
+        let pieces = pieces.inspect_err(|error| {
             tracing::warn!(%error, folder = %folder.display(), "cannot use the disk cache");
         });
         let mut index = DiskIndex { files: Lru::new(limit), by_object: HashMap::new(), paused_until: None };
-        for piece in found.ok()? {
-            let gone = if index.files.admits(piece.file_bytes()) { index.insert(piece) } else { vec![piece] };
-            for piece in &gone {
+        for piece in pieces.ok()? {
+            let evicted =
+                if index.files.admits(piece.file_bytes()) { index.insert(piece) } else { vec![piece] };
+            for piece in &evicted {
                 delete(folder, piece);
             }
         }
@@ -86,9 +87,9 @@ impl DiskCache {
         let mut index = self.index();
         let most = (range.end - range.start).saturating_mul(4).saturating_add(MAX_SURPLUS_BYTES);
         let fits = |piece: &&Piece| piece.covers(range) && piece.len() <= most;
-        let found = *index.by_object.get(&object)?.iter().filter(fits).min_by_key(|piece| piece.len())?;
-        index.files.get(&found)?;
-        Some(found)
+        let smallest = *index.by_object.get(&object)?.iter().filter(fits).min_by_key(|piece| piece.len())?;
+        index.files.get(&smallest)?;
+        Some(smallest)
     }
 
     /// Reads a range from a file. If the file is damaged, deletes it and returns `None`. Blocks.
@@ -156,8 +157,8 @@ impl DiskCache {
         if !self.wants(piece) {
             return;
         }
-        let gone = self.index().make_room(piece.file_bytes());
-        for piece in &gone {
+        let evicted = self.index().make_room(piece.file_bytes());
+        for piece in &evicted {
             delete(&self.folder, piece);
         }
         match self.try_write(piece, content) {
@@ -186,19 +187,19 @@ impl DiskCache {
 
 impl DiskIndex {
     fn insert(&mut self, piece: Piece) -> Vec<Piece> {
-        let gone = self.make_room(piece.file_bytes());
+        let evicted = self.make_room(piece.file_bytes());
         self.remove(&piece);
         self.files.insert(piece, (), piece.file_bytes());
         self.by_object.entry(piece.object).or_default().push(piece);
-        gone
+        evicted
     }
 
     fn make_room(&mut self, bytes: u64) -> Vec<Piece> {
-        let gone: Vec<Piece> = self.files.make_room(bytes).into_iter().map(|(piece, ())| piece).collect();
-        for piece in &gone {
+        let evicted: Vec<Piece> = self.files.make_room(bytes).into_iter().map(|(piece, ())| piece).collect();
+        for piece in &evicted {
             self.unlist(piece);
         }
-        gone
+        evicted
     }
 
     fn remove(&mut self, piece: &Piece) {
@@ -218,20 +219,20 @@ impl DiskIndex {
 /// Lists the cached ranges in a folder, the oldest first. Deletes incomplete files.
 fn scan(folder: &Path) -> io::Result<Vec<Piece>> {
     _ = fs::remove_file(folder.join(TEMPORARY));
-    let mut found = Vec::new();
+    let mut pieces = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let Some(piece) = entry.file_name().to_str().and_then(Piece::parse) else { continue };
         // Another process may delete the file at this moment.
         let Ok(metadata) = entry.metadata() else { continue };
         if metadata.len() == piece.file_bytes() {
-            found.push((metadata.modified().ok(), piece.object, piece.start, piece))
+            pieces.push((metadata.modified().ok(), piece.object, piece.start, piece))
         } else {
             delete(folder, &piece)
         }
     }
-    found.sort_unstable_by_key(|&(modified, object, start, _)| (modified, object, start));
-    Ok(found.into_iter().map(|(.., piece)| piece).collect())
+    pieces.sort_unstable_by_key(|&(modified, object, start, _)| (modified, object, start));
+    Ok(pieces.into_iter().map(|(.., piece)| piece).collect())
 }
 
 fn delete(folder: &Path, piece: &Piece) {

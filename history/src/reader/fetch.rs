@@ -142,17 +142,17 @@ impl Fetcher {
 
 /// Reads the ranges that the disk cache has.
 async fn read_disk(disk: &Arc<DiskCache>, object: u128, ranges: &[Range<u64>]) -> Vec<Option<Bytes>> {
-    let found: Vec<Option<(Piece, Range<u64>)>> =
+    let hits: Vec<Option<(Piece, Range<u64>)>> =
         ranges.iter().map(|range| Some((disk.find(object, range)?, range.clone()))).collect();
-    if found.iter().all(Option::is_none) {
+    if hits.iter().all(Option::is_none) {
         return vec![None; ranges.len()];
     }
     let disk = Arc::clone(disk);
-    let read = move || {
-        let found = found.into_iter();
-        found.map(|found| found.and_then(|(piece, range)| disk.read(&piece, &range))).collect()
+    let read_pieces = move || {
+        let hits = hits.into_iter();
+        hits.map(|hit| hit.and_then(|(piece, range)| disk.read(&piece, &range))).collect()
     };
-    tidemark_server::work::run(read).await
+    tidemark_server::work::run(read_pieces).await
 }
 
 /// Removes the ranges from the disk cache.

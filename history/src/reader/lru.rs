@@ -45,21 +45,21 @@ impl<K: Eq + Hash, V> Lru<K, V> {
         if !self.admits(bytes) {
             return Vec::new();
         }
-        let gone = self.make_room(bytes);
+        let evicted = self.make_room(bytes);
         self.bytes += bytes;
         self.entries.put(key, (value, bytes));
-        gone
+        evicted
     }
 
     /// Evicts the least recently used entries until there is room for this many bytes. Returns them.
     pub(super) fn make_room(&mut self, bytes: u64) -> Vec<(K, V)> {
-        let mut gone = Vec::new();
+        let mut evicted = Vec::new();
         while self.bytes.saturating_add(bytes) > self.limit {
             let Some((key, (value, size))) = self.entries.pop_lru() else { break };
             self.bytes -= size;
-            gone.push((key, value));
+            evicted.push((key, value));
         }
-        gone
+        evicted
     }
 
     pub(super) fn remove(&mut self, key: &K) -> Option<V> {

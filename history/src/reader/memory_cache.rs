@@ -168,9 +168,9 @@ impl MemoryCache {
     }
 
     fn hold(&self, hash: u64, held: CacheEntry, bytes: usize) {
-        let gone = self.held().insert(hash, held, bytes as u64);
+        let evicted = self.held().insert(hash, held, bytes as u64);
         // Large values are freed after the lock is released.
-        drop(gone);
+        drop(evicted);
     }
 
     fn hash_of(&self, segment: &v1::Segment) -> u64 {

@@ -247,8 +247,8 @@ impl Inner {
         let bytes = fetched.parts.pop().unwrap_or_default();
         let wanted = segment.clone();
         let shards = self.shards;
-        let of = bytes.clone();
-        let opened = self.work(move || OpenSegment::read(&wanted, &of, shards)).await?;
+        let footer_bytes = bytes.clone();
+        let opened = self.work(move || OpenSegment::read(&wanted, &footer_bytes, shards)).await?;
         self.fetcher.cache(&mut fetched);
         Ok((Arc::new(opened), is_small(segment).then_some(bytes)))
     }
@@ -336,8 +336,8 @@ impl RollupLoad<'_> {
         let whole = 0..segment.size_bytes;
         let mut fetched = self.inner.fetcher.fetch(&segment, std::slice::from_ref(&whole), source).await?;
         let bytes = fetched.parts.pop().unwrap_or_default();
-        let read = move || check_whole(&segment, &bytes).and_then(|()| decoder.read_whole(&bytes));
-        let rollups = self.inner.work(read).await?;
+        let decode = move || check_whole(&segment, &bytes).and_then(|()| decoder.read_whole(&bytes));
+        let rollups = self.inner.work(decode).await?;
         self.inner.fetcher.cache(&mut fetched);
         Ok(rollups)
     }

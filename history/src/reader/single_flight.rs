@@ -35,8 +35,8 @@ impl<K: Clone + Eq + Hash, V: Clone> SingleFlight<K, V> {
 
     fn board(&self, key: K) -> FlightGuard<'_, K, V> {
         let mut cells = self.cells();
-        let known = cells.get(&key).and_then(Weak::upgrade);
-        let cell = known.unwrap_or_else(|| {
+        let existing = cells.get(&key).and_then(Weak::upgrade);
+        let cell = existing.unwrap_or_else(|| {
             let cell = Arc::new(OnceCell::new());
             cells.insert(key.clone(), Arc::downgrade(&cell));
             cell

@@ -177,8 +177,8 @@ impl PageList {
         let written = SerializedPageWriter::new(&mut self.sink).write_page(page)?;
         self.unpacked_bytes += written.uncompressed_size;
         let page_type = written.page_type;
-        match self.encodings.iter_mut().find(|known| known.page_type == page_type) {
-            Some(known) => known.count += 1,
+        match self.encodings.iter_mut().find(|stats| stats.page_type == page_type) {
+            Some(stats) => stats.count += 1,
             None => self.encodings.push(PageEncodingStats { page_type, encoding, count: 1 }),
         }
         let at = written.offset as i64;
@@ -206,7 +206,7 @@ impl PageList {
     ) -> Result<(Bytes, ColumnCloseResult), ParquetError> {
         let bytes = self.sink.into_inner()?;
         let encodings: Vec<Encoding> =
-            self.encodings.iter().map(|of| of.encoding).chain([Encoding::RLE]).collect();
+            self.encodings.iter().map(|stats| stats.encoding).chain([Encoding::RLE]).collect();
         let metadata = ColumnChunkMetaData::builder(self.descriptor)
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?))
             .set_encodings_mask(EncodingMask::new_from_encodings(encodings.iter()))

@@ -111,11 +111,11 @@ struct TextSink<'a, T> {
 
 impl<T: AddText> TextSink<'_, T> {
     fn id_of(&mut self, entry: u32) -> Result<u32, FormatError> {
-        let known = self.ids.get_mut(entry as usize).ok_or("a row's text is not in the dictionary")?;
-        if *known == NULL {
-            *known = add(self.texts, &self.arena[self.entries[entry as usize].clone()])?;
+        let cached_id = self.ids.get_mut(entry as usize).ok_or("a row's text is not in the dictionary")?;
+        if *cached_id == NULL {
+            *cached_id = add(self.texts, &self.arena[self.entries[entry as usize].clone()])?;
         }
-        Ok(*known)
+        Ok(*cached_id)
     }
 
     /// Rows are sorted, so a text often equals the previous one.
@@ -124,7 +124,7 @@ impl<T: AddText> TextSink<'_, T> {
         let mut previous: Option<(&[u8], u32)> = None;
         each_binary(values, len, |text| {
             let id = match previous {
-                Some((known, id)) if known == text => id,
+                Some((previous_text, id)) if previous_text == text => id,
                 _ => add(self.texts, text)?,
             };
             previous = Some((text, id));
@@ -190,13 +190,13 @@ impl<F: FnMut(Option<&[u8]>) -> Result<(), FormatError>> PageSink for BinarySink
     }
 
     fn page(&mut self, page: &Page<'_>, picks: &[Range<usize>]) -> Result<(), FormatError> {
-        let mut found = Vec::with_capacity(page.present);
+        let mut sketches = Vec::with_capacity(page.present);
         each_binary(page.values, page.present, |value| {
-            found.push(value);
+            sketches.push(value);
             Ok(())
         })?;
         for row in picks.iter().cloned().flatten() {
-            let value = page.slot(row).map(|slot| found.get(slot).copied().ok_or("a row has no sketch"));
+            let value = page.slot(row).map(|slot| sketches.get(slot).copied().ok_or("a row has no sketch"));
             (self.0)(value.transpose()?)?;
         }
         Ok(())

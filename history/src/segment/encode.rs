@@ -42,7 +42,7 @@ impl<'a> RowGroupEncoder<'a> {
             let Some(site) = next.into_iter().flatten().min() else { break };
             let first = (facts, row);
             facts += of_facts[facts..].iter().take_while(|facts| facts.site == site).count();
-            row += of_rows[row..].iter().take_while(|&&of| of == site).count();
+            row += of_rows[row..].iter().take_while(|&&row_site| row_site == site).count();
             sites.push(SiteRanges { site, facts: first.0..facts, rows: first.1..row });
         }
         Self { rows, slice, sites }
@@ -55,13 +55,14 @@ impl<'a> RowGroupEncoder<'a> {
 
     /// Returns the positions of each site's rows.
     pub(super) fn sites(&self) -> Vec<v1::SiteRows> {
-        let of = |of: &SiteRanges| v1::SiteRows {
-            site: self.rows.sites[of.site as usize].clone(),
-            first: (of.facts.start + of.rows.start - self.slice.facts.start - self.slice.rows.start) as u32,
-            facts: of.facts.len() as u32,
-            rows: of.rows.len() as u32,
+        let site_rows = |ranges: &SiteRanges| v1::SiteRows {
+            site: self.rows.sites[ranges.site as usize].clone(),
+            first: (ranges.facts.start + ranges.rows.start - self.slice.facts.start - self.slice.rows.start)
+                as u32,
+            facts: ranges.facts.len() as u32,
+            rows: ranges.rows.len() as u32,
         };
-        self.sites.iter().map(of).collect()
+        self.sites.iter().map(site_rows).collect()
     }
 
     pub(super) fn column(&self, kind: ColumnKind) -> Result<ColumnValues<'_>, WriteError> {
@@ -149,9 +150,9 @@ impl<'a> RowGroupEncoder<'a> {
         let mut present = Vec::with_capacity(len);
         let mut values = Vec::with_capacity(len);
         let mut of_facts = of_facts;
-        for of in &self.sites {
-            let facts = self.rows.facts[of.facts.clone()].iter();
-            for value in facts.map(&mut of_facts).chain(of.rows.clone().map(&mut of_row)) {
+        for ranges in &self.sites {
+            let facts = self.rows.facts[ranges.facts.clone()].iter();
+            for value in facts.map(&mut of_facts).chain(ranges.rows.clone().map(&mut of_row)) {
                 present.push(value.is_some());
                 values.extend(value);
             }
@@ -180,11 +181,11 @@ pub(super) fn check(rows: &SegmentRows) -> Result<(), WriteError> {
         return Err(WriteError::Rows("there are more than 2^32 rows"));
     }
     let within = |ids: &[u32], texts: &[String]| ids.iter().all(|&id| (id as usize) < texts.len());
-    let known = within(&rows.site, &rows.sites)
+    let ids_are_valid = within(&rows.site, &rows.sites)
         && within(&rows.url, &rows.urls)
         && rows.dimensions.iter().zip(&rows.values).all(|(ids, values)| within(ids, values))
         && rows.facts.iter().all(|facts| (facts.site as usize) < rows.sites.len());
-    if !known {
+    if !ids_are_valid {
         return Err(WriteError::Rows("a row has a text that is not in its dictionary"));
     }
     if !rows.site.is_sorted() || !rows.facts.is_sorted_by_key(|facts| facts.site) {

@@ -31,7 +31,7 @@ pub(super) fn read(
     let times = columns.times(group.group, &group.facts)?;
     let values = FactColumns::read(columns, group)?;
     let spans = group.facts.iter().flat_map(|span| span.rows.clone().map(|_| span.site));
-    let mut found = Vec::new();
+    let mut group_facts = Vec::new();
     for (at, (site, bucket)) in spans.zip(times).enumerate() {
         if !columns.plan.selection.includes_time(bucket) {
             continue;
@@ -39,9 +39,9 @@ pub(super) fn read(
         let (shard, facts) = values.row(at).map_err(|error| columns.unreadable(error))?;
         let shard = columns.plan.segment.head.shards.shard(shard);
         let shard = shard.ok_or_else(|| columns.unreadable("facts have an invalid shard".into()))?;
-        found.push(GroupFacts { site, bucket, shard, facts });
+        group_facts.push(GroupFacts { site, bucket, shard, facts });
     }
-    Ok(found)
+    Ok(group_facts)
 }
 
 struct FactColumns {
@@ -60,8 +60,8 @@ impl FactColumns {
         let integers = |fact: FactColumn, width: usize| {
             let chunk = columns.chunk(group.group, ColumnKind::Fact(fact))?;
             let mut values = Vec::new();
-            let read = read_integers(&chunk, width, &wanted, |value| values.push(value));
-            read.map(|()| values).map_err(|error| columns.unreadable(error))
+            let outcome = read_integers(&chunk, width, &wanted, |value| values.push(value));
+            outcome.map(|()| values).map_err(|error| columns.unreadable(error))
         };
         let mut texts = Dictionary::default();
         let chunk = columns.chunk(group.group, ColumnKind::Fact(FactColumn::Reasons))?;

@@ -70,7 +70,7 @@ impl FlatEvents {
         let end = before + wanted.iter().map(Range::len).sum::<usize>();
         for (at, &(_, column)) in columns.iter().enumerate() {
             let chunk = chunk_of(group, at, body, &unpacker)?;
-            let read = if column.types().0 == Physical::BYTE_ARRAY {
+            let rows_read = if column.types().0 == Physical::BYTE_ARRAY {
                 let ids = read_texts(&chunk, wanted, &mut self.texts, 0)?;
                 self.add_texts(column, ids, before)
             } else {
@@ -78,7 +78,7 @@ impl FlatEvents {
                 read_integers(&chunk, column.width(), wanted, |value| values.push(column.in_memory(value)))?;
                 self.add_numbers(column, values, before)
             };
-            if before + read != end {
+            if before + rows_read != end {
                 return Err("its columns have different lengths".into());
             }
         }

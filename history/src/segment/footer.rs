@@ -126,8 +126,8 @@ impl Footer {
     /// Returns the number of rows of a site, or of all sites.
     pub fn count_rows(&self, site: Option<&str>) -> u64 {
         let sites = self.0.groups.iter().flat_map(|group| &group.sites);
-        let sites = sites.filter(|of| site.is_none_or(|site| of.site == site));
-        sites.map(|of| u64::from(of.rows)).sum()
+        let sites = sites.filter(|site_rows| site.is_none_or(|site| site_rows.site == site));
+        sites.map(|site_rows| u64::from(site_rows.rows)).sum()
     }
 
     /// Returns the number of row groups.
@@ -236,16 +236,16 @@ impl ParsedFooter {
 fn find_columns(layout: &Layout, schema: &SchemaDescriptor) -> Result<Vec<usize>, FormatError> {
     let names: HashMap<&str, usize> =
         schema.columns().iter().enumerate().map(|(at, column)| (column.name(), at)).collect();
-    let found = layout.columns().iter().map(|column| {
-        let found = names.get(column.name.as_str()).map(|&at| (at, schema.column(at)));
-        let (at, found) = found.ok_or_else(|| format!("it has no column {:?}", column.name))?;
+    let positions = layout.columns().iter().map(|column| {
+        let entry = names.get(column.name.as_str()).map(|&at| (at, schema.column(at)));
+        let (at, descriptor) = entry.ok_or_else(|| format!("it has no column {:?}", column.name))?;
         let (physical, nullable) = column.physical();
-        let fits = found.physical_type() == physical
-            && found.max_def_level() == i16::from(nullable)
-            && found.max_rep_level() == 0;
+        let fits = descriptor.physical_type() == physical
+            && descriptor.max_def_level() == i16::from(nullable)
+            && descriptor.max_rep_level() == 0;
         if fits { Ok(at) } else { Err(format!("its column {:?} has another type", column.name).into()) }
     });
-    found.collect()
+    positions.collect()
 }
 
 fn groups(
@@ -282,8 +282,8 @@ impl RowGroupInfo {
             .map(|&at| column(at))
             .map(|(column, checksum)| ChunkLocation::column(column, checksum, rows, body))
             .collect();
-        let of = |place: Option<usize>| place.map(|at| metadata.column(at));
-        let bloom = match of(places.url).and_then(bloom_range) {
+        let chunk_at = |place: Option<usize>| place.map(|at| metadata.column(at));
+        let bloom = match chunk_at(places.url).and_then(bloom_range) {
             Some(bytes) if bytes.end <= body => {
                 Some(ChunkLocation { bytes, checksum: index.bloom_checksum, unpacked_bytes: 0 })
             }
@@ -291,8 +291,8 @@ impl RowGroupInfo {
             None => None,
         };
         Ok(Self {
-            times: of(places.time).and_then(time_bounds),
-            urls: of(places.url).and_then(url_bounds),
+            times: chunk_at(places.time).and_then(time_bounds),
+            urls: chunk_at(places.url).and_then(url_bounds),
             shards: index.shards,
             sites: index.sites,
             columns: columns?,

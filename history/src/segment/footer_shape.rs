@@ -160,9 +160,9 @@ impl ShapeCheck<'_> {
                 Some(())
             }
             FieldShape::Struct(fields) if wire == STRUCT => self.fields(fields, depth + 1),
-            FieldShape::List(of) if wire == LIST => {
+            FieldShape::List(element_shape) if wire == LIST => {
                 let (element, len) = self.reader.list_head()?;
-                (0..len).try_for_each(|_| self.field(element, of, depth + 1))
+                (0..len).try_for_each(|_| self.field(element, element_shape, depth + 1))
             }
             FieldShape::Wire(_) | FieldShape::Children | FieldShape::Struct(_) | FieldShape::List(_) => None,
         }
@@ -171,7 +171,7 @@ impl ShapeCheck<'_> {
     fn fields(&mut self, fields: &[(i64, FieldShape)], depth: u32) -> Option<()> {
         let mut before = 0;
         while let Some((id, wire)) = self.reader.field_head(before, depth)? {
-            match fields.iter().find(|(of, _)| *of == id) {
+            match fields.iter().find(|(field_id, _)| *field_id == id) {
                 Some((_, is)) => self.field(wire, is, depth)?,
                 // Field of a later version. The crate skips it in the same way.
                 None => self.reader.skip(wire, depth)?,

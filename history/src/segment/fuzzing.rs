@@ -86,7 +86,7 @@ pub fn read_column(
     let chunk = Chunk { bytes, unpacked_bytes, nullable, unpacker: Rc::clone(&unpacker) };
     let mut rows = 0;
     let mut said = Vec::new();
-    let read = match holds {
+    let outcome = match holds {
         ColumnContent::Integers(width) => read_integers(&chunk, width, wanted, |value| {
             rows += 1;
             said.extend(value.unwrap_or_default().to_le_bytes());
@@ -113,5 +113,5 @@ pub fn read_column(
             Ok(())
         }),
     };
-    read.ok().map(|()| (rows, said))
+    outcome.ok().map(|()| (rows, said))
 }

@@ -98,10 +98,10 @@ mod tests {
 
     #[test]
     fn neighbouring_shards_are_one_run() {
-        let of = |numbers: &[u32]| -> Vec<ShardId> {
+        let shard_ids = |numbers: &[u32]| -> Vec<ShardId> {
             numbers.iter().map(|&number| shards(64).shard(number).unwrap()).collect()
         };
-        assert_eq!(shard_runs(&of(&[7, 3, 4, 5, 9, 9])), [3, 5, 7, 7, 9, 9]);
+        assert_eq!(shard_runs(&shard_ids(&[7, 3, 4, 5, 9, 9])), [3, 5, 7, 7, 9, 9]);
         assert!(shard_runs(&[]).is_empty());
     }
 

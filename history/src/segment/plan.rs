@@ -382,8 +382,8 @@ impl Projection {
         }
         let mut measures: Vec<usize> = Vec::new();
         for measure in &selection.measures {
-            let found = schema.measures().iter().position(|theirs| theirs == measure);
-            measures.extend(found.filter(|at| !measures.contains(at)));
+            let position = schema.measures().iter().position(|theirs| theirs == measure);
+            measures.extend(position.filter(|at| !measures.contains(at)));
         }
         let names: Vec<String> = dimensions.iter().map(|&at| schema.dimensions()[at].clone()).collect();
         let mut projected: Vec<Measure> = measures.iter().map(|&at| schema.measures()[at].clone()).collect();

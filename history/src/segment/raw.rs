@@ -92,8 +92,9 @@ pub(super) fn read_blocks(metadata: &ParquetMetaData, body: &Bytes) -> Result<Ve
 fn read_groups(metadata: &ParquetMetaData, body: &Bytes) -> Result<Vec<v1::Block>, FormatError> {
     let columns = metadata.file_metadata().schema_descr().columns();
     let expected = COLUMNS.iter().copied();
-    let found = columns.iter().map(|column| (column.name(), column.physical_type()));
-    if !found.eq(expected) || columns.iter().any(|column| column.max_def_level() + column.max_rep_level() > 0)
+    let actual = columns.iter().map(|column| (column.name(), column.physical_type()));
+    if !actual.eq(expected)
+        || columns.iter().any(|column| column.max_def_level() + column.max_rep_level() > 0)
     {
         return Err("it does not have the columns of raw segments".into());
     }
@@ -153,7 +154,7 @@ fn read_group(
     let sealed = integers(3, 8)?;
     let events = integers(4, 4)?;
     let lengths = [producers.len(), columns.len(), shards.len(), seqs.len(), sealed.len(), events.len()];
-    if lengths.iter().any(|&found| found != len as usize) {
+    if lengths.iter().any(|&length| length != len as usize) {
         return Err("its columns have different lengths".into());
     }
     let identities = producers.into_iter().zip(shards).zip(seqs);

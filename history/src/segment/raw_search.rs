@@ -52,14 +52,14 @@ pub struct RawSearch<'a> {
 pub fn search_raw(
     segment: &v1::Segment,
     bytes: &Bytes,
-    of: RawSearch<'_>,
+    search: RawSearch<'_>,
     newest: &mut NewestEvents<v1::StoredEvent>,
 ) -> Result<(), SegmentError> {
     let (metadata, body) = open_raw(segment, bytes)?;
     let searched = if raw_table::has_event_columns(&metadata) {
-        of.search_columns(segment, &metadata, &body, newest)
+        search.search_columns(segment, &metadata, &body, newest)
     } else {
-        read_blocks(&metadata, &body).and_then(|blocks| of.search_blocks(&blocks, newest))
+        read_blocks(&metadata, &body).and_then(|blocks| search.search_blocks(&blocks, newest))
     };
     searched.map_err(|error| error.unreadable(&segment.path))
 }
@@ -252,11 +252,11 @@ impl GroupSearch<'_> {
     fn may_match(&self) -> bool {
         let EventSearch { from, to, site, .. } = self.of.search;
         let times = match self.statistics(RawColumn::Time) {
-            Some(Statistics::Int64(of)) => of.min_opt().zip(of.max_opt()),
+            Some(Statistics::Int64(statistics)) => statistics.min_opt().zip(statistics.max_opt()),
             _ => None,
         };
         let sites = match self.statistics(RawColumn::Site) {
-            Some(Statistics::ByteArray(of)) => of.min_opt().zip(of.max_opt()),
+            Some(Statistics::ByteArray(statistics)) => statistics.min_opt().zip(statistics.max_opt()),
             _ => None,
         };
         let has_site = match (site, sites) {
@@ -298,9 +298,9 @@ impl GroupSearch<'_> {
             }
         }
         let mut times = self.integers(RawColumn::Time, &rows)?.into_iter().map(|time| time as i64);
-        let found: Vec<(u32, i64)> =
+        let matches: Vec<(u32, i64)> =
             rows.into_iter().zip(&mut times).filter(|&(_, time)| search.has_time(time)).collect();
-        Ok(found.into_iter().unzip())
+        Ok(matches.into_iter().unzip())
     }
 
     fn retain_dimension(
@@ -358,7 +358,7 @@ impl GroupSearch<'_> {
     }
 
     fn position(&self, column: RawColumn) -> Option<usize> {
-        self.columns.iter().position(|(_, known)| *known == column)
+        self.columns.iter().position(|(_, candidate)| *candidate == column)
     }
 
     fn statistics(&self, column: RawColumn) -> Option<&Statistics> {
@@ -408,9 +408,10 @@ mod tests {
     const START_MS: i64 = 1_795_000_200_000;
 
     fn any_event() -> impl Strategy<Value = v1::Event> {
-        let of = |names: &'static [&'static str]| prop::sample::select(names);
-        let texts = (of(&["a.example", "b.example"]), of(&["/", "/a", "/b"]), of(&["view", "buy"]));
-        (texts, 0_i64..2_000, 0_u64..5, of(&["", "mobile", "tv"]), of(&["", "gold"])).prop_map(
+        let one_of = |names: &'static [&'static str]| prop::sample::select(names);
+        let texts =
+            (one_of(&["a.example", "b.example"]), one_of(&["/", "/a", "/b"]), one_of(&["view", "buy"]));
+        (texts, 0_i64..2_000, 0_u64..5, one_of(&["", "mobile", "tv"]), one_of(&["", "gold"])).prop_map(
             |((site, url, kind), time_ms, visitor_hash, device, plan)| v1::Event {
                 site: site.into(),
                 url: url.into(),

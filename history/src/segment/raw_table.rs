@@ -489,13 +489,15 @@ pub(super) fn read_columns(metadata: &ParquetMetaData) -> Result<(IndexHead, Raw
 /// Returns the columns of a raw segment or a table with this schema.
 pub(super) fn find_columns(metadata: &ParquetMetaData, schema: &Schema) -> Result<RawColumns, FormatError> {
     let columns_of = if TableIndex::is_in(metadata) { table_columns_of } else { columns_of };
-    let found = metadata.file_metadata().schema_descr().columns();
-    let columns = columns_of(schema, found.len() > columns_of(schema, false).len());
-    let fits = columns.len() == found.len()
-        && columns.iter().zip(found).all(|((name, column), found)| {
+    let descriptors = metadata.file_metadata().schema_descr().columns();
+    let columns = columns_of(schema, descriptors.len() > columns_of(schema, false).len());
+    let fits = columns.len() == descriptors.len()
+        && columns.iter().zip(descriptors).all(|((name, column), descriptor)| {
             let (physical, _, is_nullable) = column.types();
-            let levels = (found.max_def_level(), found.max_rep_level());
-            found.name() == name && found.physical_type() == physical && levels == (i16::from(is_nullable), 0)
+            let levels = (descriptor.max_def_level(), descriptor.max_rep_level());
+            descriptor.name() == name
+                && descriptor.physical_type() == physical
+                && levels == (i16::from(is_nullable), 0)
         });
     if fits { Ok(columns) } else { Err("it does not have the columns of its schema".into()) }
 }

@@ -142,13 +142,13 @@ impl TextRows {
         TextColumn { texts: &self.texts, rows: &self.rows }
     }
 
-    /// Returns the id in `known` of each row's text.
-    fn intern(&self, known: &mut Dictionary) -> impl Iterator<Item = u32> {
+    /// Returns the id in `dictionary` of each row's text.
+    fn intern(&self, dictionary: &mut Dictionary) -> impl Iterator<Item = u32> {
         let mut ids = vec![NULL; self.texts.text_count()];
         self.rows.iter().map(move |&at| {
             let id = &mut ids[at as usize];
             if *id == NULL {
-                *id = known.intern(self.texts.text(at));
+                *id = dictionary.intern(self.texts.text(at));
             }
             *id
         })
@@ -195,9 +195,9 @@ impl<'a> RowCollector<'a> {
         if group.facts.is_empty() {
             return Ok(());
         }
-        for found in facts::read(&self.columns, group)? {
-            let site = self.site(group.group, found.site);
-            let GroupFacts { bucket, shard, facts, .. } = found;
+        for group_facts in facts::read(&self.columns, group)? {
+            let site = self.site(group.group, group_facts.site);
+            let GroupFacts { bucket, shard, facts, .. } = group_facts;
             self.rows.facts.push(FactsRow { site, bucket, shard, facts });
         }
         Ok(())
@@ -255,8 +255,8 @@ impl<'a> RowCollector<'a> {
         for &dimension in &self.columns.plan.projection.dimensions {
             let chunk = self.columns.chunk(group, ColumnKind::Dimension(dimension))?;
             let mut values = TextRows::unset(0);
-            let read = read_texts(&chunk, &wanted, &mut values.texts, 0);
-            values.rows = read.map_err(|error| self.columns.unreadable(error))?;
+            let ids = read_texts(&chunk, &wanted, &mut values.texts, 0);
+            values.rows = ids.map_err(|error| self.columns.unreadable(error))?;
             rows.dimensions.push(values);
         }
         let projection = &self.columns.plan.projection;
@@ -266,8 +266,8 @@ impl<'a> RowCollector<'a> {
             if let &Some(at) = at {
                 let chunk =
                     self.columns.chunk(group, measure_kind(&self.columns.plan.segment.head.schema, at))?;
-                let read = read_measure(&chunk, &wanted, &mut column);
-                read.map_err(|error| self.columns.unreadable(error))?;
+                let outcome = read_measure(&chunk, &wanted, &mut column);
+                outcome.map_err(|error| self.columns.unreadable(error))?;
             }
             measures.push(column);
         }
@@ -328,8 +328,8 @@ impl<'a> RowCollector<'a> {
         self.rows.bucket.extend(&rows.times);
         self.rows.url.extend(rows.urls.intern(&mut self.urls));
         let columns = self.rows.dimensions.iter_mut().zip(&mut self.values);
-        for ((column, known), values) in columns.zip(&rows.dimensions) {
-            column.extend(values.intern(known));
+        for ((column, dictionary), values) in columns.zip(&rows.dimensions) {
+            column.extend(values.intern(dictionary));
         }
         let len = self.rows.site.len();
         let measures = match rows.measures {

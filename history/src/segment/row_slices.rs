@@ -29,7 +29,7 @@ pub(super) fn slices(rows: &SegmentRows, max: usize) -> Vec<RowSlice> {
         while rows.site.get(row) == Some(&site) {
             let url = rows.url[row];
             let run = rows.url[row..].iter().zip(&rows.site[row..]);
-            let run = run.take_while(|&(&of, &of_site)| of == url && of_site == site).count();
+            let run = run.take_while(|&(&row_url, &of_site)| row_url == url && of_site == site).count();
             slicer.make_room(run);
             for len in (0..run).step_by(max).map(|at| max.min(run - at)) {
                 slicer.make_room(len);

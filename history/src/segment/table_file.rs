@@ -139,9 +139,9 @@ impl FileWriter {
     }
 }
 
-fn bounds(times: &ColumnValues<'_>, known: Option<(i64, i64)>) -> Option<(i64, i64)> {
-    let Values::Integers(times) = &times.values else { return known };
-    times.iter().map(|&time| time as i64).fold(known, |known, time| match known {
+fn bounds(times: &ColumnValues<'_>, initial: Option<(i64, i64)>) -> Option<(i64, i64)> {
+    let Values::Integers(times) = &times.values else { return initial };
+    times.iter().map(|&time| time as i64).fold(initial, |range, time| match range {
         Some((least, most)) => Some((least.min(time), most.max(time))),
         None => Some((time, time)),
     })
@@ -266,7 +266,7 @@ pub(crate) fn write_receipts(
         let present = numbers.iter().map(Option::is_some).collect();
         ColumnValues { present, values: Values::Integers(numbers.into_iter().flatten().collect()) }
     };
-    let facts_of = |of: fn(&SiteFacts) -> Option<u64>| numbers(facts.values().map(of).collect());
+    let facts_of = |field: fn(&SiteFacts) -> Option<u64>| numbers(facts.values().map(field).collect());
     let mut reasons = Vec::new();
     let mut ends = Vec::new();
     let mut has_reasons = Vec::new();

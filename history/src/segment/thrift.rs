@@ -244,13 +244,13 @@ mod tests {
     #[test]
     fn a_list_that_claims_more_than_there_is_is_not_walked_over() {
         // Struct with one field, a list.
-        let of = |head: &[u8], rest: &[u8]| [&[0x19], head, rest, &[0, 0xAA]].concat();
-        let three = of(&[0x35], &[2, 4, 6]);
+        let encode_list = |head: &[u8], rest: &[u8]| [&[0x19], head, rest, &[0, 0xAA]].concat();
+        let three = encode_list(&[0x35], &[2, 4, 6]);
         assert_eq!(after_struct(&three), Some(&[0xAA][..]));
-        let of_one = of(&[0x15], &[2]);
+        let of_one = encode_list(&[0x15], &[2]);
         assert_eq!(after_struct(&of_one), Some(&[0xAA][..]));
         for element in [1, 2, 5, 12] {
-            let many = of(&[0xF0 | element, 0xFF, 0xFF, 0xFF, 0xFF, 7], &[]);
+            let many = encode_list(&[0xF0 | element, 0xFF, 0xFF, 0xFF, 0xFF, 7], &[]);
             assert_eq!(after_struct(&many), None, "elements of type {element}");
         }
     }

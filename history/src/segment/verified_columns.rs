@@ -32,16 +32,16 @@ impl<'a> VerifiedColumns<'a> {
 
     /// Returns a column of a row group. Verifies its checksum.
     pub(super) fn chunk(&self, group: usize, kind: ColumnKind) -> Result<Chunk, SegmentError> {
-        let found = self.plan.segment.layout().and_then(|layout| Some((layout, layout.position(kind)?)));
-        let (layout, at) = found.ok_or_else(|| self.unreadable("a column is missing".into()))?;
+        let located = self.plan.segment.layout().and_then(|layout| Some((layout, layout.position(kind)?)));
+        let (layout, at) = located.ok_or_else(|| self.unreadable("a column is missing".into()))?;
         let column = &layout.columns()[at];
         self.chunk_at(group, at, &column.name, column.physical().1)
     }
 
     /// Like [`chunk`](Self::chunk), for a table.
     pub(super) fn table_chunk(&self, group: usize, column: RawColumn) -> Result<Chunk, SegmentError> {
-        let found = self.plan.segment.table().and_then(|table| Some((table, table.position(column)?)));
-        let (table, at) = found.ok_or_else(|| self.unreadable("a column is missing".into()))?;
+        let located = self.plan.segment.table().and_then(|table| Some((table, table.position(column)?)));
+        let (table, at) = located.ok_or_else(|| self.unreadable("a column is missing".into()))?;
         self.chunk_at(group, at, &table.columns[at].0, column.types().2)
     }
 
@@ -79,19 +79,20 @@ impl<'a> VerifiedColumns<'a> {
                 let mut last = None;
                 let each = |time: Option<u64>| {
                     // Rows are sorted, so most have the time of the previous one.
-                    match last.filter(|&(known, _)| Some(known) == time) {
+                    match last.filter(|&(last_time, _)| Some(last_time) == time) {
                         Some((_, start)) => times.push(start),
                         None => match bucket_start(time.unwrap_or_default() as i64) {
                             Ok(start) => {
                                 last = time.map(|time| (time, start));
                                 times.push(start);
                             }
-                            Err(found) => error = Some(found),
+                            Err(fault) => error = Some(fault),
                         },
                     }
                 };
-                let read = read_integers(&self.chunk(group, ColumnKind::Time)?, 8, &row_ranges(spans), each);
-                read.and(error.map_or(Ok(()), Err)).map_err(|error| self.unreadable(error))?;
+                let outcome =
+                    read_integers(&self.chunk(group, ColumnKind::Time)?, 8, &row_ranges(spans), each);
+                outcome.and(error.map_or(Ok(()), Err)).map_err(|error| self.unreadable(error))?;
             }
         }
         Ok(times)

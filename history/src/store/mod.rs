@@ -165,9 +165,9 @@ impl Store {
             Err(error) => error,
         };
         // If no object can be read, possibly no writer has won: S3 replies to concurrent writers with 409.
-        let Ok(found) = self.get(path).await else { return Err(error) };
+        let Ok(existing) = self.get(path).await else { return Err(error) };
         self.ensure_identity(Operation::Create, path).await?;
-        Ok(if found == bytes { CreateOutcome::Created } else { CreateOutcome::Taken(found) })
+        Ok(if existing == bytes { CreateOutcome::Created } else { CreateOutcome::Taken(existing) })
     }
 
     async fn write(&self, operation: Operation, path: &str, bytes: Bytes) -> Result<(), StoreError> {
@@ -191,15 +191,15 @@ impl Store {
     pub async fn get(&self, path: &str) -> Result<Bytes, StoreError> {
         match self.fetch(path).await {
             Err(error) => Err(self.unless_other_store(error).await),
-            read => read,
+            outcome => outcome,
         }
     }
 
     async fn fetch(&self, path: &str) -> Result<Bytes, StoreError> {
         // The size is unknown before the store replies, so the reply and the body have separate time limits.
         let store = self.opened(Operation::Get, path)?;
-        let read = async |path: Path| store.get(&path).await;
-        let result = self.call(Operation::Get, path, self.timeout, read).await?;
+        let request = async |path: Path| store.get(&path).await;
+        let result = self.call(Operation::Get, path, self.timeout, request).await?;
         let limit = self.limit(result.meta.size);
         self.call(Operation::Get, path, limit, async |_| result.bytes().await).await
     }
@@ -217,10 +217,10 @@ impl Store {
         let asked: Vec<Range<u64>> = ranges.iter().filter(|range| !range.is_empty()).cloned().collect();
         let bytes = asked.iter().map(|range| range.end - range.start).sum();
         let store = self.opened(Operation::Get, path)?;
-        let read = async |path: Path| {
+        let request = async |path: Path| {
             if asked.is_empty() { Ok(Vec::new()) } else { store.get_ranges(&path, &asked).await }
         };
-        let parts = match self.call(Operation::Get, path, self.limit(bytes), read).await {
+        let parts = match self.call(Operation::Get, path, self.limit(bytes), request).await {
             Ok(parts) => parts,
             Err(error) => {
                 let error = self.explain(error, path, &asked).await;
@@ -252,9 +252,9 @@ impl Store {
         }
     }
 
-    fn short(&self, path: &str, range: &Range<u64>, found: u64) -> StoreError {
+    fn short(&self, path: &str, range: &Range<u64>, actual: u64) -> StoreError {
         let object = self.object(Operation::Get, path);
-        StoreError::Short { object, from: range.start, wanted: range.end - range.start, found }
+        StoreError::Short { object, from: range.start, wanted: range.end - range.start, found: actual }
     }
 
     /// Lists the objects in a folder and its subfolders, by path. The name of the folder must match as a whole: `raw` does
@@ -333,11 +333,11 @@ impl Store {
     /// See [`StoreError`]; [`StoreError::OtherStore`] if the object `identity` holds something else.
     pub async fn identify(&self, identity: StoreIdentity) -> Result<StoreIdentity, StoreError> {
         let path = identity_path();
-        let found = match self.create(&path, Bytes::from(format!("{identity}\n"))).await? {
+        let stored = match self.create(&path, Bytes::from(format!("{identity}\n"))).await? {
             CreateOutcome::Created => Some(identity),
             CreateOutcome::Taken(bytes) => parse_identity(&bytes),
         };
-        found.ok_or_else(|| self.other_store(Operation::Get, &path, identity))
+        stored.ok_or_else(|| self.other_store(Operation::Get, &path, identity))
     }
 
     /// Pins this store and its clones to an identity. If the store does not have the identity, calls fail with

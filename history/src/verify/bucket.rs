@@ -81,20 +81,20 @@ impl BucketCheck {
 
     fn compare_blocks(&self, report: &mut VerifyReport) {
         let at = ComparedPart::Bucket(self.bucket);
-        let mut found: BTreeMap<ShardId, Coverage> = BTreeMap::new();
+        let mut raw_coverage: BTreeMap<ShardId, Coverage> = BTreeMap::new();
         for block in &self.blocks {
             match BlockId::of(block, self.rules.shards) {
-                Ok(id) if found.entry(id.shard).or_default().insert(id.producer, id.seq) => {}
+                Ok(id) if raw_coverage.entry(id.shard).or_default().insert(id.producer, id.seq) => {}
                 Ok(id) => {
                     report.add(Difference::of(at, DifferenceKind::Blocks, format!("{id} twice"), "once"))
                 }
                 Err(error) => report.add(Difference::of(at, DifferenceKind::Blocks, error, "no such block")),
             }
         }
-        let shards: BTreeSet<ShardId> = found.keys().chain(self.coverage.keys()).copied().collect();
+        let shards: BTreeSet<ShardId> = raw_coverage.keys().chain(self.coverage.keys()).copied().collect();
         let nothing = Coverage::default();
         for shard in shards {
-            let archived = found.get(&shard).unwrap_or(&nothing);
+            let archived = raw_coverage.get(&shard).unwrap_or(&nothing);
             let covered = self.coverage.get(&shard).unwrap_or(&nothing);
             if archived != covered && !(archived.is_empty() && covered.is_empty()) {
                 let covered = format!("{} blocks of shard {shard} covered", covered.len());
@@ -124,9 +124,10 @@ impl BucketCheck {
         for (site, schemas) in schemas_of {
             classes.entry(schemas).or_default().insert(site.to_owned());
         }
-        let schema = |of: &BTreeSet<usize>| shared(of.iter().map(|&at| &*self.stored[at].schema));
+        let schema =
+            |positions: &BTreeSet<usize>| shared(positions.iter().map(|&at| &*self.stored[at].schema));
         classes.retain(|_, sites| !sites.is_empty());
-        classes.iter().map(|(of, sites)| (Arc::new(schema(of)), Some(sites.clone()))).collect()
+        classes.iter().map(|(positions, sites)| (Arc::new(schema(positions)), Some(sites.clone()))).collect()
     }
 
     /// Returns the sites of the events in the blocks.
@@ -171,8 +172,8 @@ impl BucketCheck {
         let mut facts = FactsBySite::new();
         for bucket in &made {
             for site in bucket.sites() {
-                let of = bucket.facts(site).cloned().unwrap_or_default();
-                facts.entry(site.to_owned()).or_default().merge(&of);
+                let site_facts = bucket.facts(site).cloned().unwrap_or_default();
+                facts.entry(site.to_owned()).or_default().merge(&site_facts);
             }
         }
         Ok(facts)

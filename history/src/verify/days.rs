@@ -60,9 +60,10 @@ pub(super) async fn compare_days(
     // Each group of inputs became rows with its schema.
     let mut pairs: Vec<(InputGroup, InputGroup)> = Vec::new();
     for input in inputs {
-        let same = days.iter().position(|of| is_same(&of.schema, &input.schema));
-        let of = same.map_or_else(|| InputGroup::new(Arc::clone(&input.schema)), |at| days.swap_remove(at));
-        pairs.push((input, of));
+        let same = days.iter().position(|group| is_same(&group.schema, &input.schema));
+        let day_group =
+            same.map_or_else(|| InputGroup::new(Arc::clone(&input.schema)), |at| days.swap_remove(at));
+        pairs.push((input, day_group));
     }
     for extra in days {
         let what = format!("rows of {} segments", extra.rollups.len() + extra.cold.len());
@@ -80,14 +81,14 @@ pub(super) async fn compare_days(
     let mut facts = (FactsBySite::new(), FactsBySite::new());
     for at in 0..batches.len() {
         let (loaded, schema, shards) = batches.get(at).await?;
-        let of = &days[batches.batch(at).group];
-        let stored = loader.load(of, &batches.batch(at).shards).await?;
+        let day_group = &days[batches.batch(at).group];
+        let stored = loader.load(day_group, &batches.batch(at).shards).await?;
         let cutoffs = Arc::clone(&cutoffs);
         let count = loader.segment_store.shards;
         let Some(&shard) = shards.first() else { continue };
         let day_rows = DayRows::of_record(day.start(), &replacement.day);
         let at = ComparedPart::Day(day.start());
-        let (found, all_facts) = work::run_on_own_thread(move || {
+        let (batch_report, all_facts) = work::run_on_own_thread(move || {
             let place = (&day_rows, shard, count);
             let recomputed = layout::days(&schema, &loaded, &cutoffs, place);
             let stored = layout::days(&schema, &stored, &CardinalityCutoffs::default(), place);
@@ -99,7 +100,7 @@ pub(super) async fn compare_days(
         })
         .await;
         facts = all_facts;
-        report.merge(found);
+        report.merge(batch_report);
     }
     // Raw events do not contain the number of duplicates.
     compare_facts(ComparedPart::Day(day.start()), &facts.0, &facts.1, !is_expired, report);
@@ -108,14 +109,14 @@ pub(super) async fn compare_days(
 
 /// Returns the raw events of a day as inputs, if all of them are kept and the rows of the day have one schema.
 fn from_raw(day: &DayHistory, days: &[InputGroup], coverage: &DayCoverage) -> Vec<InputGroup> {
-    let ([of], Some(replacement)) = (days, day.replacement()) else { return Vec::new() };
+    let ([day_group], Some(replacement)) = (days, day.replacement()) else { return Vec::new() };
     let is_whole =
         |raw: &[v1::Segment]| !raw.is_empty() && raw.iter().all(|segment| segment.removed_events == 0);
     if !replacement.day.buckets.iter().all(|bucket| is_whole(&bucket.raw)) {
         return Vec::new();
     }
-    let mut group = InputGroup::new(Arc::clone(&of.schema));
-    group.raw_rows = of.rollups.iter().map(|rollup| rollup.segment.rows).sum();
+    let mut group = InputGroup::new(Arc::clone(&day_group.schema));
+    group.raw_rows = day_group.rollups.iter().map(|rollup| rollup.segment.rows).sum();
     for input in raw_inputs(&replacement.day) {
         group.raw.push(RawInput { coverage: coverage.shards_of(input.bucket), ..input });
     }

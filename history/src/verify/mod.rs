@@ -100,8 +100,8 @@ impl Verifier {
             history.all_days().filter(|day| day.start().time() < to.time() && day.start().end() > from.time())
         {
             let buckets = from.max(crate::compact::day_segments::first_bucket(day.start()))..to;
-            let found = self.day(&history, day, &buckets).await?;
-            report.merge(found);
+            let day_report = self.day(&history, day, &buckets).await?;
+            report.merge(day_report);
             for segment in day.replacement().into_iter().flat_map(|replacement| &replacement.day.cold) {
                 cold.entry(&segment.path).or_insert((segment, ComparedPart::Day(day.start())));
             }
@@ -147,8 +147,8 @@ impl Verifier {
         let commits = day.commits().filter(|commit| range.contains(&commit.bucket())).cloned();
         let commits: Vec<Arc<CommitRecord>> = commits.collect();
         let mut checks = stream::iter(commits).map(|commit| self.commit(commit)).buffer_unordered(PARALLEL);
-        while let Some(found) = checks.try_next().await? {
-            report.merge(found);
+        while let Some(chunk_report) = checks.try_next().await? {
+            report.merge(chunk_report);
         }
         if let Some(coverage) = coverage {
             self.replaced(day, &coverage, range, &mut report).await?;
@@ -176,8 +176,8 @@ impl Verifier {
                 ..InputGroup::new(Arc::clone(rollup.footer.schema()))
             };
             match self.stored(&group).await {
-                Ok(mut found) => {
-                    stored.push((Arc::clone(&group.schema), found.remove(&bucket).unwrap_or_default()))
+                Ok(mut by_bucket) => {
+                    stored.push((Arc::clone(&group.schema), by_bucket.remove(&bucket).unwrap_or_default()))
                 }
                 Err(error) => return damaged_read(ComparedPart::Bucket(bucket), error),
             }
@@ -282,7 +282,7 @@ impl Verifier {
             let mut narrowed = InputGroup::new(Arc::clone(&group.schema));
             narrowed.rollups = group.rollups.iter().map(|rollup| within(rollup, from, to)).collect();
             match self.stored(&narrowed).await {
-                Ok(found) => stored.push((Arc::clone(&group.schema), found)),
+                Ok(by_bucket) => stored.push((Arc::clone(&group.schema), by_bucket)),
                 Err(error) => return note(at, error, report),
             }
         }
@@ -291,15 +291,15 @@ impl Verifier {
             groups.iter().flat_map(|group| &group.rollups).map(|input| input.segment.clone()).collect();
         let queried = queried.as_slice();
         let checks = stream::iter(buckets).map(|bucket| {
-            let parts = stored
-                .iter()
-                .filter_map(|(schema, found)| Some((Arc::clone(schema), found.get(&bucket.0)?.clone())));
+            let parts = stored.iter().filter_map(|(schema, by_bucket)| {
+                Some((Arc::clone(schema), by_bucket.get(&bucket.0)?.clone()))
+            });
             let parts = parts.collect();
             async move { self.unit(archive, bucket, parts, queried).await }
         });
         let mut checks = checks.buffer_unordered(PARALLEL);
-        while let Some(found) = checks.try_next().await? {
-            report.merge(found);
+        while let Some(bucket_report) = checks.try_next().await? {
+            report.merge(bucket_report);
         }
         Ok(())
     }

@@ -111,10 +111,11 @@ fn agree(ours: &Unique, theirs: f64) -> bool {
 /// Merges the visitors of all rows of a site.
 fn visitors(rows: &SegmentRows, site: u32, measure: &Measure) -> Unique {
     let mut all = Unique::default();
-    let column = rows.schema.measures().iter().position(|known| known == measure);
+    let column = rows.schema.measures().iter().position(|candidate| candidate == measure);
     let Some(MeasureColumn::Uniques(values)) = column.map(|at| &rows.measures[at]) else { return all };
-    let of = rows.site.partition_point(|&of| of < site)..rows.site.partition_point(|&of| of <= site);
-    for value in of.filter_map(|row| values.get(row)) {
+    let site_rows = rows.site.partition_point(|&row_site| row_site < site)
+        ..rows.site.partition_point(|&row_site| row_site <= site);
+    for value in site_rows.filter_map(|row| values.get(row)) {
         all.merge(value);
     }
     all

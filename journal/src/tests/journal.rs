@@ -151,8 +151,8 @@ fn a_barrier_waits_for_a_block_in_flight() {
     for outcome in [first, kept] {
         outcome.recv_timeout(PATIENCE).unwrap().unwrap();
     }
-    let (known, at_once) = done();
-    journal.barrier(id(1, 2, 1), known);
+    let (callback, at_once) = done();
+    journal.barrier(id(1, 2, 1), callback);
     at_once.try_recv().unwrap().unwrap();
 }
 

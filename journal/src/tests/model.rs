@@ -170,23 +170,23 @@ impl Model {
                 live.windows(2)
                     .all(|pair| (pair[0].at.file, pair[0].at.offset) < (pair[1].at.file, pair[1].at.offset))
             );
-            let found: BTreeSet<Key> = live.iter().map(|entry| (number, entry.id.seq)).collect();
+            let actual: BTreeSet<Key> = live.iter().map(|entry| (number, entry.id.seq)).collect();
             let expected = self.live.keys().filter(|key| key.0 == number);
-            assert_eq!(found, expected.copied().collect());
+            assert_eq!(actual, expected.copied().collect());
             for entry in &live {
                 let bytes = self.made[entry.id.seq as usize].2;
                 assert_eq!(self.journal.read(entry).unwrap(), block(1, number, entry.id.seq, bytes));
             }
             for bucket_number in 0..BUCKETS {
                 let of_bucket = self.journal.blocks_of(shard(number), bucket(bucket_number));
-                let found: BTreeSet<Key> = of_bucket.iter().map(|entry| (number, entry.id.seq)).collect();
+                let actual: BTreeSet<Key> = of_bucket.iter().map(|entry| (number, entry.id.seq)).collect();
                 let expected = self
                     .live
                     .iter()
                     .filter(|(key, live)| key.0 == number && live.uncovered.contains(&bucket_number));
-                assert_eq!(found, expected.map(|(key, _)| *key).collect());
+                assert_eq!(actual, expected.map(|(key, _)| *key).collect());
                 assert!(of_bucket.iter().all(|entry| live.contains(entry)));
-                counts.insert((bucket(bucket_number), shard(number)), found.len());
+                counts.insert((bucket(bucket_number), shard(number)), actual.len());
             }
         }
         counts.retain(|_, count| *count > 0);

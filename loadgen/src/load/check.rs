@@ -173,22 +173,22 @@ impl SiteCheck<'_> {
             let time = start.time().to_string();
             let row = rows.get(&time);
             let value = |at: usize| row.and_then(|row| row.values.get(at)).and_then(number);
-            let of = format!("bucket={time}");
-            self.compare(&of, "views", value(1), bounds(sent.events));
+            let label = format!("bucket={time}");
+            self.compare(&label, "views", value(1), bounds(sent.events));
             // Uncertain events would blur the other measures.
             if sent.events.unsure > 0 {
                 continue;
             }
             let visitors = sent.visitors.len() as f64;
             let slack = visitors * STANDARD_ERRORS * errors.get("visitors").copied().unwrap_or(0.0);
-            self.compare(&of, "visitors", value(2), (visitors - slack, visitors + slack));
+            self.compare(&label, "visitors", value(2), (visitors - slack, visitors + slack));
             let mut sorted = sent.load_ms.clone();
             sorted.sort_unstable();
             for (at, (name, share)) in
                 (3..).zip([("load_ms.p50", 0.5), ("load_ms.p95", 0.95), ("load_ms.p99", 0.99)])
             {
                 let error = errors.get("load_ms").copied().unwrap_or(0.0);
-                self.compare(&of, name, value(at), percentile_bounds(&sorted, share, error));
+                self.compare(&label, name, value(at), percentile_bounds(&sorted, share, error));
             }
         }
         let beyond = rows.iter().filter(|(time, row)| {
@@ -198,8 +198,8 @@ impl SiteCheck<'_> {
         let beyond: Vec<(String, Option<f64>)> = beyond
             .map(|(time, row)| (format!("bucket={time}"), row.values.get(1).and_then(number)))
             .collect();
-        for (of, value) in beyond {
-            self.compare(&of, "views", value, (0.0, 0.0));
+        for (label, value) in beyond {
+            self.compare(&label, "views", value, (0.0, 0.0));
         }
         Ok(())
     }
@@ -270,8 +270,10 @@ impl SiteCheck<'_> {
                 Ok(answer) if answer.facts.as_ref().is_some_and(|facts| facts.complete) => return Ok(answer),
                 Ok(answer) if is_late => {
                     let missing = answer.facts.unwrap_or_default().missing;
-                    let missing: Vec<String> =
-                        missing.into_iter().map(|of| format!("{}: {}", of.node, of.reason)).collect();
+                    let missing: Vec<String> = missing
+                        .into_iter()
+                        .map(|entry| format!("{}: {}", entry.node, entry.reason))
+                        .collect();
                     return Err(CheckError::Partial { waited: self.within, missing: missing.join("; ") });
                 }
                 Err(error @ ClientError::InvalidQuery(_)) => return Err(error.into()),
@@ -283,13 +285,13 @@ impl SiteCheck<'_> {
 
     fn compare(
         &mut self,
-        of: &str,
+        label: &str,
         measure: &'static str,
         cluster: Option<f64>,
         (at_least, at_most): (f64, f64),
     ) {
         let site = self.names.site(self.number).to_owned();
-        self.verdict.compare(Difference { site, of: of.to_owned(), measure, cluster, at_least, at_most });
+        self.verdict.compare(Difference { site, of: label.to_owned(), measure, cluster, at_least, at_most });
     }
 }
 

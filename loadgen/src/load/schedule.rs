@@ -111,8 +111,9 @@ impl Schedule {
             Shape::Ramp { from, to } => from * at + (to - from) * at * at / (2.0 * total),
             Shape::Steps { rates } => {
                 let step = total / rates.len().max(1) as f64;
-                let of = |(number, rate): (usize, &f64)| rate * (at - number as f64 * step).clamp(0.0, step);
-                rates.iter().enumerate().map(of).sum()
+                let events_in_step =
+                    |(number, rate): (usize, &f64)| rate * (at - number as f64 * step).clamp(0.0, step);
+                rates.iter().enumerate().map(events_in_step).sum()
             }
             Shape::Spike { rate, peak } => {
                 let meanwhile = (at - 0.4 * total).clamp(0.0, 0.2 * total);

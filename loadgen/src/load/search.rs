@@ -53,8 +53,8 @@ impl RateSearch {
 
 /// Returns true if the p99 latency of acknowledgements is within the bound, and all due events were acknowledged.
 pub fn holds(report: &super::run::RunReport, p99: Duration) -> bool {
-    let found = report.total().acknowledged.quantile(0.99);
-    report.is_good() && found.is_some_and(|found| found <= p99)
+    let quantile = report.total().acknowledged.quantile(0.99);
+    report.is_good() && quantile.is_some_and(|latency| latency <= p99)
 }
 
 #[cfg(test)]

@@ -212,9 +212,9 @@ impl SendLoop<'_> {
         }
     }
 
-    /// Returns this producer's share of the first `of` events of all producers.
-    fn mine(&self, of: u64) -> u64 {
-        (of + self.producers() - 1 - u64::from(self.number)) / self.producers()
+    /// Returns this producer's share of the first `total` events of all producers.
+    fn mine(&self, total: u64) -> u64 {
+        (total + self.producers() - 1 - u64::from(self.number)) / self.producers()
     }
 
     /// Converts the number of this producer's event to its number among all producers' events.

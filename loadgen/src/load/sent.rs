@@ -63,8 +63,8 @@ impl SentEvents {
         for made in events {
             let site = self.sites.entry(made.site(names)).or_default();
             site.urls.entry(made.url).or_default().add(is_sure);
-            for (of, &value) in site.values.iter_mut().zip(&made.values) {
-                of.entry(value).or_default().add(is_sure);
+            for (counts, &value) in site.values.iter_mut().zip(&made.values) {
+                counts.entry(value).or_default().add(is_sure);
             }
             let bucket = site.buckets.entry(BucketStart::containing(made.time)).or_default();
             bucket.events.add(is_sure);

@@ -219,8 +219,8 @@ mod tests {
         assert_eq!(merged.parts().len(), 10, "what comes after the end belongs to the last part");
         let total = &merged.total().acknowledged;
         let near = |share, ms: f64| {
-            let found = total.quantile(share).unwrap().as_secs_f64() * 1e3;
-            assert!((found / ms - 1.0).abs() < 0.002, "{found} ms instead of {ms}");
+            let actual = total.quantile(share).unwrap().as_secs_f64() * 1e3;
+            assert!((actual / ms - 1.0).abs() < 0.002, "{actual} ms instead of {ms}");
         };
         near(0.5, 1.0);
         near(0.99, 1.0);

@@ -243,8 +243,8 @@ mod tests {
         let share = |is: &dyn Fn(&GeneratedEvent) -> bool| {
             events.iter().filter(|made| is(made)).count() as f64 / 20_000.0
         };
-        let near = |found: f64, expected: f64| {
-            assert!((found - expected).abs() < 0.02, "{found} instead of {expected}")
+        let near = |actual: f64, expected: f64| {
+            assert!((actual - expected).abs() < 0.02, "{actual} instead of {expected}")
         };
         near(share(&|made| made.time < NOW), 0.2);
         near(share(&|made| made.values[4] == 1), 0.3);

@@ -181,22 +181,22 @@ impl KnownLogs {
     /// If the file cannot be read.
     pub(super) fn find(&self, path: &Path, first_line: &[u8]) -> anyhow::Result<Option<KnownLog>> {
         let mut candidates = self.beginning_with(first_line)?;
-        let mut found = None;
+        let mut longest = None;
         let mut lines = Fingerprint::default();
         let mut reader = LogReader::open(path)?;
         while !candidates.is_empty() {
             let Some(line) = reader.next_line()? else {
                 // The file is an older copy of a log that has grown since.
-                return Ok(candidates.pop().or(found));
+                return Ok(candidates.pop().or(longest));
             };
             lines.add(line.unwrap_or_default());
             candidates.retain(|log| log.agrees(&lines));
             while let Some(at) = candidates.iter().position(|log| log.extent == lines.lines()) {
                 let log = candidates.swap_remove(at);
-                found = (log.last == lines.hash()).then_some(log).or(found);
+                longest = (log.last == lines.hash()).then_some(log).or(longest);
             }
         }
-        Ok(found)
+        Ok(longest)
     }
 
     fn beginning_with(&self, first_line: &[u8]) -> anyhow::Result<Vec<KnownLog>> {
@@ -234,13 +234,13 @@ mod tests {
         fs::write(&path, lines.join("\n")).unwrap();
         if counted > 0 {
             let mut log = logs.new_log(lines[0].as_bytes());
-            let mut read = Fingerprint::default();
+            let mut fingerprint = Fingerprint::default();
             for line in &lines[..counted] {
-                read.add(line.as_bytes());
-                log.note(&read);
+                fingerprint.add(line.as_bytes());
+                log.note(&fingerprint);
             }
-            let pending = Pending { lines: read.lines(), producer: String::new(), sealed_at_ms: 0 };
-            log.begin(&read, pending).unwrap();
+            let pending = Pending { lines: fingerprint.lines(), producer: String::new(), sealed_at_ms: 0 };
+            log.begin(&fingerprint, pending).unwrap();
             log.settle().unwrap();
         }
         path
@@ -252,19 +252,19 @@ mod tests {
         let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
         let lines: Vec<String> = (0..5_000).map(|number| format!("line {number}")).collect();
         log(folder.path(), &logs, &lines, 3_000);
-        let known = |lines: &[String]| {
+        let known_lines = |lines: &[String]| {
             let path = log(folder.path(), &logs, lines, 0);
             logs.find(&path, lines[0].as_bytes()).unwrap().map(|log| log.lines)
         };
-        assert_eq!(known(&lines), Some(3_000), "it has grown");
-        assert_eq!(known(&lines[..3_000]), Some(3_000));
-        assert_eq!(known(&lines[..10]), Some(3_000), "an older copy has no further lines");
-        assert_eq!(known(&lines[1..]), None);
+        assert_eq!(known_lines(&lines), Some(3_000), "it has grown");
+        assert_eq!(known_lines(&lines[..3_000]), Some(3_000));
+        assert_eq!(known_lines(&lines[..10]), Some(3_000), "an older copy has no further lines");
+        assert_eq!(known_lines(&lines[1..]), None);
         let mut other = lines.clone();
         other[500] = "another line".to_owned();
-        assert_eq!(known(&other), None);
+        assert_eq!(known_lines(&other), None);
         let ends: Vec<String> = lines.iter().map(|line| format!("{line}\r")).collect();
-        assert_eq!(known(&ends), Some(3_000), "line ends make no difference");
+        assert_eq!(known_lines(&ends), Some(3_000), "line ends make no difference");
     }
 
     #[test]
@@ -284,17 +284,17 @@ mod tests {
         let logs = KnownLogs::open(folder.path()).unwrap();
         let lines: Vec<String> = (0..50).map(|number| format!("line {number}")).collect();
         let mut log = logs.new_log(b"line 0");
-        let mut read = Fingerprint::default();
+        let mut fingerprint = Fingerprint::default();
         for line in &lines[..30] {
-            read.add(line.as_bytes());
-            log.note(&read);
+            fingerprint.add(line.as_bytes());
+            log.note(&fingerprint);
         }
         let pending = Pending { lines: 30, producer: "1".to_owned(), sealed_at_ms: 7 };
-        log.begin(&read, pending.clone()).unwrap();
+        log.begin(&fingerprint, pending.clone()).unwrap();
         let path = folder.path().join("grown.log");
         fs::write(&path, lines.join("\n")).unwrap();
-        let found = logs.find(&path, b"line 0").unwrap().unwrap();
-        assert_eq!((found.lines, found.pending), (0, Some(pending)));
+        let recognized = logs.find(&path, b"line 0").unwrap().unwrap();
+        assert_eq!((recognized.lines, recognized.pending), (0, Some(pending)));
     }
 
     #[test]

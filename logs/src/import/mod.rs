@@ -130,7 +130,7 @@ pub async fn import(
     if copy.is_some() {
         (source, chunk) = (LogSource::open(file).with_context(failed)?, LogChunk::default());
     }
-    let known = if may_be_known { logs.find(file, &first_line)? } else { None };
+    let known_log = if may_be_known { logs.find(file, &first_line)? } else { None };
     let mut hosts = LogHosts::new(&options.lines);
     if logs.has_own_host() {
         hosts.note_earlier_own();
@@ -138,7 +138,7 @@ pub async fn import(
     let mut import = Import {
         options,
         parser: LineParser::new(options.lines.clone())?,
-        log: known.unwrap_or_else(|| logs.new_log(&first_line)),
+        log: known_log.unwrap_or_else(|| logs.new_log(&first_line)),
         read: Fingerprint::default(),
         visits: LogVisits::new(),
         latest_known: VecDeque::new(),
@@ -194,8 +194,9 @@ impl Import<'_> {
 
     /// Removes lines that are counted already from the beginning of a chunk, and returns their number.
     fn skip(&mut self, chunk: &mut LogChunk) -> usize {
-        let known = usize::try_from(self.log.lines.saturating_sub(self.read.lines())).unwrap_or(usize::MAX);
-        let skipped = known.min(chunk.len());
+        let counted_lines =
+            usize::try_from(self.log.lines.saturating_sub(self.read.lines())).unwrap_or(usize::MAX);
+        let skipped = counted_lines.min(chunk.len());
         for line in chunk.lines().take(skipped) {
             let line = line.unwrap_or_default();
             self.read.add(line);
@@ -219,13 +220,13 @@ impl Import<'_> {
         let mut parser = self.parser.clone();
         let mut hosts = self.report.hosts.clone();
         let lines = std::mem::take(&mut self.latest_known);
-        let known: Vec<LogEvent<'_>> = lines.iter().filter_map(|line| parser.parse(line).ok()?).collect();
-        if known.iter().any(|event| hosts.is_own_host(&event.host)) {
+        let parsed: Vec<LogEvent<'_>> = lines.iter().filter_map(|line| parser.parse(line).ok()?).collect();
+        if parsed.iter().any(|event| hosts.is_own_host(&event.host)) {
             hosts.note_own();
             self.report.hosts.note_own();
         }
-        let mut events: Vec<v1::Event> = Vec::with_capacity(known.len());
-        for event in known {
+        let mut events: Vec<v1::Event> = Vec::with_capacity(parsed.len());
+        for event in parsed {
             if hosts.admits(&event.host, |_| false) {
                 events.push(event.to_event(site));
             }

@@ -49,12 +49,12 @@ impl<'a> LogEvent<'a> {
 
     /// Returns the value of a dimension, if the line has it.
     pub fn dimension(&self, name: &str) -> Option<&[u8]> {
-        self.dimensions.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_ref())
+        self.dimensions.iter().find(|(key, _)| *key == name).map(|(_, value)| value.as_ref())
     }
 
     /// Returns a value by name, if the line has it.
     pub fn value(&self, name: &str) -> Option<i64> {
-        self.values.iter().find(|(known, _)| *known == name).map(|&(_, value)| value)
+        self.values.iter().find(|(key, _)| *key == name).map(|&(_, value)| value)
     }
 
     /// Returns the event as a protobuf message for `site`, with room for what its visit adds.

@@ -31,19 +31,19 @@ pub(super) fn parse(line: &[u8], options: &ParseOptions) -> Result<JsonLine, Lin
     let object: Map<String, Value> = serde_json::from_slice(line)
         .or_else(|_| serde_json::from_slice(&with_escaped_bytes(line)))
         .map_err(|_| LineFault::BadJson)?;
-    let mut found = Collector {
+    let mut collector = Collector {
         fields: RequestFields::default(),
         client: options.client.as_deref(),
         is_cloudfront: object.contains_key(OF_CLOUDFRONT),
     };
-    found.collect(&mut String::new(), &object, DEEPEST);
-    let found = found.fields;
-    if !found.has_target()
+    collector.collect(&mut String::new(), &object, DEEPEST);
+    let fields = collector.fields;
+    if !fields.has_target()
         && let Some(Value::String(line)) = WRAPPED.iter().find_map(|&key| object.get(key))
     {
         return Ok(JsonLine::Line(line.trim_end_matches('\n').to_owned()));
     }
-    Ok(JsonLine::Hit(found.into_hit()?))
+    Ok(JsonLine::Hit(fields.into_hit()?))
 }
 
 /// Escapes the backslash of `\xHH`, as nginx writes bytes without `escape=json`. The text then has them as in other logs.

@@ -77,8 +77,8 @@ impl Protocol {
             return;
         }
         self.lifecycle = Lifecycle::Leaving { rounds: LEAVE_ROUNDS, next_at: now };
-        let gone = self.own().next(Phase::Gone);
-        self.change_identity(gone);
+        let departed = self.own().next(Phase::Gone);
+        self.change_identity(departed);
         if let Err(error) = self.foca.leave_cluster(&mut self.runtime) {
             tracing::debug!(%error, "cannot announce the departure");
         }

@@ -102,7 +102,7 @@ impl Placement {
         let owners = self
             .owners
             .iter()
-            .map(|of| v1::Owners { writers: of.writers.clone(), settled: of.settled as u32 });
+            .map(|owners| v1::Owners { writers: owners.writers.clone(), settled: owners.settled as u32 });
         v1::PlacementReply {
             shard_count: self.owners.len() as u32,
             replication: u32::from(self.replication.get()),

@@ -70,8 +70,8 @@ pub struct RateMultipliers(HashMap<String, NonZeroU32>);
 
 impl RateMultipliers {
     /// Multipliers by site.
-    pub fn new(of: impl IntoIterator<Item = (String, NonZeroU32)>) -> Self {
-        Self(of.into_iter().collect())
+    pub fn new(multipliers: impl IntoIterator<Item = (String, NonZeroU32)>) -> Self {
+        Self(multipliers.into_iter().collect())
     }
 
     /// Factor of a site; 1 if it has none of its own.
@@ -192,8 +192,8 @@ impl<K: Hash + Eq> Table<K> {
             // The key is copied only when it is new.
             self.known.insert(who.to_owned(), TokenBucket::full(rate, now));
         }
-        let Self { known, others, .. } = self;
-        match known.get_mut(who) {
+        let Self { known: buckets, others, .. } = self;
+        match buckets.get_mut(who) {
             Some(bucket) => bucket,
             None => others.get_or_insert_with(|| TokenBucket::full(rate, now)),
         }

@@ -297,7 +297,10 @@ impl DecodedBlock {
 
     /// Returns the positions of the events of a visitor of a site, ascending.
     pub fn events_of(&self, site: &str, visitor: u64) -> Vec<u32> {
-        let of_visitor = (0..).zip(&self.visitor).zip(&self.page).filter(|((_, of), _)| **of == visitor);
+        let of_visitor = (0..)
+            .zip(&self.visitor)
+            .zip(&self.page)
+            .filter(|((_, event_visitor), _)| **event_visitor == visitor);
         let of_site = of_visitor.filter(|(_, page)| self.text(self.pages[**page as usize].site) == site);
         of_site.map(|((at, _), _)| at).collect()
     }
@@ -387,9 +390,9 @@ impl DecodedBlock {
         // Blocks have few sites, so each is checked once.
         let mut known_site = None;
         for (site, url) in sites.into_iter().zip(urls) {
-            let known = |id: u64| u32::try_from(id).ok().filter(|&id| (id as usize) < self.ends.len());
-            let site = known(site).ok_or(error.clone())?;
-            let url = known(url).ok_or(error.clone())?;
+            let text_id = |id: u64| u32::try_from(id).ok().filter(|&id| (id as usize) < self.ends.len());
+            let site = text_id(site).ok_or(error.clone())?;
+            let url = text_id(url).ok_or(error.clone())?;
             let site_text = self.text(site);
             let url_text = self.text(url);
             let fits = |text: &str, max| (1..=max).contains(&text.len());

@@ -295,10 +295,10 @@ impl Bucket {
     /// on the order of events.
     pub(crate) fn miss_name(&mut self, site: &str, name: &str) {
         let site = self.site(site);
-        let known = &self.sites[site as usize].missed_names;
+        let missed = &self.sites[site as usize].missed_names;
         let is_beyond =
-            known.len() == MAX_MISSED_NAMES && known.last().is_some_and(|last| name > last.as_str());
-        if is_beyond || known.contains(name) {
+            missed.len() == MAX_MISSED_NAMES && missed.last().is_some_and(|last| name > last.as_str());
+        if is_beyond || missed.contains(name) {
             return;
         }
         let names = &mut Arc::make_mut(&mut self.sites)[site as usize].missed_names;
@@ -319,8 +319,8 @@ impl Bucket {
     }
 
     fn site_hashed(&mut self, name: &str, hash: u64) -> u32 {
-        if let Some(known) = self.site_names.find_hashed(name, hash) {
-            return known;
+        if let Some(id) = self.site_names.find_hashed(name, hash) {
+            return id;
         }
         let values = if self.limited == 0 { 0 } else { self.dictionaries.len() };
         let values = vec![ValueSet::default(); values];

@@ -61,8 +61,8 @@ impl FromStr for Timezone {
 
     fn from_str(text: &str) -> Result<Self, TimezoneError> {
         let database = TimeZoneDatabase::bundled();
-        let known = database.get(text).ok().filter(|zone| zone.iana_name().is_some());
-        known.map(Self).ok_or_else(|| {
+        let zone = database.get(text).ok().filter(|zone| zone.iana_name().is_some());
+        zone.map(Self).ok_or_else(|| {
             let names: Vec<String> = database.available().map(|name| name.as_str().to_owned()).collect();
             let asked = text.trim().replace(' ', "_");
             let hint = did_you_mean(&asked, names.iter().map(String::as_str));
@@ -103,8 +103,8 @@ impl FromStr for WeekStart {
 
     fn from_str(text: &str) -> Result<Self, WeekStartError> {
         let days = std::iter::zip(WEEKDAYS, Weekday::Monday.cycle_forward());
-        let found = days.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
-        found.map(|(_, day)| Self(day)).ok_or_else(|| WeekStartError(text.to_owned()))
+        let entry = days.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
+        entry.map(|(_, day)| Self(day)).ok_or_else(|| WeekStartError(text.to_owned()))
     }
 }
 

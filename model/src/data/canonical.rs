@@ -286,16 +286,19 @@ mod tests {
 
     #[test]
     fn kept_parameters_have_one_spelling_and_no_session() {
-        let of = |raw| url("example.com", raw, &KeepParams::all()).unwrap();
+        let canonical = |raw| url("example.com", raw, &KeepParams::all()).unwrap();
         for raw in [
             "/a?tag=a%2cb&page=2",
             "/a?tag=a,b&amp;page=2&PHPSESSID=1",
             "/a?amp;tag=a%252Cb&amp%3Bpage=2&sid=0a1b2c3d4e5f60718293a4b5c6d7e8f9",
         ] {
-            assert_eq!(of(raw).url, "/a?tag=a,b&page=2", "{raw}");
+            assert_eq!(canonical(raw).url, "/a?tag=a,b&page=2", "{raw}");
         }
-        assert_eq!(of("/a?q=a%26b%3Dc").url, "/a?q=a%26b%3Dc");
-        assert_eq!(of("/a?x=1&amp;utm_campaign=Spring%2520sale").campaign.as_deref(), Some("Spring sale"));
+        assert_eq!(canonical("/a?q=a%26b%3Dc").url, "/a?q=a%26b%3Dc");
+        assert_eq!(
+            canonical("/a?x=1&amp;utm_campaign=Spring%2520sale").campaign.as_deref(),
+            Some("Spring sale")
+        );
     }
 
     #[test]
@@ -313,20 +316,23 @@ mod tests {
     #[test]
     fn utm_parameters_become_dimensions_and_others_are_removed() {
         let raw = "/a?utm_source=news&x=1&utm_medium=e+mail&utm_campaign=spring%21&utm_term=q";
-        let found = url("example.com", raw, &KeepParams::default()).unwrap();
-        assert_eq!(found.url, "/a");
-        assert_eq!((found.channel.as_deref(), found.campaign.as_deref()), (Some("email"), Some("spring!")));
-        let found = url("example.com", "/a?utm_source=news", &KeepParams::default()).unwrap();
-        assert_eq!(found.channel.as_deref(), Some("news"));
+        let canonical = url("example.com", raw, &KeepParams::default()).unwrap();
+        assert_eq!(canonical.url, "/a");
+        assert_eq!(
+            (canonical.channel.as_deref(), canonical.campaign.as_deref()),
+            (Some("email"), Some("spring!"))
+        );
+        let canonical = url("example.com", "/a?utm_source=news", &KeepParams::default()).unwrap();
+        assert_eq!(canonical.channel.as_deref(), Some("news"));
     }
 
     #[test]
     fn parameters_stay_if_the_configuration_names_them() {
         let keep = KeepParams::parse(["example.com:page", "*:id", "all.org:*"]).unwrap();
-        let of = |site, raw| url(site, raw, &keep).unwrap().url.into_owned();
-        assert_eq!(of("example.com", "/a?x=1&page=2&utm_source=s&id=3"), "/a?page=2&id=3");
-        assert_eq!(of("other.org", "/a?page=2&id=3"), "/a?id=3");
-        assert_eq!(of("all.org", "/a?b=c&utm_term=d&e"), "/a?b=c&e");
+        let canonical = |site, raw| url(site, raw, &keep).unwrap().url.into_owned();
+        assert_eq!(canonical("example.com", "/a?x=1&page=2&utm_source=s&id=3"), "/a?page=2&id=3");
+        assert_eq!(canonical("other.org", "/a?page=2&id=3"), "/a?id=3");
+        assert_eq!(canonical("all.org", "/a?b=c&utm_term=d&e"), "/a?b=c&e");
         for line in ["", "page", ":page", "example.com:"] {
             assert!(KeepParams::parse([line]).is_err(), "{line}");
         }

@@ -32,10 +32,10 @@ impl RowSet {
     }
 
     fn read<T: Copy, U>(&self, values: &[T], convert: impl Fn(T) -> U) -> Vec<U> {
-        let mut read = Vec::with_capacity(self.len());
-        read.extend(values[self.range.clone()].iter().map(|&value| convert(value)));
-        read.extend(self.rest.iter().map(|&at| convert(values[at as usize])));
-        read
+        let mut converted = Vec::with_capacity(self.len());
+        converted.extend(values[self.range.clone()].iter().map(|&value| convert(value)));
+        converted.extend(self.rest.iter().map(|&at| convert(values[at as usize])));
+        converted
     }
 }
 
@@ -147,14 +147,14 @@ impl Column {
         /// Number of rows that are compared at once. Nearly all groups have no match.
         const GROUP: usize = 32;
         fn find<T: Copy + PartialEq>(values: &[T], value: T, first: usize) -> Vec<u32> {
-            let mut found = Vec::new();
+            let mut positions = Vec::new();
             for (group, start) in values.chunks(GROUP).zip((first..).step_by(GROUP)) {
                 if group.iter().fold(false, |any, &other| any | (other == value)) {
                     let matches = group.iter().zip(start as u32..).filter(|&(&other, _)| other == value);
-                    found.extend(matches.map(|(_, at)| at));
+                    positions.extend(matches.map(|(_, at)| at));
                 }
             }
-            found
+            positions
         }
         match self {
             Self::Zeros(len) if value == 0 => (first as u32..(first + len) as u32).collect(),

@@ -27,17 +27,17 @@ pub struct CardinalityCutoffs(HashMap<(BucketStart, String), BTreeMap<String, u6
 
 impl CardinalityCutoffs {
     /// Adds the cutoff of a dimension.
-    pub fn insert(&mut self, of: DimensionOfBucket, max_kept_hash: u64) {
-        self.0.entry((of.bucket, of.dimension)).or_default().insert(of.site, max_kept_hash);
+    pub fn insert(&mut self, key: DimensionOfBucket, max_kept_hash: u64) {
+        self.0.entry((key.bucket, key.dimension)).or_default().insert(key.site, max_kept_hash);
     }
 
     /// Returns the cutoffs.
     pub fn iter(&self) -> impl Iterator<Item = (DimensionOfBucket, u64)> + '_ {
         self.0.iter().flat_map(|((bucket, dimension), sites)| {
             sites.iter().map(|(site, &hash)| {
-                let of =
+                let key =
                     DimensionOfBucket { site: site.clone(), bucket: *bucket, dimension: dimension.clone() };
-                (of, hash)
+                (key, hash)
             })
         })
     }
@@ -61,8 +61,8 @@ pub struct DistinctCounts(BTreeMap<DimensionOfBucket, (u64, u32)>);
 
 impl DistinctCounts {
     /// Adds the count of a shard, or of a part of history, which is not a shard.
-    pub(crate) fn add(&mut self, of: DimensionOfBucket, values: u64, is_shard: bool) {
-        let count = self.0.entry(of).or_default();
+    pub(crate) fn add(&mut self, key: DimensionOfBucket, values: u64, is_shard: bool) {
+        let count = self.0.entry(key).or_default();
         *count = (count.0.saturating_add(values), count.1 + u32::from(is_shard));
     }
 
@@ -73,8 +73,8 @@ impl DistinctCounts {
 
     /// Adds the counts of other shards.
     pub fn merge(&mut self, other: &Self) {
-        for (of, &(values, shards)) in &other.0 {
-            let mine = self.0.entry(of.clone()).or_default();
+        for (key, &(values, shards)) in &other.0 {
+            let mine = self.0.entry(key.clone()).or_default();
             *mine = (mine.0.saturating_add(values), mine.1 + shards);
         }
     }
@@ -82,9 +82,9 @@ impl DistinctCounts {
     /// Returns for each dimension an upper bound on the number of values in `shards` shards of a node. Shards that are not counted here have at most
     /// `share` values each, and so has the node's history.
     pub fn bounds(&self, shards: u32, share: u32) -> impl Iterator<Item = (&DimensionOfBucket, u64)> {
-        self.0.iter().map(move |(of, &(values, counted))| {
+        self.0.iter().map(move |(key, &(values, counted))| {
             let not_counted = u64::from(shards.saturating_sub(counted)) + 1;
-            (of, values.saturating_add(not_counted * u64::from(share)))
+            (key, values.saturating_add(not_counted * u64::from(share)))
         })
     }
 

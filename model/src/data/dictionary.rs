@@ -62,7 +62,7 @@ impl Dictionary {
     /// Same as [`intern`](Self::intern), for callers that know the hash. A dictionary must always get the same hash for a text.
     pub fn intern_hashed(&mut self, text: &str, hash: u64) -> u32 {
         match self.find_hashed(text, hash) {
-            Some(known) => known,
+            Some(id) => id,
             None => self.add(text, hash),
         }
     }
@@ -84,7 +84,7 @@ impl Dictionary {
     pub fn intern_utf8(&mut self, bytes: &[u8]) -> Result<u32, Utf8Error> {
         let hash = xxh3_64(bytes);
         match self.find_bytes(bytes, hash) {
-            Some(known) => Ok(known),
+            Some(id) => Ok(id),
             None => Ok(self.add(std::str::from_utf8(bytes)?, hash)),
         }
     }
@@ -179,9 +179,9 @@ pub(crate) fn prefetch<'a>(
     black_box(lookups.clone().fold(0, |sum, (dictionary, hash)| sum ^ dictionary.index.touch(hash)));
     candidates.clear();
     candidates.extend(lookups.clone().map(|(dictionary, hash)| dictionary.index.candidate(hash)));
-    let found = lookups.map(|(dictionary, _)| dictionary).zip(&*candidates);
-    black_box(found.clone().fold(0, |sum, (dictionary, &id)| sum ^ dictionary.touch_end(id)));
-    black_box(found.fold(0, |sum, (dictionary, &id)| sum ^ dictionary.touch_text(id)));
+    let pairs = lookups.map(|(dictionary, _)| dictionary).zip(&*candidates);
+    black_box(pairs.clone().fold(0, |sum, (dictionary, &id)| sum ^ dictionary.touch_end(id)));
+    black_box(pairs.fold(0, |sum, (dictionary, &id)| sum ^ dictionary.touch_text(id)));
 }
 
 #[cfg(test)]
@@ -199,8 +199,8 @@ mod tests {
     #[test]
     fn bytes_are_interned_if_they_are_valid_utf_8() {
         let mut dictionary = Dictionary::default();
-        let known = dictionary.intern("ä");
-        assert_eq!(dictionary.intern_utf8("ä".as_bytes()), Ok(known));
+        let id = dictionary.intern("ä");
+        assert_eq!(dictionary.intern_utf8("ä".as_bytes()), Ok(id));
         let new = dictionary.intern_utf8(b"b").expect("a text");
         assert_eq!((dictionary.find("b"), dictionary.get(new)), (Some(new), "b"));
         assert!(dictionary.intern_utf8(&[0xFF]).is_err());

@@ -199,11 +199,11 @@ fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(bytes)
 }
 
-/// Skips a field with a number above `known`. A known number with another wire type is an error.
-fn skip(key: u64, known: u32, input: &mut &[u8]) -> Option<()> {
+/// Skips a field with a number above `last_field`. A known number with another wire type is an error.
+fn skip(key: u64, last_field: u32, input: &mut &[u8]) -> Option<()> {
     let field = u32::try_from(key).ok()? >> 3;
     let wire_type = WireType::try_from(key & 7).ok()?;
-    (field > known).then(|| skip_field(wire_type, field, input, DecodeContext::default()).ok())?
+    (field > last_field).then(|| skip_field(wire_type, field, input, DecodeContext::default()).ok())?
 }
 
 #[cfg(test)]
@@ -236,15 +236,15 @@ mod tests {
     /// Checks that the result is the same as that of prost.
     fn read_as_prost_reads(encoded: &[u8]) -> Result<(), TestCaseError> {
         let decoded = v1::Event::decode(encoded);
-        let mut read = EventRef::default();
+        let mut event_ref = EventRef::default();
         let mut borrowed = EventRef::default();
-        let outcome = read.read(encoded);
+        let outcome = event_ref.read(encoded);
         match &decoded {
             Err(_) => prop_assert_eq!(outcome, Err(Reason::Unreadable)),
             Ok(event) => {
                 prop_assert_eq!(event.read_into(&mut borrowed), Ok(()));
-                prop_assert_eq!(site_of(encoded), Some(read.site));
-                prop_assert_eq!((outcome, read), (Ok(()), borrowed));
+                prop_assert_eq!(site_of(encoded), Some(event_ref.site));
+                prop_assert_eq!((outcome, event_ref), (Ok(()), borrowed));
             }
         }
         Ok(())

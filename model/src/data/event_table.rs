@@ -128,12 +128,12 @@ impl EventTableBuilder {
     pub fn push(&mut self, block: &v1::Block, shards: ShardCount) -> Result<(), BlockError> {
         let id = BlockId::of(block, shards)?;
         let mut decoded = std::mem::take(&mut self.block);
-        let read = decoded.read(block, shards);
-        if read.is_ok() {
+        let outcome = decoded.read(block, shards);
+        if outcome.is_ok() {
             self.push_part(id, &decoded, BlockPart::whole(&decoded));
         }
         self.block = decoded;
-        read
+        outcome
     }
 
     /// Adds some events of a block after the previous ones.
@@ -259,13 +259,15 @@ fn more_of(block: &DecodedBlock, events: &[u32], schema: &Schema) -> BTreeMap<us
         let part = more.entry(at).or_default().entry(part).or_insert_with(|| json!({}));
         part[name] = value;
     };
-    for dimension in block.dimensions.iter().filter(|of| schema.dimension_index(&of.name).is_none()) {
+    for dimension in
+        block.dimensions.iter().filter(|dimension| schema.dimension_index(&dimension.name).is_none())
+    {
         let ids = events.iter().map(|&at| dimension.ids[at as usize]).enumerate();
         for (at, text) in ids.filter(|&(_, text)| text != 0) {
             add(at, DIMENSIONS, &dimension.name, block.text(text).into());
         }
     }
-    for value in block.values.iter().filter(|of| !schema.reads_value(&of.name)) {
+    for value in block.values.iter().filter(|value| !schema.reads_value(&value.name)) {
         let values = events.iter().map(|&at| value.plus_one[at as usize]).enumerate();
         for (at, plus_one) in values.filter(|&(_, plus_one)| plus_one != 0) {
             add(at, VALUES, &value.name, (plus_one - 1).into());
@@ -402,7 +404,7 @@ impl BlockEncoder<'_> {
         let mut pages: HashMap<(u32, u32, u64), u32> = HashMap::new();
         for at in events.clone() {
             let page = (table.site[at], table.url[at], table.salt[at]);
-            let known = pages.get(&page).copied().unwrap_or_else(|| {
+            let page_id = pages.get(&page).copied().unwrap_or_else(|| {
                 let site = self.id_of(page.0, &mut block);
                 let url = &table.texts[page.1 as usize];
                 let url = match page.2.checked_sub(1) {
@@ -413,7 +415,7 @@ impl BlockEncoder<'_> {
                 pages.insert(page, pages.len() as u32);
                 pages.len() as u32 - 1
             });
-            block.page.push(known);
+            block.page.push(page_id);
             let kind = self.id_of(table.kind[at], &mut block);
             block.kind.push(kind);
         }
@@ -464,8 +466,8 @@ fn add_more(block: &mut DecodedBlock, at: usize, text: &str, len: usize) -> Opti
     let more: Map<String, Value> = serde_json::from_str(text).ok()?;
     for (name, value) in more.get(DIMENSIONS).and_then(Value::as_object).into_iter().flatten() {
         let id = block.add_text(value.as_str()?);
-        let known = block.dimensions.iter().position(|dimension| dimension.name == *name);
-        let column = known.unwrap_or_else(|| {
+        let existing = block.dimensions.iter().position(|dimension| dimension.name == *name);
+        let column = existing.unwrap_or_else(|| {
             block.dimensions.push(DimensionColumn { name: name.clone(), ids: vec![0; len] });
             block.dimensions.len() - 1
         });
@@ -473,8 +475,8 @@ fn add_more(block: &mut DecodedBlock, at: usize, text: &str, len: usize) -> Opti
     }
     for (name, value) in more.get(VALUES).and_then(Value::as_object).into_iter().flatten() {
         let plus_one = value.as_u64()?.checked_add(1)?;
-        let known = block.values.iter().position(|value| value.name == *name);
-        let column = known.unwrap_or_else(|| {
+        let existing = block.values.iter().position(|value| value.name == *name);
+        let column = existing.unwrap_or_else(|| {
             block.values.push(ValueColumn { name: name.clone(), plus_one: vec![0; len] });
             block.values.len() - 1
         });

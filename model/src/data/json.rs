@@ -117,7 +117,7 @@ pub struct Number {
 /// For any other value, for numbers beyond 64 bits, and for a text like `1.240`, which spreadsheets of many countries write for 1240.
 pub fn number(field: &str, value: &Value) -> Result<Number, WrongValue> {
     let exact = |whole| Number { whole, is_rounded: false };
-    let read = match value {
+    let parsed = match value {
         Value::Bool(is_true) => Some(exact(i64::from(*is_true))),
         Value::Number(number) => match number.as_i64() {
             Some(whole) => Some(exact(whole)),
@@ -129,7 +129,7 @@ pub fn number(field: &str, value: &Value) -> Result<Number, WrongValue> {
         Value::String(text) => number_in_text(text.trim()),
         _ => None,
     };
-    read.ok_or_else(|| WrongValue::new(field, value, "a number"))
+    parsed.ok_or_else(|| WrongValue::new(field, value, "a number"))
 }
 
 /// Returns true for one to three digits, a point, and three digits.
@@ -213,8 +213,8 @@ pub fn properties(object: &[u8]) -> Option<&str> {
 
 /// Converts a body to UTF-8 without a byte order mark. Bytes that are not valid become U+FFFD, so that they affect only their own text.
 pub fn utf8(body: &[u8]) -> Cow<'_, str> {
-    let utf16 = |from: &[u8], read: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = from.as_chunks::<2>().0.iter().map(|&pair| read(pair)).collect();
+    let utf16 = |from: &[u8], decode_unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = from.as_chunks::<2>().0.iter().map(|&pair| decode_unit(pair)).collect();
         Cow::Owned(String::from_utf16_lossy(&units))
     };
     match body {
@@ -457,10 +457,10 @@ mod tests {
 
     #[test]
     fn properties_are_the_text_that_was_sent() {
-        let of = |object: &str| properties(object.as_bytes()).map(str::to_owned);
+        let properties_of = |object: &str| properties(object.as_bytes()).map(str::to_owned);
         let sent = r#"{"order": 123456789012345678901234567890, "a":[1.10]}"#;
-        assert_eq!(of(&format!(r#"{{"url":"/","properties": {sent} }}"#)).as_deref(), Some(sent));
-        assert_eq!((of(r#"{"url":"/"}"#), of(r#"{"properties":null}"#)), (None, None));
+        assert_eq!(properties_of(&format!(r#"{{"url":"/","properties": {sent} }}"#)).as_deref(), Some(sent));
+        assert_eq!((properties_of(r#"{"url":"/"}"#), properties_of(r#"{"properties":null}"#)), (None, None));
     }
 
     #[test]
@@ -502,7 +502,10 @@ mod tests {
     #[test]
     fn an_array_is_split_without_parsing_its_elements() {
         let split = |array: &str| {
-            Elements::of_array(array).unwrap().collect::<Result<Vec<_>, _>>().map(|of| of.join("|"))
+            Elements::of_array(array)
+                .unwrap()
+                .collect::<Result<Vec<_>, _>>()
+                .map(|elements| elements.join("|"))
         };
         for (array, elements) in [
             (" [ ] ", ""),

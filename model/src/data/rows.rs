@@ -248,7 +248,7 @@ impl<'a> RowConverter<'a> {
             self.keys.url.extend(site.url_ids().iter().map(|&url| url_ids[url as usize]));
             self.keys.site.resize(before + site.len(), site_id);
             let row_start = start(site.name, part);
-            let position = self.starts.partition_point(|known| *known < row_start) as u32;
+            let position = self.starts.partition_point(|start| *start < row_start) as u32;
             self.keys.start.resize(before + site.len(), position);
             for (at, &dimension) in dimensions.iter().enumerate() {
                 let Some(dimension) = dimension.filter(|&dimension| !site.lacks_dimension(dimension)) else {
@@ -262,18 +262,18 @@ impl<'a> RowConverter<'a> {
                     .flatten();
                 let cutoff = agreed.into_iter().chain(own).min();
                 let dictionary = &bucket.dictionaries[dimension];
-                let known = &mut value_ids[dimension];
+                let ids = &mut value_ids[dimension];
                 let column = &mut self.keys.dimensions[at];
                 column.resize(before, UNSET_ID);
                 column.extend(site.dimension_ids(dimension).iter().map(|&id| {
                     if cutoff.is_some_and(|cutoff| id > OTHER_ID && dictionary.hash_of(id) > cutoff) {
                         return OTHER_ID;
                     }
-                    let known = &mut known[id as usize];
-                    if *known == NO_ROW {
-                        *known = self.values[at].0.intern(dictionary.get(id));
+                    let value_id = &mut ids[id as usize];
+                    if *value_id == NO_ROW {
+                        *value_id = self.values[at].0.intern(dictionary.get(id));
                     }
-                    *known
+                    *value_id
                 }));
             }
         }

@@ -172,7 +172,7 @@ impl Measure {
     pub fn counts(&self, kind: &str) -> bool {
         match (&self.event_kind, &self.aggregate) {
             (Some(kinds), _) => {
-                kinds.split('|').any(|known| known == kind || (known == "*" && !is_mark(kind)))
+                kinds.split('|').any(|pattern| pattern == kind || (pattern == "*" && !is_mark(kind)))
             }
             (None, Aggregate::Count | Aggregate::Sum(_)) => !is_mark(kind),
             (None, Aggregate::Unique | Aggregate::Distribution(_) | Aggregate::Active) => {

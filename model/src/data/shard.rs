@@ -287,8 +287,8 @@ impl Shard {
         }
         let mut scratch = self.scratch_pool.take();
         let BlockScratch { decoded, apply } = &mut *scratch;
-        let read = decoded.read(block, self.rules.shards);
-        let applied = read.map(|()| {
+        let outcome = decoded.read(block, self.rules.shards);
+        let applied = outcome.map(|()| {
             self.record_sites(decoded);
             act(self, decoded, apply, id)
         });
@@ -334,7 +334,7 @@ impl Shard {
                 }
             }
         }
-        let known = only.is_none() && self.known.contains(id);
+        let is_known = only.is_none() && self.known.contains(id);
         // Most blocks have one bucket. The sort is stable, so that rows keep the order of their events.
         if !placed.is_sorted_by_key(|&(bucket, _)| bucket) {
             placed.sort_by_key(|&(bucket, _)| bucket);
@@ -347,7 +347,7 @@ impl Shard {
         for start in starts.into_iter().filter(|&start| only.is_none_or(|only| only(start))) {
             let range = placed.partition_point(|&(bucket, _)| bucket < start)
                 ..placed.partition_point(|&(bucket, _)| bucket <= start);
-            if known || is_committed(start) {
+            if is_known || is_committed(start) {
                 applied.repeated = true;
                 applied.duplicate += range.len() as u32;
                 if origin == BlockOrigin::Producer {

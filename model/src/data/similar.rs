@@ -6,24 +6,28 @@ const MAX_SUGGESTIONS: usize = 3;
 pub fn similar<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let name = name.to_lowercase();
     let max_edits = (name.chars().count() / 4).clamp(1, 3);
-    let mut found: Vec<(usize, &str)> = Vec::new();
+    let mut ranked: Vec<(usize, &str)> = Vec::new();
     for candidate in candidates {
         let lower = candidate.to_lowercase();
         let edits = edit_distance(&name, &lower);
         // A part of a name is a suggestion, too: `example` or `www.example.com` for `example.com`.
         let is_part = name.len() >= 4 && lower.contains(&name) || lower.len() >= 4 && name.contains(&lower);
         if edits <= max_edits || is_part {
-            found.push((edits, candidate));
+            ranked.push((edits, candidate));
         }
     }
-    found.sort_unstable();
-    found.into_iter().take(MAX_SUGGESTIONS).map(|(_, candidate)| candidate).collect()
+    ranked.sort_unstable();
+    ranked.into_iter().take(MAX_SUGGESTIONS).map(|(_, candidate)| candidate).collect()
 }
 
 /// Returns a question such as `did you mean device? `, or nothing if no candidate is similar.
 pub(crate) fn did_you_mean<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
-    let found = similar(name, candidates);
-    if found.is_empty() { String::new() } else { format!("did you mean {}? ", found.join(" or ")) }
+    let suggestions = similar(name, candidates);
+    if suggestions.is_empty() {
+        String::new()
+    } else {
+        format!("did you mean {}? ", suggestions.join(" or "))
+    }
 }
 
 /// Number of insertions, deletions, replacements and swaps of neighbors that turn `a` into `b`.

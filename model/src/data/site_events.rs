@@ -93,9 +93,9 @@ mod tests {
         split(&batch, &rules, EventTime::from_unix_ms(1_700_000_000_000)).unwrap().blocks
     }
 
-    fn by_site<'a>(of: impl Iterator<Item = (&'a str, u32)>) -> BTreeMap<String, u32> {
+    fn by_site<'a>(counts: impl Iterator<Item = (&'a str, u32)>) -> BTreeMap<String, u32> {
         let mut by_site = BTreeMap::new();
-        for (site, events) in of {
+        for (site, events) in counts {
             *by_site.entry(site.to_owned()).or_default() += events;
         }
         by_site

@@ -36,8 +36,8 @@ impl BlockPart {
         }
         for event in 0..block.len() {
             match assign_bucket(rules.times, block, event) {
-                Ok(of) if of == bucket => events.push(event as u32),
-                Err((of, reason)) if of == bucket => {
+                Ok(assigned) if assigned == bucket => events.push(event as u32),
+                Err((assigned, reason)) if assigned == bucket => {
                     let site = block.pages[block.page[event] as usize].site;
                     *rejected.entry((block.text(site), reason.into())).or_default() += 1;
                 }
@@ -55,11 +55,11 @@ impl BlockPart {
 
     /// Returns a whole block as a part.
     pub fn whole(block: &DecodedBlock) -> Self {
-        let rejected = block.rejected.iter().map(|of| v1::Rejected {
-            site: of.site.clone(),
-            bucket_start_s: of.bucket.as_unix_seconds(),
-            reason: of.reason.into(),
-            events: of.events,
+        let rejected = block.rejected.iter().map(|receipt| v1::Rejected {
+            site: receipt.site.clone(),
+            bucket_start_s: receipt.bucket.as_unix_seconds(),
+            reason: receipt.reason.into(),
+            events: receipt.events,
         });
         Self { events: (0..block.len() as u32).collect(), rejected: rejected.collect() }
     }

@@ -38,10 +38,11 @@ pub fn filter_by_time(block: &v1::Block, rules: &ShardRules) -> Option<FilteredB
     let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
     let sealed_in = BucketStart::containing(sealed_at);
     let mut receipts: BTreeMap<(&str, BucketStart, Reason), u32> = BTreeMap::new();
-    for of in &decoded.rejected {
-        let bucket = if rules.times.may_reach(of.bucket, sealed_at) { of.bucket } else { sealed_in };
-        let events = receipts.entry((&of.site, bucket, of.reason)).or_default();
-        *events = events.saturating_add(of.events);
+    for receipt in &decoded.rejected {
+        let bucket =
+            if rules.times.may_reach(receipt.bucket, sealed_at) { receipt.bucket } else { sealed_in };
+        let events = receipts.entry((&receipt.site, bucket, receipt.reason)).or_default();
+        *events = events.saturating_add(receipt.events);
     }
     let mut kept = Vec::with_capacity(decoded.len());
     let mut rejected = BTreeMap::new();
@@ -76,8 +77,8 @@ pub fn filter_by_time(block: &v1::Block, rules: &ShardRules) -> Option<FilteredB
 fn may_have_unacceptable_times(block: &v1::Block, times: TimeRules) -> bool {
     let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
     let Some(columns) = TimeColumns::of(block) else { return false };
-    let may_reach = |of: &v1::Rejected| {
-        BucketStart::from_unix_seconds(of.bucket_start_s)
+    let may_reach = |receipt: &v1::Rejected| {
+        BucketStart::from_unix_seconds(receipt.bucket_start_s)
             .is_none_or(|bucket| times.may_reach(bucket, sealed_at))
     };
     !columns.are_events_timely(times, sealed_at) || !columns.rejected.iter().all(may_reach)

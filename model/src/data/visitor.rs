@@ -115,10 +115,10 @@ mod tests {
 
     #[test]
     fn a_household_with_ipv6_is_one_client_and_never_that_of_an_ipv4_address() {
-        let of = |text: &str| client_number(text.parse().unwrap());
-        assert_eq!(of("2001:db8::1"), of("2001:db8::ffff:1"));
-        assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
-        assert_ne!(of("::1"), of("0.0.0.1"));
-        assert_ne!(of("192.0.2.1"), of("192.0.2.2"));
+        let number_of = |text: &str| client_number(text.parse().unwrap());
+        assert_eq!(number_of("2001:db8::1"), number_of("2001:db8::ffff:1"));
+        assert_ne!(number_of("2001:db8::1"), number_of("2001:db8:0:1::1"));
+        assert_ne!(number_of("::1"), number_of("0.0.0.1"));
+        assert_ne!(number_of("192.0.2.1"), number_of("192.0.2.2"));
     }
 }

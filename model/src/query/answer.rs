@@ -21,9 +21,9 @@ use v1::value::Kind;
 pub fn answer(mut partial: Partial, query: &Query, now: EventTime) -> v1::Answer {
     // The partial has all rows of all shards now, so salted URLs need no exception.
     partial.salted_urls.clear();
-    let found = partial.len();
+    let rows_before = partial.len();
     partial.truncate_to_limit(query);
-    let truncated = partial.len() < found || may_lack_rows(&partial, query);
+    let truncated = partial.len() < rows_before || may_lack_rows(&partial, query);
     if query.fill && !truncated {
         partial.fill_steps(query);
     }

@@ -42,8 +42,8 @@ pub fn diff(old: &v1::Answer, new: &v1::Answer) -> v1::Change {
         }
     }
     // In the order of the old answer.
-    let gone = old.rows.iter().filter(|row| before.contains_key(&Key::of(row)));
-    change.gone.extend(gone.map(|row| v1::Row { values: Key::of(row).0.to_vec() }));
+    let removed = old.rows.iter().filter(|row| before.contains_key(&Key::of(row)));
+    change.gone.extend(removed.map(|row| v1::Row { values: Key::of(row).0.to_vec() }));
     change
 }
 
@@ -52,17 +52,17 @@ pub fn diff(old: &v1::Answer, new: &v1::Answer) -> v1::Change {
 /// # Errors
 /// If the change does not fit. The answer is unchanged then.
 pub fn apply(answer: &mut v1::Answer, change: v1::Change) -> Result<(), ChangeError> {
-    let v1::Change { added, changed, gone, replaced, facts } = change;
-    let (classes, of) = match &replaced {
+    let v1::Change { added, changed, gone: removed, replaced, facts } = change;
+    let (classes, class_count) = match &replaced {
         None => (HashSet::new(), 1),
         Some(replaced) if replaced.of == 0 => return Err(ChangeError),
         Some(replaced) => (replaced.classes.iter().copied().collect(), replaced.of),
     };
     let leaving: HashSet<Key<'_>> =
-        gone.iter().chain(changed.iter().filter_map(|placed| placed.row.as_ref())).map(Key::of).collect();
+        removed.iter().chain(changed.iter().filter_map(|placed| placed.row.as_ref())).map(Key::of).collect();
     let stays = |row: &&v1::Row| {
         let key = Key::of(row);
-        !leaving.contains(&key) && (classes.is_empty() || !classes.contains(&key.class(of)))
+        !leaving.contains(&key) && (classes.is_empty() || !classes.contains(&key.class(class_count)))
     };
     let staying: Vec<v1::Row> = answer.rows.iter().filter(stays).cloned().collect();
     let mut placed: Vec<v1::PlacedRow> = added.into_iter().chain(changed).collect();
@@ -98,10 +98,10 @@ impl QueryFingerprint {
 
 /// Creates the resume token of an answer.
 pub fn token(query: QueryFingerprint, answer: &v1::Answer) -> String {
-    let of = (answer.rows.len() as u32).clamp(1, MAX_CLASSES).next_power_of_two();
-    let mut bytes = vec![TOKEN_VERSION, of as u8];
+    let class_count = (answer.rows.len() as u32).clamp(1, MAX_CLASSES).next_power_of_two();
+    let mut bytes = vec![TOKEN_VERSION, class_count as u8];
     bytes.extend(query.0.to_le_bytes());
-    for digest in &digests(&answer.rows, of) {
+    for digest in &digests(&answer.rows, class_count) {
         bytes.extend(digest.to_le_bytes());
     }
     URL_SAFE_NO_PAD.encode(bytes)
@@ -111,33 +111,37 @@ pub fn token(query: QueryFingerprint, answer: &v1::Answer) -> String {
 pub fn resume(token: &str, query: QueryFingerprint, new: &v1::Answer) -> Option<v1::Change> {
     let bytes = URL_SAFE_NO_PAD.decode(token).ok()?;
     let (head, digests_then) = bytes.split_at_checked(10)?;
-    let of = u32::from(head[1]);
+    let class_count = u32::from(head[1]);
     let is_of_query = head[0] == TOKEN_VERSION && head[2..] == query.0.to_le_bytes();
-    if !is_of_query || !(1..=MAX_CLASSES).contains(&of) || digests_then.len() != 8 * of as usize {
+    if !is_of_query
+        || !(1..=MAX_CLASSES).contains(&class_count)
+        || digests_then.len() != 8 * class_count as usize
+    {
         return None;
     }
-    let now = digests(&new.rows, of);
+    let now = digests(&new.rows, class_count);
     let pairs = digests_then.chunks_exact(8).zip(&now).enumerate();
     let differing = pairs.filter(|(_, (then, now))| **then != now.to_le_bytes());
     let classes: Vec<u32> = differing.map(|(class, _)| class as u32).collect();
-    let rows = new.rows.iter().enumerate().filter(|(_, row)| classes.contains(&Key::of(row).class(of)));
+    let rows =
+        new.rows.iter().enumerate().filter(|(_, row)| classes.contains(&Key::of(row).class(class_count)));
     Some(v1::Change {
         added: rows.map(|(at, row)| v1::PlacedRow { at: at as u32, row: Some(row.clone()) }).collect(),
-        replaced: Some(v1::Replaced { of, classes }),
+        replaced: Some(v1::Replaced { of: class_count, classes }),
         facts: new.facts.clone(),
         ..v1::Change::default()
     })
 }
 
 /// Digest of the rows of each class, independent of their order.
-fn digests(rows: &[v1::Row], of: u32) -> Vec<u64> {
-    let mut digests = vec![0_u64; of as usize];
+fn digests(rows: &[v1::Row], class_count: u32) -> Vec<u64> {
+    let mut digests = vec![0_u64; class_count as usize];
     let mut bytes = Vec::new();
     for row in rows {
         bytes.clear();
         // Encoding into a vector cannot fail.
         let _ = row.encode(&mut bytes);
-        let digest = &mut digests[Key::of(row).class(of) as usize];
+        let digest = &mut digests[Key::of(row).class(class_count) as usize];
         *digest = digest.wrapping_add(xxh3_64(&bytes));
     }
     digests
@@ -162,14 +166,14 @@ impl<'a> Key<'a> {
     }
 
     /// FNV-1a, because it takes five lines in any other language.
-    fn class(self, of: u32) -> u32 {
+    fn class(self, class_count: u32) -> u32 {
         let mut hash = 0x811C_9DC5_u32;
         for text in self.texts() {
             for byte in text.bytes().chain([0x1F]) {
                 hash = (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
             }
         }
-        hash % of
+        hash % class_count
     }
 }
 

@@ -192,9 +192,9 @@ mod tests {
     fn a_value_reads_back_as_it_is_formatted() {
         for value in ["", "mobile", "a, b", r#""a""#, r#"a"b"#, r#""a", "b""#, r#" "x" y"#, " a", "\""] {
             for list in [format_value(value), format!("x,{}", format_value(value))] {
-                let read = parse_query_filter(&format!("title={list}")).unwrap().r#in;
-                assert_eq!(read.last().map(String::as_str), Some(value), "{list}");
-                assert_eq!(read.len(), if list.starts_with("x,") { 2 } else { 1 }, "{list}");
+                let values = parse_query_filter(&format!("title={list}")).unwrap().r#in;
+                assert_eq!(values.last().map(String::as_str), Some(value), "{list}");
+                assert_eq!(values.len(), if list.starts_with("x,") { 2 } else { 1 }, "{list}");
             }
         }
     }

@@ -96,7 +96,7 @@ impl DerivedQuery {
         query.measures.iter().find_map(|name| find(name))?;
         let mut inputs = v1::Query { measures: Vec::new(), ..query.clone() };
         let mut add = |name: &str| {
-            if !inputs.measures.iter().any(|known| known == name) {
+            if !inputs.measures.iter().any(|measure| measure == name) {
                 inputs.measures.push(name.to_owned());
             }
         };
@@ -173,7 +173,7 @@ impl DerivedQuery {
         });
         let mut step = None;
         let mut rows = 0;
-        let found = answer.rows.len();
+        let rows_before = answer.rows.len();
         answer.rows.retain(|row| {
             let time = texts(row, 0..groups);
             if step.as_ref() != Some(&time) {
@@ -183,7 +183,7 @@ impl DerivedQuery {
             rows <= self.limit
         });
         if let Some(facts) = &mut answer.facts {
-            facts.truncated |= answer.rows.len() < found;
+            facts.truncated |= answer.rows.len() < rows_before;
             facts.limit = self.limit as u32;
         }
     }

@@ -240,11 +240,11 @@ impl Partial {
     /// Returns the distinct URLs of a site's rows, if no rows can be added.
     pub(crate) fn only_urls(&self, site: &str, query: &Query) -> Option<Vec<&str>> {
         let group_of =
-            |field: Field| query.group_by.iter().position(|of| *of == field).map(|at| &self.groups[at]);
+            |field: Field| query.group_by.iter().position(|group| *group == field).map(|at| &self.groups[at]);
         let urls = group_of(Field::Url).filter(|_| self.has_fixed_rows)?;
         let Some(sites) = group_of(Field::Site) else { return Some(urls.values.iter().collect()) };
         let site = sites.values.find(site);
-        let rows = sites.ids.iter().zip(&urls.ids).filter(|&(&of, _)| Some(of) == site);
+        let rows = sites.ids.iter().zip(&urls.ids).filter(|&(&row_site, _)| Some(row_site) == site);
         let ids: BTreeSet<u32> = rows.map(|(_, &url)| url).collect();
         Some(ids.into_iter().map(|url| urls.values.get(url)).collect())
     }
@@ -282,7 +282,7 @@ impl Partial {
             times[row] == time && groups.iter().zip(ids).all(|(group, &id)| group.ids[row] == id)
         };
         match self.index.entry(hash, same, |&row| hash_of_row(times, groups, row as usize)) {
-            Entry::Occupied(known) => *known.get(),
+            Entry::Occupied(entry) => *entry.get(),
             Entry::Vacant(_) if self.has_fixed_rows => NO_ROW,
             Entry::Vacant(_) if times.len() >= MAX_PARTIAL_ROWS => {
                 self.over_limit = true;

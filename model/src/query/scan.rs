@@ -151,7 +151,7 @@ pub fn order_query(query: &Query) -> Query {
 
 /// Measures to merge, each with its column in the partial.
 fn query_columns(query: &Query) -> Vec<(&QueryColumn, usize)> {
-    query.columns.iter().enumerate().map(|(column, of)| (of, column)).collect()
+    query.columns.iter().enumerate().map(|(column, definition)| (definition, column)).collect()
 }
 
 /// Time ranges that a query reads from memory and history: its own, and the one to compare with.
@@ -166,18 +166,19 @@ pub fn needs_bucket(query: &Query, start: BucketStart) -> bool {
 }
 
 /// Returns a sketch of the distinct values of each of these dimensions, over the buckets of one shard.
-pub fn take_census(buckets: &[Arc<Bucket>], of: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
-    let census = |bucket: &Arc<Bucket>, of: &DimensionOfBucket| {
-        let site = bucket.rows_of(&of.site)?;
-        let dimension = bucket.schema.dimension_index(&of.dimension)?;
+pub fn take_census(buckets: &[Arc<Bucket>], dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
+    let census = |bucket: &Arc<Bucket>, key: &DimensionOfBucket| {
+        let site = bucket.rows_of(&key.site)?;
+        let dimension = bucket.schema.dimension_index(&key.dimension)?;
         let dictionary = &bucket.dictionaries[dimension];
         Some(site.value_set(dimension).sketch(|id| dictionary.hash_of(id)))
     };
-    of.iter()
-        .map(|of| {
+    dimensions
+        .iter()
+        .map(|key| {
             let mut all = BottomKSketch::default();
-            let parts = buckets.iter().filter(|bucket| bucket.start() == of.bucket);
-            for part in parts.filter_map(|bucket| census(bucket, of)) {
+            let parts = buckets.iter().filter(|bucket| bucket.start() == key.bucket);
+            for part in parts.filter_map(|bucket| census(bucket, key)) {
                 all.merge(&part, u32::MAX);
             }
             all

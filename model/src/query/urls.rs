@@ -23,7 +23,7 @@ impl Predicate {
     /// Adds the other names of each URL of a site.
     pub(super) fn add_canonical_urls(&mut self, site: &str, keep: &KeepParams) {
         let canonical =
-            |url: &String| canonical::url(site, url, keep).ok().map(|found| found.url.into_owned());
+            |url: &String| canonical::url(site, url, keep).ok().map(|canonical| canonical.url.into_owned());
         match self {
             Self::In(urls) | Self::NotIn(urls) => {
                 let names: Vec<String> =
@@ -68,11 +68,11 @@ mod tests {
     #[test]
     fn a_url_copied_from_a_browser_finds_its_page() {
         let link = "https://www.example.com/%7Eann/list?page=2&utm_source=x&fbclid=y#top";
-        let found = test(v1::Filter { r#in: vec![link.to_owned()], ..v1::Filter::default() });
-        let Predicate::In(found) = found else { panic!("{found:?}") };
+        let predicate = test(v1::Filter { r#in: vec![link.to_owned()], ..v1::Filter::default() });
+        let Predicate::In(urls) = predicate else { panic!("{predicate:?}") };
         // The last name is that of the first release.
         for name in [link, "/~ann/list?page=2", "https://www.example.com/%7Eann/list?page=2"] {
-            assert!(found.contains(name), "{found:?}");
+            assert!(urls.contains(name), "{urls:?}");
         }
         let prefix = |text: &str| test(v1::Filter { prefix: Some(text.to_owned()), ..v1::Filter::default() });
         assert_eq!(prefix("https://example.com/news/"), Predicate::Prefix("/news/".to_owned()));

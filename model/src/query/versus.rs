@@ -40,10 +40,10 @@ impl Query {
             self.measures.iter().filter(|measure| grows_with_time(self, measure.column, measure.statistic))
         {
             let column = &self.columns[measure.column];
-            let known = probe.columns.iter().position(|known| known == column);
+            let existing = probe.columns.iter().position(|candidate| candidate == column);
             let mut measure = measure.clone();
-            measure.column = known.unwrap_or(probe.columns.len());
-            if known.is_none() {
+            measure.column = existing.unwrap_or(probe.columns.len());
+            if existing.is_none() {
                 probe.columns.push(column.clone());
             }
             probe.measures.push(measure);

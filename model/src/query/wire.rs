@@ -180,12 +180,12 @@ fn parse_measures(
         let (name, suffix) =
             asked.split_once('.').map_or((asked.as_str(), None), |(name, part)| (name, Some(part)));
         let aggregate = aggregate_of(name, schema).ok_or_else(|| {
-            let known = schema.measures().iter().map(|measure| measure.name.as_str());
+            let stored_names = schema.measures().iter().map(|measure| measure.name.as_str());
             let derived = DerivedMeasure::all_of(schema).map(|measure| measure.name);
-            let known: Vec<&str> = known.chain(derived).chain([ACTIVE]).collect();
-            let hint = did_you_mean(name, known.iter().copied());
+            let valid_names: Vec<&str> = stored_names.chain(derived).chain([ACTIVE]).collect();
+            let hint = did_you_mean(name, valid_names.iter().copied());
             let message =
-                format!("{} is not a measure: {hint}give one of {}", quoted(name), known.join(", "));
+                format!("{} is not a measure: {hint}give one of {}", quoted(name), valid_names.join(", "));
             QueryError::unknown(field(), UnknownName::Measure(name.to_owned()), message)
         })?;
         let statistic =
@@ -193,8 +193,8 @@ fn parse_measures(
         if measures.iter().any(|measure| measure.name == *asked) {
             return Err(QueryError::new(field(), "is listed already"));
         }
-        let known = columns.iter().position(|column: &QueryColumn| column.name == name);
-        let column = known.unwrap_or_else(|| {
+        let existing = columns.iter().position(|column: &QueryColumn| column.name == name);
+        let column = existing.unwrap_or_else(|| {
             columns.push(QueryColumn { name: name.to_owned(), aggregate: aggregate.clone() });
             columns.len() - 1
         });
@@ -254,10 +254,14 @@ fn parse_order(name: &str, measures: &[QueryMeasure]) -> Result<usize, QueryErro
         return Ok(0);
     }
     measures.iter().position(|measure| measure.name == name).ok_or_else(|| {
-        let known: Vec<&str> = measures.iter().map(|measure| measure.name.as_str()).collect();
+        let valid_names: Vec<&str> = measures.iter().map(|measure| measure.name.as_str()).collect();
         QueryError::new(
             "orderBy",
-            format!("{} is not among the query's measures: give one of {}", quoted(name), known.join(", ")),
+            format!(
+                "{} is not among the query's measures: give one of {}",
+                quoted(name),
+                valid_names.join(", ")
+            ),
         )
     })
 }
@@ -268,13 +272,13 @@ pub(super) fn parse_field(name: &str, schema: &Schema, field: String) -> Result<
         "url" => Ok(Field::Url),
         name if schema.dimension_index(name).is_some() => Ok(Field::Dimension(name.to_owned())),
         name => {
-            let known = schema.dimensions();
+            let dimensions = schema.dimensions();
             let hint =
-                did_you_mean(name, ["url", "site"].into_iter().chain(known.iter().map(String::as_str)));
+                did_you_mean(name, ["url", "site"].into_iter().chain(dimensions.iter().map(String::as_str)));
             let message = format!(
                 "{} is not a dimension: {hint}give url, site or one of {}",
                 quoted(name),
-                known.join(", ")
+                dimensions.join(", ")
             );
             Err(QueryError::unknown(field, UnknownName::Dimension(name.to_owned()), message))
         }
@@ -494,12 +498,12 @@ mod tests {
     #[test]
     fn an_unknown_name_gets_a_suggestion() {
         let list = |name: &str| vec![name.to_owned()];
-        for (found, hint) in [
+        for (refusal, hint) in [
             (error(|query| query.group_by = list("devcie")), "did you mean device?"),
             (error(|query| query.group_by = list("URL")), "did you mean url?"),
             (error(|query| query.measures = list("visitor")), "did you mean visitors?"),
         ] {
-            assert!(found.message.contains(hint), "{found}");
+            assert!(refusal.message.contains(hint), "{refusal}");
         }
         assert!(!error(|query| query.group_by = list("planet")).message.contains("mean"));
     }
@@ -525,7 +529,7 @@ mod tests {
     #[test]
     fn an_error_names_the_field_and_the_valid_values() {
         let list = |values: &[&str]| values.iter().map(|&value| value.to_owned()).collect::<Vec<_>>();
-        for (found, field, hint) in [
+        for (refusal, field, hint) in [
             (error(|query| query.site.clear()), "site", "* for all"),
             (error(|query| query.from = "last week".into()), "from", "RFC 3339"),
             (error(|query| query.to = "-2h".into()), "to", "not after"),
@@ -569,8 +573,8 @@ mod tests {
                 "exactly one",
             ),
         ] {
-            assert_eq!(found.field, field);
-            assert!(found.message.contains(hint), "{found}");
+            assert_eq!(refusal.field, field);
+            assert!(refusal.message.contains(hint), "{refusal}");
         }
     }
 }

@@ -74,13 +74,19 @@ pub struct RefusedBatch<'a> {
 impl RefusedBatch<'_> {
     /// Copies an encoded event, with the hash of its visitor. `position` is unique within the batch.
     pub fn encoded(&self, position: u64, reason: Reason, event: &[u8]) -> v1::RefusedEvent {
-        let mut read = EventRef::default();
-        if read.read(event).is_err() || event.len() > MAX_CONTENT_BYTES {
-            return self.copy(position, reason, &site_of(read.site), Content::Other(cut(event)), event.len());
+        let mut parsed = EventRef::default();
+        if parsed.read(event).is_err() || event.len() > MAX_CONTENT_BYTES {
+            return self.copy(
+                position,
+                reason,
+                &site_of(parsed.site),
+                Content::Other(cut(event)),
+                event.len(),
+            );
         }
-        let content = Content::Event(without_visitor(&read, event));
-        let copy = self.copy(position, reason, &site_of(read.site), content, event.len());
-        v1::RefusedEvent { id: own_id(&read).unwrap_or(copy.id), ..copy }
+        let content = Content::Event(without_visitor(&parsed, event));
+        let copy = self.copy(position, reason, &site_of(parsed.site), content, event.len());
+        v1::RefusedEvent { id: own_id(&parsed).unwrap_or(copy.id), ..copy }
     }
 
     /// Copies an element of a posted body that is not an event. `site` may be empty.
@@ -167,12 +173,12 @@ pub fn site_of(site: &[u8]) -> String {
 }
 
 /// Returns the encoded event with the hash of its visitor, because names of visitors are never stored. The event counts the same.
-fn without_visitor(read: &EventRef<'_>, event: &[u8]) -> Bytes {
+fn without_visitor(parsed: &EventRef<'_>, event: &[u8]) -> Bytes {
     let bytes = Bytes::copy_from_slice(event);
-    if read.visitor.is_empty() {
+    if parsed.visitor.is_empty() {
         return bytes;
     }
-    let hash = visitor_hash(read.visitor);
+    let hash = visitor_hash(parsed.visitor);
     let hashed = v1::Event::decode(bytes.clone());
     hashed.map_or(bytes, |event| {
         v1::Event { visitor: Bytes::new(), visitor_hash: hash, ..event }.encode_to_vec().into()

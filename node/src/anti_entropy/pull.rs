@@ -30,9 +30,9 @@ impl AntiEntropy {
         holds: &[v1::ShardCoverage],
     ) -> Result<BTreeMap<ShardId, Coverage>, Status> {
         let mut missing_blocks = BTreeMap::new();
-        for of in holds {
+        for held in holds {
             let (Some(shard), Some(journaled_shards)) =
-                (self.shards.shard(of.shard), of.coverage.as_ref().and_then(Coverage::from_wire))
+                (self.shards.shard(held.shard), held.coverage.as_ref().and_then(Coverage::from_wire))
             else {
                 return Err(Status::invalid_argument(
                     "cannot read a coverage: run the same version on all members",

@@ -73,10 +73,11 @@ impl AntiEntropy {
         let turn = Arc::clone(&self.pull_slots).try_acquire_owned();
         let turn = turn.map_err(|_| Status::resource_exhausted("too many nodes are pulling; retry later"))?;
         let mut wanted: Vec<Entry> = Vec::new();
-        for of in &request.wanted {
-            let (Some(shard), Some(coverage)) =
-                (self.shards.shard(of.shard), of.coverage.as_ref().and_then(Coverage::from_wire))
-            else {
+        for shard_blocks in &request.wanted {
+            let (Some(shard), Some(coverage)) = (
+                self.shards.shard(shard_blocks.shard),
+                shard_blocks.coverage.as_ref().and_then(Coverage::from_wire),
+            ) else {
                 return Err(Status::invalid_argument(
                     "cannot read a coverage: run the same version on all members",
                 ));
@@ -101,8 +102,8 @@ impl AntiEntropy {
                 rest = others;
                 let resources = Arc::clone(&resources);
                 let batch = batch.to_vec();
-                let read = work::run(move || read(&resources, &batch)).await;
-                if sender.send(Ok(v1::BlockBatch { blocks: read })).await.is_err() {
+                let loaded = work::run(move || read(&resources, &batch)).await;
+                if sender.send(Ok(v1::BlockBatch { blocks: loaded })).await.is_err() {
                     return;
                 }
             }
@@ -121,13 +122,13 @@ impl AntiEntropy {
         let Some(holder) = routing.view.member(&holder).or_else(read_only).cloned() else {
             return Err(Status::unavailable("the inviting node is not in view yet"));
         };
-        let owned = |of: &&v1::ShardCoverage| {
-            self.shards.shard(of.shard).is_some_and(|shard| routing.placement.is_writer(shard, &self.me))
+        let owned = |held: &&v1::ShardCoverage| {
+            self.shards.shard(held.shard).is_some_and(|shard| routing.placement.is_writer(shard, &self.me))
         };
         let holds: Vec<v1::ShardCoverage> = request.holds.iter().filter(owned).cloned().collect();
         let wanted = self.missing_blocks(&holds).await?;
         let pulled = self.pull(&holder, wanted.clone()).await;
-        let done = holds.iter().filter_map(|of| self.shards.shard(of.shard));
+        let done = holds.iter().filter_map(|held| self.shards.shard(held.shard));
         let done: Vec<ShardId> =
             done.filter(|shard| !wanted.contains_key(shard) || pulled.contains(shard)).collect();
         let ownership = self.ownership();
@@ -138,7 +139,7 @@ impl AntiEntropy {
 }
 
 fn read(resources: &crate::shard::ShardResources, entries: &[Entry]) -> Vec<v1::Block> {
-    let read = entries.iter().filter_map(|entry| match resources.journal.read(entry) {
+    let blocks = entries.iter().filter_map(|entry| match resources.journal.read(entry) {
         Ok(block) => Some(block),
         // Commits cover the block meanwhile.
         Err(tidemark_journal::ReadError::Trimmed { .. }) => None,
@@ -148,7 +149,7 @@ fn read(resources: &crate::shard::ShardResources, entries: &[Entry]) -> Vec<v1::
             None
         }
     });
-    read.collect()
+    blocks.collect()
 }
 
 fn node_id(name: &str) -> Result<NodeId, Status> {

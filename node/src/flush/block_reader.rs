@@ -49,14 +49,14 @@ impl BlockReader {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(&waiting.blocks.entry(entry.id).or_default().read)
         };
-        let read = cell.get_or_init(|| {
+        let loaded = cell.get_or_init(|| {
             let block = resources.journal.read(entry).map_err(|error| error.to_string())?;
             let mut decoded = DecodedBlock::default();
             decoded.read(&block, resources.rules.shards).map_err(|error| error.to_string())?;
             Ok(Arc::new(decoded))
         });
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).note(entry.id, read);
-        read.clone().map_err(|error| {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).note(entry.id, loaded);
+        loaded.clone().map_err(|error| {
             resources.metrics.block_lost();
             tracing::error!(block = %entry.id, %error, "cannot archive a block of the journal");
             FlushError::Failed
@@ -66,10 +66,10 @@ impl BlockReader {
 
 impl WaitingBlocks {
     /// Notes that a bucket has read a block. Forgets the block if no other bucket needs it.
-    fn note(&mut self, id: BlockId, read: &ReadBlock) {
+    fn note(&mut self, id: BlockId, loaded: &ReadBlock) {
         let Some(block) = self.blocks.get_mut(&id) else { return };
         block.reads += 1;
-        let (events, buckets) = read.as_ref().map_or((0, 0), |block| (block.len(), block.bucket_count()));
+        let (events, buckets) = loaded.as_ref().map_or((0, 0), |block| (block.len(), block.bucket_count()));
         if block.reads == 1 {
             self.events += events;
         }

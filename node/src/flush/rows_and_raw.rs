@@ -63,7 +63,7 @@ fn count_blocks(
 ) -> Option<Arc<Bucket>> {
     let mut counted = Shard::new(shard, resources.rules.clone());
     for (id, block) in blocks {
-        counted.restore_decoded(*id, block, &|of| of == bucket);
+        counted.restore_decoded(*id, block, &|start| start == bucket);
     }
     counted.forget(bucket)
 }

@@ -94,8 +94,8 @@ impl Inner {
         let lacks_blocks = self.resources.unreadable.has_any();
         let is_kept = request.live && context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
         let (mut part, version, unchanged) = if is_kept {
-            let known = request.known_version;
-            let live = self.queries.answer_live(shards, query, context, now, known);
+            let known_version = request.known_version;
+            let live = self.queries.answer_live(shards, query, context, now, known_version);
             let LivePartial { part, version, is_unchanged } = live.await.map_err(refused)?;
             (part, version, is_unchanged)
         } else {
@@ -108,7 +108,10 @@ impl Inner {
         let bounds = part.distinct.bounds(part.answered.len() as u32, share);
         Ok(v1::PartialReply {
             distinct_values: bounds
-                .map(|(of, at_most)| v1::DistinctValues { of: Some(write_dimension(of)), at_most })
+                .map(|(dimension, at_most)| v1::DistinctValues {
+                    of: Some(write_dimension(dimension)),
+                    at_most,
+                })
                 .collect(),
             partial: (!unchanged).then(|| part.partial.to_wire()),
             answered: part.answered.iter().map(|shard| shard.get()).collect(),
@@ -131,15 +134,15 @@ impl Inner {
         if !not_ready.is_empty() {
             return Err(Status::unavailable("some of these shards have other owners now; retry"));
         }
-        let of: Vec<DimensionOfBucket> =
+        let dimensions: Vec<DimensionOfBucket> =
             request.of.into_iter().map(read_dimension).collect::<Result<_, _>>()?;
-        schema_mismatch::check_dimensions(&of, &self.rules.schema, &self.id)?;
-        let of = Arc::new(of);
-        let mut merged = vec![BottomKSketch::default(); of.len()];
-        let asked = shards.iter().map(|shard| shard.take_census(Arc::clone(&of), self.timeout));
+        schema_mismatch::check_dimensions(&dimensions, &self.rules.schema, &self.id)?;
+        let dimensions = Arc::new(dimensions);
+        let mut merged = vec![BottomKSketch::default(); dimensions.len()];
+        let asked = shards.iter().map(|shard| shard.take_census(Arc::clone(&dimensions), self.timeout));
         // In this order, a bucket that leaves its shard meanwhile is in history.
         let of_shards = join_all(asked).await;
-        let of_history = self.queries.census_of_history(&shards, &of).await;
+        let of_history = self.queries.census_of_history(&shards, &dimensions).await;
         let of_history = of_history.map_err(|error| Status::unavailable(error.to_string()))?;
         for taken in of_shards.into_iter().chain([Ok(of_history)]) {
             let taken = taken.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -147,10 +150,10 @@ impl Inner {
                 mine.merge(theirs, self.rules.dimension_values);
             }
         }
-        let censuses = of
-            .iter()
-            .zip(&merged)
-            .map(|(of, census)| v1::Census { of: Some(write_dimension(of)), hashes: census.to_wire() });
+        let censuses = dimensions.iter().zip(&merged).map(|(dimension, census)| v1::Census {
+            of: Some(write_dimension(dimension)),
+            hashes: census.to_wire(),
+        });
         Ok(v1::CensusReply { censuses: censuses.collect() })
     }
 
@@ -158,8 +161,8 @@ impl Inner {
         let complete = self.router.routing.borrow().is_in_sync(&self.view.borrow());
         let shards = &self.router.local_shards;
         let mut sites = BTreeSet::new();
-        for found in join_all(shards.iter().map(|shard| shard.sites(self.timeout))).await {
-            sites.extend(found.map_err(|error| Status::unavailable(error.to_string()))?);
+        for shard_sites in join_all(shards.iter().map(|shard| shard.sites(self.timeout))).await {
+            sites.extend(shard_sites.map_err(|error| Status::unavailable(error.to_string()))?);
         }
         sites.extend(self.history.sites().await);
         Ok(v1::SitesReply { sites: sites.into_iter().collect(), complete })
@@ -172,19 +175,19 @@ fn read_dimension(wire: v1::DimensionOfBucket) -> Result<DimensionOfBucket, Stat
     Ok(DimensionOfBucket { site: wire.site, bucket, dimension: wire.dimension })
 }
 
-fn write_dimension(of: &DimensionOfBucket) -> v1::DimensionOfBucket {
+fn write_dimension(dimension: &DimensionOfBucket) -> v1::DimensionOfBucket {
     v1::DimensionOfBucket {
-        site: of.site.clone(),
-        bucket_start_s: of.bucket.as_unix_seconds(),
-        dimension: of.dimension.clone(),
+        site: dimension.site.clone(),
+        bucket_start_s: dimension.bucket.as_unix_seconds(),
+        dimension: dimension.dimension.clone(),
     }
 }
 
 fn read_folds(wire: Vec<v1::Fold>) -> Result<CardinalityCutoffs, Status> {
     let mut folds = CardinalityCutoffs::default();
     for fold in wire {
-        let of = fold.of.ok_or_else(|| Status::invalid_argument("folds: one has no dimension"))?;
-        folds.insert(read_dimension(of)?, fold.max_kept_hash);
+        let dimension = fold.of.ok_or_else(|| Status::invalid_argument("folds: one has no dimension"))?;
+        folds.insert(read_dimension(dimension)?, fold.max_kept_hash);
     }
     Ok(folds)
 }

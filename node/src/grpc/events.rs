@@ -36,16 +36,16 @@ impl Inner {
         let range = [(search.from, search.to)];
         let allowed = Duration::from_millis(request.time_ms.into()).min(self.timeout);
         let gaps = self.completeness.gaps(&routing, &shards, &range, self.clock.now());
-        let mut found = self.events.find(&shards, search, allowed).await;
-        found.ask_another_owner |= !gaps.is_empty();
-        found.gaps.extend(gaps);
-        found.gaps.extend(self.resources.unreadable.gap(&shards, &range, &self.history.committed()));
+        let mut local = self.events.find(&shards, search, allowed).await;
+        local.ask_another_owner |= !gaps.is_empty();
+        local.gaps.extend(gaps);
+        local.gaps.extend(self.resources.unreadable.gap(&shards, &range, &self.history.committed()));
         Ok(v1::LocalEventsReply {
-            events: found.events,
-            searched_from_ms: found.searched_from.as_unix_ms(),
+            events: local.events,
+            searched_from_ms: local.searched_from.as_unix_ms(),
             answered: shards.iter().map(|shard| shard.get()).collect(),
-            gaps: found.gaps.into_iter().collect(),
-            ask_another_owner: found.ask_another_owner,
+            gaps: local.gaps.into_iter().collect(),
+            ask_another_owner: local.ask_another_owner,
             ..v1::LocalEventsReply::default()
         })
     }

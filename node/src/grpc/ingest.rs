@@ -236,9 +236,9 @@ impl Inner {
         self.check_sites(block, caller)?;
         // Blocks are forwarded without being read. An owner refuses a block that cannot be read.
         if self.quotas.are_set()
-            && let Some(of) = SiteEvents::of(block)
+            && let Some(site_events) = SiteEvents::of(block)
         {
-            let by_site = of.iter().map(|(site, events)| (site.into(), events)).collect();
+            let by_site = site_events.iter().map(|(site, events)| (site.into(), events)).collect();
             self.quotas.take(&by_site, size_bytes, self.clock.now()).map_err(|over| {
                 self.log_refusal(&over);
                 v1::Refusal::from(over)

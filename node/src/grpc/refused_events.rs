@@ -34,7 +34,9 @@ impl v1::refused_events_server::RefusedEvents for Services {
         let caller = Caller::of(request.extensions());
         let mut request = request.into_inner();
         request.events.retain(|event| is_valid(event) && caller.may_send(event.site.as_bytes()));
-        request.left_out.retain(|of| is_site(&of.site) && caller.may_send(of.site.as_bytes()));
+        request
+            .left_out
+            .retain(|left_out| is_site(&left_out.site) && caller.may_send(left_out.site.as_bytes()));
         if !matches!(caller, Caller::Member | Caller::Anyone) {
             // Only coordinators send events again.
             request.counted.clear();

@@ -34,9 +34,13 @@ pub(super) fn check_measures(measures: &[String], schema: &Schema, id: &NodeId) 
 }
 
 /// Checks that this node has these dimensions. It would find no values of an unknown one.
-pub(super) fn check_dimensions(of: &[DimensionOfBucket], schema: &Schema, id: &NodeId) -> Result<(), Status> {
-    match of.iter().find(|of| schema.dimension_index(&of.dimension).is_none()) {
-        Some(of) => Err(unknown_name(&UnknownName::Dimension(of.dimension.clone()), id)),
+pub(super) fn check_dimensions(
+    dimensions: &[DimensionOfBucket],
+    schema: &Schema,
+    id: &NodeId,
+) -> Result<(), Status> {
+    match dimensions.iter().find(|key| schema.dimension_index(&key.dimension).is_none()) {
+        Some(key) => Err(unknown_name(&UnknownName::Dimension(key.dimension.clone()), id)),
         None => Ok(()),
     }
 }
@@ -104,13 +108,14 @@ mod tests {
 
     #[test]
     fn a_census_of_a_dimension_that_the_schema_lacks_is_not_taken() {
-        let of = |dimension: &str| DimensionOfBucket {
+        let key = |dimension: &str| DimensionOfBucket {
             site: "a.example".to_owned(),
             bucket: BucketStart::containing(EventTime::EPOCH),
             dimension: dimension.to_owned(),
         };
-        let check = |of: &[DimensionOfBucket]| check_dimensions(of, &Schema::default(), &id());
-        assert!(check(&[of("country"), of("device")]).is_ok());
-        assert_eq!(named(&check(&[of("country"), of("colour")]).unwrap_err()), "colour");
+        let check =
+            |dimensions: &[DimensionOfBucket]| check_dimensions(dimensions, &Schema::default(), &id());
+        assert!(check(&[key("country"), key("device")]).is_ok());
+        assert_eq!(named(&check(&[key("country"), key("colour")]).unwrap_err()), "colour");
     }
 }

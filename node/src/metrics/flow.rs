@@ -231,7 +231,9 @@ impl FlowMeter {
 
     /// Counts an acknowledged block. `event_count` is the number that the block declares.
     pub(crate) fn block(&self, event_count: u32, ack: &v1::BlockAck) {
-        let rejected = |ack: &v1::BlockAck| ack.rejected.iter().map(|of| u64::from(of.events)).sum::<u64>();
+        let rejected = |ack: &v1::BlockAck| {
+            ack.rejected.iter().map(|rejection| u64::from(rejection.events)).sum::<u64>()
+        };
         match &ack.refused {
             // For a refused block, the declared number is the only one.
             Some(_) => {
@@ -241,8 +243,8 @@ impl FlowMeter {
             None => {
                 self.received.add(u64::from(ack.accepted) + rejected(ack));
                 self.accepted(ack.accepted, ack.duplicate);
-                for of in ack.rejected.iter() {
-                    self.rejected(of.reason(), of.events.into());
+                for rejection in ack.rejected.iter() {
+                    self.rejected(rejection.reason(), rejection.events.into());
                 }
             }
         }
@@ -254,8 +256,8 @@ impl FlowMeter {
     }
 
     fn rejected(&self, reason: Reason, events: u64) {
-        let of = self.rejected.iter().find(|(of, _)| *of == reason);
-        for (_, count) in of.iter() {
+        let entry = self.rejected.iter().find(|(candidate, _)| *candidate == reason);
+        for (_, count) in entry.iter() {
             count.add(events);
         }
     }
@@ -387,10 +389,12 @@ fn committed_buckets(committed: &CommitSnapshot, now: EventTime) -> (u64, u32) {
     for day in history.all_days() {
         let replaced = day.replacement();
         buckets += replaced.map_or(0, |replacement| replacement.day.buckets.len());
-        let is_new = |&bucket: &BucketStart| replaced.is_none_or(|of| of.bucket(bucket).is_none());
+        let is_new =
+            |&bucket: &BucketStart| replaced.is_none_or(|replacement| replacement.bucket(bucket).is_none());
         buckets += day.open_buckets().filter(is_new).count();
-        let replaced = replaced.iter().flat_map(|of| of.day.buckets.iter().rev());
-        let mut replaced = replaced.filter_map(|of| BucketStart::from_unix_seconds(of.bucket_start_s));
+        let replaced = replaced.iter().flat_map(|replacement| replacement.day.buckets.iter().rev());
+        let mut replaced =
+            replaced.filter_map(|bucket| BucketStart::from_unix_seconds(bucket.bucket_start_s));
         newest = newest.max(replaced.find(has_begun)).max(day.open_buckets().take_while(has_begun).last());
     }
     (buckets as u64, newest.map_or(0, |bucket| seconds(bucket.end())))
@@ -407,8 +411,14 @@ mod tests {
 
     fn counts(meter: &FlowMeter) -> (u64, u64, u64, u64, u64) {
         let rejected = meter.rejected.iter().map(|(_, count)| count.since_start()).sum();
-        let of = |count: &NodeCounter| count.since_start();
-        (of(&meter.received), of(&meter.counted), of(&meter.duplicate), rejected, of(&meter.refused))
+        let total = |count: &NodeCounter| count.since_start();
+        (
+            total(&meter.received),
+            total(&meter.counted),
+            total(&meter.duplicate),
+            rejected,
+            total(&meter.refused),
+        )
     }
 
     #[test]
@@ -424,8 +434,8 @@ mod tests {
         meter.batch(10, &ack);
         assert_eq!(counts(&meter), (10, 5, 2, 3, 0));
 
-        let of = v1::ReasonCount { reason: Reason::BadUrl.into(), events: 4 };
-        meter.block(20, &v1::BlockAck { accepted: 16, rejected: vec![of], ..v1::BlockAck::default() });
+        let rejection = v1::ReasonCount { reason: Reason::BadUrl.into(), events: 4 };
+        meter.block(20, &v1::BlockAck { accepted: 16, rejected: vec![rejection], ..v1::BlockAck::default() });
         assert_eq!(counts(&meter), (30, 21, 2, 7, 0));
 
         let refused = v1::Refusal { reason: RefusalReason::Overloaded.into(), ..v1::Refusal::default() };

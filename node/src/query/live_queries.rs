@@ -41,7 +41,7 @@ enum FullRead {
 }
 
 impl QueryExecutor {
-    /// Like [`answer`](Self::answer), for a repeated query. `known` is the version that the caller has.
+    /// Like [`answer`](Self::answer), for a repeated query. `known_version` is the version that the caller has.
     ///
     /// # Errors
     /// Like `answer`.
@@ -51,12 +51,12 @@ impl QueryExecutor {
         query: Query,
         scan_context: ScanContext,
         now: EventTime,
-        known: u64,
+        known_version: u64,
     ) -> Result<LivePartial, QueryRefused> {
         let _admitted = self.admitted.try_acquire().map_err(|_| QueryRefused::Busy(self.max_queries))?;
         let entry = self.partial_cache.entry(CacheKey::of(&query, &shards));
         if !entry.is_too_large.load(Ordering::Relaxed) {
-            match self.answer_from_cache(&entry, &shards, &query, &scan_context, now, known).await {
+            match self.answer_from_cache(&entry, &shards, &query, &scan_context, now, known_version).await {
                 Err(QueryRefused::TooManyRows(_)) if query.has_shard_local_groups() => {}
                 answered => return answered,
             }
@@ -77,7 +77,7 @@ impl QueryExecutor {
         query: &Query,
         scan_context: &ScanContext,
         now: EventTime,
-        known: u64,
+        known_version: u64,
     ) -> Result<LivePartial, QueryRefused> {
         let mut cached = entry.partial.lock().await;
         let ctx = Arc::new(self.query_context(query, scan_context, now));
@@ -85,7 +85,7 @@ impl QueryExecutor {
             Some(cached) => self.update(shards, &ctx, cached).await,
             None => None,
         };
-        let read = if updated.is_some() { "since" } else { "everything" };
+        let extent = if updated.is_some() { "since" } else { "everything" };
         let (next, active) = match updated {
             Some(updated) => updated,
             None => match self.read_everything(shards, ctx).await? {
@@ -97,12 +97,12 @@ impl QueryExecutor {
         };
         entry.rows.store(next.result.partial.len() as u64, Ordering::Relaxed);
         let version = next.version;
-        let is_unchanged = next.version == known && active.is_none();
+        let is_unchanged = next.version == known_version && active.is_none();
         let answered = next.basis.shards.keys().copied().collect();
         // Active visitors are not cached, so a result with them always has a new version.
         let version = if active.is_some() { self.partial_cache.next_version() } else { version };
         self.metrics.query_answered();
-        self.metrics.live_query_answered(if is_unchanged { "nothing" } else { read });
+        self.metrics.live_query_answered(if is_unchanged { "nothing" } else { extent });
         if is_unchanged {
             *cached = Some(next);
             let part = NodePartial { partial: Partial::new(query), distinct: Default::default(), answered };
@@ -132,8 +132,8 @@ impl QueryExecutor {
         if ctx.needs_history() && !is_same {
             return None;
         }
-        let known = cached.basis.shards.iter();
-        let positions = known.map(|(&shard, basis)| (shard, Arc::clone(&basis.positions))).collect();
+        let bases = cached.basis.shards.iter();
+        let positions = bases.map(|(&shard, basis)| (shard, Arc::clone(&basis.positions))).collect();
         let (answered, views) = self.views_of(shards, ctx, &ReadPass::Live(Arc::new(positions))).await;
         if answered.len() != shards.len() || ctx.is_outdated.load(Ordering::Relaxed) {
             return None;
@@ -162,16 +162,16 @@ impl QueryExecutor {
         shards: &[ShardHandle],
         ctx: Arc<QueryContext>,
     ) -> Result<FullRead, QueryRefused> {
-        let read = self.read(shards, Arc::clone(&ctx), ReadPass::Live(Arc::default())).await?;
+        let output = self.read(shards, Arc::clone(&ctx), ReadPass::Live(Arc::default())).await?;
         let mut bases = BTreeMap::new();
-        bases.extend(read.bases);
-        let result = read.scanned;
-        let committed = read.committed;
+        bases.extend(output.bases);
+        let result = output.scanned;
+        let committed = output.committed;
         if bases.len() != shards.len() || !result.partial.facts.gaps.is_empty() {
             let partial = result.partial;
             let distinct = result.distinct;
-            let mut part = NodePartial { partial, distinct, answered: read.answered };
-            if let Some(active) = read.active {
+            let mut part = NodePartial { partial, distinct, answered: output.answered };
+            if let Some(active) = output.active {
                 part.partial.merge(&active.partial);
             }
             if ctx.query.has_shard_local_groups() {
@@ -182,7 +182,7 @@ impl QueryExecutor {
         }
         let basis = CacheBasis { shards: bases, committed };
         let cached = CachedPartial { version: self.partial_cache.next_version(), basis, result };
-        Ok(FullRead::Complete(Box::new(cached), read.active))
+        Ok(FullRead::Complete(Box::new(cached), output.active))
     }
 }
 

@@ -77,22 +77,22 @@ impl QueryExecutor {
             let keep = Arc::new(views.shard_filter(&ctx));
             let schema = &self.resources.rules.schema;
             let history = ctx.committed.history();
-            let mut found = match history {
+            let mut selected = match history {
                 Some(history) => select_segments(&ctx.query, schema, history, &ctx.days, &keep),
                 None => SelectedSegments::default(),
             };
             if ctx.narrows_segments {
-                found.narrow(|want| pass.narrow(want, &ctx.query));
+                selected.narrow(|want| pass.narrow(want, &ctx.query));
             }
             let not_loaded = history.is_none().then(|| HistoryError::NotLoaded.to_string());
             let unreadable: Vec<String> = ctx.unreadable_days.values().cloned().chain(not_loaded).collect();
             let reading = ReadAttempt { ctx: &ctx, pass: &pass, is_last_try: tries == TRIES };
-            match self.merge(reading, views, found, keep).await {
-                Ok(mut read) => {
+            match self.merge(reading, views, selected, keep).await {
+                Ok(mut output) => {
                     for gap in unreadable {
-                        read.scanned.partial.facts.note_unreadable(gap);
+                        output.scanned.partial.facts.note_unreadable(gap);
                     }
-                    return Ok(read);
+                    return Ok(output);
                 }
                 Err(ReadStopped::Refused(refused)) => return Err(refused),
                 Err(ReadStopped::Outdated) => ctx = self.with_new_commits(&ctx).await,
@@ -149,7 +149,7 @@ impl QueryExecutor {
         &self,
         reading: ReadAttempt<'_>,
         views: ShardViews,
-        found: SelectedSegments,
+        selected: SelectedSegments,
         keep: Arc<ShardFilter>,
     ) -> Result<ReadResult, ReadStopped> {
         let ReadAttempt { ctx, pass, .. } = reading;
@@ -200,11 +200,11 @@ impl QueryExecutor {
                 pieces.push(at(day, async { Ok(ScannedPiece::committed(scan.await)) }));
             }
         }
-        for source in found.segments {
+        for source in selected.segments {
             let day = unit(source.day);
             pieces.push(at(day, self.scan_segment(reading, source, Arc::clone(&keep))));
         }
-        for source in found.cold {
+        for source in selected.cold {
             pieces.push(self.cold_pieces(reading, source, &keep.shards, unit));
         }
         pieces.sort_by_key(|pending| pending.days.first().copied());
@@ -213,14 +213,14 @@ impl QueryExecutor {
         let mut merging =
             DayMerger::new(ctx, pieces.iter().flat_map(|pending| pending.days.iter().copied()), uncut_from);
         let reads: Vec<_> = pieces.into_iter().map(|pending| pending.read).collect();
-        let mut read = futures::stream::iter(reads).buffer_unordered(PARTS);
-        while let Some(pieces) = read.next().await {
+        let mut results = futures::stream::iter(reads).buffer_unordered(PARTS);
+        while let Some(pieces) = results.next().await {
             merging = merging.add(pieces?).await;
             merging.check().map_err(ReadStopped::Refused)?;
             pass.check().map_err(|refused| ReadStopped::Refused(refused.into()))?;
         }
-        let mut scanned = merging.finish(found.gaps);
-        for (timezone, end_s) in &found.other_days {
+        let mut scanned = merging.finish(selected.gaps);
+        for (timezone, end_s) in &selected.other_days {
             scanned.partial.facts.note_other_day(timezone, *end_s);
         }
         let committed = ctx.committed.history().cloned();
@@ -323,8 +323,8 @@ impl QueryExecutor {
     ) -> Result<ScannedPiece, ReadStopped> {
         let path = source.segment.path.as_str();
         let span = span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read segment", path));
-        let read = self.history.reader.rollups(&source.segment, &source.request, &keep);
-        let rollups = match read.instrument(span).await {
+        let pending = self.history.reader.rollups(&source.segment, &source.request, &keep);
+        let rollups = match pending.instrument(span).await {
             Ok(rollups) => source.place(rollups),
             Err(error) => return self.unreadable(reading, &error),
         };

@@ -57,9 +57,9 @@ impl QueryExecutor {
                 };
                 if let Ok(query) = Query::parse(&question, schema, EventTime::MAX) {
                     let keep = all_of(shards);
-                    let found = select_segments(&query, schema, history, &BTreeSet::new(), &keep);
-                    gaps.extend(found.gaps);
-                    for SelectedCold { segment, days } in &found.cold {
+                    let selected = select_segments(&query, schema, history, &BTreeSet::new(), &keep);
+                    gaps.extend(selected.gaps);
+                    for SelectedCold { segment, days } in &selected.cold {
                         let buckets = days
                             .iter()
                             .flat_map(|day| day.buckets())
@@ -77,14 +77,14 @@ impl QueryExecutor {
                             Err(error) => _ = gaps.insert(error.to_string()),
                         }
                     }
-                    let reads = found.segments.into_iter().map(|source| {
+                    let reads = selected.segments.into_iter().map(|source| {
                         let want = ScanRequest { rows: false, facts: true, ..(*source.request).clone() };
                         let keep = &keep;
                         async move { self.history.reader.rollups(&source.segment, &want, keep).await }
                     });
                     let mut reads = futures::stream::iter(reads).buffer_unordered(READS);
-                    while let Some(read) = reads.next().await {
-                        match read {
+                    while let Some(outcome) = reads.next().await {
+                        match outcome {
                             Ok(rollups) => {
                                 for rollup in rollups.iter() {
                                     add(&mut receipts, rollup, from, to);
@@ -141,16 +141,18 @@ impl QueryExecutor {
     pub(crate) async fn census_of_history(
         &self,
         shards: &[ShardHandle],
-        of: &Arc<Vec<DimensionOfBucket>>,
+        keys: &Arc<Vec<DimensionOfBucket>>,
     ) -> Result<Vec<BottomKSketch>, ReadError> {
         let committed = self.history.committed_after_hand_over().await;
-        let Some(history) = committed.history() else { return Ok(vec![BottomKSketch::default(); of.len()]) };
+        let Some(history) = committed.history() else {
+            return Ok(vec![BottomKSketch::default(); keys.len()]);
+        };
         let keep = all_of(shards);
         let mut wants: BTreeMap<(DayStart, &str), Wanted<'_>> = BTreeMap::new();
-        for of in of.iter() {
-            let (buckets, dimensions) = wants.entry((DayStart::of(of.bucket), &of.site)).or_default();
-            buckets.insert(of.bucket);
-            dimensions.insert(&of.dimension);
+        for key in keys.iter() {
+            let (buckets, dimensions) = wants.entry((DayStart::of(key.bucket), &key.site)).or_default();
+            buckets.insert(key.bucket);
+            dimensions.insert(&key.dimension);
         }
         let mut reads = Vec::new();
         for ((day, site), (buckets, dimensions)) in wants {
@@ -179,11 +181,11 @@ impl QueryExecutor {
         let mut reads = futures::stream::iter(reads)
             .map(|(segment, want)| async move { self.history.reader.rollups(&segment, &want, keep).await })
             .buffer_unordered(READS);
-        let mut all = vec![BottomKSketch::default(); of.len()];
+        let mut all = vec![BottomKSketch::default(); keys.len()];
         while let Some(rollups) = reads.next().await {
             let rollups = rollups?;
-            let of = Arc::clone(of);
-            let censuses = self.compute(move || take_census(&rollups, &of)).await;
+            let keys = Arc::clone(keys);
+            let censuses = self.compute(move || take_census(&rollups, &keys)).await;
             for (mine, theirs) in all.iter_mut().zip(&censuses) {
                 mine.merge(theirs, self.resources.rules.dimension_values);
             }

@@ -92,8 +92,8 @@ impl ShardHandle {
     ///
     /// # Errors
     /// If the shard does not answer.
-    pub async fn unknown_blocks(&self, of: Coverage, timeout: Duration) -> Result<Coverage, ShardError> {
-        self.ask(timeout, move |state| state.unknown_blocks(&of)).await
+    pub async fn unknown_blocks(&self, blocks: Coverage, timeout: Duration) -> Result<Coverage, ShardError> {
+        self.ask(timeout, move |state| state.unknown_blocks(&blocks)).await
     }
 
     /// Drops the shard from memory: other nodes own it.
@@ -144,10 +144,10 @@ impl ShardHandle {
     /// If the shard does not answer.
     pub async fn take_census(
         &self,
-        of: Arc<Vec<DimensionOfBucket>>,
+        dimensions: Arc<Vec<DimensionOfBucket>>,
         timeout: Duration,
     ) -> Result<Vec<BottomKSketch>, ShardError> {
-        self.ask(timeout, move |state| state.take_census(&of)).await
+        self.ask(timeout, move |state| state.take_census(&dimensions)).await
     }
 
     /// Returns the sites that have events.

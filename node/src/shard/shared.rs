@@ -87,9 +87,9 @@ impl SharedShard {
         // The semaphore is never closed.
         let _turn = resources.rebuild_slots.acquire().await;
         wait_for_journal(&resources, id).await;
-        let of = Arc::clone(&resources);
+        let for_work = Arc::clone(&resources);
         // If a block of the journal makes this panic, the actor fails as well, and the block is quarantined.
-        Ok(work::run(move || rebuild_shard(id, &of)).await)
+        Ok(work::run(move || rebuild_shard(id, &for_work)).await)
     }
 
     /// Rebuilds the shard if it has counted blocks that the journal could not store.
@@ -146,12 +146,16 @@ impl SharedShard {
         };
         let (id, resources) = self.resources();
         let buckets = in_memory.journal_only.clone();
-        let of = Arc::clone(&resources);
-        let read = move || -> Vec<UncommittedBlocks> {
-            buckets.iter().map(|(bucket, covered)| uncommitted_blocks(&of, id, *bucket, covered)).collect()
+        let for_work = Arc::clone(&resources);
+        let read_journal = move || -> Vec<UncommittedBlocks> {
+            buckets
+                .iter()
+                .map(|(bucket, covered)| uncommitted_blocks(&for_work, id, *bucket, covered))
+                .collect()
         };
-        let of_journal = if in_memory.journal_only.is_empty() { Vec::new() } else { work::run(read).await };
-        if of_journal.iter().any(|of| !of.unreadable.is_empty()) {
+        let of_journal =
+            if in_memory.journal_only.is_empty() { Vec::new() } else { work::run(read_journal).await };
+        if of_journal.iter().any(|uncommitted| !uncommitted.unreadable.is_empty()) {
             return Ok(Err(ShardError::Unreadable));
         }
         Ok(Ok(in_memory.with(&of_journal, Shard::new(id, resources.rules.clone()))))

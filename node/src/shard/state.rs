@@ -160,8 +160,8 @@ impl ShardState {
         block: &v1::Block,
         targets: Option<WriteTargets>,
     ) -> Result<CountedBlock, ApplyError> {
-        let knows_all = |of: &WriteTargets| {
-            self.resources.routing.borrow().are_all_writers_among(self.shard.id(), &of.writers)
+        let knows_all = |write_targets: &WriteTargets| {
+            self.resources.routing.borrow().are_all_writers_among(self.shard.id(), &write_targets.writers)
         };
         if !self.resources.planted.has(Bug::SkipOwnersCheck) && !targets.as_ref().is_none_or(knows_all) {
             return Err(ApplyError::OwnersDiffer);
@@ -201,7 +201,8 @@ impl ShardState {
                 }
                 // Unloaded coverage belongs to a compacted day. Its blocks were committed long ago.
                 let coverage = committed.coverage(start, id.shard);
-                coverage.map_or(true, |of| of.is_some_and(|of| of.contains(id.producer, id.seq)))
+                coverage
+                    .map_or(true, |loaded| loaded.is_some_and(|blocks| blocks.contains(id.producer, id.seq)))
             };
             // The shard leaves out what these commits cover, so queries must know them.
             self.min_commit_version = self.min_commit_version.max(committed.version());
@@ -265,8 +266,8 @@ impl ShardState {
         self.resources.journal.barrier_for_shard(id, Box::new(move |_| call()));
     }
 
-    pub(super) fn unknown_blocks(&self, of: &Coverage) -> Coverage {
-        self.shard.known_blocks().missing(of)
+    pub(super) fn unknown_blocks(&self, blocks: &Coverage) -> Coverage {
+        self.shard.known_blocks().missing(blocks)
     }
 
     /// Drops all buckets from memory. Their blocks stay known, and stay in the journal until commits cover them.
@@ -352,11 +353,11 @@ impl ShardState {
         self.partly_committed.merge(&committed.all_blocks(self.shard.id()));
     }
 
-    pub(super) fn take_census(&self, of: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
-        let asked: BTreeSet<BucketStart> = of.iter().map(|of| of.bucket).collect();
+    pub(super) fn take_census(&self, dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
+        let asked: BTreeSet<BucketStart> = dimensions.iter().map(|dimension| dimension.bucket).collect();
         let buckets: Vec<Arc<Bucket>> =
             asked.iter().filter_map(|&start| self.shard.bucket(start).cloned()).collect();
-        take_census(&buckets, of)
+        take_census(&buckets, dimensions)
     }
 
     pub(super) fn sites(&self) -> Vec<String> {
@@ -373,16 +374,16 @@ impl ShardState {
             sizes.map(|(site, urls, rows)| (bucket.start(), site.to_owned(), SiteUsage { urls, rows }))
         });
         // Most buckets have not changed since the last measurement, so their columns are not read again.
-        let known = std::mem::take(&mut self.bucket_sizes);
+        let cached_sizes = std::mem::take(&mut self.bucket_sizes);
         let size_of = |bucket: &Arc<Bucket>| {
             let start = bucket.start();
             let rows = bucket.row_count();
-            let known = known.get(&start).filter(|(known_rows, _)| *known_rows == rows);
+            let cached = cached_sizes.get(&start).filter(|(known_rows, _)| *known_rows == rows);
             (
                 start,
                 (
                     rows,
-                    known.map_or_else(
+                    cached.map_or_else(
                         || (bucket.heap_bytes() + size_of::<Bucket>()) as u64,
                         |&(_, bytes)| bytes,
                     ),

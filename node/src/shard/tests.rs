@@ -141,8 +141,11 @@ async fn an_unreadable_event_is_rejected_without_its_batch_or_stream() {
     // The length of the site exceeds the event.
     broken.events.insert(1, Bytes::from_static(&[0x0A, 9, b'x']));
     let acks = cluster.encoded_rows(0, vec![broken, EncodedBatch::from(&batch(2, pages(1)))]).await;
-    let rejected: Vec<_> =
-        acks[0].rejected.iter().map(|of| (of.index, of.reason(), of.message.as_str())).collect();
+    let rejected: Vec<_> = acks[0]
+        .rejected
+        .iter()
+        .map(|rejection| (rejection.index, rejection.reason(), rejection.message.as_str()))
+        .collect();
     let message = "the event cannot be decoded: encode it as in events.proto";
     assert_eq!((acks[0].accepted, rejected), (3, vec![(1, Reason::Unreadable, message)]));
     assert_eq!(acks[1].accepted, 1);

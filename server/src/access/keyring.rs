@@ -51,11 +51,11 @@ impl Keyring {
     /// # Errors
     /// If the file cannot be used now.
     pub fn open(file: &Path, clock: Arc<dyn Clock>) -> Result<Arc<Self>, TokenFileError> {
-        let read = TokenFile::read(file)?;
+        let tokens = TokenFile::read(file)?;
         let keyring = Arc::new(Self { keys: RwLock::default() });
-        keyring.replace(&read, clock.now());
+        keyring.replace(&tokens, clock.now());
         let weak = Arc::downgrade(&keyring);
-        tokio::spawn(follow(file.to_owned(), read, clock, move || weak.upgrade()));
+        tokio::spawn(follow(file.to_owned(), tokens, clock, move || weak.upgrade()));
         Ok(keyring)
     }
 
@@ -121,7 +121,7 @@ impl Keyring {
 
 async fn follow(
     file: PathBuf,
-    mut known: TokenFile,
+    mut current: TokenFile,
     clock: Arc<dyn Clock>,
     keyring: impl Fn() -> Option<Arc<Keyring>>,
 ) {
@@ -131,11 +131,11 @@ async fn follow(
         let Some(keyring) = keyring() else { return };
         let reading = file.clone();
         match work::run(move || TokenFile::read(&reading)).await {
-            Ok(read) if read == known => keyring.cancel_ended(clock.now()),
-            Ok(read) => {
-                tracing::info!(file = %file.display(), tokens = read.tokens.len(), "tokens reloaded");
-                keyring.replace(&read, clock.now());
-                (known, last_error) = (read, None);
+            Ok(reloaded) if reloaded == current => keyring.cancel_ended(clock.now()),
+            Ok(reloaded) => {
+                tracing::info!(file = %file.display(), tokens = reloaded.tokens.len(), "tokens reloaded");
+                keyring.replace(&reloaded, clock.now());
+                (current, last_error) = (reloaded, None);
             }
             Err(error) => {
                 keyring.cancel_ended(clock.now());

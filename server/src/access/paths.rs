@@ -119,17 +119,20 @@ mod tests {
 
     #[test]
     fn reading_events_requires_another_scope_than_queries_and_posts() {
-        let of = |method, path| requirement_of_request(&method, path);
+        let requirement = |method, path| requirement_of_request(&method, path);
         let events = Requirement::SomeSite(&[Scope::Events]);
-        assert_eq!(of(Method::GET, "/v1/events"), events);
-        assert_eq!(of(Method::HEAD, "/v1/events"), events);
-        assert_eq!(of(Method::GET, "/v1/events/follow"), events);
-        assert_eq!(of(Method::POST, "/tidemark.v1.Analytics/FindEvents"), events);
-        assert_eq!(of(Method::POST, "/v1/events"), Requirement::SomeSite(&[Scope::Ingest]));
-        assert_eq!(of(Method::GET, "/v1/query"), Requirement::SomeSite(&[Scope::Query]));
+        assert_eq!(requirement(Method::GET, "/v1/events"), events);
+        assert_eq!(requirement(Method::HEAD, "/v1/events"), events);
+        assert_eq!(requirement(Method::GET, "/v1/events/follow"), events);
+        assert_eq!(requirement(Method::POST, "/tidemark.v1.Analytics/FindEvents"), events);
+        assert_eq!(requirement(Method::POST, "/v1/events"), Requirement::SomeSite(&[Scope::Ingest]));
+        assert_eq!(requirement(Method::GET, "/v1/query"), Requirement::SomeSite(&[Scope::Query]));
         let either = Requirement::SomeSite(&[Scope::Query, Scope::Events]);
-        assert_eq!(of(Method::POST, "/tidemark.v1.Analytics/Sites"), either);
-        assert_eq!(of(Method::POST, "/tidemark.v1.Analytics/Query"), Requirement::SomeSite(&[Scope::Query]));
+        assert_eq!(requirement(Method::POST, "/tidemark.v1.Analytics/Sites"), either);
+        assert_eq!(
+            requirement(Method::POST, "/tidemark.v1.Analytics/Query"),
+            Requirement::SomeSite(&[Scope::Query])
+        );
     }
 
     #[test]

@@ -62,8 +62,8 @@ impl std::str::FromStr for Scope {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let known = Self::ALL.into_iter().find(|scope| scope.name() == text);
-        known.ok_or_else(|| format!("{text:?} is not a scope: give ingest, query, events or admin"))
+        let parsed = Self::ALL.into_iter().find(|scope| scope.name() == text);
+        parsed.ok_or_else(|| format!("{text:?} is not a scope: give ingest, query, events or admin"))
     }
 }
 
@@ -199,8 +199,8 @@ mod tests {
     #[test]
     fn a_token_is_read_as_it_is_written_and_never_printed() {
         let token = Token::of(&[7; RANDOM_BYTES]);
-        let read = Token::parse(token.text()).unwrap();
-        assert_eq!((read.id(), read.hash()), (token.id(), token.hash()));
+        let parsed = Token::parse(token.text()).unwrap();
+        assert_eq!((parsed.id(), parsed.hash()), (token.id(), token.hash()));
         assert_eq!(token.id().to_string(), "070707070707");
         assert!(!format!("{token:?}{:?}", token.hash()).contains(&token.text()[20..]));
         assert_eq!(TokenHash::from_hex(&token.hash().to_hex()), Some(token.hash()));

@@ -108,8 +108,8 @@ impl TokenEntry {
     /// # Errors
     /// If the time is invalid.
     pub fn expires_at(&self) -> Result<Option<EventTime>, String> {
-        let read = |text: &String| EventTime::parse_rfc3339(text).map_err(|error| error.to_string());
-        self.expires.as_ref().map(read).transpose()
+        let parse = |text: &String| EventTime::parse_rfc3339(text).map_err(|error| error.to_string());
+        self.expires.as_ref().map(parse).transpose()
     }
 }
 
@@ -132,19 +132,19 @@ impl TokenFile {
     /// If it has another format.
     pub fn of(file: &Path, text: &str) -> Result<Self, TokenFileError> {
         let malformed = |message: String| TokenFileError::Malformed { file: file.to_owned(), message };
-        let read: Self = toml::from_str(text).map_err(|error| malformed(error.to_string()))?;
-        if read.tokens.len() > MAX_TOKENS {
+        let parsed: Self = toml::from_str(text).map_err(|error| malformed(error.to_string()))?;
+        if parsed.tokens.len() > MAX_TOKENS {
             return Err(malformed(format!("it has more than {MAX_TOKENS} tokens")));
         }
         let mut ids = BTreeSet::new();
-        for entry in &read.tokens {
+        for entry in &parsed.tokens {
             let checked = entry.hash().and(entry.expires_at().map(drop)).and(entry.sites().map(drop));
             checked.map_err(malformed)?;
             if !ids.insert(&entry.id) {
                 return Err(malformed(format!("{} is in it twice", entry.id)));
             }
         }
-        Ok(read)
+        Ok(parsed)
     }
 
     /// Changes the file, or creates it. Concurrent changes wait for each other.
@@ -197,9 +197,9 @@ impl TokenFile {
     /// # Errors
     /// If the file has no token with this id.
     pub fn revoke(&mut self, file: &Path, id: &str, now: EventTime) -> Result<(), TokenFileError> {
-        let found = self.tokens.iter_mut().find(|entry| entry.id.to_string() == id);
+        let token = self.tokens.iter_mut().find(|entry| entry.id.to_string() == id);
         let entry =
-            found.ok_or_else(|| TokenFileError::Unknown { id: id.to_owned(), file: file.to_owned() })?;
+            token.ok_or_else(|| TokenFileError::Unknown { id: id.to_owned(), file: file.to_owned() })?;
         entry.revoked.get_or_insert_with(|| now.to_string());
         Ok(())
     }
@@ -257,13 +257,13 @@ mod tests {
                 });
             }
         });
-        let read = TokenFile::read(&file).unwrap();
-        assert_eq!(read.tokens.len(), 8);
+        let stored = TokenFile::read(&file).unwrap();
+        assert_eq!(stored.tokens.len(), 8);
         let id = entry(3).id.to_string();
         let now = EventTime::from_unix_ms(1_800_000_000_000);
         TokenFile::change(&file, |tokens| tokens.revoke(&file, &id, now)).unwrap();
-        let read = TokenFile::read(&file).unwrap();
-        assert_eq!(read.tokens.iter().filter(|entry| entry.revoked.is_some()).count(), 1);
+        let stored = TokenFile::read(&file).unwrap();
+        assert_eq!(stored.tokens.iter().filter(|entry| entry.revoked.is_some()).count(), 1);
         assert!(matches!(
             TokenFile::change(&file, |tokens| tokens.revoke(&file, "none", now)),
             Err(TokenFileError::Unknown { .. })

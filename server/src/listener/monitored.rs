@@ -46,12 +46,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for MonitoredStream<S> {
                 ready!(deadline.as_mut().poll(context));
                 Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
             }
-            read => {
+            polled => {
                 *missing = missing.saturating_sub(buffer.filled().len() - before);
                 if *missing == 0 {
                     this.missing = None;
                 }
-                read
+                polled
             }
         }
     }

@@ -63,8 +63,8 @@ async fn request(address: SocketAddr, path: &str) -> (TcpStream, String) {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes()).await.unwrap();
         let mut response = vec![0; 1024];
-        let read = stream.read(&mut response).await.unwrap();
-        (stream, String::from_utf8(response[..read].to_vec()).unwrap())
+        let len = stream.read(&mut response).await.unwrap();
+        (stream, String::from_utf8(response[..len].to_vec()).unwrap())
     };
     timeout(PROMPTLY, asked).await.expect("an answer")
 }
@@ -134,12 +134,12 @@ async fn a_client_that_sends_everything_first_reads_the_refusal() {
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.write_all(&body).await.expect("the server reads the rest");
         let mut response = vec![0; 1024];
-        let read = stream.read(&mut response).await.unwrap();
-        assert!(response[..read].starts_with(b"HTTP/1.1 405"), "{}", String::from_utf8_lossy(&response));
+        let len = stream.read(&mut response).await.unwrap();
+        assert!(response[..len].starts_with(b"HTTP/1.1 405"), "{}", String::from_utf8_lossy(&response));
         // The connection goes on.
         stream.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
-        let read = stream.read(&mut response).await.unwrap();
-        assert!(response[..read].starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response));
+        let len = stream.read(&mut response).await.unwrap();
+        assert!(response[..len].starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response));
     };
     timeout(PROMPTLY, posted).await.expect("an answer");
 }

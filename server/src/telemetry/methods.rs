@@ -65,12 +65,12 @@ mod tests {
     #[test]
     fn known_methods_have_names_and_all_others_share_one() {
         let methods = MethodTable::default();
-        let of = |path| (methods.of(path).name.to_string(), methods.of(path).is_unary);
-        assert_eq!(of("/tidemark.v1.Cluster/QueryPartial"), ("Cluster/QueryPartial".to_owned(), true));
-        assert_eq!(of("/tidemark.v1.Ingest/SendBlocks"), ("Ingest/SendBlocks".to_owned(), false));
-        assert_eq!(of("/grpc.health.v1.Health/Check"), ("Health/Check".to_owned(), true));
+        let describe = |path| (methods.of(path).name.to_string(), methods.of(path).is_unary);
+        assert_eq!(describe("/tidemark.v1.Cluster/QueryPartial"), ("Cluster/QueryPartial".to_owned(), true));
+        assert_eq!(describe("/tidemark.v1.Ingest/SendBlocks"), ("Ingest/SendBlocks".to_owned(), false));
+        assert_eq!(describe("/grpc.health.v1.Health/Check"), ("Health/Check".to_owned(), true));
         for path in ["/tidemark.v1.Cluster/Nothing", "/", "", "/tidemark.v1.Cluster/QueryPartial/"] {
-            assert_eq!(of(path).0, OTHER);
+            assert_eq!(describe(path).0, OTHER);
         }
     }
 }

@@ -161,17 +161,18 @@ impl Cluster {
                 if !reply.not_yet.is_empty() {
                     return Err(format!("{} does not report its coverage yet", node.id));
                 }
-                let coverage = reply.holds.first().and_then(|of| of.coverage.as_ref());
+                let coverage =
+                    reply.holds.first().and_then(|shard_coverage| shard_coverage.coverage.as_ref());
                 let coverage = coverage.and_then(Coverage::from_wire).unwrap_or_default();
                 held.entry(shard).or_default().push((node.id.clone(), coverage));
             }
         }
-        let lacks = held.iter().flat_map(|(shard, of)| {
+        let lacks = held.iter().flat_map(|(shard, replicas)| {
             let mut all = Coverage::default();
-            for (_, coverage) in of.iter() {
+            for (_, coverage) in replicas.iter() {
                 all.merge(coverage);
             }
-            of.iter().map(move |(node, coverage)| (shard, node, all.without(coverage)))
+            replicas.iter().map(move |(node, coverage)| (shard, node, all.without(coverage)))
         });
         let lacks: Vec<String> = lacks
             .filter(|(.., lacks)| !lacks.is_empty())
@@ -239,7 +240,8 @@ impl Cluster {
         let mut counted: BTreeMap<u32, u64> = BTreeMap::new();
         let placement = self.placement()?;
         for (at, node) in (0..).zip(&placement.nodes) {
-            let shards = (0..).zip(&placement.owners).filter(|(_, of)| of.writers.first() == Some(&at));
+            let shards =
+                (0..).zip(&placement.owners).filter(|(_, owners)| owners.writers.first() == Some(&at));
             let shards: Vec<u32> = shards.map(|(shard, _)| shard).collect();
             if shards.is_empty() {
                 continue;
@@ -333,15 +335,16 @@ impl Cluster {
 
 /// Returns a description of the first count that is out of bounds.
 fn first_out_of_bounds(least: &Counts, counts: &Counts, most: &Counts) -> Option<String> {
-    let of = |counts: &Counts, cell| counts.get(cell).copied().unwrap_or_default();
+    let count_in = |counts: &Counts, cell| counts.get(cell).copied().unwrap_or_default();
     let cells = least.keys().chain(counts.keys());
-    let mut wrong = cells.filter(|cell| !(of(least, cell)..=of(most, cell)).contains(&of(counts, cell)));
+    let mut wrong = cells
+        .filter(|cell| !(count_in(least, cell)..=count_in(most, cell)).contains(&count_in(counts, cell)));
     wrong.next().map(|cell| {
         format!(
             "{cell:?} has {} of {} acknowledged and {} sent events",
-            of(counts, cell),
-            of(least, cell),
-            of(most, cell)
+            count_in(counts, cell),
+            count_in(least, cell),
+            count_in(most, cell)
         )
     })
 }

@@ -31,7 +31,8 @@ pub(crate) async fn probe(context: HostContext, settings: Arc<ClusterSettings>, 
                 });
                 let total: u64 = views.views.values().sum();
                 let missing = views.facts.missing.iter();
-                let missing: String = missing.map(|of| format!("{} {} ", of.node, of.reason)).collect();
+                let missing: String =
+                    missing.map(|entry| format!("{} {} ", entry.node, entry.reason)).collect();
                 context.note(format_args!(
                     "gets {total} views, complete: {}, checked: {}, missing: {missing}",
                     views.facts.complete,

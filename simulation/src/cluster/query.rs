@@ -58,7 +58,7 @@ pub(crate) async fn views(
 }
 
 fn read(answer: v1::Answer) -> Result<ViewCounts, Status> {
-    let mut read = ViewCounts {
+    let mut counts = ViewCounts {
         views: Counts::new(),
         visitors: Counts::new(),
         facts: answer.facts.ok_or_else(|| Status::internal("no facts"))?,
@@ -71,10 +71,10 @@ fn read(answer: v1::Answer) -> Result<ViewCounts, Status> {
         let time = EventTime::parse_rfc3339(&time).map_err(|error| Status::internal(error.to_string()))?;
         let url = url.trim_start_matches('/').parse().map_err(|_| Status::internal(url.clone()))?;
         let cell = (BucketStart::containing(time).as_unix_seconds(), url);
-        read.views.insert(cell, whole(kinds.next()));
-        read.visitors.insert(cell, whole(kinds.next()));
+        counts.views.insert(cell, whole(kinds.next()));
+        counts.visitors.insert(cell, whole(kinds.next()));
     }
-    Ok(read)
+    Ok(counts)
 }
 
 fn whole(value: Option<Option<Kind>>) -> u64 {

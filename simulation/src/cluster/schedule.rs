@@ -179,8 +179,8 @@ impl Schedule {
         if random.happens(0.5) {
             let from = at + ms(random, 0, 5_000);
             let is_unmounted = random.happens(0.5);
-            let gone = Faults { away: !is_unmounted, is_unmounted, ..Faults::default() };
-            schedule.add(Fault::Store(None, gone), from);
+            let outage = Faults { away: !is_unmounted, is_unmounted, ..Faults::default() };
+            schedule.add(Fault::Store(None, outage), from);
             schedule.add(Fault::Store(None, Faults::default()), from + ms(random, 1_000, 8_000));
         }
         if !is_lost && random.happens(0.3) {
@@ -307,9 +307,9 @@ impl Schedule {
                 }
             }
             15 => {
-                let of = random.happens(0.5).then_some(node);
-                self.add(Fault::Store(of, bad_store(random)), at);
-                self.add(Fault::Store(of, Faults::default()), after);
+                let target = random.happens(0.5).then_some(node);
+                self.add(Fault::Store(target, bad_store(random)), at);
+                self.add(Fault::Store(target, Faults::default()), after);
             }
             16 => {
                 self.add(Fault::Disk(node, bad_disk(random)), at);

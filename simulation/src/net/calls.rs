@@ -91,8 +91,8 @@ impl Net {
     pub(crate) fn cancel(&self, from: Process, call: CallAddress) {
         let (mut state, now) = self.lock();
         let Some(connection) = state.connections.get_mut(&call.connection) else { return };
-        let Some(known) = connection.calls.get_mut(&call.call) else { return };
-        known.client = None;
+        let Some(entry) = connection.calls.get_mut(&call.call) else { return };
+        entry.client = None;
         if state.is_running(from) {
             state.enqueue(
                 now,
@@ -270,9 +270,9 @@ impl NetState {
             if let Some(client) = call.client {
                 let _ = client.send(broken());
             }
-            if let Some((server, gone)) = call.server {
+            if let Some((server, gone_sender)) = call.server {
                 let _ = server.send(broken());
-                let _ = gone.send(());
+                let _ = gone_sender.send(());
             }
         }
     }

@@ -96,17 +96,17 @@ impl Connection {
             Piece::Request(head) => {
                 let Some((_, listener)) = &self.accepted else { return Ok(()) };
                 let (sender, inbox) = mpsc::unbounded_channel();
-                let (gone_sender, gone) = oneshot::channel();
+                let (gone_sender, gone_receiver) = oneshot::channel();
                 let call_address = CallAddress { connection, call: id };
-                let arrived = IncomingCall { call: call_address, head: *head, inbox, gone };
+                let arrived = IncomingCall { call: call_address, head: *head, inbox, gone: gone_receiver };
                 call.server = Some((sender, gone_sender));
                 listener.send(arrived).map_err(|_| Status::unavailable("the server has stopped"))
             }
             Piece::Reset(status) => {
                 let call = self.calls.remove(&id);
-                if let Some((server, gone)) = call.and_then(|call| call.server) {
+                if let Some((server, gone_sender)) = call.and_then(|call| call.server) {
                     let _ = server.send(Piece::Reset(status));
-                    let _ = gone.send(());
+                    let _ = gone_sender.send(());
                 }
                 Ok(())
             }

@@ -208,11 +208,13 @@ pub async fn views(coordinator: &str) -> BTreeMap<String, u64> {
 
 /// Asserts that each URL has the expected views, and prints the differences.
 pub fn assert_same(told: &BTreeMap<String, u64>, expected: &BTreeMap<String, u64>, by: &str) {
-    let of = |views: &BTreeMap<String, u64>, url: &str| views.get(url).copied().unwrap_or(0);
+    let views_of = |views: &BTreeMap<String, u64>, url: &str| views.get(url).copied().unwrap_or(0);
     let urls: BTreeSet<&String> = told.keys().chain(expected.keys()).collect();
-    let differ: Vec<_> = urls.into_iter().filter(|url| of(told, url) != of(expected, url)).collect();
+    let differ: Vec<_> =
+        urls.into_iter().filter(|url| views_of(told, url) != views_of(expected, url)).collect();
     let sums = [told, expected].map(|views| views.values().sum::<u64>());
-    let first: Vec<_> = differ.iter().take(5).map(|url| (url, of(told, url), of(expected, url))).collect();
+    let first: Vec<_> =
+        differ.iter().take(5).map(|url| (url, views_of(told, url), views_of(expected, url))).collect();
     assert!(
         differ.is_empty(),
         "{by} tells {} views of {}; {} URLs of {} differ: {first:?}",

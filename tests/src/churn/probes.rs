@@ -112,10 +112,10 @@ impl Probes {
     /// Returns the time of the complete answer to the first query that was sent to a coordinator after this moment.
     pub fn first_complete(&self, coordinator: usize, after: Instant) -> Option<Instant> {
         let all = self.all.lock().unwrap();
-        let of = all
+        let complete = all
             .iter()
             .filter(|probe| probe.coordinator == coordinator && probe.complete && probe.asked >= after);
-        of.map(|probe| probe.answered).min()
+        complete.map(|probe| probe.answered).min()
     }
 
     /// Returns the success rate without queries that were open during one of these windows, and the counted queries that failed.

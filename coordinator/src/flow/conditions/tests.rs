@@ -237,7 +237,7 @@ fn verification_is_fine_if_no_commit_waits_for_long_or_it_is_switched_off() {
 
 #[test]
 fn destinations_are_a_stage_that_names_the_one_in_trouble() {
-    let of = |error: &str, hours: u32| v1::DestinationFlow {
+    let delivery = |error: &str, hours: u32| v1::DestinationFlow {
         name: "crm".into(),
         delivered_events: 70,
         oldest_waiting_s: if hours == 0 { 0 } else { NOW_S - hours * 3600 },
@@ -247,13 +247,13 @@ fn destinations_are_a_stage_that_names_the_one_in_trouble() {
     let check = |destination: v1::DestinationFlow, condition, says: &str| {
         check("delivered", |_, flow| flow.destinations = vec![destination], condition, says);
     };
-    check(of("", 0), Fine, "70 committed events");
-    check(of("", 1), Fine, "");
-    check(of("", 2), Questionable, "crm lacks events of the last 2 h");
-    check(of("no route", 1), Questionable, "crm does not accept events (no route)");
-    check(of("no route", 25), OnFire, "--keep-raw");
-    check(v1::DestinationFlow { refused_events: 3, ..of("", 0) }, Questionable, "refused 3 events");
-    let both = |_: &mut _, flow: &mut v1::NodeFlow| flow.destinations = vec![of("", 0)];
+    check(delivery("", 0), Fine, "70 committed events");
+    check(delivery("", 1), Fine, "");
+    check(delivery("", 2), Questionable, "crm lacks events of the last 2 h");
+    check(delivery("no route", 1), Questionable, "crm does not accept events (no route)");
+    check(delivery("no route", 25), OnFire, "--keep-raw");
+    check(v1::DestinationFlow { refused_events: 3, ..delivery("", 0) }, Questionable, "refused 3 events");
+    let both = |_: &mut _, flow: &mut v1::NodeFlow| flow.destinations = vec![delivery("", 0)];
     let stage = stage(&flow(vec![node("n1", both), node("n2", both)]), "delivered");
     assert_eq!((stage.count, stage.parts.len(), stage.lag_ms), (140, 1, Some(0)));
 }

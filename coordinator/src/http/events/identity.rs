@@ -149,8 +149,8 @@ mod tests {
     #[test]
     fn an_identity_is_written_as_it_is_read() {
         let query = format!("producer={PRODUCER}&seq=7&sealedAt=1431857100500");
-        let GivenIdentity::Batch(read) = given(&query, &[]).unwrap() else { panic!("not a batch identity") };
-        let identity = read.identity(EventTime::EPOCH);
+        let GivenIdentity::Batch(batch) = given(&query, &[]).unwrap() else { panic!("not a batch identity") };
+        let identity = batch.identity(EventTime::EPOCH);
         assert_eq!(identity.to_string(), query.to_lowercase().replace("sealedat", "sealedAt"));
         assert_eq!(given("", &[]).unwrap(), GivenIdentity::None);
     }

@@ -231,7 +231,7 @@ impl TableIndex {
     }
 
     pub(in crate::segment) fn position(&self, column: RawColumn) -> Option<usize> {
-        self.columns.iter().position(|(_, known)| *known == column)
+        self.columns.iter().position(|(_, candidate)| *candidate == column)
     }
 
     pub(in crate::segment) fn site(&self, name: &str) -> Option<usize> {

@@ -70,10 +70,10 @@ type OriginBlock = (usize, TableBlock);
 /// Returns the blocks that have events, and the block of each row.
 fn blocks_of(flat: &FlatEvents) -> Result<(Vec<OriginBlock>, Vec<u32>), FormatError> {
     let mut blocks: Vec<OriginBlock> = Vec::new();
-    let mut known: HashMap<(u64, u32, u64, u64), u32> = HashMap::new();
+    let mut block_positions: HashMap<(u64, u32, u64, u64), u32> = HashMap::new();
     let mut block_of_row = Vec::with_capacity(flat.len());
     for (row, &origin) in flat.origins.iter().enumerate() {
-        let at = *known
+        let at = *block_positions
             .entry((origin, flat.producers[row], flat.shards[row], flat.seqs[row]))
             .or_insert(blocks.len() as u32);
         if at as usize == blocks.len() {
@@ -95,8 +95,8 @@ fn add_rejected(blocks: &mut Vec<OriginBlock>, index: &TableIndex, body: &Bytes)
         rejected.extend(of_origin.map(|block| ((origin, block.producer, block.shard, block.seq), block)));
     }
     for (origin, block) in blocks.iter_mut() {
-        if let Some(found) = rejected.remove(&(*origin, block.producer, block.shard, block.seq)) {
-            block.rejected = found.rejected;
+        if let Some(receipt) = rejected.remove(&(*origin, block.producer, block.shard, block.seq)) {
+            block.rejected = receipt.rejected;
         }
     }
     blocks.extend(rejected.into_iter().map(|((origin, ..), block)| (origin, block)));

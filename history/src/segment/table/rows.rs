@@ -229,10 +229,10 @@ impl TableReader<'_> {
     fn integers(&self, group: usize, column: RawColumn, spans: &[RowSpan]) -> Result<Vec<u64>, SegmentError> {
         let chunk = self.columns.table_chunk(group, column)?;
         let mut values = Vec::new();
-        let read = read_integers(&chunk, column.width(), &row_ranges(spans), |value| {
+        let outcome = read_integers(&chunk, column.width(), &row_ranges(spans), |value| {
             values.push(column.in_memory(value))
         });
-        self.checked(read.map(|()| values), spans)
+        self.checked(outcome.map(|()| values), spans)
     }
 
     /// Checks that a column has all rows. A shorter one would shift the others.

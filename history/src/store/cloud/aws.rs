@@ -40,9 +40,9 @@ pub(super) fn open(
         .with_client_options(client())
         .with_retry(retry())
         .with_http_connector(Connector);
-    let known =
+    let options =
         settings.iter().filter_map(|(name, value)| Some((name.parse::<AmazonS3ConfigKey>().ok()?, value)));
-    let builder = known.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+    let builder = options.fold(builder, |builder, (key, value)| builder.with_config(key, value));
     let builder = builder.with_bucket_name(bucket);
     settings.check_endpoint(&ENDPOINTS, "aws_allow_http")?;
     let builder = with_credentials(builder, settings, system)?;

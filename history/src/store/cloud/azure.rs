@@ -29,9 +29,9 @@ pub(super) fn open(
         .with_client_options(client())
         .with_retry(retry())
         .with_http_connector(Connector);
-    let known =
+    let options =
         settings.iter().filter_map(|(name, value)| Some((name.parse::<AzureConfigKey>().ok()?, value)));
-    let builder = known.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+    let builder = options.fold(builder, |builder, (key, value)| builder.with_config(key, value));
     let builder = builder.with_container_name(container);
     settings.check_endpoint(&ENDPOINTS, "azure_allow_http")?;
     check_account(&builder, settings, system)?;

@@ -30,9 +30,9 @@ pub(super) fn open(
         .with_client_options(client())
         .with_retry(retry())
         .with_http_connector(Connector);
-    let known =
+    let options =
         settings.iter().filter_map(|(name, value)| Some((name.parse::<GoogleConfigKey>().ok()?, value)));
-    let builder = known.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+    let builder = options.fold(builder, |builder, (key, value)| builder.with_config(key, value));
     let builder = builder.with_bucket_name(bucket);
     settings.check_endpoint(&["google_base_url"], "google_allow_http")?;
     check_credentials(&builder, settings, system)?;

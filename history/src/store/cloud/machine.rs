@@ -32,11 +32,11 @@ impl Cloud {
 
     /// Returns whether the machine belongs to this cloud; `None` if it cannot be detected, as in some containers.
     pub(super) fn has_machine(self, system: &Path) -> Option<bool> {
-        let read = |&(file, sign): &(&str, &str)| {
+        let has_sign = |&(file, sign): &(&str, &str)| {
             let text = std::fs::read_to_string(system.join(file)).ok()?;
             Some(text.to_ascii_lowercase().contains(sign))
         };
-        self.signs().iter().filter_map(read).reduce(|one, other| one || other)
+        self.signs().iter().filter_map(has_sign).reduce(|one, other| one || other)
     }
 }
 

@@ -49,7 +49,7 @@ impl Profile {
             ("aws_config_file", ".aws/config", format!("profile {name}")),
             ("aws_shared_credentials_file", ".aws/credentials", name.to_owned()),
         ];
-        let mut found = Self { name: name.to_owned(), values: BTreeMap::new() };
+        let mut profile = Self { name: name.to_owned(), values: BTreeMap::new() };
         let mut is_there = false;
         for (setting, below_home, section) in &files {
             let Some(file) = settings.file(setting, below_home) else { continue };
@@ -62,12 +62,12 @@ impl Profile {
                 // The configuration file may have `[default]`, too.
                 if header == *section || (header == name && name == "default") {
                     is_there = true;
-                    found.values.extend(values);
+                    profile.values.extend(values);
                 }
             }
         }
         match (named, is_there) {
-            (_, true) => found.check().map(Some),
+            (_, true) => profile.check().map(Some),
             (None, false) => Ok(None),
             (Some((setting, name)), false) => {
                 let problem = format!(

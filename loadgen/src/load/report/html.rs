@@ -24,8 +24,9 @@ struct PlotLine<'a> {
 pub fn html(report: &RunReport) -> String {
     let parts = report.timeline.parts();
     let part_s = report.timeline.part().as_secs_f64();
-    let rate =
-        |of: &dyn Fn(&LoadStats) -> u64| parts.iter().map(|part| Some(of(part) as f64 / part_s)).collect();
+    let rate = |count_of: &dyn Fn(&LoadStats) -> u64| {
+        parts.iter().map(|part| Some(count_of(part) as f64 / part_s)).collect()
+    };
     let rates = [
         PlotLine { name: "offered", values: rate(&|part| part.due) },
         PlotLine { name: "acknowledged", values: rate(&|part| part.accepted) },
@@ -52,7 +53,7 @@ const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:900px;mar
 color:#222;background:#fff}svg{width:100%;height:auto;font-size:12px}pre{overflow-x:auto}\
 @media(prefers-color-scheme:dark){body{color:#ddd;background:#161616}}";
 
-fn latencies(out: &mut String, of: &str, report: &RunReport, which: impl Fn(&LoadStats) -> Latencies) {
+fn latencies(out: &mut String, label: &str, report: &RunReport, which: impl Fn(&LoadStats) -> Latencies) {
     let parts: Vec<Latencies> = report.timeline.parts().iter().map(&which).collect();
     let lines = QUANTILES.map(|(name, share)| PlotLine {
         name,
@@ -60,7 +61,7 @@ fn latencies(out: &mut String, of: &str, report: &RunReport, which: impl Fn(&Loa
     });
     plot(
         out,
-        &format!("{of}, milliseconds over time"),
+        &format!("{label}, milliseconds over time"),
         &lines,
         &over_time(parts.len(), report.timeline.part().as_secs_f64()),
     );
@@ -72,7 +73,7 @@ fn latencies(out: &mut String, of: &str, report: &RunReport, which: impl Fn(&Loa
     let labels: Vec<(String, f64)> = labels.map(|(name, at)| (name.to_owned(), at)).into();
     plot(
         out,
-        &format!("{of}, milliseconds by percentile"),
+        &format!("{label}, milliseconds by percentile"),
         &[PlotLine { name: "all of the run", values }],
         &labels,
     );

@@ -25,8 +25,11 @@ pub fn json(report: &RunReport) -> Value {
         })
     };
     let parts: Vec<Value> = (0..).zip(report.timeline.parts()).map(part).collect();
-    let by_kind: Map<String, Value> =
-        QUERY_KINDS.iter().zip(&total.answered).map(|(&kind, of)| (kind.to_owned(), latencies(of))).collect();
+    let by_kind: Map<String, Value> = QUERY_KINDS
+        .iter()
+        .zip(&total.answered)
+        .map(|(&kind, answered)| (kind.to_owned(), latencies(answered)))
+        .collect();
     json!({
         "options": report.options,
         "tookS": report.took.as_secs_f64(),
@@ -57,8 +60,9 @@ pub fn json(report: &RunReport) -> Value {
     })
 }
 
-fn latencies(of: &Latencies) -> Value {
-    let quantiles =
-        quantiles(of).into_iter().map(|(name, duration)| (name.to_owned(), json!(milliseconds(duration))));
+fn latencies(histogram: &Latencies) -> Value {
+    let quantiles = quantiles(histogram)
+        .into_iter()
+        .map(|(name, duration)| (name.to_owned(), json!(milliseconds(duration))));
     Value::Object(quantiles.collect::<Map<_, _>>())
 }

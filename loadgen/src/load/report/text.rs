@@ -55,8 +55,8 @@ pub fn text(report: &RunReport) -> String {
             thousands(failed)
         );
         reasons(&mut out, "queries failed", &report.failures.queries);
-        for (kind, of) in QUERY_KINDS.iter().zip(&total.answered) {
-            latencies(&mut out, &format!("answer, since due, {kind}"), of);
+        for (kind, histogram) in QUERY_KINDS.iter().zip(&total.answered) {
+            latencies(&mut out, &format!("answer, since due, {kind}"), histogram);
         }
     }
     if report.options.subscribers > 0 {
@@ -71,15 +71,15 @@ pub fn text(report: &RunReport) -> String {
         reasons(&mut out, "subscribers were lost", &report.failures.subscribers);
     }
     if let Some(verdict) = &report.verdict {
-        let of = format!("{} numbers compared with what was sent", thousands(verdict.compared));
+        let summary = format!("{} numbers compared with what was sent", thousands(verdict.compared));
         let unsure = match verdict.unsure {
             0 => String::new(),
             unsure => format!("; {} events may be counted or not", thousands(unsure)),
         };
         if verdict.is_equal() {
-            _ = writeln!(out, "verified      {of}: no difference{unsure}");
+            _ = writeln!(out, "verified      {summary}: no difference{unsure}");
         } else {
-            _ = writeln!(out, "NOT VERIFIED  {of}: {} differ{unsure}", thousands(verdict.differing));
+            _ = writeln!(out, "NOT VERIFIED  {summary}: {} differ{unsure}", thousands(verdict.differing));
         }
         for difference in verdict.differences.iter().take(LISTED) {
             let at_least = difference.at_least;
@@ -89,23 +89,23 @@ pub fn text(report: &RunReport) -> String {
             } else {
                 format!("{at_least:.1} to {at_most:.1}")
             };
-            let found = difference.cluster.map_or("nothing".to_owned(), |found| found.to_string());
+            let actual = difference.cluster.map_or("nothing".to_owned(), |value| value.to_string());
             let site = &difference.site;
-            let of = &difference.of;
+            let label = &difference.of;
             let measure = difference.measure;
-            let _ = writeln!(out, "  {site} {of} {measure}: {found} instead of {expected}");
+            let _ = writeln!(out, "  {site} {label} {measure}: {actual} instead of {expected}");
         }
     }
     out
 }
 
-fn latencies(out: &mut String, of: &str, latencies: &Latencies) {
+fn latencies(out: &mut String, label: &str, latencies: &Latencies) {
     let quantiles: Vec<String> = quantiles(latencies)
         .into_iter()
         .map(|(name, latency)| format!("{name} {}", short(latency)))
         .collect();
     if !quantiles.is_empty() {
-        let _ = writeln!(out, "{of}:  {}", quantiles.join("  "));
+        let _ = writeln!(out, "{label}:  {}", quantiles.join("  "));
     }
 }
 

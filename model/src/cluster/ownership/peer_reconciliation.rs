@@ -49,8 +49,8 @@ impl PeerRecord {
     /// Last incarnation whose blocks this node accounts for. It includes the next one if the peer compared or was settled. It does not
     /// include a peer that joins again, because no node needs to know that one yet.
     fn known_up_to(&self) -> Incarnation {
-        let known = self.compared.max(self.settled).map_or(0, |known| known.0.saturating_add(1));
-        self.last.max(Incarnation(known))
+        let next = self.compared.max(self.settled).map_or(0, |incarnation| incarnation.0.saturating_add(1));
+        self.last.max(Incarnation(next))
     }
 }
 
@@ -113,17 +113,17 @@ impl PeerReconciliation {
     /// Nodes that left stay known, so that members that hear of it later can still query this node. Failed nodes do not: they may come back
     /// with blocks of any kind.
     fn update_known(&mut self, me: &NodeId) {
-        let mut known = KnownPeers::clone(&self.known);
+        let mut peers = KnownPeers::clone(&self.known);
         for id in &self.absent {
-            known.remove(&id.key());
+            peers.remove(&id.key());
         }
-        if known.len() > self.present.len() + MAX_LEFT {
-            known.clear();
+        if peers.len() > self.present.len() + MAX_LEFT {
+            peers.clear();
         }
-        known.insert(me.key(), Incarnation(u64::MAX));
-        known.extend(self.present.iter().map(|(id, peer)| (id.key(), peer.known_up_to())));
-        if known != *self.known {
-            self.known = Arc::new(known);
+        peers.insert(me.key(), Incarnation(u64::MAX));
+        peers.extend(self.present.iter().map(|(id, peer)| (id.key(), peer.known_up_to())));
+        if peers != *self.known {
+            self.known = Arc::new(peers);
         }
     }
 

@@ -265,21 +265,21 @@ fn a_peer_that_restarts_between_its_comparison_and_active_is_unreconciled() {
 #[test]
 fn a_peer_is_known_up_to_the_next_expected_incarnation() {
     let mut world = settled_pair(2);
-    let known = |world: &World| world.ownership.known_peers().get(&id("c").key()).copied();
-    assert_eq!(known(&world), None);
+    let known_up_to = |world: &World| world.ownership.known_peers().get(&id("c").key()).copied();
+    assert_eq!(known_up_to(&world), None);
     world.members.push(Member { incarnation: Incarnation(100), ..node("c", Joining) });
     world.update();
-    assert_eq!(known(&world), Some(Incarnation(100)), "its next incarnation is not known yet");
+    assert_eq!(known_up_to(&world), Some(Incarnation(100)), "its next incarnation is not known yet");
     world.ownership.note_comparison_by(&id("c"), Incarnation(100));
-    assert_eq!(known(&world), Some(Incarnation(101)), "it may become active");
+    assert_eq!(known_up_to(&world), Some(Incarnation(101)), "it may become active");
     world.set("c", |c| (c.state, c.incarnation) = (Active, Incarnation(101)));
-    assert_eq!(known(&world), Some(Incarnation(102)), "it may leave");
+    assert_eq!(known_up_to(&world), Some(Incarnation(102)), "it may leave");
     world.members.pop();
     world.update();
-    assert_eq!(known(&world), Some(Incarnation(102)), "it has left");
+    assert_eq!(known_up_to(&world), Some(Incarnation(102)), "it has left");
     world.members.push(Member { incarnation: Incarnation(500), ..node("c", Joining) });
     world.update();
-    assert_eq!(known(&world), Some(Incarnation(500)), "it is back, and compares again");
+    assert_eq!(known_up_to(&world), Some(Incarnation(500)), "it is back, and compares again");
 }
 
 #[test]
@@ -457,18 +457,18 @@ fn the_last_node_leaves_without_a_push() {
 fn a_peer_that_left_stays_known_and_a_failed_one_does_not() {
     let mut world = World::new("a", 2, vec![node("a", Joining), node("b", Active), node("c", Active)]);
     let keys = |names: &[&str]| names.iter().map(|name| id(name).key()).collect::<BTreeSet<u64>>();
-    let known = |world: &World| world.ownership.known_peers().keys().copied().collect::<BTreeSet<u64>>();
+    let known_keys = |world: &World| world.ownership.known_peers().keys().copied().collect::<BTreeSet<u64>>();
     world.members.truncate(1);
     world.failed = vec![id("c")];
     world.update();
-    assert_eq!(known(&world), keys(&["a", "b"]));
+    assert_eq!(known_keys(&world), keys(&["a", "b"]));
     for passing in 0..3_000 {
         let name = format!("passing-{passing}");
         world.members.push(node(&name, Joining));
         world.update();
-        let known = known(&world);
-        assert!(known.contains(&id("a").key()) && known.contains(&id(&name).key()));
-        assert!(known.len() <= 1_026, "{}", known.len());
+        let peer_keys = known_keys(&world);
+        assert!(peer_keys.contains(&id("a").key()) && peer_keys.contains(&id(&name).key()));
+        assert!(peer_keys.len() <= 1_026, "{}", peer_keys.len());
         world.members.pop();
     }
 }

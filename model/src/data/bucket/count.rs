@@ -92,8 +92,9 @@ impl Bucket {
                 let page = block.pages[at as usize];
                 let site = block.text(page.site);
                 let url = block.text(page.url);
-                let known = self.pages.find(url, page.hash, |known| self.site_names.get(known) == site);
-                pages[at as usize] = known.unwrap_or_else(|| {
+                let existing =
+                    self.pages.find(url, page.hash, |site_id| self.site_names.get(site_id) == site);
+                pages[at as usize] = existing.unwrap_or_else(|| {
                     let site = self.site_hashed(site, block.text_hashes[page.site as usize]);
                     (site, Arc::make_mut(&mut self.pages).add(site, url, page.hash))
                 });
@@ -108,9 +109,9 @@ impl Bucket {
         for run in events.chunk_by(|a, b| kind_of(a) == kind_of(b)) {
             let kind = kind_of(&run[0]);
             let hash = block.text_hashes[kind_of(&run[0]) as usize];
-            let known = self.kinds.find_hashed(block.text(kind), hash);
-            let id =
-                known.unwrap_or_else(|| Arc::make_mut(&mut self.kinds).intern_hashed(block.text(kind), hash));
+            let existing = self.kinds.find_hashed(block.text(kind), hash);
+            let id = existing
+                .unwrap_or_else(|| Arc::make_mut(&mut self.kinds).intern_hashed(block.text(kind), hash));
             kinds.resize(kinds.len() + run.len(), id);
         }
     }
@@ -118,11 +119,11 @@ impl Bucket {
     fn resolve_dimension(
         &mut self,
         index: usize,
-        of: &BlockDimension<'_>,
+        source: &BlockDimension<'_>,
         limit: u32,
         scratch: &mut CountScratch,
     ) {
-        let &BlockDimension { block, dimension, events } = of;
+        let &BlockDimension { block, dimension, events } = source;
         let CountScratch { distinct, candidates, id_of_text, dimensions, .. } = scratch;
         distinct.clear();
         id_of_text.clear();
@@ -140,9 +141,9 @@ impl Bucket {
         for texts in distinct.chunks(STEP) {
             prefetch(texts.iter().map(|&text| (&**dictionary, hash_of(text))), candidates);
             for &text in texts {
-                let known = dictionary.find_hashed(block.text(text), hash_of(text));
-                new += usize::from(known.is_none());
-                id_of_text[text as usize] = known.unwrap_or(UNKNOWN);
+                let existing = dictionary.find_hashed(block.text(text), hash_of(text));
+                new += usize::from(existing.is_none());
+                id_of_text[text as usize] = existing.unwrap_or(UNKNOWN);
             }
         }
         // While all sites together have fewer values than the limit, each of them has.
@@ -163,18 +164,18 @@ impl Bucket {
             return;
         }
         self.limit_values(index);
-        self.resolve_limited(index, of, limit, scratch);
+        self.resolve_limited(index, source, limit, scratch);
     }
 
     /// Finds the values of a dimension if some site may have more of them than the limit.
     fn resolve_limited(
         &mut self,
         index: usize,
-        of: &BlockDimension<'_>,
+        source: &BlockDimension<'_>,
         limit: u32,
         scratch: &mut CountScratch,
     ) {
-        let &BlockDimension { block, dimension, events } = of;
+        let &BlockDimension { block, dimension, events } = source;
         let dictionary = &mut self.dictionaries[index];
         let sites = Arc::make_mut(&mut self.sites);
         let mut resolve = |&event: &u32| {
@@ -185,7 +186,7 @@ impl Bucket {
             let hash = block.text_hashes[text as usize];
             // A site may be the first to have room for the value, so the result of another site does not count.
             let id = match dictionary.find_hashed(value, hash) {
-                Some(known) => known,
+                Some(existing) => existing,
                 None if value.len() > MAX_DIMENSION_BYTES => UNSET_ID,
                 None if !values.has_room_for(hash, limit, |id| dictionary.hash_of(id)) => OTHER_ID,
                 None => Arc::make_mut(dictionary).intern_hashed(value, hash),

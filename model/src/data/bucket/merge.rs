@@ -163,8 +163,8 @@ impl<'a> MovedRows<'a> {
         let mut new_ids: Vec<Vec<u32>> = Vec::with_capacity(self.buckets.len());
         for (column, old) in self.buckets.iter().map(|bucket| column_of(bucket)) {
             let new_id = |id: u32| {
-                let known = names.find_hashed(old.get(id), old.hash_of(id));
-                known.unwrap_or_else(|| Arc::make_mut(names).intern_hashed(old.get(id), old.hash_of(id)))
+                let existing = names.find_hashed(old.get(id), old.hash_of(id));
+                existing.unwrap_or_else(|| Arc::make_mut(names).intern_hashed(old.get(id), old.hash_of(id)))
             };
             new_ids.push((0..old.len() as u32).map(new_id).collect());
             columns.push(column);

@@ -183,8 +183,8 @@ fn midnights_of_a_utc_day_are_where_local_days_begin() {
     let midnights = |zone: &str, day: &str| {
         let start = at(&format!("{day}T00:00:00Z"));
         let end = EventTime::from_unix_ms(start.as_unix_ms() + 86_400_000);
-        let found = calendar(zone).midnights(containing(start), end);
-        found.iter().map(|bucket| bucket.time().to_string()[11..16].to_owned()).collect::<Vec<_>>()
+        let midnights = calendar(zone).midnights(containing(start), end);
+        midnights.iter().map(|bucket| bucket.time().to_string()[11..16].to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(midnights("UTC", "2026-01-05"), [""; 0]);
     assert_eq!(midnights("America/New_York", "2026-01-05"), ["05:00"]);

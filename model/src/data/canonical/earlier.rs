@@ -157,7 +157,8 @@ mod tests {
     /// Returns the names of today, of the second release, and of the first.
     fn names(site: &str, raw: &str, keep: &KeepParams) -> [Option<String>; 3] {
         let [second, first] = EarlierRelease::ALL.map(|release| release.url(site, raw, keep));
-        [url(site, raw, keep), second, first].map(|read| read.ok().map(|read| read.url.into_owned()))
+        [url(site, raw, keep), second, first]
+            .map(|outcome| outcome.ok().map(|canonical| canonical.url.into_owned()))
     }
 
     #[test]
@@ -212,8 +213,8 @@ mod tests {
         for keep in [KeepParams::default(), KeepParams::all()] {
             for raw in pairs.iter().flat_map(|pair| ends.map(|end| format!("{pair}{end}"))) {
                 let of_release = EarlierRelease::Second.url("example.com", &raw, &keep);
-                for (text, read) in texts.iter_mut().zip([url("example.com", &raw, &keep), of_release]) {
-                    let name = read.map(|read| read.url.into_owned());
+                for (text, outcome) in texts.iter_mut().zip([url("example.com", &raw, &keep), of_release]) {
+                    let name = outcome.map(|canonical| canonical.url.into_owned());
                     *text += &format!("{raw} {name:?}\n");
                 }
             }

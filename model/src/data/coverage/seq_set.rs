@@ -102,14 +102,14 @@ impl SeqSet {
 
     /// Returns the number of elements; `u64::MAX` if the set is complete.
     pub(super) fn len(&self) -> u64 {
-        let of = |span: &Span| {
+        let span_len = |span: &Span| {
             if span.is_run() {
                 (span.last() - span.first() + 1).saturating_mul(64)
             } else {
                 u64::from(span.bits().count_ones())
             }
         };
-        self.0.iter().map(of).fold(0, u64::saturating_add)
+        self.0.iter().map(span_len).fold(0, u64::saturating_add)
     }
 
     pub(super) fn is_empty(&self) -> bool {

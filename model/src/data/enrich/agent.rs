@@ -236,8 +236,8 @@ impl AgentCache {
     /// Same as [`agent`].
     pub fn agent(&mut self, user_agent: &[u8]) -> UserAgent {
         let key = xxh3_128(user_agent);
-        if let Some(known) = self.agents.get(&key) {
-            return *known;
+        if let Some(cached) = self.agents.get(&key) {
+            return *cached;
         }
         if self.agents.len() >= MAX_CACHED {
             self.agents.clear();

@@ -94,17 +94,17 @@ impl Table {
     /// Returns the first bot whose text is in the user agent as whole words.
     fn find(&self, agent: &[u8], names_browser: bool) -> Option<Bot> {
         let mut start = 0;
-        while let Some(found) = self.texts.find(Input::new(agent).range(start..)) {
-            let entry = &self.entries[found.pattern().as_usize()];
+        while let Some(hit) = self.texts.find(Input::new(agent).range(start..)) {
+            let entry = &self.entries[hit.pattern().as_usize()];
             let is_in_place = match entry.place {
                 Place::Anywhere => true,
-                Place::Beginning => found.start() == 0,
+                Place::Beginning => hit.start() == 0,
                 Place::WithoutBrowser => !names_browser,
             };
-            if is_in_place && is_word_boundary(agent, found.start()) && is_word_boundary(agent, found.end()) {
+            if is_in_place && is_word_boundary(agent, hit.start()) && is_word_boundary(agent, hit.end()) {
                 return Some(entry.bot);
             }
-            start = found.start() + 1;
+            start = hit.start() + 1;
         }
         None
     }

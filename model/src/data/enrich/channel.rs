@@ -105,10 +105,10 @@ impl Sources {
             Referrer::OwnPage => return TrafficSource::without_page("internal"),
             Referrer::Name(name) => {
                 let text = String::from_utf8_lossy(name);
-                let known = self.of_name(&text);
-                let channel = known.map(|known| known.category);
+                let listed = self.of_name(&text);
+                let channel = listed.map(|entry| entry.category);
                 let channel = channel.or_else(|| channel_of_medium(&text.to_lowercase())).unwrap_or("link");
-                let source = known.map_or(name, |known| known.name.as_bytes());
+                let source = listed.map_or(name, |entry| entry.name.as_bytes());
                 return TrafficSource {
                     referrer: Some(Cow::Borrowed(name)),
                     source: Some(Cow::Borrowed(source)),
@@ -145,13 +145,13 @@ impl Sources {
     ///
     /// An unknown medium becomes a channel with that name. Without a medium, so does an unknown source.
     pub(crate) fn by_tags<'a>(&'a self, tags: &'a LinkTags) -> Option<(Option<Cow<'a, str>>, Cow<'a, str>)> {
-        let known = tags.source.as_deref().or(tags.advertisement).and_then(|name| self.of_name(name));
-        let named = known.map(|source| Cow::Borrowed(source.name));
+        let listed = tags.source.as_deref().or(tags.advertisement).and_then(|name| self.of_name(name));
+        let named = listed.map(|source| Cow::Borrowed(source.name));
         let source = named.or_else(|| tags.source.as_deref().map(Cow::Borrowed));
         let medium = tags.medium.as_deref().map(str::to_lowercase);
         let channel = match medium.as_deref() {
-            Some(medium) if is_paid(medium) => Some(Cow::Borrowed(paid_channel(known, medium))),
-            _ if tags.advertisement.is_some() => Some(Cow::Borrowed(paid_channel(known, ""))),
+            Some(medium) if is_paid(medium) => Some(Cow::Borrowed(paid_channel(listed, medium))),
+            _ if tags.advertisement.is_some() => Some(Cow::Borrowed(paid_channel(listed, ""))),
             Some(medium) => {
                 Some(channel_of_medium(medium).map_or_else(|| Cow::Owned(medium.to_owned()), Cow::Borrowed))
             }
@@ -160,7 +160,7 @@ impl Sources {
         let by_source = || {
             let source = tags.source.as_deref()?;
             let channel =
-                known.map(|known| known.category).or_else(|| channel_of_medium(&source.to_lowercase()));
+                listed.map(|entry| entry.category).or_else(|| channel_of_medium(&source.to_lowercase()));
             Some(channel.map_or(Cow::Borrowed(source), Cow::Borrowed))
         };
         let channel =
@@ -182,7 +182,7 @@ pub fn channel(referrer_host: Option<&[u8]>, site: &str) -> &'static str {
 }
 
 fn channel_of_medium(medium: &str) -> Option<&'static str> {
-    MEDIA.iter().find(|(known, _)| *known == medium).map(|&(_, channel)| channel)
+    MEDIA.iter().find(|(name, _)| *name == medium).map(|&(_, channel)| channel)
 }
 
 /// Returns true for `cpc`, `ppc`, `paid-social`, `retargeting` and similar media. `cpm` means banners.
@@ -195,12 +195,12 @@ fn is_paid(medium: &str) -> bool {
 
 fn paid_channel(source: Option<Source<'_>>, medium: &str) -> &'static str {
     let category = source.map_or("", |source| source.category);
-    let of = |word: &str| category == word || medium.contains(word);
+    let mentions = |word: &str| category == word || medium.contains(word);
     match () {
-        () if of("shopping") => "paid shopping",
-        () if of("search") => "paid search",
-        () if of("social") => "paid social",
-        () if of("video") => "paid video",
+        () if mentions("shopping") => "paid shopping",
+        () if mentions("search") => "paid search",
+        () if mentions("social") => "paid social",
+        () if mentions("video") => "paid video",
         () => "paid",
     }
 }
@@ -309,15 +309,16 @@ mod tests {
 
     #[test]
     fn the_referrer_url_has_no_query_and_the_site_itself_does_not_count() {
-        let of = |referrer: &'static str| origin(referrer.as_bytes(), LinkTags::default(), "example.com");
-        let linked = of("https://User:word@Blog.example.org/a?q=secret#b");
+        let origin_of =
+            |referrer: &'static str| origin(referrer.as_bytes(), LinkTags::default(), "example.com");
+        let linked = origin_of("https://User:word@Blog.example.org/a?q=secret#b");
         assert_eq!(linked.referrer_url.as_deref(), Some(&b"https://blog.example.org/a"[..]));
         assert_eq!(linked.referrer.as_deref(), Some(&b"blog.example.org"[..]));
-        let internal = of("https://www.example.com/a");
+        let internal = origin_of("https://www.example.com/a");
         assert_eq!((internal.referrer, internal.referrer_url), (None, None));
-        let spoken = of("Blog.example.org/a?q=secret");
+        let spoken = origin_of("Blog.example.org/a?q=secret");
         assert_eq!(spoken.referrer_url.as_deref(), Some(&b"https://blog.example.org/a"[..]));
         assert_eq!(spoken.referrer.as_deref(), Some(&b"blog.example.org"[..]));
-        assert!(of("http://semalt.semalt.com/crawler.php").is_spam());
+        assert!(origin_of("http://semalt.semalt.com/crawler.php").is_spam());
     }
 }

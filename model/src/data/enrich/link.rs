@@ -111,7 +111,7 @@ impl LinkTags {
         } else {
             Cow::Borrowed(name)
         };
-        let Some(&(_, meaning)) = PARAMETERS.iter().find(|(known, _)| *known == name) else {
+        let Some(&(_, meaning)) = PARAMETERS.iter().find(|(parameter, _)| *parameter == name) else {
             return PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         };
         let text = || Some(value.trim().to_owned()).filter(|value| !value.is_empty());

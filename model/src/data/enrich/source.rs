@@ -98,7 +98,8 @@ fn parse_line(line: &str) -> Result<(&'static str, &str, &str), String> {
     let [category, name, hosts] = fields[..] else {
         return Err("write category, name and hosts, separated by tabs".to_owned());
     };
-    let Some(category) = CATEGORIES.into_iter().find(|known| known.eq_ignore_ascii_case(category)) else {
+    let Some(category) = CATEGORIES.into_iter().find(|candidate| candidate.eq_ignore_ascii_case(category))
+    else {
         return Err(format!("{category:?} is not a category: write {}", CATEGORIES.join(", ")));
     };
     if name.is_empty() || hosts.is_empty() {

@@ -31,8 +31,8 @@ impl<const TABLES: usize> Names<TABLES> {
     /// Returns the name from each table.
     pub(super) fn find(&self, text: &[u8]) -> [Option<&'static str>; TABLES] {
         let mut first = [usize::MAX; TABLES];
-        for found in self.substrings.find_overlapping_iter(text) {
-            let substring = found.pattern().as_usize();
+        for hit in self.substrings.find_overlapping_iter(text) {
+            let substring = hit.pattern().as_usize();
             let (table, _) = self.names[substring];
             first[table] = first[table].min(substring);
         }

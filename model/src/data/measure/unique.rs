@@ -127,7 +127,7 @@ impl Unique {
         match self {
             _ if visitors == 0 => {}
             Self::Empty => *self = Self::Counted(visitors),
-            Self::Counted(known) => *known = known.saturating_add(visitors),
+            Self::Counted(count) => *count = count.saturating_add(visitors),
             Self::Mixed(both) => both.0 = both.0.saturating_add(visitors),
             Self::One(_) | Self::Exact(_) | Self::Registers(_) => {
                 *self = Self::Mixed(Box::new((visitors, std::mem::take(self))));

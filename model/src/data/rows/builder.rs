@@ -288,7 +288,7 @@ impl BucketLoader<'_, '_> {
             let row = row as usize;
             let position = rows.urls.rows[row];
             let url = match last {
-                Some((known, url)) if known == position => url,
+                Some((last_position, url)) if last_position == position => url,
                 _ => pages.intern(site, rows.urls.texts.text(position), hashes[row]),
             };
             last = Some((position, url));
@@ -307,8 +307,8 @@ impl BucketLoader<'_, '_> {
             let key = &keys[start..];
             let new = (start / width) as u32;
             match index.entry(hash_of(key), |row| key_of(row) == key, |row| hash_of(key_of(row))) {
-                Entry::Occupied(known) => {
-                    to.push(*known.get());
+                Entry::Occupied(entry) => {
+                    to.push(*entry.get());
                     keys.truncate(start);
                 }
                 Entry::Vacant(vacant) => {

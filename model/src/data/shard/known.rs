@@ -51,26 +51,29 @@ impl Generations {
 impl KnownBlocks {
     /// Returns true if this block is known to be counted.
     pub fn contains(&self, id: BlockId) -> bool {
-        let of = if id.producer.has_keyed_requests() { &self.keyed } else { &self.others };
-        of.current.contains(id.producer, id.seq) || of.previous.contains(id.producer, id.seq)
+        let generations = if id.producer.has_keyed_requests() { &self.keyed } else { &self.others };
+        generations.current.contains(id.producer, id.seq)
+            || generations.previous.contains(id.producer, id.seq)
     }
 
-    /// Returns the blocks of `of` that are not known to be counted.
+    /// Returns the blocks of `candidates` that are not known to be counted.
     #[must_use]
-    pub fn missing(&self, of: &Coverage) -> Coverage {
-        let known = [&self.others, &self.keyed].into_iter().flat_map(|of| [&of.current, &of.previous]);
-        known.fold(of.clone(), |left, known| left.without(known))
+    pub fn missing(&self, candidates: &Coverage) -> Coverage {
+        let coverages = [&self.others, &self.keyed]
+            .into_iter()
+            .flat_map(|generations| [&generations.current, &generations.previous]);
+        coverages.fold(candidates.clone(), |left, coverage| left.without(coverage))
     }
 
     /// Returns the approximate size on the heap in bytes.
     pub fn heap_bytes(&self) -> usize {
-        let of = |blocks: &Generations| blocks.current.heap_bytes() + blocks.previous.heap_bytes();
-        of(&self.keyed) + of(&self.others)
+        let bytes_of = |blocks: &Generations| blocks.current.heap_bytes() + blocks.previous.heap_bytes();
+        bytes_of(&self.keyed) + bytes_of(&self.others)
     }
 
     pub(super) fn insert(&mut self, id: BlockId) {
-        let of = if id.producer.has_keyed_requests() { &mut self.keyed } else { &mut self.others };
-        of.current.insert(id.producer, id.seq);
+        let generations = if id.producer.has_keyed_requests() { &mut self.keyed } else { &mut self.others };
+        generations.current.insert(id.producer, id.seq);
     }
 
     /// Adds blocks.
@@ -125,17 +128,20 @@ mod tests {
             let DerivedId { producer, seq } = DerivedId::of_keyed_request(hash);
             BlockId { producer, seq, ..block(0) }
         };
-        let mut known = KnownBlocks::default();
+        let mut known_blocks = KnownBlocks::default();
         let mut kept = Coverage::default();
         kept.insert(keyed(2).producer, keyed(2).seq);
-        known.merge(&kept);
-        known.insert(keyed(1));
-        known.insert(block(1));
+        known_blocks.merge(&kept);
+        known_blocks.insert(keyed(1));
+        known_blocks.insert(block(1));
         let mut now = EventTime::EPOCH;
         let day = Duration::from_secs(86_400);
         for is_known in [true, true, false] {
-            known.rotate(now, day, || kept.clone());
-            assert_eq!([keyed(1), keyed(2), block(1)].map(|id| known.contains(id)), [is_known, true, true]);
+            known_blocks.rotate(now, day, || kept.clone());
+            assert_eq!(
+                [keyed(1), keyed(2), block(1)].map(|id| known_blocks.contains(id)),
+                [is_known, true, true]
+            );
             now = now.plus(KEYED_PERIOD);
         }
     }

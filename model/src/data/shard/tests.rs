@@ -51,12 +51,12 @@ fn names_that_the_schema_lacks_are_reported_and_remembered_by_site() {
         ..v1::Event::default()
     };
     let names = (10..40).map(|number| ("b.example", format!("n{number}")));
-    let known = [("a.example", "author".to_owned()), ("a.example", "device".to_owned())];
+    let first_names = [("a.example", "author".to_owned()), ("a.example", "device".to_owned())];
     let batch = v1::EventBatch {
         producer: vec![1; 16].into(),
         seq: 1,
         sealed_at_ms: START_MS,
-        events: known.into_iter().chain(names).map(event).collect(),
+        events: first_names.into_iter().chain(names).map(event).collect(),
     };
     let rules = SplitRules { schema: None, keep_params: &KeepParams::default(), times, shards };
     let blocks = split(&batch, &rules, EventTime::from_unix_ms(START_MS)).unwrap().blocks;

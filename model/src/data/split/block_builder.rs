@@ -50,8 +50,8 @@ impl BlockBuilder {
         let mut properties = PropertiesColumn::default();
         for (row, &at) in events.iter().enumerate() {
             let event = &batch.events[at as usize];
-            if let Ok(read) = &batch.pages[event.page as usize].read {
-                page[row] = self.local_page(event.page, read);
+            if let Ok(canonical) = &batch.pages[event.page as usize].read {
+                page[row] = self.local_page(event.page, canonical);
             }
             time[row] = event.time_ms.abs_diff(first_time);
             kind[row] = self.local(event.kind);
@@ -66,8 +66,8 @@ impl BlockBuilder {
             for &(name, value) in &batch.values[values_from as usize..event.values_end as usize] {
                 set(&mut values[name as usize], len, row, value);
             }
-            if let Ok(found) = batch.properties.binary_search_by_key(&at, |&(event, _)| event) {
-                properties.set(row, batch.properties[found].1);
+            if let Ok(position) = batch.properties.binary_search_by_key(&at, |&(event, _)| event) {
+                properties.set(row, batch.properties[position].1);
             }
         }
         let lengths: Vec<u64> =
@@ -110,12 +110,12 @@ impl BlockBuilder {
     }
 
     /// Returns the position of a page in the block, to which it is added if it is new.
-    fn local_page(&mut self, page: u32, read: &CanonicalPage) -> u32 {
-        if let Some(known) = self.local_pages[page as usize].checked_sub(1) {
-            return known;
+    fn local_page(&mut self, page: u32, canonical: &CanonicalPage) -> u32 {
+        if let Some(id) = self.local_pages[page as usize].checked_sub(1) {
+            return id;
         }
-        let site = u64::from(self.local(read.site));
-        let url = u64::from(self.local(read.url));
+        let site = u64::from(self.local(canonical.site));
+        let url = u64::from(self.local(canonical.url));
         let pages = &mut self.pages;
         let hash_of = |(site, url): (u64, u64)| mix(mix(site) ^ url);
         let hash = hash_of((site, url));

@@ -48,18 +48,19 @@ impl SplitBatch {
 pub fn choose_split(
     current: SplitBatch,
     earlier: Vec<SplitBatch>,
-    known: &KnownBlockSizes,
+    known_sizes: &KnownBlockSizes,
     shards: ShardCount,
 ) -> SplitBatch {
     let mut splits: Vec<SplitBatch> = std::iter::once(current).chain(earlier).collect();
     let events: Vec<Vec<v1::Block>> = splits.iter_mut().map(take_single_events).collect();
-    let of_batch = known.iter().filter(|(id, _)| !id.producer.has_single_events());
+    let of_batch = known_sizes.iter().filter(|(id, _)| !id.producer.has_single_events());
     let of_batch: KnownBlockSizes = of_batch.map(|(id, size)| (*id, *size)).collect();
     let sizes: Vec<_> = splits.iter().map(|split| split.block_sizes(shards)).collect();
     let chosen = sizes.iter().skip(1).position(|split| is_known(split, &sizes[0], &of_batch));
     let chosen = chosen.map_or(0, |at| at + 1);
     let mut split = splits.swap_remove(chosen);
-    let has_block = |block: &&v1::Block| BlockId::of(block, shards).is_ok_and(|id| known.contains_key(&id));
+    let has_block =
+        |block: &&v1::Block| BlockId::of(block, shards).is_ok_and(|id| known_sizes.contains_key(&id));
     for (at, event) in events[chosen].iter().enumerate() {
         let same_event = |block: &&v1::Block| (&block.producer, block.seq) == (&event.producer, event.seq);
         let mut blocks = events.iter().filter_map(|events| events.get(at)).filter(same_event);
@@ -82,16 +83,16 @@ fn take_single_events(split: &mut SplitBatch) -> Vec<v1::Block> {
 fn is_known(
     earlier: &HashMap<BlockId, u32>,
     current: &HashMap<BlockId, u32>,
-    known: &KnownBlockSizes,
+    known_sizes: &KnownBlockSizes,
 ) -> bool {
     let has_known = |split: &HashMap<BlockId, u32>| {
-        known
+        known_sizes
             .iter()
             .all(|(id, size)| split.get(id).is_some_and(|of_split| size.is_none_or(|size| size == *of_split)))
     };
-    let is_complete = |split: &HashMap<BlockId, u32>| split.keys().all(|id| known.contains_key(id));
+    let is_complete = |split: &HashMap<BlockId, u32>| split.keys().all(|id| known_sizes.contains_key(id));
     // If both splits have the known blocks, only a complete one is certain.
-    !known.is_empty()
+    !known_sizes.is_empty()
         && has_known(earlier)
         && (!has_known(current) || is_complete(earlier) && !is_complete(current))
 }
@@ -139,9 +140,9 @@ mod tests {
     }
 
     /// Returns the blocks that a batch gets if the cluster has these.
-    fn chosen(urls: &[String], known: &KnownBlockSizes) -> HashMap<BlockId, u32> {
+    fn chosen(urls: &[String], known_sizes: &KnownBlockSizes) -> HashMap<BlockId, u32> {
         let [current, second, first] = splits(urls);
-        choose_split(current, vec![second, first], known, SHARDS).block_sizes(SHARDS)
+        choose_split(current, vec![second, first], known_sizes, SHARDS).block_sizes(SHARDS)
     }
 
     #[test]
@@ -164,8 +165,8 @@ mod tests {
         let counted = [&second.blocks[1], &current.blocks[2]];
         let expected = [&current.blocks[0], &second.blocks[1], &current.blocks[2], &current.blocks[3]];
         let id = |block: &&v1::Block| BlockId::of(block, SHARDS).unwrap();
-        let known = counted.iter().map(|block| (id(block), None)).collect();
-        assert_eq!(chosen(&urls, &known), expected.iter().map(|block| (id(block), 1)).collect());
+        let known_sizes = counted.iter().map(|block| (id(block), None)).collect();
+        assert_eq!(chosen(&urls, &known_sizes), expected.iter().map(|block| (id(block), 1)).collect());
         assert_ne!(id(&&current.blocks[1]), id(&&second.blocks[1]));
     }
 

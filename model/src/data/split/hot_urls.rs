@@ -42,9 +42,9 @@ impl BatchReader<'_> {
     }
 
     fn add_salted_pages(&mut self, page: u32) -> Option<u32> {
-        let read = *self.pages[page as usize].read.as_ref().ok()?;
-        let site = self.texts.get(read.site).to_owned();
-        let url = self.texts.get(read.url).to_owned();
+        let canonical = *self.pages[page as usize].read.as_ref().ok()?;
+        let site = self.texts.get(canonical.site).to_owned();
+        let url = self.texts.get(canonical.url).to_owned();
         if !can_be_salted(&url) {
             return None;
         }
@@ -52,9 +52,9 @@ impl BatchReader<'_> {
         for salt in 0..SALTS {
             let name = salted_page(&url, salt);
             let shard = self.rules.shards.shard_of(page_hash(&site, &name));
-            let read = Ok(CanonicalPage { url: self.texts.intern(&name), shard, ..read });
+            let salted = Ok(CanonicalPage { url: self.texts.intern(&name), shard, ..canonical });
             // No event names a salted page, so lookups never need it.
-            self.pages.push(ReceivedPage { hash: 0, site: &[], url: &[], read });
+            self.pages.push(ReceivedPage { hash: 0, site: &[], url: &[], read: salted });
         }
         Some(first)
     }

@@ -48,15 +48,15 @@ impl<'a> ColumnNames<'a> {
         is_known: impl Fn(&str) -> bool,
     ) -> Result<ColumnName, Reason> {
         let (before, after) = self.seen.split_at(position.min(self.seen.len()));
-        if let Some((_, found)) = after.iter().chain(before).find(|(seen, _)| *seen == name) {
-            return Ok(*found);
+        if let Some((_, column)) = after.iter().chain(before).find(|(seen, _)| *seen == name) {
+            return Ok(*column);
         }
         let text = as_text(name)?;
-        let found = ColumnName { id: self.id(text), is_known: is_known(text) };
+        let column = ColumnName { id: self.id(text), is_known: is_known(text) };
         if self.seen.len() < MAX_BLOCK_COLUMNS {
-            self.seen.push((name, found));
+            self.seen.push((name, column));
         }
-        Ok(found)
+        Ok(column)
     }
 
     pub(super) fn len(&self) -> usize {

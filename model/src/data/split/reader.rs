@@ -210,9 +210,9 @@ impl<'a> BatchReader<'a> {
             Some(&id) => id,
             None => {
                 let id = pages.len() as u32;
-                let read =
+                let canonical =
                     read_page(&mut self.texts, &mut self.last_site, site, url, self.url_rule, self.rules);
-                pages.push(ReceivedPage { hash, site, url, read });
+                pages.push(ReceivedPage { hash, site, url, read: canonical });
                 self.page_events.push(0);
                 self.page_index.insert_unique(hash, id, |&id| pages[id as usize].hash);
                 id
@@ -226,8 +226,8 @@ impl<'a> BatchReader<'a> {
     }
 
     fn kind(&mut self, kind: &'a [u8]) -> Result<u32, Reason> {
-        if let Some((_, known)) = self.last_kind.filter(|(last, _)| *last == kind) {
-            return Ok(known);
+        if let Some((_, cached)) = self.last_kind.filter(|(last, _)| *last == kind) {
+            return Ok(cached);
         }
         let id = match as_text(kind)? {
             "" => self.texts.intern("view"),

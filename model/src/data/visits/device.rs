@@ -45,8 +45,8 @@ impl DevicePlace {
         self.pause_ms.and_then(pause)
     }
 
-    /// Returns the mark that a view makes for the one before, of which `known` may have the texts.
-    pub(super) fn mark(&self, known: Option<&Visit>, view: &v1::Event) -> Option<v1::Event> {
+    /// Returns the mark that a view makes for the one before, of which `last_visit` may have the texts.
+    pub(super) fn mark(&self, last_visit: Option<&Visit>, view: &v1::Event) -> Option<v1::Event> {
         if self.is_first() {
             return None;
         }
@@ -54,7 +54,7 @@ impl DevicePlace {
             Some(_) => visit.state.views == self.views - 1,
             None => visit.state.views < self.views,
         };
-        if let Some(visit) = known.filter(is_previous) {
+        if let Some(visit) = last_visit.filter(is_previous) {
             return visit.state.mark(&visit.texts, view.time_ms);
         }
         let of_visit = |entry: &&DimensionsEntry| OF_VISIT.iter().any(|name| entry.key == name.as_bytes());

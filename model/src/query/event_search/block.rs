@@ -19,25 +19,25 @@ impl EventSearch {
         events: &[u32],
         newest: &mut NewestEvents<v1::StoredEvent>,
     ) -> u64 {
-        let mut found = 0;
+        let mut matched = 0;
         // The last events of a block are mostly the newest ones.
         for row in self.matching(block, events).into_iter().rev() {
             let at = events[row as usize] as usize;
             let time_ms = block.time_ms[at];
             let event_id = || EventId::of((id.producer, id.shard.get(), id.seq), bucket, row);
             if self.before.is_none() && !newest.admits(time_ms) {
-                found += 1;
+                matched += 1;
                 continue;
             }
             let place = EventCursor { time_ms, id: event_id() };
             if self.continues_at(place) {
-                found += 1;
+                matched += 1;
                 if newest.admits(time_ms) {
                     newest.add(place, stored_event(place, block.event(at), block.sealed_at_ms, bucket));
                 }
             }
         }
-        found
+        matched
     }
 
     /// Returns the matching ones of these events, as positions in `events`.
@@ -64,9 +64,11 @@ impl EventSearch {
         for (field, predicate) in &self.filters {
             let ids = match field {
                 EventField::Kind => Some(&block.kind),
-                EventField::Query(Field::Dimension(name)) => {
-                    block.dimensions.iter().find(|dimension| dimension.name == *name).map(|of| &of.ids)
-                }
+                EventField::Query(Field::Dimension(name)) => block
+                    .dimensions
+                    .iter()
+                    .find(|dimension| dimension.name == *name)
+                    .map(|dimension| &dimension.ids),
                 EventField::Query(Field::Site | Field::Url) => continue,
             };
             match ids {

@@ -51,20 +51,24 @@ impl Groups {
         let mut new = NewGroups { old, width, keys: Vec::new(), len: 0 };
         let rows = self.of_row.iter_mut().zip(ids).filter(|(group, _)| **group != NO_ROW);
         if combinations <= MAX_COMBINATIONS_PER_ROW * ids.len() {
-            let mut known = vec![NO_ROW; combinations];
+            let mut new_groups = vec![NO_ROW; combinations];
             for (group, &id) in rows {
-                let slot = &mut known[*group as usize * id_count + id as usize];
+                let slot = &mut new_groups[*group as usize * id_count + id as usize];
                 if *slot == NO_ROW {
                     *slot = new.add(*group, id);
                 }
                 *group = *slot;
             }
         } else {
-            let mut known: HashTable<(u64, u32)> = HashTable::new();
+            let mut new_groups: HashTable<(u64, u32)> = HashTable::new();
             for (group, &id) in rows {
                 let key = u64::from(*group) << 32 | u64::from(id);
-                *group = match known.entry(mix(key), |&(known, _)| known == key, |&(known, _)| mix(known)) {
-                    Entry::Occupied(known) => known.get().1,
+                *group = match new_groups.entry(
+                    mix(key),
+                    |&(entry_key, _)| entry_key == key,
+                    |&(entry_key, _)| mix(entry_key),
+                ) {
+                    Entry::Occupied(entry) => entry.get().1,
                     Entry::Vacant(vacant) => {
                         let added = new.add(*group, id);
                         vacant.insert((key, added));

@@ -142,18 +142,18 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
         for name in query.dimensions() {
             let Some(dimension) = bucket.schema.dimension_index(name) else { continue };
             let values = site.value_set(dimension);
-            let of = || DimensionOfBucket {
+            let key = || DimensionOfBucket {
                 site: site.name.to_owned(),
                 bucket: bucket.start(),
                 dimension: name.to_owned(),
             };
             match bucket.origin {
                 BucketOrigin::Memory if values.len() > u64::from(context.share) => {
-                    scanned.distinct.add(of(), values.len(), true);
+                    scanned.distinct.add(key(), values.len(), true);
                 }
                 // Several parts of history may hold values of one dimension, so only their sum can be compared with the limit.
                 BucketOrigin::Closed | BucketOrigin::Segment if values.len() > 0 => {
-                    scanned.distinct.add(of(), values.len(), false);
+                    scanned.distinct.add(key(), values.len(), false);
                 }
                 BucketOrigin::Memory
                 | BucketOrigin::Changes

@@ -153,9 +153,9 @@ impl UrlSums {
     }
 
     /// Adds the result of [`scan_order_untruncated`](super::scan_order_untruncated). Returns its facts.
-    pub fn add_scanned(&self, found: &ScanResult, query: &Query) -> ScanResult {
-        lock(&self.salted).extend(found.partial.salted_urls.iter().cloned());
-        for (step, site, url, sum) in found.partial.url_numbers() {
+    pub fn add_scanned(&self, result: &ScanResult, query: &Query) -> ScanResult {
+        lock(&self.salted).extend(result.partial.salted_urls.iter().cloned());
+        for (step, site, url, sum) in result.partial.url_numbers() {
             let site = query.site.only().unwrap_or(site);
             let key = UrlKey {
                 hash: hash_of(page_hash(site, url), step),
@@ -166,8 +166,8 @@ impl UrlSums {
             self.insert(&mut lock(&self.parts[part_of(key.hash)]), key, sum);
         }
         let mut scanned = ScanResult::new(query);
-        scanned.partial.facts = found.partial.facts.clone();
-        scanned.distinct = found.distinct.clone();
+        scanned.partial.facts = result.partial.facts.clone();
+        scanned.distinct = result.distinct.clone();
         scanned
     }
 
@@ -240,7 +240,8 @@ impl UrlSums {
             }
         };
         let page_hash_of = |page: u32| if has_salts { url_of(page).0 } else { urls.hash_of(page) };
-        let hashes: Vec<u64> = sums.iter().map(|of| hash_of(page_hash_of(of.page), step)).collect();
+        let hashes: Vec<u64> =
+            sums.iter().map(|page_sum| hash_of(page_hash_of(page_sum.page), step)).collect();
         let mut by_part: Vec<u32> = (0..sums.len() as u32).collect();
         by_part.sort_unstable_by_key(|&at| part_of(hashes[at as usize]));
         let site = lock(&self.sites).intern(site.name);
@@ -258,8 +259,8 @@ impl UrlSums {
     }
 
     fn insert(&self, part: &mut HashPart, key: UrlKey<'_>, sum: u64) {
-        if let Some(known) = part.find(key) {
-            known.sum = known.sum.saturating_add(sum);
+        if let Some(existing) = part.find(key) {
+            existing.sum = existing.sum.saturating_add(sum);
         } else if self.len.fetch_add(1, Ordering::Relaxed) < self.limit {
             part.push(key, sum);
         }
@@ -270,8 +271,9 @@ impl HashPart {
     fn find(&mut self, UrlKey { hash, step, site, url }: UrlKey<'_>) -> Option<&mut UrlSum> {
         let Self { index, urls, names } = self;
         let is_it = |id: u32| {
-            let known = urls[id as usize];
-            (known.hash, known.step, known.site) == (hash, step, site) && name(urls, names, id) == url
+            let candidate = urls[id as usize];
+            (candidate.hash, candidate.step, candidate.site) == (hash, step, site)
+                && name(urls, names, id) == url
         };
         index.find(hash, is_it).map(|id| &mut urls[id as usize])
     }

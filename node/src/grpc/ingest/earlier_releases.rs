@@ -120,14 +120,14 @@ impl Inner {
             return Ok(current);
         }
         let ids: Vec<BlockId> = ids.into_iter().collect();
-        let known = tokio::time::timeout(self.router.timeout, self.find_known(&ids, sealed_at)).await;
-        let known = known.unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
-        let known = known.map_err(|status| {
+        let known_sizes = tokio::time::timeout(self.router.timeout, self.find_known(&ids, sealed_at)).await;
+        let known_sizes = known_sizes.unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
+        let known_sizes = known_sizes.map_err(|status| {
             let message =
                 format!("cannot ask the owners for earlier blocks of the batch: {}", status.message());
             refusal(RefusalReason::OwnerUnavailable, message)
         })?;
-        Ok(choose_split(current, earlier, &known, rules.shards))
+        Ok(choose_split(current, earlier, &known_sizes, rules.shards))
     }
 
     /// Returns those of these blocks that owners have in their journals, or that commits cover.
@@ -147,7 +147,7 @@ impl Inner {
             shard_count: self.rules.shards.get(),
             wanted: wanted.iter().map(to_wire).collect(),
         };
-        let mut known = KnownBlockSizes::new();
+        let mut known_sizes = KnownBlockSizes::new();
         for owner in owners.into_values() {
             let mut batches = if owner.id == self.id {
                 self.anti_entropy.blocks(request.clone())?.boxed()
@@ -160,7 +160,7 @@ impl Inner {
                 let blocks = batch?.blocks;
                 let sizes =
                     blocks.iter().map(|block| (BlockId::of(block, self.rules.shards), block.event_count));
-                known.extend(sizes.filter_map(|(id, size)| Some((id.ok()?, Some(size)))));
+                known_sizes.extend(sizes.filter_map(|(id, size)| Some((id.ok()?, Some(size)))));
             }
         }
         // After the journals: a block leaves them when a commit covers it. Most events have the time of their batch.
@@ -169,10 +169,10 @@ impl Inner {
         for (shard, coverage) in wanted {
             let others = coverage.without(&committed.all_blocks(shard));
             for id in ids.iter().filter(|id| id.shard == shard && !others.contains(id.producer, id.seq)) {
-                known.entry(*id).or_insert(None);
+                known_sizes.entry(*id).or_insert(None);
             }
         }
-        Ok(known)
+        Ok(known_sizes)
     }
 }
 

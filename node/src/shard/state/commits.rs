@@ -138,7 +138,7 @@ impl ShardState {
     pub(in crate::shard) fn drop_committed(&mut self, bucket: BucketStart, uncommitted: &UncommittedBlocks) {
         self.forget(bucket);
         for block in &uncommitted.blocks {
-            if let Err(error) = self.shard.restore(block, &|of| of == bucket) {
+            if let Err(error) = self.shard.restore(block, &|start| start == bucket) {
                 tracing::error!(shard = %self.shard.id(), %error, "cannot count a block of the journal");
             }
         }

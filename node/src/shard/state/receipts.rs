@@ -77,7 +77,7 @@ impl ReceiptsInMemory {
         for ((start, _), uncovered) in journal_only.iter().zip(of_journal) {
             for block in &uncovered.blocks {
                 // An unreadable block is reported where it is first read.
-                let _ = parted.restore(block, &|of| of == *start);
+                let _ = parted.restore(block, &|bucket_start| bucket_start == *start);
             }
         }
         for (start, site, facts) in parted.receipts(from, to) {

@@ -58,8 +58,8 @@ impl ShardState {
         }
         Ok(match pass {
             ReadPass::Live(positions) => {
-                let known = positions.get(&self.shard.id()).map(Arc::as_ref);
-                self.scan_live(view, ctx, known, &buckets)
+                let previous = positions.get(&self.shard.id()).map(Arc::as_ref);
+                self.scan_live(view, ctx, previous, &buckets)
             }
             _ => self.scan(view, ctx, pass, &buckets),
         })
@@ -125,20 +125,20 @@ impl ShardState {
         &self,
         mut view: ShardView,
         ctx: &QueryContext,
-        known: Option<&OpenPositions>,
+        previous: Option<&OpenPositions>,
         buckets: &[&Arc<Bucket>],
     ) -> ShardView {
         let QueryContext { query, scan_context, .. } = ctx;
         let open = add_closed(&mut view, buckets, ctx.now);
         let site = query.site.only();
-        let changes = |known: &OpenPositions| -> Option<Vec<Bucket>> {
-            let is_same = known.len() == open.len();
-            let since = open.iter().map(|bucket| bucket.changes_since(known.get(&bucket.start())?, site));
+        let changes = |positions: &OpenPositions| -> Option<Vec<Bucket>> {
+            let is_same = positions.len() == open.len();
+            let since = open.iter().map(|bucket| bucket.changes_since(positions.get(&bucket.start())?, site));
             since.collect::<Option<_>>().filter(|_| is_same)
         };
         // A value beyond the limit changes the names of earlier events.
-        let known = known.filter(|_| !is_near_limit(&open, query, scan_context));
-        let since = known.and_then(changes).map(|mut changes| {
+        let previous = previous.filter(|_| !is_near_limit(&open, query, scan_context));
+        let since = previous.and_then(changes).map(|mut changes| {
             changes.retain(|bucket| !bucket.is_empty());
             let changes: Vec<&Bucket> = changes.iter().collect();
             let scan = (!changes.is_empty()).then(|| scan_without_active(&changes, query, scan_context));

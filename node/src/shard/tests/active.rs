@@ -95,11 +95,11 @@ async fn a_gap_is_reported_while_a_part_of_the_window_is_only_in_commits() {
     };
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {
-        let found = ask(&cluster, "active", now).await;
-        if found == (40, gap(2)) {
+        let actual = ask(&cluster, "active", now).await;
+        if actual == (40, gap(2)) {
             break;
         }
-        assert!(tokio::time::Instant::now() < deadline, "{found:?}");
+        assert!(tokio::time::Instant::now() < deadline, "{actual:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(ask(&cluster, "active", Duration::from_secs(90)).await, (40, gap(1)));

@@ -24,8 +24,8 @@ async fn a_failed_owner_makes_a_refusal_with_its_address_and_a_retry_time() {
     let held = TcpSocket::new_v4().unwrap();
     held.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = held.local_addr().unwrap().to_string();
-    let gone = Member::node(NodeId::new("gone").unwrap(), address.clone());
-    let cluster = TestCluster::with_absent_members(&["a"], vec![gone], |_| {}).await;
+    let absent = Member::node(NodeId::new("gone").unwrap(), address.clone());
+    let cluster = TestCluster::with_absent_members(&["a"], vec![absent], |_| {}).await;
     let ack = cluster.rows(0, vec![batch(1, pages(100))]).await.remove(0);
     let refused = ack.refused.unwrap();
     assert_eq!(refused.reason(), RefusalReason::OwnerUnavailable);

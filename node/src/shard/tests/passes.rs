@@ -150,7 +150,8 @@ async fn filled_with_referrers(cluster: &TestCluster, minutes: &[i64]) {
         };
         let of_page = |page: u64| {
             let own = (0..50).map(move |visitor| visit(page, 100 + page, visitor));
-            let shared = (1..=5).flat_map(move |referrer| (0..3).map(move |of| visit(page, referrer, of)));
+            let shared =
+                (1..=5).flat_map(move |referrer| (0..3).map(move |visitor| visit(page, referrer, visitor)));
             own.chain(shared)
         };
         cluster.rows(0, vec![batch(seq, (0..20).flat_map(of_page).collect())]).await;
@@ -241,16 +242,16 @@ async fn a_page_with_few_views_is_first_if_it_has_the_most_visitors() {
         ..event(&url)
     };
     let reloaded = (0..6_000).map(|at| view(format!("/reloaded/{}", at % 60), 1));
-    let read = (0..50).map(|at| view(format!("/read/{}", at % 5), at + 2));
+    let widely_read = (0..50).map(|at| view(format!("/read/{}", at % 5), at + 2));
     let cluster = TestCluster::of(&["a"], |config| config.settle = Duration::from_millis(100)).await;
-    cluster.rows(0, vec![batch(1, reloaded.chain(read).collect())]).await;
+    cluster.rows(0, vec![batch(1, reloaded.chain(widely_read).collect())]).await;
     let expected: Vec<_> =
         (0..5).map(|page| [Kind::Text(format!("/read/{page}")), Kind::Integer(10)]).collect();
     for _ in ["before the commit", "after it"] {
-        let found = rows(top(&cluster, &["visitors"]).await, &["visitors"]);
-        let found: Vec<_> =
-            found.iter().map(|row| [0, 1].map(|at| row.values[at].kind.clone().unwrap())).collect();
-        assert_eq!(found, expected);
+        let top_rows = rows(top(&cluster, &["visitors"]).await, &["visitors"]);
+        let actual: Vec<_> =
+            top_rows.iter().map(|row| [0, 1].map(|at| row.values[at].kind.clone().unwrap())).collect();
+        assert_eq!(actual, expected);
         until_committed(&cluster).await;
     }
 }
