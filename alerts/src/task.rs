@@ -114,7 +114,7 @@ impl AlertTask {
 
     fn send(&self, message: AlertMessage) {
         let message = Arc::new(message);
-        for queue in self.queues.iter() {
+        for queue in &self.queues {
             queue.push(Arc::clone(&message));
         }
     }

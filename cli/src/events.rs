@@ -175,7 +175,7 @@ fn print(options: &EventsOptions, reply: &v1::EventsReply) -> anyhow::Result<()>
     } else {
         let columns = ["time", "kind", "url", "visitor", "fields", "state"];
         let mut grid = Grid::new(columns.map(|name| (name.to_owned(), Align::Left)).to_vec());
-        for event in reply.events.iter() {
+        for event in &reply.events {
             grid.push(options.cells(event, reply).into());
         }
         output::print(&grid.draw(output::terminal_width()))?;

@@ -89,7 +89,7 @@ fn an_export_is_explained_and_a_limit_sets_the_exit_code() {
 #[test]
 fn two_clusters_are_compared_by_rows_and_events() {
     let [ours, theirs] = [Node::start(&OLD), Node::start(&OLD)];
-    for node in [&ours, &theirs].iter() {
+    for node in &[&ours, &theirs] {
         node.send(&traffic());
     }
     let other = format!("http://{}", theirs.coordinator);

@@ -283,7 +283,7 @@ async fn configured_nodes_are_replaced_by_those_of_the_placement() {
     cluster.set("a:1", NodeBehavior::Down);
     // The watcher learns of the change from the other node.
     let mut without_a = placement(&["b:1"]);
-    for owners in without_a.owners.iter_mut() {
+    for owners in &mut without_a.owners {
         owners.writers = vec![0];
     }
     cluster.place(without_a);

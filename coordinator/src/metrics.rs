@@ -117,16 +117,16 @@ impl CoordinatorMetrics {
             rejected: Family::default(),
         };
         metrics.register(registry.sub_registry_with_prefix("tidemark"));
-        for outcome in QueryOutcome::ALL.iter() {
+        for outcome in &QueryOutcome::ALL {
             let _ = metrics.queries.get_or_create(&outcome.label());
         }
-        for &changed in [true, false].iter() {
+        for &changed in &[true, false] {
             metrics.count_subscription_answers(changed, 0);
         }
-        for &outcome in PostOutcome::ALL.iter() {
+        for &outcome in &PostOutcome::ALL {
             metrics.count_posts(outcome, 0);
         }
-        for &reason in Reason::ALL.iter() {
+        for &reason in &Reason::ALL {
             metrics.rejected(reason, 0);
         }
         metrics

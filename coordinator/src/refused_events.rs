@@ -190,7 +190,7 @@ impl ResendResult {
         };
         self.reply.counted += ack.accepted.saturating_sub(ack.duplicate);
         self.reply.duplicate += ack.duplicate;
-        for rejection in ack.rejected.iter() {
+        for rejection in &ack.rejected {
             self.reject(rejection.reason());
         }
         let is_rejected = |at: usize| ack.rejected.iter().any(|rejection| rejection.index as usize == at);

@@ -33,7 +33,7 @@ mod tests {
 
     fn headers(values: &[&'static str]) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        for value in values.iter() {
+        for value in values {
             headers.append(FORWARDED_FOR, axum::http::HeaderValue::from_static(value));
         }
         headers

@@ -142,10 +142,10 @@ impl EdgeMetrics {
             shown: Arc::default(),
         };
         metrics.register(registry.sub_registry_with_prefix("tidemark_edge"));
-        for &reason in RefusalReason::ALL.iter() {
+        for &reason in &RefusalReason::ALL {
             let _ = metrics.refused.get_or_create(&RefusalLabel { reason: reason.name() });
         }
-        for &reason in Reason::ALL.iter() {
+        for &reason in &Reason::ALL {
             let _ = metrics.rejected.get_or_create(&ReasonLabel { reason: reason.name() });
         }
         metrics

@@ -128,10 +128,10 @@ async fn a_missing_row_is_found() {
             rows.site.truncate(len);
             rows.url.truncate(len);
             rows.bucket.truncate(len);
-            for column in rows.dimensions.iter_mut() {
+            for column in &mut rows.dimensions {
                 column.truncate(len);
             }
-            for column in rows.measures.iter_mut() {
+            for column in &mut rows.measures {
                 column.resize(len);
             }
         });

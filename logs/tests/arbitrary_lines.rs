@@ -62,7 +62,7 @@ fn any_mutation() -> impl Strategy<Value = Mutation> {
 fn mutated(line: &'static [u8]) -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(any_mutation(), 0..6).prop_map(move |mutations| {
         let mut line = line.to_vec();
-        for mutation in mutations.iter() {
+        for mutation in &mutations {
             mutation.apply(&mut line);
         }
         line

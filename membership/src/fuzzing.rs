@@ -169,10 +169,10 @@ mod tests {
             b.pass(Duration::from_millis(100));
             let of_a = a.sends();
             let of_b = b.sends();
-            for (_, message) in of_a.iter() {
+            for (_, message) in &of_a {
                 let _ = b.sealed(message, a.address());
             }
-            for (_, message) in of_b.iter() {
+            for (_, message) in &of_b {
                 assert!(a.message(&message[HEAD_BYTES..], b.address()));
             }
         }

@@ -233,7 +233,7 @@ fn apply_to_shards(name: &str, total: usize, batch: usize) {
     let mut traffic = Traffic::new(SITES, total);
     let split = |seq| {
         let mut batch = traffic.batch(seq as u64, batch);
-        for event in batch.events.iter_mut() {
+        for event in &mut batch.events {
             event.time_ms = START_MS + (event.time_ms - START_MS) / 12;
         }
         batch.sealed_at_ms = batch.events.last().unwrap().time_ms;
@@ -290,7 +290,7 @@ fn query(name: &str, rows: usize, sites: usize) {
     // Six buckets are half an hour.
     while shards.iter().map(Shard::row_count).sum::<usize>() < rows {
         let mut batch = traffic.batch(seq, 8000);
-        for event in batch.events.iter_mut() {
+        for event in &mut batch.events {
             event.time_ms = START_MS + (event.time_ms - START_MS) / 2;
         }
         for block in split_batch(&batch, &rules) {
@@ -353,7 +353,7 @@ fn ask_on_all_cores(buckets: &[Vec<Arc<Bucket>>], query: &Query) -> Duration {
         scans.into_iter().map(|scan| scan.join().unwrap()).collect()
     });
     let mut merged = ScanResult::new(query);
-    for found in found.iter() {
+    for found in &found {
         merged.merge(found);
     }
     let answer =

@@ -82,7 +82,7 @@ fn events_allocate_only_when_a_column_grows() {
     let mut cluster = Cluster::new(1, 1, 10_000);
     let [warm, small, large] =
         [(1, 2_000), (2, 100), (3, 2_000)].map(|(producer, events)| blocks(&cluster, producer, events));
-    for block in warm.iter() {
+    for block in &warm {
         cluster.apply(block);
     }
     let shard = &mut cluster.shards[0];

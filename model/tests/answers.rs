@@ -115,7 +115,7 @@ proptest! {
         limit in 1_u32..4,
     ) {
         // Two buckets, one of which counts as open.
-        for event in events.iter_mut() { event.time_ms = NOW_MS - 1 - (NOW_MS - event.time_ms) % 600_000; }
+        for event in &mut events { event.time_ms = NOW_MS - 1 - (NOW_MS - event.time_ms) % 600_000; }
         let query = parse(&v1::Query {
             site: if group_by.contains("site") { "*" } else { "site0.com" }.to_owned(),
             measures: ["views", "visitors", "bytes", "load_ms.p95"].map(str::to_owned).to_vec(),
@@ -155,7 +155,7 @@ proptest! {
         let alone = cluster.answer(&query(&[order_by]), as_node);
         let mut beside = cluster.answer(&query(&["bytes", order_by]), as_node);
         let at = beside.columns.iter().position(|column| column == "bytes").unwrap();
-        for row in beside.rows.iter_mut() { row.values.remove(at); }
+        for row in &mut beside.rows { row.values.remove(at); }
         prop_assert_eq!(rows(&alone), rows(&beside));
         let visible = |answer: &v1::Answer| answer.facts.clone().map(|facts| (facts.freshness_ms, facts.late, facts.from_memory));
         prop_assert_eq!(visible(&alone), visible(&beside));
@@ -178,7 +178,7 @@ proptest! {
         prop_assert_eq!(split.rejected.len(), bad);
         let in_blocks: u32 = split.blocks.iter().map(|block| block.event_count).sum();
         prop_assert_eq!(in_blocks as usize, sent - bad);
-        for block in split.blocks.iter() { cluster.apply(block); }
+        for block in &split.blocks { cluster.apply(block); }
         let facts = |read: fn(&tidemark_model::data::table::SiteFacts) -> u64| -> u64 {
             let buckets = cluster.shards.iter().flat_map(|shard| shard.buckets());
             buckets.map(|bucket| bucket.sites().filter_map(|site| bucket.facts(site)).map(read).sum::<u64>()).sum()

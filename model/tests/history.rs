@@ -36,7 +36,7 @@ fn blocks_of(events: &[TestEvent], size: usize, shards: u32, limit: u32) -> (Clu
     for batch in batches(events, size) {
         blocks.extend(cluster.split(&batch).blocks);
     }
-    for block in blocks.iter() {
+    for block in &blocks {
         cluster.apply(block);
     }
     (cluster, blocks)
@@ -181,14 +181,14 @@ fn a_block_that_is_known_from_a_commit_is_a_duplicate() {
     let start = shard.buckets().next().unwrap().start();
     let coverage = |blocks: &[v1::Block]| {
         let mut part = Shard::new(shard.id(), rules(1, 100));
-        for block in blocks.iter() {
+        for block in blocks {
             assert_eq!(part.restore(block, &|of| of == start).unwrap().counted, 1);
         }
         part.bucket(start).unwrap().coverage().clone()
     };
     let two = coverage(&blocks[..2]);
     let mut late = Shard::new(shard.id(), rules(1, 100));
-    for block in blocks[2..].iter() {
+    for block in &blocks[2..] {
         assert_eq!(late.apply(block).unwrap().counted, 1);
     }
     // The block is known from a commit, so it does not count, and its receipt says so.

@@ -117,7 +117,7 @@ fn events_in_the_own_shard_of_a_viral_url_count_even_if_few() {
     let batch = batch(9, 1, spread.iter().map(to_wire).collect());
     let split = cluster.split(&batch);
     assert!(split.blocks.len() > 8, "{} blocks", split.blocks.len());
-    for block in split.blocks.iter() {
+    for block in &split.blocks {
         cluster.apply(block);
     }
     events.extend(spread);

@@ -91,7 +91,7 @@ impl BackgroundTasks {
 
     /// Flushes closed buckets until `within` has passed, and ends the tasks.
     pub(crate) async fn finish(self, within: Duration) {
-        for task in self.others.iter() {
+        for task in &self.others {
             task.abort();
         }
         let cut_off = CancellationToken::new();

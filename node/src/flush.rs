@@ -267,7 +267,7 @@ impl Flusher {
             }
             let number = committed.history().map_or(1, |history| history.next_number(bucket));
             if self.resources.planted.has(Bug::TrimBeforeCommit) {
-                for part in uncommitted.iter() {
+                for part in &uncommitted {
                     self.resources.journal.trim(part.shard, bucket, &part.coverage);
                 }
             }
@@ -279,7 +279,7 @@ impl Flusher {
                     self.metrics.flushed(&record);
                     tracing::info!(node = %self.id, bucket = %bucket.time(), number, rows = record.rows(), blocks = record.blocks(), "committed a bucket");
                     if self.resources.planted.has(Bug::SkipCoverageCheck) {
-                        for (shard, blocks) in coverage.iter() {
+                        for (shard, blocks) in &coverage {
                             self.resources.journal.trim(*shard, bucket, blocks);
                         }
                     }
@@ -288,7 +288,7 @@ impl Flusher {
                     tracing::info!(bucket = %bucket.time(), number, writer = theirs.message().writer, "another node committed first; flushing the rest");
                     self.return_duplicates(bucket, duplicates);
                     if self.resources.planted.has(Bug::IgnoreConflict) {
-                        for (shard, blocks) in coverage.iter() {
+                        for (shard, blocks) in &coverage {
                             self.resources.journal.trim(*shard, bucket, blocks);
                         }
                     }

@@ -220,13 +220,13 @@ impl NodeMetrics {
         let counted = self.counted.get_or_create_owned(&label);
         let duplicate = self.duplicate.get_or_create_owned(&label);
         let meter = NodeMeter { metrics: self.clone(), node: label.node, flow, counted, duplicate };
-        for &reason in Reason::ALL.iter() {
+        for &reason in &Reason::ALL {
             meter.rejected(reason, 0);
         }
-        for &why in IgnoredWhy::ALL.iter() {
+        for &why in &IgnoredWhy::ALL {
             meter.ignored(why, 0);
         }
-        for extent in READ_FOR_LIVE.iter() {
+        for extent in &READ_FOR_LIVE {
             meter.live_query_answered_times(extent, 0);
         }
         let refusals = (1..).map_while(|number| RefusalReason::try_from(number).ok());
@@ -333,7 +333,7 @@ impl NodeMeter {
     pub(crate) fn applied(&self, applied: &ApplyOutcome) {
         self.counted.inc_by(u64::from(applied.counted));
         self.duplicate.inc_by(u64::from(applied.duplicate));
-        for (&reason, &events) in applied.rejected.iter() {
+        for (&reason, &events) in &applied.rejected {
             self.rejected(reason, u64::from(events));
         }
     }

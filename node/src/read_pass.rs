@@ -79,7 +79,7 @@ impl ReadPass {
         let mut all = ScanResult::new(query);
         match self {
             Self::UrlSums(sums) => {
-                for scanned in open.iter() {
+                for scanned in open {
                     all.merge(&sums.add_scanned(scanned, query));
                 }
             }

@@ -186,7 +186,7 @@ impl OpenStore {
                     by_bucket.entry(bucket).or_default().push(entry);
                 }
             }
-            for (&bucket, entries) in by_bucket.iter() {
+            for (&bucket, entries) in &by_bucket {
                 self.forget(bucket, entries);
             }
         }
@@ -194,7 +194,7 @@ impl OpenStore {
 
     fn forget(&self, bucket: BucketStart, entries: &[Entry]) {
         let mut covered = Coverage::default();
-        for entry in entries.iter() {
+        for entry in entries {
             covered.insert(entry.id.producer, entry.id.seq);
         }
         self.journal.trim(self.shard, bucket, &covered);

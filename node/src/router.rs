@@ -113,7 +113,7 @@ impl Router {
             if refused.is_empty() || Instant::now() + VIEWS_DIFFER_PAUSE >= deadline {
                 return acks;
             }
-            for _ in refused.iter() {
+            for _ in &refused {
                 self.metrics.owners_differed();
             }
             tokio::time::sleep(VIEWS_DIFFER_PAUSE).await;

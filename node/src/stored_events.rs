@@ -119,7 +119,7 @@ impl EventFinder {
 
     fn by_shard(&self, shards: &[ShardId]) -> Vec<bool> {
         let mut wanted = vec![false; self.resources.rules.shards.get() as usize];
-        for shard in shards.iter() {
+        for shard in shards {
             wanted[shard.index()] = true;
         }
         wanted

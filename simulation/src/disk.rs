@@ -192,7 +192,7 @@ impl SimDisk {
             let len = file.metadata()?.len();
             *file_state = FileState { written: len, durable: len, entry_is_durable: true };
         }
-        for path in lost.iter() {
+        for path in &lost {
             files.remove(path);
         }
         Ok(())

@@ -275,7 +275,7 @@ impl Drop for World {
         if std::thread::panicking() {
             eprintln!("the world of seed {} ends at {:?}", self.seed, self.now);
         }
-        for host in self.hosts.iter_mut() {
+        for host in &mut self.hosts {
             host.abandon();
         }
     }

@@ -208,7 +208,7 @@ fn a_clock_can_be_skewed_and_corrected() {
 fn hosts_share_a_store_that_one_of_them_may_be_cut_off_from() {
     let mut world = World::new(1);
     let hosts = [world.add_host("a"), world.add_host("b")];
-    for &host in hosts.iter() {
+    for &host in &hosts {
         world.start(host, idle);
     }
     // The contents differ, because a host that finds its own content again counts it as created.

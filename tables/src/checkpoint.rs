@@ -176,7 +176,7 @@ mod tests {
             ..TableState::default()
         };
         let mut read_again = TableState::default();
-        for action in read(write(&state).unwrap()).unwrap().iter() {
+        for action in &read(write(&state).unwrap()).unwrap() {
             read_again.apply(action);
         }
         assert_eq!((&read_again.id, &read_again.columns), (&state.id, &state.columns));

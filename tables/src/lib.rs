@@ -138,7 +138,7 @@ pub struct TableReport {
 
 /// Content whose files are added and removed together.
 enum Unit {
-    Rows(RowSource),
+    Rows(Box<RowSource>),
     Events(v1::Segment),
 }
 
@@ -147,7 +147,7 @@ fn units(day: &DayHistory, table: TableName) -> BTreeMap<String, Unit> {
     if matches!(table, TableName::Rows | TableName::Receipts) {
         return row_sources(day)
             .into_iter()
-            .map(|source| (source.name.clone(), Unit::Rows(source)))
+            .map(|source| (source.name.clone(), Unit::Rows(Box::new(source))))
             .collect();
     }
     // The flushes of a compacted day share tables.

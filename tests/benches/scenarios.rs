@@ -303,7 +303,7 @@ async fn load(to: &[&str], flags: &[&str]) -> (Value, f64) {
 
 fn print_table(results: &Map<String, Value>, baseline: &Value) {
     print!("{:<34}", "");
-    for (_, unit, _) in FIGURES.iter() {
+    for (_, unit, _) in &FIGURES {
         print!("{unit:>19}");
     }
     println!();

@@ -59,7 +59,7 @@ impl Secured {
         let folder = tempfile::tempdir().unwrap();
         let certs = folder.path().join("certs");
         let mut arguments = vec!["certs", "--out", certs.to_str().unwrap()];
-        for name in names.iter() {
+        for name in names {
             arguments.extend(["--name", name]);
         }
         run(&arguments);

@@ -43,7 +43,7 @@ async fn find(http: &Http, parameters: &str) -> Value {
 
 fn counts(events: &[Value]) -> Counts {
     let mut counts = Counts::new();
-    for event in events.iter() {
+    for event in events {
         *counts.entry(event["url"].as_str().unwrap().to_owned()).or_default() += 1;
     }
     counts

@@ -52,7 +52,7 @@ async fn receipts(cluster: &Cluster) -> (BTreeMap<String, u64>, usize) {
     let mut outcomes = BTreeMap::new();
     for receipt in &reply.receipts {
         *outcomes.entry("counted".to_owned()).or_default() += receipt.counted;
-        for of in receipt.rejected.iter() {
+        for of in &receipt.rejected {
             *outcomes.entry(of.reason().name()).or_default() += of.events;
         }
     }
@@ -94,7 +94,7 @@ async fn a_bucket_that_an_older_version_opened_years_ahead_is_committed_soon_and
     let then = clock.now().plus(400 * DAY);
     let events: Vec<v1::Event> = (0..6).map(|n| event(n, then)).collect();
     let mut blocks = blocks(7, &events, then);
-    for block in blocks.iter_mut() {
+    for block in &mut blocks {
         block.sealed_at_ms = now.as_unix_ms();
     }
     // Blocks that a node of an older version forwards, and that its journal contains.

@@ -146,7 +146,7 @@ fn simulate(hours: i64, planted: usize, seed: u64) -> Outcome {
         for (at, &page) in pages.iter().enumerate() {
             let mean = rate(page, bucket) * BUCKET as f64;
             if mean > 100.0 {
-                for step in steps.iter_mut() {
+                for step in &mut steps {
                     step[at] = draw(&mut random, mean / STEPS as f64);
                 }
             } else {

@@ -41,7 +41,7 @@ pub(super) async fn run(options: &CompareOptions, other: &String) -> anyhow::Res
     } else {
         output::print(&tables(&comparison, options.top, output::terminal_width()))?;
     }
-    for note in notes(&comparison).iter() {
+    for note in &notes(&comparison) {
         output::note(note);
     }
     let different = comparison.different_percent();
@@ -131,7 +131,7 @@ fn notes(comparison: &ClusterComparison) -> Vec<String> {
         notes.extend(events.missing.iter().cloned());
     }
     notes.extend(comparison.missing.iter().map(|reason| format!("INCOMPLETE: {reason}")));
-    for text in notes.iter_mut() {
+    for text in &mut notes {
         clean(text);
     }
     notes

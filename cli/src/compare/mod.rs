@@ -170,7 +170,7 @@ pub(crate) async fn run(options: &CompareOptions) -> anyhow::Result<()> {
     } else {
         output::print(&show::tables(&comparison, &export, &numbers, options.top, output::terminal_width()))?;
     }
-    for note in show::notes(&comparison, &export, &numbers).iter() {
+    for note in &show::notes(&comparison, &export, &numbers) {
         output::note(note);
     }
     if options.fail_over.is_some() && !numbers.complete {

@@ -48,7 +48,7 @@ pub(super) fn notes(comparison: &Comparison, export: &Export, numbers: &Numbers)
     if others > 0 {
         notes.push(format!("{} cannot be used", count_of(others, "more line")));
     }
-    for text in notes.iter_mut() {
+    for text in &mut notes {
         clean(text);
     }
     notes

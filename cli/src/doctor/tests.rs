@@ -207,7 +207,7 @@ fn shards_without_their_owners_are_found() {
     is_found(Critical, "owners-too-few", "cluster", |observed| {
         let report = observed.node.as_mut().unwrap();
         report.after.members.remove(1);
-        for owners in report.placement.owners.iter_mut() {
+        for owners in &mut report.placement.owners {
             owners.writers.truncate(1);
         }
         report_of(observed).members.remove(1);
@@ -220,7 +220,7 @@ fn a_node_that_is_alone_on_purpose_needs_no_other_owners() {
     let alone = |observed: &mut Observation| {
         let report = observed.node.as_mut().unwrap();
         report.after.members.truncate(1);
-        for owners in report.placement.owners.iter_mut() {
+        for owners in &mut report.placement.owners {
             owners.writers.truncate(1);
         }
         report_of(observed).members.truncate(1);

@@ -90,7 +90,7 @@ pub(super) async fn run(options: &EventsOptions) -> anyhow::Result<()> {
     if options.json {
         output::print_json(&format!("{}\n", refused_to_json(&reply)))?;
     } else if options.csv {
-        for missing in reply.missing.iter() {
+        for missing in &reply.missing {
             output::note(&format!("INCOMPLETE: {missing}"));
         }
         output::print_csv(&refused_to_csv(&reply))?;
@@ -135,7 +135,7 @@ fn table(reply: &v1::ListRefusedReply, max_width: Option<usize>) -> String {
         let site = if left_out.site.is_empty() { "no valid site" } else { &left_out.site };
         _ = writeln!(text, "Without a copy, because there were too many: {events} {reason} of {site}");
     }
-    for missing in reply.missing.iter() {
+    for missing in &reply.missing {
         let _ = writeln!(text, "INCOMPLETE: {missing}");
     }
     text
@@ -156,7 +156,7 @@ fn resent(reply: &v1::ResendReply) -> String {
     if reply.has_more {
         text += "There are more: repeat the command.\n";
     }
-    for missing in reply.missing.iter() {
+    for missing in &reply.missing {
         let _ = writeln!(text, "INCOMPLETE: {missing}");
     }
     text

@@ -64,7 +64,7 @@ impl Receipt {
         self.counted += other.counted;
         self.duplicate += other.duplicate;
         self.late += other.late;
-        for (reason, events) in other.rejected.iter() {
+        for (reason, events) in &other.rejected {
             *self.rejected.entry(reason.clone()).or_default() += events;
         }
     }
@@ -132,7 +132,7 @@ async fn collect(
             Ok(reply) => {
                 let reply = reply.into_inner();
                 gaps.extend(reply.gaps);
-                for receipt in reply.receipts.iter() {
+                for receipt in &reply.receipts {
                     add(&mut receipts, receipt);
                 }
             }
@@ -229,7 +229,7 @@ fn table(receipts: &Receipts, gaps: &BTreeSet<String>, with_site: bool, max_widt
         row.push(reasons.join(", "));
         grid.push(row);
     };
-    for ((seconds, site), receipt) in receipts.iter() {
+    for ((seconds, site), receipt) in receipts {
         push(time_of(*seconds), site, receipt);
     }
     push("total".to_owned(), "", &total(receipts));

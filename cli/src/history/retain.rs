@@ -40,7 +40,7 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
         compactor.garbage(GARBAGE_AFTER).await?
     };
     let mut text: String = expired.iter().map(format_expiry).collect();
-    for path in garbage.paths.iter() {
+    for path in &garbage.paths {
         text += &format!("{path}\n");
     }
     let (expired_by, deleted) =

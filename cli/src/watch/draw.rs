@@ -117,7 +117,7 @@ fn draw_table(
     has_trends = keeps_trends;
     widths.truncate(shown);
     titles.truncate(shown);
-    for row in rows.iter_mut() {
+    for row in &mut rows {
         row.truncate(shown);
     }
     if shown < all {

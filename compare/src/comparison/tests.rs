@@ -57,7 +57,7 @@ impl Site {
             *rows.entry((day, hour.url)).or_default() += hour.views + if bots { hour.bots } else { 0 };
         }
         let mut text = String::from("date,page,views\n");
-        for ((day, url), views) in rows.iter() {
+        for ((day, url), views) in &rows {
             writeln!(text, "{day},{url},{views}").unwrap();
         }
         Export::read((text + further).as_bytes()).unwrap()

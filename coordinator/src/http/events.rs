@@ -79,7 +79,7 @@ pub(super) async fn post(
         Ok(reply) => {
             app.metrics.posted(PostOutcome::Taken);
             app.metrics.accepted(reply.accepted, reply.duplicate);
-            for rejected in reply.rejected.iter() {
+            for rejected in &reply.rejected {
                 app.metrics.rejected(rejected.reason, 1);
             }
         }

@@ -58,7 +58,7 @@ impl PartialCollector<'_> {
     pub(super) async fn run(&self) -> Result<CollectedPartials, AnswerError> {
         let first = self.first_round().await;
         if !self.query.is_part() {
-            for &latency in first.latencies.iter() {
+            for &latency in &first.latencies {
                 self.latencies.record(latency);
             }
         }
@@ -147,7 +147,7 @@ impl PartialCollector<'_> {
         // Runs off the runtime's threads, because a census of many buckets has megabytes of hashes.
         work::run(move || {
             let mut union = CensusUnion::new(dimensions.len(), limit);
-            for census in censuses.iter() {
+            for census in &censuses {
                 union.add(&census.content);
             }
             union.cutoffs(&dimensions)

@@ -87,7 +87,7 @@ async fn fast_replies_are_not_hedged() {
 async fn the_hedge_delay_follows_the_latency_of_replies() {
     let cluster = PausedCluster::of(3).await;
     cluster.ingest(traffic());
-    for node in cluster.nodes.iter() {
+    for node in &cluster.nodes {
         node.set_behavior(Behavior::Slow(30 * MS));
     }
     for _ in 0..20 {
@@ -157,7 +157,7 @@ async fn an_unreadable_reply_is_replaced_by_the_next_owner() {
 async fn a_shard_that_becomes_ready_during_the_query_completes_the_answer() {
     let cluster = PausedCluster::of(2).await;
     cluster.ingest(traffic());
-    for node in cluster.nodes.iter() {
+    for node in &cluster.nodes {
         node.set_behavior(Behavior::NotReadyFor(vec![7, 8]));
     }
     let query = totals();
@@ -292,7 +292,7 @@ async fn a_post_goes_on_while_members_disagree_about_owners() {
         for reason in
             [RefusalReason::OwnersDiffer, RefusalReason::OwnerUnavailable, RefusalReason::TooFewOwners]
         {
-            for node in cluster.nodes.iter() {
+            for node in &cluster.nodes {
                 node.set_behavior(Behavior::RefusesRows(reason));
             }
             sleep(300 * MS).await;
@@ -305,7 +305,7 @@ async fn a_post_goes_on_while_members_disagree_about_owners() {
     assert_eq!(status, 200);
     assert!((900 * MS..1100 * MS).contains(&start.elapsed()), "{:?}", start.elapsed());
 
-    for node in cluster.nodes.iter() {
+    for node in &cluster.nodes {
         node.set_behavior(Behavior::RefusesRows(RefusalReason::OwnersDiffer));
     }
     let start = Instant::now();
@@ -359,7 +359,7 @@ async fn a_query_fails_over_if_the_schema_of_an_owner_lacks_a_measure() {
 async fn owners_are_reported_at_once_if_all_their_schemas_lack_a_measure() {
     let cluster = PausedCluster::of(3).await;
     cluster.ingest(traffic());
-    for node in cluster.nodes[..2].iter() {
+    for node in &cluster.nodes[..2] {
         node.set_behavior(lacks("visitors"));
     }
     let (answer, took) = query_totals(&cluster).await;

@@ -202,13 +202,13 @@ async fn a_slow_subscriber_goes_straight_to_the_newest_answer() {
 async fn a_partial_answer_is_marked_and_completed_automatically() {
     let cluster = PausedCluster::of(2).await;
     cluster.ingest(views(0..40));
-    for node in cluster.nodes.iter() {
+    for node in &cluster.nodes {
         node.set_behavior(Behavior::Fails(Status::internal("broken")));
     }
     let mut subscriber = Subscriber::of(&cluster, by_url(100)).await;
     subscriber.next().await;
     assert_eq!(subscriber.json()["facts"]["complete"], false);
-    for node in cluster.nodes.iter() {
+    for node in &cluster.nodes {
         node.set_behavior(Behavior::Healthy);
     }
     timeout(Duration::from_secs(5), subscriber.next()).await.expect("retried");
@@ -385,7 +385,7 @@ async fn answers_in_csv_have_a_header_for_completeness() {
     for (behavior, complete) in
         [(Behavior::Healthy, "true"), (Behavior::Fails(Status::internal("broken")), "false")]
     {
-        for node in cluster.nodes.iter() {
+        for node in &cluster.nodes {
             node.set_behavior(behavior.clone());
         }
         let reply = cluster.get(path, &[("accept", "text/csv")]).await;

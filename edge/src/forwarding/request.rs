@@ -52,7 +52,7 @@ impl StoredRequest {
     ) -> Self {
         let mut passed = HeaderMap::new();
         for name in PASSED {
-            for value in headers.get_all(&name).iter() {
+            for value in &headers.get_all(&name) {
                 passed.append(name.clone(), value.clone());
             }
         }

@@ -474,7 +474,7 @@ mod tests {
             let encoded = write_raw(&blocks, shards).unwrap();
             search_raw(&encoded.to_segment("raw/x"), &encoded.bytes, of, &mut found).unwrap();
             let sorted = |newest: NewestEvents<v1::StoredEvent>| newest.into_events().map(|(_, mut event)| {
-                for event in event.event.iter_mut() { event.dimensions.sort_by(|a, b| a.key.cmp(&b.key)); }
+                if let Some(event) = &mut event.event { event.dimensions.sort_by(|a, b| a.key.cmp(&b.key)); }
                 event
             }).collect::<Vec<_>>();
             prop_assert_eq!(sorted(found), sorted(expected));

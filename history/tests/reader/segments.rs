@@ -44,7 +44,7 @@ pub(crate) fn made(
     let mut cluster = Cluster::new(1, shards, LIMIT);
     for batch in batches(events, 1000) {
         let blocks = cluster.split(&batch).blocks;
-        for block in blocks.iter() {
+        for block in &blocks {
             cluster.apply(block);
         }
     }

@@ -458,7 +458,7 @@ impl Flush {
                 .map(|(_, bucket)| RollupPart { shard: shards[0], bucket, start: bucket.start() })
                 .collect();
             let mut rows = SegmentRows::of(schema, &parts, &CardinalityCutoffs::default());
-            for facts in rows.facts.iter_mut() {
+            for facts in &mut rows.facts {
                 facts.facts.duplicate = 2;
             }
             (shards, rows)

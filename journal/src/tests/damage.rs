@@ -16,7 +16,7 @@ fn written(blocks: u64, segment_bytes: u64) -> (TempDir, Vec<RecordLocation>) {
     let (journal, _) = open(config(dir.path(), segment_bytes));
     let outcomes: Vec<_> =
         (0..blocks).map(|seq| append_later(&journal, seq, &[1], 20 + seq as usize % 7)).collect();
-    for outcome in outcomes.iter() {
+    for outcome in &outcomes {
         outcome.recv_timeout(PATIENCE).unwrap().unwrap();
     }
     let places = journal.blocks(shard(2)).iter().map(|entry| entry.at).collect();

@@ -28,7 +28,7 @@ fn a_step_writes_queued_blocks_and_acknowledged_ones_survive() {
     let outcomes: Vec<_> = (0..3).map(|seq| append_later(&journal, seq, &[1], 100)).collect();
     assert!(outcomes.iter().all(|outcome| outcome.try_recv().is_err()));
     assert!(driver.step());
-    for outcome in outcomes.iter() {
+    for outcome in &outcomes {
         outcome.try_recv().unwrap().unwrap();
     }
     drop(journal);

@@ -35,7 +35,7 @@ impl ReasonCounts {
 
     /// Adds the counts of another set.
     pub fn merge(&mut self, other: &Self) {
-        for (reason, &count) in other.0.iter() {
+        for (reason, &count) in &other.0 {
             self.add_all(reason, count);
         }
     }

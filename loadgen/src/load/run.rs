@@ -52,7 +52,7 @@ impl RunMonitor {
     /// Returns the measurements so far.
     pub fn timeline(&self) -> Timeline {
         let mut all = Timeline::of(self.duration);
-        for part in self.parts.iter() {
+        for part in &self.parts {
             all.merge(&part.records().timeline);
         }
         all

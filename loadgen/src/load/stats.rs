@@ -109,7 +109,7 @@ impl LoadStats {
     /// Returns the latencies of all kinds of queries together.
     pub fn answers(&self) -> Latencies {
         let mut all = Latencies(Histogram::new_from(&self.answered[0].0));
-        for of_kind in self.answered.iter() {
+        for of_kind in &self.answered {
             all.merge(of_kind);
         }
         all

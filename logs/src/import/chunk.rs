@@ -143,7 +143,7 @@ impl LogChunk {
         let Some(&(start, _)) = lines.checked_sub(1).and_then(|last| self.ends.get(last)) else { return };
         self.text.drain(..start);
         self.ends.drain(..lines);
-        for (end, _) in self.ends.iter_mut() {
+        for (end, _) in &mut self.ends {
             *end -= start;
         }
     }

@@ -43,10 +43,10 @@ fn exchange(a: &mut Protocol, b: &mut Protocol, now: Now) -> (Vec<Action>, Vec<A
         };
         let to_b = sent(&new_a);
         let to_a = sent(&new_b);
-        for envelope in to_b.iter() {
+        for envelope in &to_b {
             b.receive(envelope, a.own().gossip, now);
         }
-        for envelope in to_a.iter() {
+        for envelope in &to_a {
             a.receive(envelope, b.own().gossip, now);
         }
         of_a.extend(new_a);

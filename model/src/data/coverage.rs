@@ -164,7 +164,7 @@ mod tests {
 
     fn coverage(blocks: &BTreeSet<(u128, u64)>) -> Coverage {
         let mut coverage = Coverage::default();
-        for &(producer, seq) in blocks.iter() {
+        for &(producer, seq) in blocks {
             assert!(coverage.insert(ProducerId::from_u128(producer), seq));
         }
         coverage

@@ -566,7 +566,7 @@ mod tests {
         fn blocks_of_a_table_say_what_they_said_before(events in prop::collection::vec(any_event(), 1..60)) {
             let (blocks, schema) = (blocks(events), Arc::new(Schema::default()));
             let mut builder = EventTableBuilder::new(Arc::clone(&schema));
-            for block in blocks.iter() { builder.push(block, ShardCount::new(4).unwrap()).unwrap(); }
+            for block in &blocks { builder.push(block, ShardCount::new(4).unwrap()).unwrap(); }
             let table = builder.take();
             prop_assert!(builder.is_empty() && table.texts.is_sorted());
             prop_assert!(table.texts.iter().all(|text| unsalted_url(text).is_none()));

@@ -237,7 +237,7 @@ pub fn fill(cluster: &mut Cluster, events: &[TestEvent], size: usize, order: &[p
             blocks.swap(from, to);
         }
     }
-    for block in blocks.iter() {
+    for block in &blocks {
         cluster.apply(block);
     }
 }
@@ -253,7 +253,7 @@ fn winners_by_url_sums<'a>(
     for buckets in shards {
         let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
         let (closed, open) = buckets.split_at(buckets.len().saturating_sub(1));
-        for &bucket in closed.iter() {
+        for &bucket in closed {
             known.merge(&sums.add(&[bucket], query, context));
         }
         let found = scan_order_untruncated(open, query, context);

@@ -118,10 +118,12 @@ impl AntiEntropy {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         for shard in self.shards.shards() {
             let is_done = ownership.can_release(shard) || !holds.contains(&shard);
-            if !ownership.is_writer(shard) && is_done && released.insert(shard) {
-                if let Some(handle) = self.local_shards.get(shard.index()) {
-                    handle.release();
-                }
+            if !ownership.is_writer(shard)
+                && is_done
+                && released.insert(shard)
+                && let Some(handle) = self.local_shards.get(shard.index())
+            {
+                handle.release();
             }
         }
     }

@@ -50,7 +50,7 @@ impl FlushSchedule {
         instant: Instant,
     ) -> Vec<BucketStart> {
         let mut blocks: BTreeMap<BucketStart, usize> = BTreeMap::new();
-        for &(bucket, _, count) in buckets.iter() {
+        for &(bucket, _, count) in buckets {
             *blocks.entry(bucket).or_default() += count;
         }
         self.seen.retain(|bucket, _| blocks.contains_key(bucket));

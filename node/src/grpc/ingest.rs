@@ -211,7 +211,7 @@ impl Inner {
     /// Adds the events that were removed from a block to its acknowledgement.
     fn with_rejected(&self, mut ack: v1::BlockAck, rejected: BTreeMap<Reason, u32>) -> v1::BlockAck {
         if ack.refused.is_none() {
-            for (&reason, &events) in rejected.iter() {
+            for (&reason, &events) in &rejected {
                 self.metrics.rejected(reason, events.into());
             }
             let counts = rejected.into_iter();
@@ -273,14 +273,14 @@ impl Inner {
 
     fn count_fields(&self, rejected: &[v1::Rejection], ignored: &[v1::Ignored]) {
         let mut by_reason: BTreeMap<Reason, u64> = BTreeMap::new();
-        for rejection in rejected.iter() {
+        for rejection in rejected {
             *by_reason.entry(rejection.reason()).or_default() += 1;
         }
         for (reason, events) in by_reason {
             self.metrics.rejected(reason, events);
         }
         let mut by_why: BTreeMap<IgnoredWhy, u64> = BTreeMap::new();
-        for ignored in ignored.iter() {
+        for ignored in ignored {
             *by_why.entry(ignored.why()).or_default() += u64::from(ignored.events);
         }
         for (why, fields) in by_why {

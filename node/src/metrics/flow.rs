@@ -224,7 +224,7 @@ impl FlowMeter {
             return self.refused.add(events as u64);
         }
         self.accepted(ack.accepted, ack.duplicate);
-        for rejection in ack.rejected.iter() {
+        for rejection in &ack.rejected {
             self.rejected(rejection.reason(), 1);
         }
     }
@@ -243,7 +243,7 @@ impl FlowMeter {
             None => {
                 self.received.add(u64::from(ack.accepted) + rejected(ack));
                 self.accepted(ack.accepted, ack.duplicate);
-                for rejection in ack.rejected.iter() {
+                for rejection in &ack.rejected {
                     self.rejected(rejection.reason(), rejection.events.into());
                 }
             }
@@ -257,7 +257,7 @@ impl FlowMeter {
 
     fn rejected(&self, reason: Reason, events: u64) {
         let entry = self.rejected.iter().find(|(candidate, _)| *candidate == reason);
-        for (_, count) in entry.iter() {
+        if let Some((_, count)) = &entry {
             count.add(events);
         }
     }

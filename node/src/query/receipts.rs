@@ -86,7 +86,7 @@ impl QueryExecutor {
                     while let Some(outcome) = reads.next().await {
                         match outcome {
                             Ok(rollups) => {
-                                for rollup in rollups.iter() {
+                                for rollup in &rollups {
                                     add(&mut receipts, rollup, from, to);
                                 }
                             }

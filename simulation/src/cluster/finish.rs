@@ -169,7 +169,7 @@ impl Cluster {
         }
         let lacks = held.iter().flat_map(|(shard, replicas)| {
             let mut all = Coverage::default();
-            for (_, coverage) in replicas.iter() {
+            for (_, coverage) in replicas {
                 all.merge(coverage);
             }
             replicas.iter().map(move |(node, coverage)| (shard, node, all.without(coverage)))
@@ -268,7 +268,7 @@ impl Cluster {
         let tracker = self.tracker.lock();
         let by_bucket = |counts: &Counts| {
             let mut by_bucket: BTreeMap<(u32, u32), u64> = BTreeMap::new();
-            for (cell, count) in counts.iter() {
+            for (cell, count) in counts {
                 *by_bucket.entry((cell.0, 0)).or_default() += count;
             }
             by_bucket

@@ -65,7 +65,7 @@ impl DeliveryTracker {
         self.next = numbers.end;
         let made: Vec<(v1::Event, Cell)> = numbers.map(|number| event(number, now)).collect();
         let (events, batch): (Vec<v1::Event>, Batch) = made.into_iter().unzip();
-        for cell in batch.iter() {
+        for cell in &batch {
             *self.sent.entry(*cell).or_default() += 1;
         }
         (events, batch)
@@ -81,7 +81,7 @@ impl DeliveryTracker {
     }
 
     pub(crate) fn acknowledge(&mut self, batch: &Batch) {
-        for cell in batch.iter() {
+        for cell in batch {
             *self.acknowledged.entry(*cell).or_default() += 1;
         }
     }

@@ -6,8 +6,7 @@ const NOW_S: u32 = 1_800_000_000;
 
 fn node(id: &str, change: impl FnOnce(&mut v1::StatusReply, &mut v1::NodeFlow)) -> v1::Member {
     let mut status = v1::StatusReply::default();
-    let mut flow = v1::NodeFlow::default();
-    flow.verifies = true;
+    let mut flow = v1::NodeFlow { verifies: true, ..v1::NodeFlow::default() };
     change(&mut status, &mut flow);
     status.flow = Some(flow);
     v1::Member { id: id.into(), role: "node".into(), status: Some(status), ..v1::Member::default() }

@@ -140,7 +140,7 @@ mod tests {
 
     fn given(query: &str, keys: &[&str]) -> Result<GivenIdentity, ApiError> {
         let mut headers = HeaderMap::new();
-        for key in keys.iter() {
+        for key in keys {
             headers.append("idempotency-key", key.parse().unwrap());
         }
         GivenIdentity::of(&format!("/v1/events?{query}").parse().unwrap(), &headers)

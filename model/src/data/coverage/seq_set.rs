@@ -283,7 +283,7 @@ mod tests {
 
     fn appended(ranges: &[(u64, u64)]) -> SeqSet {
         let mut set = SeqSet::default();
-        for &(start, end) in ranges.iter() {
+        for &(start, end) in ranges {
             set.append(start, end);
         }
         set

@@ -211,7 +211,7 @@ mod tests {
         let capped = |query: &Query, share: u32| {
             let context = ScanContext { share, ..ScanContext::default() };
             let mut scanned = ScanResult::new(query);
-            for part in parts_of(&[&bucket], query).iter() {
+            for part in &parts_of(&[&bucket], query) {
                 note_facts(part, query, &context, &mut scanned);
             }
             !scanned.partial.facts.capped.is_empty()

@@ -120,7 +120,7 @@ async fn evicted_buckets_are_answered_from_history_at_once() {
 async fn committed_buckets_stay_in_memory_when_their_shards_are_rebuilt() {
     let cluster = filled(Duration::from_secs(86_400)).await;
 
-    for shard in cluster.nodes[0].shards.iter() {
+    for shard in &cluster.nodes[0].shards {
         shard.panic();
     }
     cluster.views_become(3 * 1_830).await;

@@ -150,7 +150,7 @@ proptest! {
             let singles = (0..times).flat_map(|_| (first..first + singles).map(|number| set([number])));
             let column: Vec<Unique> = sets.into_iter().map(set).chain([Unique::Empty]).chain(singles).collect();
             pending.merge_into_one(&mut deferred, 1, &column);
-            for other in column.iter() { one_by_one.merge(other); }
+            for other in &column { one_by_one.merge(other); }
         }
         pending.finish(&mut deferred);
         prop_assert_eq!(deferred, [Unique::default(), one_by_one]);
