@@ -6,6 +6,7 @@
 mod day_fit;
 
 use day_fit::{DayFit, OtherDays, day_fit};
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::{DayHistory, History};
@@ -161,7 +162,9 @@ pub(crate) fn select_segments(
         let day_start = BucketStart::containing(day.start().time());
         let first = needed.first().copied().unwrap_or(day_start);
         let end = needed.last().map_or(BucketStart::containing(day.start().end()), |last| last.next());
-        let request = Arc::new(scan_request(query, schema, first, end));
+        // The pages of a long list of URLs take time, and often memory answers for the whole day.
+        let request = LazyCell::new(|| Arc::new(scan_request(query, schema, first, end)));
+        let request = || Arc::clone(&request);
         if !is_cold {
             selected.add_replacement(query, day, &needed, &request, as_day, filter);
         }
@@ -202,7 +205,7 @@ impl SelectedSegments {
         query: &Query,
         day: &DayHistory,
         needed: &[BucketStart],
-        request: &Arc<ScanRequest>,
+        request: &dyn Fn() -> Arc<ScanRequest>,
         as_day: bool,
         filter: &ShardFilter,
     ) {
@@ -216,7 +219,7 @@ impl SelectedSegments {
         let selected = |segment: &v1::Segment| SelectedSegment {
             segment: segment.clone(),
             day: start,
-            request: Arc::clone(request),
+            request: request(),
             other_days: other_days.clone(),
         };
         if let Some(holds) = day.replacement() {
@@ -244,13 +247,13 @@ impl SelectedSegments {
         query: &Query,
         day: &DayHistory,
         needed: &[BucketStart],
-        request: &Arc<ScanRequest>,
+        request: &dyn Fn() -> Arc<ScanRequest>,
         filter: &ShardFilter,
     ) {
         let selected = |segment: &v1::Segment| SelectedSegment {
             segment: segment.clone(),
             day: day.start(),
-            request: Arc::clone(request),
+            request: request(),
             other_days: None,
         };
         for &bucket in needed {
