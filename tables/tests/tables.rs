@@ -164,7 +164,8 @@ async fn a_lost_or_damaged_log_is_written_again() {
     world.store.put("tables/rows/_delta_log/00000000000000000024.json", "{".into()).await.unwrap();
     let report = update(&world, 1, &ALL).await.unwrap();
     assert_eq!((report[&TableName::Rows].version, report[&TableName::Rows].added), (25, 25));
-    for object in world.store.list("tables").await.unwrap() {
+    let logs = world.store.list("raw/_delta_log").await.unwrap();
+    for object in world.store.list("tables").await.unwrap().into_iter().chain(logs) {
         world.store.delete(&object.path).await.unwrap();
     }
     check(&world, &["5m"]).await;
