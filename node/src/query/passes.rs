@@ -28,7 +28,7 @@ const LARGE_SEGMENT_ROWS: u64 = 16_384;
 const FEW_SEGMENTS: usize = 16;
 
 /// Pages of each cold table that rank the URLs at first: at least this many, and this many for each row of the answer. Most pages of a long range have a
-/// few views, and adding them all up takes five times as long.
+/// few views, and adding them all up takes about twice as long.
 const FIRST_PAGES: usize = 4_096;
 const FIRST_PAGES_PER_ROW: usize = 16;
 
