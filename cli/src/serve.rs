@@ -24,7 +24,6 @@ use tidemark_membership::{Membership, MembershipConfig, MembershipMetrics, Timin
 use tidemark_model::cluster::member::{NodeId, Role, View};
 use tidemark_model::data::time::Clock;
 use tidemark_node::clock::SystemClock;
-use tidemark_node::planted::Planted;
 use tidemark_node::{Node, NodeConfig, NodeMetrics};
 use tidemark_server::access::Access;
 use tidemark_server::access::keyring::Keyring;
@@ -175,7 +174,6 @@ impl ProcessContext {
             store: None,
             seed: random::seed()?,
             resident_bytes: self.resident_bytes,
-            planted: Planted::default(),
         };
         Ok(Node::start(config, parts, shutdown.clone()).await?)
     }

@@ -17,7 +17,6 @@ use crate::completeness::Completeness;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::peers::Peers;
-use crate::planted::{Bug, Planted};
 use crate::router::Router;
 use crate::routing::ShardRouting;
 use crate::shard::{ShardHandle, ShardResources};
@@ -81,7 +80,6 @@ pub(crate) struct AntiEntropy {
     blocks_behind: AtomicU64,
     released: Mutex<BTreeSet<ShardId>>,
     meter: NodeMeter,
-    planted: Planted,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -104,7 +102,6 @@ pub(crate) struct AntiEntropyParts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) check_every: Duration,
     pub(crate) meter: NodeMeter,
-    pub(crate) planted: Planted,
 }
 
 impl AntiEntropy {
@@ -135,7 +132,6 @@ impl AntiEntropy {
             blocks_behind: AtomicU64::new(0),
             released: Mutex::default(),
             meter: parts.meter,
-            planted: parts.planted,
         }
     }
 
@@ -258,11 +254,9 @@ impl AntiEntropy {
         let mut done: BTreeSet<ShardId> =
             shards.iter().copied().filter(|shard| !not_yet.contains(&shard.get())).collect();
         let evidence = self.evidence_of(node, &reply, shards);
-        if !self.planted.has(Bug::DropRepair) {
-            let wanted = self.missing_blocks(&reply.holds).await?;
-            let pulled = self.pull(node, wanted.clone()).await;
-            done.retain(|shard| !wanted.contains_key(shard) || pulled.contains(shard));
-        }
+        let wanted = self.missing_blocks(&reply.holds).await?;
+        let pulled = self.pull(node, wanted.clone()).await;
+        done.retain(|shard| !wanted.contains_key(shard) || pulled.contains(shard));
         // The other node does not report blocks that it has committed. This node must load these commits before it answers.
         let begins = || done.iter().any(|&shard| self.ownership().needs_comparison(shard, &node.id));
         if begins() && !self.history.refresh_all().await {
@@ -437,7 +431,7 @@ impl AntiEntropy {
         if self.is_read_only() {
             return self.leave_read_only(within).await;
         }
-        if !self.planted.has(Bug::LeaveAtOnce) && self.view().nodes().any(|node| node.id != self.me) {
+        if self.view().nodes().any(|node| node.id != self.me) {
             let begun = Instant::now();
             self.ownership().begin_leaving();
             self.is_leaving.store(true, Ordering::Relaxed);

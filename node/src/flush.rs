@@ -24,7 +24,6 @@ pub(crate) use format::FormatChoice;
 use crate::anti_entropy::AntiEntropy;
 use crate::history::{HistoryError, NodeHistory};
 use crate::metrics::NodeMeter;
-use crate::planted::Bug;
 use crate::shard::{ShardHandle, ShardResources};
 use format::{CommitFormat, FormatFacts};
 use futures::StreamExt as _;
@@ -36,7 +35,6 @@ use tidemark_history::commit::CommitOutcome;
 use tidemark_history::day::DayStart;
 use tidemark_journal::Full;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, Clock};
 use tokio::time::Instant;
@@ -266,32 +264,15 @@ impl Flusher {
                 return Ok(());
             }
             let number = committed.history().map_or(1, |history| history.next_number(bucket));
-            if self.resources.planted.has(Bug::TrimBeforeCommit) {
-                for part in &uncommitted {
-                    self.resources.journal.trim(part.shard, bucket, &part.coverage);
-                }
-            }
-            let coverage: Vec<(ShardId, Coverage)> =
-                uncommitted.iter().map(|part| (part.shard, part.coverage.clone())).collect();
             let (draft, duplicates) = self.write(bucket, uncommitted).await?;
             match self.history.commit(number, draft).await {
                 Ok(CommitOutcome::Committed(record)) => {
                     self.metrics.flushed(&record);
                     tracing::info!(node = %self.id, bucket = %bucket.time(), number, rows = record.rows(), blocks = record.blocks(), "committed a bucket");
-                    if self.resources.planted.has(Bug::SkipCoverageCheck) {
-                        for (shard, blocks) in &coverage {
-                            self.resources.journal.trim(*shard, bucket, blocks);
-                        }
-                    }
                 }
                 Ok(CommitOutcome::Taken(theirs)) => {
                     tracing::info!(bucket = %bucket.time(), number, writer = theirs.message().writer, "another node committed first; flushing the rest");
                     self.return_duplicates(bucket, duplicates);
-                    if self.resources.planted.has(Bug::IgnoreConflict) {
-                        for (shard, blocks) in &coverage {
-                            self.resources.journal.trim(*shard, bucket, blocks);
-                        }
-                    }
                 }
                 Err(error) => {
                     self.return_duplicates(bucket, duplicates);

@@ -31,7 +31,6 @@ mod history;
 mod http;
 pub mod metrics;
 mod peers;
-pub mod planted;
 mod quarantine;
 pub mod query;
 mod query_context;

@@ -11,14 +11,12 @@
 use crate::admission::Permit;
 use crate::metrics::NodeMeter;
 use crate::peers::{PeerError, Peers};
-use crate::planted::{Bug, Planted};
 use crate::refusal::{accept, refusal, refuse};
 use crate::routing::ShardRouting;
 use crate::shard::{AckCollector, ApplyError, ShardHandle, WriteTargets};
-use futures::future::{Either, join, join_all, select};
+use futures::future::{join, join_all};
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_journal::Journal;
@@ -44,7 +42,6 @@ pub(crate) struct Router {
     /// Timeout for each owner to acknowledge a block.
     pub(crate) timeout: Duration,
     pub(crate) metrics: NodeMeter,
-    pub(crate) planted: Planted,
 }
 
 /// Block, and the memory that is reserved for it.
@@ -151,18 +148,9 @@ impl Router {
                 }
             }
         }
-        let is_shared = !local_blocks.is_empty() && !sent.is_empty();
-        let of_here = async { local_positions.into_iter().zip(self.apply_all(local_blocks).await).collect() };
-        let (of_here, of_peers): (Vec<_>, Vec<_>) = if is_shared && self.planted.has(Bug::AcknowledgeAfterOne)
-        {
-            match select(pin!(of_here), pin!(join_all(sent))).await {
-                Either::Left((of_here, _)) => (of_here, Vec::new()),
-                Either::Right((of_peers, _)) => (Vec::new(), of_peers),
-            }
-        } else {
-            join(of_here, join_all(sent)).await
-        };
-        for (at, ack) in of_here.into_iter().chain(of_peers) {
+        let local = async { local_positions.into_iter().zip(self.apply_all(local_blocks).await).collect() };
+        let (local_acks, peer_acks): (Vec<_>, Vec<_>) = join(local, join_all(sent)).await;
+        for (at, ack) in local_acks.into_iter().chain(peer_acks) {
             acks[at] = Some(match acks[at].take() {
                 Some(other) => merge(other, ack),
                 None => ack,

@@ -3,7 +3,6 @@
 //! Owns: the placement of the newest view, and the shards that the node answers for. Both have many readers.
 //! Does not own: placement and readiness themselves (`tidemark_model::cluster::{placement, ownership}`), updates (`anti_entropy`).
 
-use crate::planted::{Bug, Planted};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::cluster::member::{MemberState, NodeId, View};
@@ -62,15 +61,11 @@ impl ShardRouting {
     }
 
     /// Returns a copy with the shards that are ready.
-    pub(crate) fn with_ready(&self, ownership: &Ownership, planted: Planted) -> Self {
-        let at_once = planted.has(Bug::ReadyAtOnce);
-        let is_ready = |shard| ownership.is_ready(shard) || at_once && ownership.is_writer(shard);
-        let ready = self.placement.shards().map(is_ready).collect();
-        let may_lack = if planted.has(Bug::IgnoreAbsences) { Lacking::new() } else { ownership.may_lack() };
+    pub(crate) fn with_ready(&self, ownership: &Ownership) -> Self {
         Self {
-            ready,
+            ready: self.placement.shards().map(|shard| ownership.is_ready(shard)).collect(),
             reconciled: Arc::clone(ownership.known_peers()),
-            may_lack: Arc::new(may_lack),
+            may_lack: Arc::new(ownership.may_lack()),
             cut_off_from: Arc::new(ownership.cut_off_from()),
             ..self.clone()
         }
@@ -188,7 +183,7 @@ mod tests {
                 let result = Compared { complete: done.clone(), done, ..Compared::default() };
                 ownership.finish_comparison(&comparison, &result);
             }
-            (routing.with_ready(&ownership, Planted::default()), view)
+            (routing.with_ready(&ownership), view)
         };
         let b_joins = || node("b", MemberState::Joining, 5);
         let seen = |incarnation| [v1::SeenNode { key: id("b").key(), incarnation }];

@@ -9,7 +9,6 @@ mod storage;
 use crate::config::NodeConfig;
 use crate::history::StoreRefused;
 use crate::metrics::NodeMetrics;
-use crate::planted::Planted;
 use crate::serve::{limits, open_port};
 use crate::startup_server::StartupServer;
 use prometheus_client::registry::Registry;
@@ -60,8 +59,6 @@ pub struct NodeParts {
     pub seed: u64,
     /// Returns the resident memory of the process, if the process runs this node only.
     pub resident_bytes: Option<fn() -> Option<u64>>,
-    /// Defect that a simulation must find.
-    pub planted: Planted,
 }
 
 /// Reason why a node does not start.

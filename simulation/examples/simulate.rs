@@ -9,7 +9,7 @@ use std::io::Write as _;
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use tidemark_simulation::cluster::{Defect, Options, Outcome, Schedule, defects, simulate};
+use tidemark_simulation::cluster::{Options, Outcome, Schedule, simulate};
 use tidemark_simulation::seeds::{find, run_seeds};
 
 /// Simulate whole clusters: inject random faults under load, heal everything, and check all counts
@@ -43,13 +43,9 @@ struct Flags {
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
 
-    /// Plant a defect and search for it (requires the feature planted-bugs)
-    #[arg(long, value_name = "NAME")]
-    bug: Option<String>,
-
-    /// Plant each defect in turn, and search for it
+    /// Stop at the first seed that fails, and print its violation. Succeed only if there is one
     #[arg(long)]
-    bugs: bool,
+    find: bool,
 }
 
 fn main() -> ExitCode {
@@ -61,22 +57,15 @@ fn main() -> ExitCode {
         (_, true) => Schedule::with_absences,
         _ => Schedule::of,
     };
-    if flags.bugs {
-        return find_all(first, seeds, jobs, schedule_of);
+    if flags.find {
+        let Some((seed, violation)) = find(first..first + seeds, jobs, schedule_of) else {
+            println!("not found within {seeds} seeds");
+            return ExitCode::FAILURE;
+        };
+        println!("found by seed {seed}: {violation}");
+        return ExitCode::SUCCESS;
     }
-    let defect = match &flags.bug {
-        None => Defect::default(),
-        Some(name) => match defects().into_iter().find(|(of, _)| of == name) {
-            Some((_, defect)) => defect,
-            None => {
-                let names: Vec<String> = defects().into_iter().map(|(name, _)| name).collect();
-                eprintln!("unknown defect {name}; use one of: {}", names.join(", "));
-                return ExitCode::from(2);
-            }
-        },
-    };
-    let trace_lines = flags.trace.then_some(10_000_000);
-    let options = Options { defect, trace_lines };
+    let options = Options { trace_lines: flags.trace.then_some(10_000_000) };
     let began = Instant::now();
     let mut failed = Vec::new();
     let mut simulated = Duration::ZERO;
@@ -92,7 +81,7 @@ fn main() -> ExitCode {
         |seed, (schedule, outcome)| {
             simulated += outcome.simulated;
             events += outcome.events;
-            print_result(&schedule, &outcome, flags.trace, flags.bug.as_deref());
+            print_result(&schedule, &outcome, flags.trace);
             if !outcome.violations.is_empty() {
                 failed.push(seed);
             }
@@ -110,11 +99,11 @@ fn main() -> ExitCode {
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn print_result(schedule: &Schedule, outcome: &Outcome, with_trace: bool, bug: Option<&str>) {
+fn print_result(schedule: &Schedule, outcome: &Outcome, with_trace: bool) {
     let mut out = std::io::stdout().lock();
     // The reader may have closed the pipe.
     let _ = if with_trace || !outcome.violations.is_empty() {
-        writeln!(out, "{}", tidemark_simulation::seeds::report(schedule, outcome, with_trace, bug))
+        writeln!(out, "{}", tidemark_simulation::seeds::report(schedule, outcome, with_trace))
     } else {
         writeln!(
             out,
@@ -127,24 +116,4 @@ fn print_result(schedule: &Schedule, outcome: &Outcome, with_trace: bool, bug: O
             outcome.took.as_secs_f64()
         )
     };
-}
-
-/// Searches for each defect, and prints the number of seeds that it took.
-fn find_all(first: u64, seeds: u64, jobs: NonZeroUsize, schedule_of: fn(u64) -> Schedule) -> ExitCode {
-    if defects().is_empty() {
-        eprintln!("this program has no defects: build it with --features planted-bugs");
-        return ExitCode::from(2);
-    }
-    let mut all_found = true;
-    println!("| bug | found at seed | seeds needed | violation |\n|---|---|---|---|");
-    for (name, defect) in defects() {
-        match find(first..first + seeds, jobs, schedule_of, defect) {
-            Some((seed, what)) => println!("| {name} | {seed} | {} | {what} |", seed - first + 1),
-            None => {
-                all_found = false;
-                println!("| {name} | not found | over {seeds} | |");
-            }
-        }
-    }
-    if all_found { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

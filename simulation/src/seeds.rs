@@ -3,7 +3,7 @@
 //! Owns: running seeds on several threads, and reports that allow a failed one to be replayed.
 //! Does not own: a simulation (`cluster`).
 
-use crate::cluster::{Defect, Options, Outcome, Schedule, simulate};
+use crate::cluster::{Options, Outcome, Schedule, simulate};
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -42,15 +42,14 @@ pub fn run_seeds<T: Send>(
     });
 }
 
-/// Returns the first seed that finds a defect, and the violation.
+/// Returns the first seed that fails, and its violation.
 pub fn find(
     seeds: Range<u64>,
     jobs: NonZeroUsize,
     schedule_of: fn(u64) -> Schedule,
-    defect: Defect,
 ) -> Option<(u64, String)> {
     let mut first_failure: Option<(u64, String)> = None;
-    let options = Options { defect, trace_lines: Some(0) };
+    let options = Options { trace_lines: Some(0) };
     run_seeds(
         seeds,
         jobs,
@@ -68,7 +67,7 @@ pub fn find(
 }
 
 /// Formats the result of a simulation, with the command that replays it.
-pub fn report(schedule: &Schedule, outcome: &Outcome, with_trace: bool, bug: Option<&str>) -> String {
+pub fn report(schedule: &Schedule, outcome: &Outcome, with_trace: bool) -> String {
     let mut text = schedule.to_string();
     let lines = if with_trace { outcome.trace.len() } else { LINES };
     let skipped = outcome.trace.len().saturating_sub(lines);
@@ -79,11 +78,9 @@ pub fn report(schedule: &Schedule, outcome: &Outcome, with_trace: bool, bug: Opt
     for violation in &outcome.violations {
         let _ = writeln!(text, "  VIOLATED: {violation}");
     }
-    let bug = bug.map_or_else(String::new, |bug| format!(" --features planted-bugs -- --bug {bug}"));
-    let separator = if bug.is_empty() { " --" } else { "" };
     let _ = write!(
         text,
-        "  hash {:016x}; replay: cargo run -p tidemark-simulation --example simulate{bug}{separator} --seed {}{} --trace",
+        "  hash {:016x}; replay: cargo run -p tidemark-simulation --example simulate -- --seed {}{} --trace",
         outcome.hash,
         schedule.seed,
         match (schedule.has_bad_disk, schedule.absences) {

@@ -5,4 +5,5 @@ mod common;
 mod calls;
 mod datagrams;
 mod disk;
+mod planted;
 mod worlds;

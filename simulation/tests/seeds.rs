@@ -61,7 +61,7 @@ fn add_up(schedule_of: fn(u64) -> Schedule, seeds: Range<u64>) {
         done += 1;
         simulated += outcome.simulated;
         if !outcome.violations.is_empty() {
-            say(&report(&schedule, &outcome, false, None));
+            say(&report(&schedule, &outcome, false));
             failed.push(seed);
         }
         if done % 25 == 0 || done == count {
@@ -86,8 +86,8 @@ const TRACED_SEED: &str = "TIDEMARK_SIM_TRACED_SEED";
 fn the_same_seed_gives_the_same_trace_in_a_new_process() {
     if std::env::var_os(TRACED_SEED).is_some() {
         let schedule = Schedule::of(number(TRACED_SEED, 1));
-        let options = Options { trace_lines: Some(10_000_000), ..Options::default() };
-        return println!("{}", report(&schedule, &simulate(&schedule, options), true, None));
+        let options = Options { trace_lines: Some(10_000_000) };
+        return println!("{}", report(&schedule, &simulate(&schedule, options), true));
     }
     for seed in ["3", "8"] {
         let traces = [(); 2].map(|()| {

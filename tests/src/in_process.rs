@@ -21,7 +21,6 @@ use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_node::planted::Planted;
 use tidemark_node::{Node, NodeConfig, NodeMetrics};
 use tidemark_server::link::Dialer;
 use tidemark_server::port::Port;
@@ -397,7 +396,6 @@ impl Cluster {
             store: self.store.clone(),
             seed: self.starts,
             resident_bytes: None,
-            planted: Planted::default(),
         };
         let token = self.stop.child_token();
         let started = Node::start(config, parts, token.clone()).await.unwrap();

@@ -62,7 +62,7 @@ impl AntiEntropy {
     }
 
     fn with_ready(&self, routing: &ShardRouting, ownership: &Ownership) -> Arc<ShardRouting> {
-        let routing = routing.with_ready(ownership, self.planted);
+        let routing = routing.with_ready(ownership);
         let is_joining = routing.state() == MemberState::Joining;
         self.completeness.observe(routing.may_lack(), is_joining, self.clock.now());
         Arc::new(routing)

@@ -1,5 +1,4 @@
 use super::*;
-use crate::planted::Planted;
 use tidemark_model::cluster::member::{Incarnation, Member, MemberState, View};
 use tidemark_model::cluster::ownership::Ownership;
 use tidemark_model::cluster::placement::Replication;
@@ -25,7 +24,7 @@ fn routing_without_b(completeness: &Completeness) -> ShardRouting {
         let view = Arc::new(View::new(vec![me]).unwrap().with_failed(vec![id("b")]));
         let routing = ShardRouting::of(id("a"), Arc::clone(&view), true, shards, Replication::DEFAULT);
         ownership.update(&view, &routing.placement);
-        routing.with_ready(&ownership, Planted::default())
+        routing.with_ready(&ownership)
     };
     routing(MemberState::Joining, 1);
     routing(MemberState::Active, 2)

@@ -3,7 +3,6 @@
 use super::write::Duplicates;
 use super::{Flusher, HAND_OUT_WITHIN};
 use crate::commit_snapshot::CommitSnapshot;
-use crate::planted::Bug;
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,10 +39,7 @@ impl Flusher {
         let mut bytes = 0;
         for &shard in shards {
             // The caller has loaded the coverage of the bucket's day.
-            let mut covered = committed.coverage(bucket, shard).ok().flatten().unwrap_or_default();
-            if self.resources.planted.has(Bug::SkipCoverageCheck) {
-                covered = Coverage::default();
-            }
+            let covered = committed.coverage(bucket, shard).ok().flatten().unwrap_or_default();
             if !covered.is_empty() {
                 self.resources.journal.trim(shard, bucket, &covered);
             }

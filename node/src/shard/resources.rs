@@ -3,7 +3,6 @@
 use crate::change_notifier::ChangeNotifier;
 use crate::commit_snapshot::CommitSnapshot;
 use crate::metrics::NodeMeter;
-use crate::planted::Planted;
 use crate::quarantine::Quarantine;
 use crate::routing::ShardRouting;
 use crate::unreadable::UnreadableBlocks;
@@ -29,8 +28,6 @@ pub struct ShardResources {
     pub committed: watch::Receiver<Arc<CommitSnapshot>>,
     /// Current owners of all shards.
     pub(crate) routing: watch::Receiver<Arc<ShardRouting>>,
-    /// Defect that a simulation must find.
-    pub planted: Planted,
     /// Limits concurrent rebuilds to one per core.
     pub rebuild_slots: Semaphore,
     /// Blocks that the shards lack because the journal cannot read them.

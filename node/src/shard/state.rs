@@ -22,7 +22,6 @@ use super::write_targets::WriteTargets;
 use crate::admission::Permit;
 use crate::commit_snapshot::CommitSnapshot;
 use crate::metrics::NodeMeter;
-use crate::planted::Bug;
 use crate::quotas::SiteUsage;
 use crate::rebuild::RebuiltShard;
 use commits::PartlyCommitted;
@@ -134,21 +133,13 @@ impl ShardState {
         let lost_blocks = Arc::clone(&self.lost_blocks);
         let metrics = Arc::clone(&self.metrics);
         let buckets = applied.buckets.clone();
-        let mut reply = Some(reply);
-        if self.resources.planted.has(Bug::AcknowledgeBeforeJournal)
-            && let Some(reply) = reply.take()
-        {
-            reply.send(Ok(applied.clone()));
-        }
         let on_journaled = move |stored: Result<(), tidemark_journal::AppendError>| {
             match &stored {
                 Ok(()) => metrics.applied(&applied),
                 // Before the reply: the sender's next copy must find the shard rebuilt.
                 Err(_) => _ = lost_blocks.fetch_add(1, Ordering::SeqCst),
             }
-            if let Some(reply) = reply {
-                reply.send(stored.map(|()| applied).map_err(ApplyError::Journal));
-            }
+            reply.send(stored.map(|()| applied).map_err(ApplyError::Journal));
             drop(permit);
         };
         // Repeated blocks as well: the first copy may still be in the queue, or have failed.
@@ -163,7 +154,7 @@ impl ShardState {
         let knows_all = |write_targets: &WriteTargets| {
             self.resources.routing.borrow().are_all_writers_among(self.shard.id(), &write_targets.writers)
         };
-        if !self.resources.planted.has(Bug::SkipOwnersCheck) && !targets.as_ref().is_none_or(knows_all) {
+        if !targets.as_ref().is_none_or(knows_all) {
             return Err(ApplyError::OwnersDiffer);
         }
         let id = BlockId::of(block, self.resources.rules.shards)?;

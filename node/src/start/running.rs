@@ -88,7 +88,6 @@ impl RunningParts {
             clock: Arc::clone(&parts.clock),
             check_every: config.check_every,
             meter: storage.meter.clone(),
-            planted: parts.planted,
         }));
         anti_entropy.apply_view(Arc::clone(&view.borrow()));
         let view_follower =
@@ -244,7 +243,6 @@ fn shard_resources(
         journal: storage.journal.clone(),
         committed: storage.history.watch(),
         routing,
-        planted: parts.planted,
         rebuild_slots: Semaphore::new(threads),
         unreadable: UnreadableBlocks::default(),
         unreadable_log: LogThrottle::default(),
@@ -272,6 +270,5 @@ fn router(
         min_owners: config.min_owners,
         timeout: config.forward_timeout,
         metrics: resources.metrics.clone(),
-        planted: parts.planted,
     }
 }

@@ -103,7 +103,6 @@ async fn connect(context: &HostContext, settings: &ClusterSettings, life: u64) -
         retry_for: FOR_EVER,
         ..ProducerConfig::new(format!("http://{}:{NODE_PORT}", settings.nodes[0]))
     };
-    let life = if settings.defect.reuses_numbers { 0 } else { life };
     let id = ProducerId::from_u128(u128::from(context.seed()) << 64 | u128::from(life));
     loop {
         let parts = ProducerParts { connect: context.connect(), seed: context.seed() ^ life };

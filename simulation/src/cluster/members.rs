@@ -19,7 +19,6 @@ use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
-use tidemark_node::planted::Planted;
 use tidemark_node::{Node, NodeConfig, NodeMetrics};
 use tidemark_server::telemetry::Telemetry;
 use tokio_util::sync::CancellationToken;
@@ -28,28 +27,6 @@ pub(crate) const NODE_PORT: u16 = 7100;
 pub(crate) const COORDINATOR_PORT: u16 = 8100;
 const GOSSIP_PORT: u16 = 7101;
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Defect that is planted in a cluster, to check that simulations find it.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Defect {
-    /// Defect in the nodes.
-    pub(crate) planted: Planted,
-    /// A restarted producer keeps its id but begins its sequence numbers at 0 again.
-    pub(crate) reuses_numbers: bool,
-}
-
-/// Returns all defects by name; none without the feature `planted-bugs`.
-pub fn defects() -> Vec<(String, Defect)> {
-    #[cfg(feature = "planted-bugs")]
-    {
-        let of_nodes = tidemark_node::planted::Bug::ALL
-            .map(|bug| (format!("{bug:?}"), Defect { planted: Planted::bug(bug), reuses_numbers: false }));
-        let of_producers = Defect { planted: Planted::default(), reuses_numbers: true };
-        of_nodes.into_iter().chain([("ReuseSequenceNumbers".to_owned(), of_producers)]).collect()
-    }
-    #[cfg(not(feature = "planted-bugs"))]
-    Vec::new()
-}
 
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterSettings {
@@ -64,7 +41,6 @@ pub(crate) struct ClusterSettings {
     pub(crate) coordinators: Vec<String>,
     pub(crate) producers: usize,
     pub(crate) start: EventTime,
-    pub(crate) defect: Defect,
 }
 
 impl ClusterSettings {
@@ -163,7 +139,6 @@ pub(crate) async fn node(
         store: Some(context.store()),
         seed: context.seed(),
         resident_bytes: None,
-        planted: settings.defect.planted,
     };
     let started = Node::start(settings.node(&context, id), parts, leave.clone()).await;
     let node = match started {

@@ -22,6 +22,5 @@ mod run;
 mod schedule;
 mod tracker;
 
-pub use members::{Defect, defects};
 pub use run::{Options, Outcome, simulate};
 pub use schedule::{Fault, Schedule, Step};

@@ -4,7 +4,7 @@
 //! Does not own: faults (`schedule`, `faults`), checks (`tracker`, `probe`, `finish`).
 
 use super::faults::Cluster;
-use super::members::{ClusterSettings, Defect};
+use super::members::ClusterSettings;
 use super::schedule::Schedule;
 use super::tracker::SharedTracker;
 use super::{load, probe};
@@ -27,8 +27,6 @@ const TRACE_LINES: usize = 4_000;
 /// Options of a simulation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Planted defect.
-    pub defect: Defect,
     /// Number of trace lines that are kept; 4,000 by default.
     pub trace_lines: Option<usize>,
 }
@@ -120,7 +118,6 @@ fn start_cluster(schedule: &Schedule, options: Options, tracker: &SharedTracker)
         coordinators: (0..coordinators.len()).map(|at| ip(nodes.len() + at)).collect(),
         producers: PRODUCERS,
         start,
-        defect: options.defect,
     };
     let hosts = (nodes, coordinators, prober);
     let mut cluster = Cluster::new(world, Arc::new(settings), tracker.clone(), hosts);

@@ -15,7 +15,6 @@
 use super::ShardState;
 use crate::closed_tables::ClosedTables;
 use crate::commit_snapshot::CommitSnapshot;
-use crate::planted::Bug;
 use crate::rebuild::UncommittedBlocks;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -81,9 +80,6 @@ impl ShardState {
 
     /// Checks the buckets of a block that was just counted: another owner may have committed it before it arrived here.
     pub(super) fn check_counted(&mut self, id: BlockId, buckets: &[BucketStart]) {
-        if self.resources.planted.has(Bug::CountCommittedBlocks) {
-            return;
-        }
         for &start in buckets {
             let covered = self.commits.coverage(start, id.shard);
             if covered
@@ -108,9 +104,7 @@ impl ShardState {
                 self.partly_committed_buckets.remove(&start);
                 return;
             }
-            Ok(covered)
-                if covered.includes(blocks) || self.resources.planted.has(Bug::HandOverUncommitted) =>
-            {
+            Ok(covered) if covered.includes(blocks) => {
                 let can_move = in_tables.is_some();
                 if let (Some(bucket), Some(tables)) = (self.forget(start), tables.filter(|_| can_move)) {
                     tables.add(id, bucket);

@@ -1,7 +1,6 @@
 //! Complete nodes in one process, with a fixed view and a fixed time.
 
 use crate::metrics::NodeMetrics;
-use crate::planted::Planted;
 use crate::{Node, NodeConfig, NodeParts};
 use bytes::Bytes;
 use prometheus_client::registry::Registry;
@@ -89,7 +88,6 @@ impl TestCluster {
                 journal: None,
                 store: None,
                 seed: nodes.len() as u64,
-                planted: Planted::default(),
             };
             nodes.push(Node::start(config, parts, stop.clone()).await.unwrap());
         }
