@@ -74,11 +74,7 @@ impl PackedCoverage {
 
     /// Converts the coverage to its wire format.
     pub fn to_wire(&self) -> Vec<v1::ShardCoverage> {
-        let part = |shard: ShardId| v1::ShardCoverage {
-            shard: shard.get(),
-            coverage: Some(self.of(shard).to_wire()),
-        };
-        self.shards().map(part).collect()
+        self.shards().map(|shard| self.of(shard).to_shard_wire(shard)).collect()
     }
 
     /// Estimates the memory of the coverage in bytes.

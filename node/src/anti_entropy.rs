@@ -344,11 +344,10 @@ impl AntiEntropy {
         let mut holds = Vec::with_capacity(shards.len());
         for &shard in shards {
             let Some(handle) = self.local_shards.get(shard.index()) else { continue };
-            let journaled_shards = handle.journaled_blocks(None, COMPARE_WITHIN).await;
-            let journaled_shards = journaled_shards
-                .map_err(|error| tonic::Status::unavailable(error.to_string()))?
-                .unwrap_or_default();
-            holds.push(v1::ShardCoverage { shard: shard.get(), coverage: Some(journaled_shards.to_wire()) });
+            let journaled = handle.journaled_blocks(None, COMPARE_WITHIN).await;
+            let journaled =
+                journaled.map_err(|error| tonic::Status::unavailable(error.to_string()))?.unwrap_or_default();
+            holds.push(journaled.to_shard_wire(shard));
         }
         let mut client =
             self.peers.client(node).map_err(|error| tonic::Status::unavailable(error.to_string()))?;

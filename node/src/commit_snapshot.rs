@@ -11,6 +11,7 @@ use std::sync::Arc;
 use tidemark_history::catalog::{BucketHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::replacement::DayCoverage;
+use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -146,21 +147,28 @@ impl CommitSnapshot {
         self.days.get(&day).is_some_and(|(number, _)| *number == replacement)
     }
 
-    /// Returns the coverage of a shard's bucket; `None` if no commit covers any of it.
+    /// Returns the coverage of a shard's bucket.
     ///
     /// # Errors
     /// The day, if its coverage must be loaded first.
-    pub fn coverage(&self, bucket: BucketStart, shard: ShardId) -> Result<Option<Coverage>, DayStart> {
-        let Some(history) = &self.history else { return Ok(None) };
-        let of_bucket = history.bucket(bucket);
+    pub fn coverage(&self, bucket: BucketStart, shard: ShardId) -> Result<Coverage, DayStart> {
+        let Some(history) = &self.history else { return Ok(Coverage::default()) };
         let mut covered = history.coverage_of(bucket, shard);
         let day = DayStart::of(bucket);
         // An expired day has no coverage. Its blocks cannot be repeated.
-        if of_bucket.through > 0 && history.coverage_segment(day).is_some() {
+        if history.bucket(bucket).through > 0 && history.coverage_segment(day).is_some() {
             let (_, day_coverage) = self.days.get(&day).ok_or(day)?;
             covered.merge(&day_coverage.of(bucket, shard));
         }
-        Ok((!covered.is_empty()).then_some(covered))
+        Ok(covered)
+    }
+
+    /// Returns true if commits cover a block in this bucket.
+    ///
+    /// # Errors
+    /// The day, if its coverage must be loaded first.
+    pub fn covers(&self, bucket: BucketStart, id: BlockId) -> Result<bool, DayStart> {
+        Ok(self.coverage(bucket, id.shard)?.contains(id.producer, id.seq))
     }
 
     /// Returns all blocks of a shard that known commits cover.
@@ -236,6 +244,6 @@ mod tests {
         assert!(less.version() > committed.version());
         // A lookup requests to load the coverage again.
         assert_eq!(less.coverage(bucket(first), shard), Err(first));
-        assert!(less.coverage(bucket(second), shard).unwrap().unwrap().contains(producer(second), 1));
+        assert!(less.coverage(bucket(second), shard).unwrap().contains(producer(second), 1));
     }
 }

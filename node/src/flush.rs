@@ -214,7 +214,9 @@ impl Flusher {
         }
         for (bucket, shard, _) in self.resources.journal.buckets() {
             // Days without loaded coverage are trimmed when their buckets are flushed.
-            if let Ok(Some(covered)) = committed.coverage(bucket, shard) {
+            if let Ok(covered) = committed.coverage(bucket, shard)
+                && !covered.is_empty()
+            {
                 self.resources.journal.trim(shard, bucket, &covered);
             }
         }

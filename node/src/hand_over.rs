@@ -93,8 +93,9 @@ impl HandOver {
         }
         for &start in buckets {
             tables.update_complete(start, |shard, blocks| {
-                let covered = commits.coverage(start, shard);
-                covered.is_ok_and(|covered| covered.is_some_and(|covered| blocks.includes(&covered)))
+                commits
+                    .coverage(start, shard)
+                    .is_ok_and(|covered| !covered.is_empty() && blocks.includes(&covered))
             });
         }
         self.current.send_replace(Arc::new(next.with_tables(tables)));

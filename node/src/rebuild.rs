@@ -32,10 +32,7 @@ pub(crate) fn rebuild_shard(id: ShardId, resources: &ShardResources) -> RebuiltS
     let entries = resources.journal.blocks(id);
     let quarantine = resources.quarantine(id);
     for entry in &entries {
-        let is_new = |start: BucketStart| {
-            let coverage = committed.coverage(start, id).ok().flatten();
-            !coverage.is_some_and(|coverage| coverage.contains(entry.id.producer, entry.id.seq))
-        };
+        let is_new = |start| committed.covers(start, entry.id) != Ok(true);
         let block = match read_block(resources, entry) {
             Some(Ok(block)) => block,
             // Commits cover the whole block.
@@ -54,9 +51,7 @@ pub(crate) fn rebuild_shard(id: ShardId, resources: &ShardResources) -> RebuiltS
         if let Err(error) = restored {
             tracing::error!(shard = %id, %error, "cannot count a block of the journal");
         }
-        let mut journaled = Coverage::default();
-        journaled.insert(entry.id.producer, entry.id.seq);
-        shard.add_known(&journaled);
+        shard.add_known(&Coverage::from_iter([entry.id]));
     }
     if !entries.is_empty() {
         tracing::debug!(shard = %id, blocks = entries.len(), took = ?started.elapsed(), "rebuilt the shard from the journal");
@@ -122,11 +117,16 @@ pub(crate) fn build_rollup(
     bucket: BucketStart,
     blocks: &[v1::Block],
 ) -> Option<Arc<Bucket>> {
-    let mut made = Shard::new(shard, resources.rules.clone());
+    let mut scratch = Shard::new(shard, resources.rules.clone());
+    restore_bucket(&mut scratch, bucket, blocks);
+    scratch.forget(bucket)
+}
+
+/// Counts the events of these blocks that belong to the bucket.
+pub(crate) fn restore_bucket(shard: &mut Shard, bucket: BucketStart, blocks: &[v1::Block]) {
     for block in blocks {
-        if let Err(error) = made.restore(block, &|start| start == bucket) {
-            tracing::error!(%shard, %error, "cannot count a block of the journal");
+        if let Err(error) = shard.restore(block, &|start| start == bucket) {
+            tracing::error!(shard = %shard.id(), %error, "cannot count a block of the journal");
         }
     }
-    made.forget(bucket)
 }

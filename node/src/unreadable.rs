@@ -46,8 +46,7 @@ impl UnreadableBlocks {
     /// Removes a block that was counted after all: another owner had it.
     pub(crate) fn counted(&self, id: BlockId) {
         if self.has_any() {
-            let mut counted = Coverage::default();
-            counted.insert(id.producer, id.seq);
+            let counted = Coverage::from_iter([id]);
             self.retain(|shard, lacking| {
                 if *shard == id.shard {
                     *lacking = lacking.without(&counted);
@@ -80,8 +79,7 @@ impl UnreadableBlocks {
         let is_asked =
             |bucket: BucketStart| ranges.iter().any(|&(from, to)| bucket.time() < to && from < bucket.end());
         let is_committed = |bucket, shard, lacking: &Coverage| {
-            let covered = committed.coverage(bucket, shard).ok().flatten();
-            covered.is_some_and(|covered| covered.includes(lacking))
+            committed.coverage(bucket, shard).is_ok_and(|covered| covered.includes(lacking))
         };
         let blocks = self.lock();
         let lacking = blocks.iter().filter(|((shard, bucket), lacking)| {

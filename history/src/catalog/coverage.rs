@@ -10,13 +10,14 @@ use crate::record::{RecordError, RecordFault};
 use crate::replacement::DayCoverage;
 use crate::retry::{RetryError, RetryPolicy, retry};
 use crate::store::{Store, StoreError};
-use std::collections::VecDeque;
+use lru::LruCache;
 use std::future::pending;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::num::NonZeroUsize;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Maximum number of days whose coverage is cached. Late events and rebuilds read the coverage of the same few days
 /// repeatedly. A day takes 30 bytes per bucket, shard and producer: 16 MB if 30 producers reach 64 shards all day.
-pub const DAY_COVERAGES: usize = 16;
+pub const DAY_COVERAGES: NonZeroUsize = NonZeroUsize::new(16).unwrap();
 
 /// Coverage of a day that cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -38,11 +39,15 @@ impl CoverageError {
     }
 }
 
-/// Coverage by path, the most recently used first. A path is unique, so the object under it never changes.
-#[derive(Debug, Default)]
-pub(super) struct CoverageCache(Mutex<VecDeque<(String, Arc<DayCoverage>)>>);
+/// Coverage by path. A path is unique, so the object under it never changes.
+#[derive(Debug)]
+pub(super) struct CoverageCache(Mutex<LruCache<String, Arc<DayCoverage>>>);
 
 impl CoverageCache {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(LruCache::new(DAY_COVERAGES)))
+    }
+
     pub(super) async fn read(
         &self,
         store: &Store,
@@ -59,29 +64,17 @@ impl CoverageCache {
                 Err(fault.at(replacement.path()).into())
             };
         };
-        if let Some(kept) = self.kept(&segment.path) {
-            return Ok(Some(kept));
+        if let Some(cached) = self.lock().get(&segment.path) {
+            return Ok(Some(Arc::clone(cached)));
         }
         let bytes = retry(&again, pending(), || store.get(&segment.path)).await?;
         let coverage = DayCoverage::decode(replacement.shard_count, segment, &bytes);
         let coverage = Arc::new(coverage.map_err(|fault| fault.at(&segment.path))?);
-        self.keep(&segment.path, Arc::clone(&coverage));
+        self.lock().put(segment.path.clone(), Arc::clone(&coverage));
         Ok(Some(coverage))
     }
 
-    fn kept(&self, path: &str) -> Option<Arc<DayCoverage>> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let at = kept.iter().position(|(each, _)| each == path)?;
-        let entry = kept.remove(at)?;
-        let coverage = Arc::clone(&entry.1);
-        kept.push_front(entry);
-        Some(coverage)
-    }
-
-    fn keep(&self, path: &str, coverage: Arc<DayCoverage>) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.retain(|(each, _)| each != path);
-        kept.push_front((path.to_owned(), coverage));
-        kept.truncate(DAY_COVERAGES);
+    fn lock(&self) -> MutexGuard<'_, LruCache<String, Arc<DayCoverage>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

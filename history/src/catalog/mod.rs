@@ -72,7 +72,7 @@ impl Catalog {
             refreshing: Mutex::new(()),
             begun: AtomicU64::new(0),
             succeeded: AtomicU64::new(0),
-            coverages: CoverageCache::default(),
+            coverages: CoverageCache::new(),
         };
         catalog.refresh(RefreshScope::All).await?;
         Ok(catalog)

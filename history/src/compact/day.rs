@@ -93,13 +93,9 @@ impl Compactor {
         day: DayStart,
         coverage: &CoverageByBucket,
     ) -> Result<v1::Segment, CompactError> {
-        let shard = |(shard, coverage): (&ShardId, &Coverage)| v1::ShardCoverage {
-            shard: shard.get(),
-            coverage: Some(coverage.to_wire()),
-        };
         let bucket = |(bucket, shards): (&BucketStart, &BTreeMap<ShardId, Coverage>)| v1::BucketCoverage {
             bucket_start_s: bucket.as_unix_seconds(),
-            shards: shards.iter().map(shard).collect(),
+            shards: shards.iter().map(|(&shard, blocks)| blocks.to_shard_wire(shard)).collect(),
         };
         let message = v1::DayCoverage { buckets: coverage.iter().map(bucket).collect() };
         let path = ObjectPath::Coverage { day, attempt: self.attempt() };

@@ -5,7 +5,8 @@
 
 mod seq_set;
 
-use crate::data::block::ProducerId;
+use crate::data::block::{BlockId, ProducerId};
+use crate::data::sharding::ShardId;
 use seq_set::SeqSet;
 use std::collections::BTreeMap;
 use tidemark_proto::v1;
@@ -89,6 +90,11 @@ impl Coverage {
         v1::Coverage { producers: producers.collect() }
     }
 
+    /// Encodes the coverage for the wire, with the number of its shard.
+    pub fn to_shard_wire(&self, shard: ShardId) -> v1::ShardCoverage {
+        v1::ShardCoverage { shard: shard.get(), coverage: Some(self.to_wire()) }
+    }
+
     /// Decodes the output of [`to_wire`](Self::to_wire); `None` if the input is malformed.
     pub fn from_wire(wire: &v1::Coverage) -> Option<Self> {
         let mut producers = BTreeMap::new();
@@ -105,6 +111,17 @@ impl Coverage {
     pub fn heap_bytes(&self) -> usize {
         let seqs: usize = self.producers.values().map(SeqSet::heap_bytes).sum();
         seqs + self.producers.len() * 2 * size_of::<(ProducerId, SeqSet)>()
+    }
+}
+
+/// Collects blocks of one shard.
+impl FromIterator<BlockId> for Coverage {
+    fn from_iter<I: IntoIterator<Item = BlockId>>(blocks: I) -> Self {
+        let mut coverage = Self::default();
+        for id in blocks {
+            coverage.insert(id.producer, id.seq);
+        }
+        coverage
     }
 }
 

@@ -31,7 +31,7 @@ impl AntiEntropy {
     ) -> Result<BTreeMap<ShardId, Coverage>, Status> {
         let mut missing_blocks = BTreeMap::new();
         for held in holds {
-            let (Some(shard), Some(journaled_shards)) =
+            let (Some(shard), Some(blocks)) =
                 (self.shards.shard(held.shard), held.coverage.as_ref().and_then(Coverage::from_wire))
             else {
                 return Err(Status::invalid_argument(
@@ -39,7 +39,7 @@ impl AntiEntropy {
                 ));
             };
             let Some(handle) = self.local_shards.get(shard.index()) else { continue };
-            let left = handle.unknown_blocks(journaled_shards, COMPARE_WITHIN).await;
+            let left = handle.unknown_blocks(blocks, COMPARE_WITHIN).await;
             let left = left.map_err(|error| Status::unavailable(error.to_string()))?;
             if !left.is_empty() {
                 missing_blocks.insert(shard, left);
@@ -82,12 +82,8 @@ impl AntiEntropy {
 
     async fn pull_stream(&self, from: &Member, wanted: &[(ShardId, Coverage)]) -> Result<(), Status> {
         let mut client = self.peers.client(from).map_err(|error| Status::unavailable(error.to_string()))?;
-        let coverage = |(shard, coverage): &(ShardId, Coverage)| v1::ShardCoverage {
-            shard: shard.get(),
-            coverage: Some(coverage.to_wire()),
-        };
-        let request =
-            v1::PullRequest { shard_count: self.shards.get(), wanted: wanted.iter().map(coverage).collect() };
+        let wanted = wanted.iter().map(|(shard, blocks)| blocks.to_shard_wire(*shard)).collect();
+        let request = v1::PullRequest { shard_count: self.shards.get(), wanted };
         let too_slow = |_| Status::deadline_exceeded("no blocks in time");
         let stream = tokio::time::timeout(NEXT_WITHIN, client.pull_blocks(request)).await;
         let mut stream = stream.map_err(too_slow)??.into_inner();

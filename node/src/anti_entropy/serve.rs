@@ -55,14 +55,11 @@ impl AntiEntropy {
             ownership.note_comparison_by(&asker, Incarnation(request.life));
             self.publish_ready_shards(&ownership);
         }
-        for (shard, journaled_shards) in journaled_shards {
-            match journaled_shards {
+        for (shard, journaled) in journaled_shards {
+            match journaled {
                 None => reply.not_yet.push(shard.get()),
-                Some(journaled_shards) if journaled_shards.is_empty() => {}
-                Some(journaled_shards) => reply.holds.push(v1::ShardCoverage {
-                    shard: shard.get(),
-                    coverage: Some(journaled_shards.to_wire()),
-                }),
+                Some(blocks) if blocks.is_empty() => {}
+                Some(blocks) => reply.holds.push(blocks.to_shard_wire(shard)),
             }
         }
         Ok(reply)

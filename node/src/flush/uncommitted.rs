@@ -39,7 +39,7 @@ impl Flusher {
         let mut bytes = 0;
         for &shard in shards {
             // The caller has loaded the coverage of the bucket's day.
-            let covered = committed.coverage(bucket, shard).ok().flatten().unwrap_or_default();
+            let covered = committed.coverage(bucket, shard).unwrap_or_default();
             if !covered.is_empty() {
                 self.resources.journal.trim(shard, bucket, &covered);
             }

@@ -75,10 +75,6 @@ impl Flusher {
                 .await?;
         let uploads = written.objects.iter().map(|(path, bytes)| self.history.put(path, bytes.clone()));
         futures::future::try_join_all(uploads).await?;
-        let coverage = |(shard, blocks): &(ShardId, Coverage)| v1::ShardCoverage {
-            shard: shard.get(),
-            coverage: Some(blocks.to_wire()),
-        };
         Ok(v1::Commit {
             bucket_start_s: bucket.as_unix_seconds(),
             shard_count: self.resources.rules.shards.get(),
@@ -87,7 +83,7 @@ impl Flusher {
             committed_at_ms: self.clock.now().as_unix_ms(),
             rollup: Some(written.rollup),
             raw: Some(written.raw),
-            coverage: written.coverage.iter().map(coverage).collect(),
+            coverage: written.coverage.iter().map(|(shard, blocks)| blocks.to_shard_wire(*shard)).collect(),
             sites: listed_sites(written.sites),
         })
     }

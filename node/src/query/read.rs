@@ -289,12 +289,13 @@ impl QueryExecutor {
         let parts = Arc::clone(&self.resources);
         let history = Arc::clone(&self.history);
         let scan = move |ctx: &QueryContext, pass: &ReadPass| {
-            let coverage_in = |committed: &CommitSnapshot| committed.coverage(bucket, shard).ok().flatten();
-            let covered = coverage_in(&ctx.committed).unwrap_or_default();
+            let coverage_in =
+                |committed: &CommitSnapshot| committed.coverage(bucket, shard).unwrap_or_default();
+            let covered = coverage_in(&ctx.committed);
             let UncommittedBlocks { blocks, unreadable } =
                 uncommitted_blocks(&parts, shard, bucket, &covered);
             // Blocks that were committed since may have left the journal.
-            if coverage_in(&history.committed()).unwrap_or_default() != covered {
+            if coverage_in(&history.committed()) != covered {
                 return Err(ReadStopped::Outdated);
             }
             let rollup = build_rollup(&parts, shard, bucket, &blocks);

@@ -71,11 +71,11 @@ pub(super) struct ShardState {
     /// Other nodes own the shard: new blocks are journaled, but not kept in memory.
     is_released: bool,
     /// Blocks that commits covered at least in part when the shard was built. Their events in other buckets may still have to be counted.
-    partly_committed: KnownBlocks,
-    /// False while `partly_committed` may be incomplete: a node that starts without its store builds its shards before it has loaded the
+    committed_at_build: KnownBlocks,
+    /// False while `committed_at_build` may be incomplete: a node that starts without its store builds its shards before it has loaded the
     /// commits.
     has_loaded_commits: bool,
-    /// Version of the commits, and all blocks that they cover. Needed when a block with a derived id is repeated.
+    /// Cache of [`CommitSnapshot::all_blocks`], with the version of the commits. Needed when a block with a derived id is repeated.
     committed_blocks: (u64, Coverage),
 }
 
@@ -105,7 +105,7 @@ impl ShardState {
             handled_lost_blocks: 0,
             lost_blocks_handled_at: None,
             is_released: false,
-            partly_committed: KnownBlocks::default(),
+            committed_at_build: KnownBlocks::default(),
             has_loaded_commits: false,
             committed_blocks: Default::default(),
         }
@@ -181,26 +181,20 @@ impl ShardState {
         if !quarantine.begin(id) {
             return Err(ApplyError::Quarantined);
         }
-        // Commits cover a block bucket by bucket. Its events in other buckets count, unless they were counted here.
-        let applied = if self.partly_committed.contains(id) {
-            let committed = Arc::clone(&self.resources.committed.borrow());
-            let has = |start: BucketStart| {
-                // A block with a single event is in one bucket. If a commit covers it, nothing is left to count, even if this copy was
-                // sealed in another bucket.
-                if id.producer.has_single_events() {
-                    return true;
-                }
-                // Unloaded coverage belongs to a compacted day. Its blocks were committed long ago.
-                let coverage = committed.coverage(start, id.shard);
-                coverage
-                    .map_or(true, |loaded| loaded.is_some_and(|blocks| blocks.contains(id.producer, id.seq)))
-            };
+        let committed =
+            self.committed_at_build.contains(id).then(|| Arc::clone(&self.resources.committed.borrow()));
+        if let Some(committed) = &committed {
             // The shard leaves out what these commits cover, so queries must know them.
             self.min_commit_version = self.min_commit_version.max(committed.version());
-            self.shard.apply_uncommitted(block, origin, &has)
-        } else {
-            self.shard.apply_uncommitted(block, origin, &|_| false)
+        }
+        // Commits cover a block bucket by bucket, so its events in other buckets count. A block with a single event has no others, even if
+        // this copy was sealed in another bucket. Unloaded coverage belongs to a compacted day, whose blocks were committed long ago.
+        let is_committed = |start| {
+            committed.as_ref().is_some_and(|committed| {
+                id.producer.has_single_events() || committed.covers(start, id) != Ok(false)
+            })
         };
+        let applied = self.shard.apply_uncommitted(block, origin, &is_committed);
         quarantine.end();
         let mut applied = applied?;
         self.resources.unreadable.counted(id);
@@ -236,12 +230,7 @@ impl ShardState {
 
     fn is_committed(&self, id: BlockId, buckets: &[BucketStart]) -> bool {
         let committed = self.resources.committed.borrow();
-        let covers = |&start: &BucketStart| {
-            let coverage = committed.coverage(start, id.shard);
-            coverage
-                .is_ok_and(|coverage| coverage.is_some_and(|coverage| coverage.contains(id.producer, id.seq)))
-        };
-        buckets.iter().all(covers)
+        buckets.iter().all(|&start| committed.covers(start, id) == Ok(true))
     }
 
     /// Replies with the blocks in the journal, once it has all that were counted.
@@ -340,8 +329,8 @@ impl ShardState {
         let committed = Arc::clone(&self.resources.committed.borrow());
         self.has_loaded_commits = committed.is_loaded();
         // A new set keeps them for a full deduplication window, however old the shard is.
-        self.partly_committed = KnownBlocks::default();
-        self.partly_committed.merge(&committed.all_blocks(self.shard.id()));
+        self.committed_at_build = KnownBlocks::default();
+        self.committed_at_build.merge(&committed.all_blocks(self.shard.id()));
     }
 
     pub(super) fn take_census(&self, dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
@@ -404,7 +393,7 @@ impl ShardState {
     pub(super) fn evict(&mut self, eviction: Eviction) {
         let id = self.shard.id();
         self.shard.forget_blocks(eviction.now, || blocks_of(&self.resources.journal, id));
-        self.partly_committed.rotate(
+        self.committed_at_build.rotate(
             eviction.now,
             self.resources.rules.times.dedup_window(),
             Coverage::default,
@@ -426,9 +415,5 @@ impl ShardState {
 
 /// Returns the journal's blocks of a shard.
 fn blocks_of(journal: &Journal, shard: ShardId) -> Coverage {
-    let mut blocks = Coverage::default();
-    for entry in journal.blocks(shard) {
-        blocks.insert(entry.id.producer, entry.id.seq);
-    }
-    blocks
+    journal.blocks(shard).iter().map(|entry| entry.id).collect()
 }

@@ -139,13 +139,9 @@ impl Inner {
         let routing = Arc::clone(&self.router.routing.borrow());
         let writers = wanted.keys().flat_map(|&shard| routing.placement.writers(shard));
         let owners: BTreeMap<&str, &Member> = writers.map(|writer| (writer.id.as_str(), writer)).collect();
-        let to_wire = |(shard, coverage): (&ShardId, &Coverage)| v1::ShardCoverage {
-            shard: shard.get(),
-            coverage: Some(coverage.to_wire()),
-        };
         let request = v1::PullRequest {
             shard_count: self.rules.shards.get(),
-            wanted: wanted.iter().map(to_wire).collect(),
+            wanted: wanted.iter().map(|(&shard, blocks)| blocks.to_shard_wire(shard)).collect(),
         };
         let mut known_sizes = KnownBlockSizes::new();
         for owner in owners.into_values() {
@@ -166,9 +162,9 @@ impl Inner {
         // After the journals: a block leaves them when a commit covers it. Most events have the time of their batch.
         self.history.refresh_buckets(&[BucketStart::containing(sealed_at)]).await;
         let committed = Arc::clone(&self.resources.committed.borrow());
-        for (shard, coverage) in wanted {
-            let others = coverage.without(&committed.all_blocks(shard));
-            for id in ids.iter().filter(|id| id.shard == shard && !others.contains(id.producer, id.seq)) {
+        for shard in wanted.into_keys() {
+            let covered = committed.all_blocks(shard);
+            for id in ids.iter().filter(|id| id.shard == shard && covered.contains(id.producer, id.seq)) {
                 known_sizes.entry(*id).or_insert(None);
             }
         }

@@ -15,7 +15,7 @@
 use super::ShardState;
 use crate::closed_tables::ClosedTables;
 use crate::commit_snapshot::CommitSnapshot;
-use crate::rebuild::UncommittedBlocks;
+use crate::rebuild::{UncommittedBlocks, restore_bucket};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::block::BlockId;
@@ -81,10 +81,7 @@ impl ShardState {
     /// Checks the buckets of a block that was just counted: another owner may have committed it before it arrived here.
     pub(super) fn check_counted(&mut self, id: BlockId, buckets: &[BucketStart]) {
         for &start in buckets {
-            let covered = self.commits.coverage(start, id.shard);
-            if covered
-                .map_or(true, |covered| covered.is_some_and(|covered| covered.contains(id.producer, id.seq)))
-            {
+            if self.commits.covers(start, id) != Ok(false) {
                 self.compare_with_commits(start, None);
             }
         }
@@ -98,7 +95,7 @@ impl ShardState {
         let in_tables = tables.as_ref().map(|tables| tables.blocks_of(start, id).unwrap_or(&nothing));
         // A rebuilt shard may have counted blocks again that tables have.
         let in_tables = in_tables.filter(|in_tables| in_tables.is_disjoint(blocks));
-        let state = match self.commits.coverage(start, id).map(Option::unwrap_or_default) {
+        let state = match self.commits.coverage(start, id) {
             Err(_) => PartlyCommitted::Unknown,
             Ok(covered) if covered.is_disjoint(blocks) => {
                 self.partly_committed_buckets.remove(&start);
@@ -125,17 +122,13 @@ impl ShardState {
 
     /// Returns the committed blocks of a bucket, as far as they are loaded.
     pub(in crate::shard) fn committed_blocks_of(&self, start: BucketStart) -> Coverage {
-        self.commits.coverage(start, self.shard.id()).ok().flatten().unwrap_or_default()
+        self.commits.coverage(start, self.shard.id()).unwrap_or_default()
     }
 
     /// Replaces a bucket by the blocks that were uncommitted when they were read.
     pub(in crate::shard) fn drop_committed(&mut self, bucket: BucketStart, uncommitted: &UncommittedBlocks) {
         self.forget(bucket);
-        for block in &uncommitted.blocks {
-            if let Err(error) = self.shard.restore(block, &|start| start == bucket) {
-                tracing::error!(shard = %self.shard.id(), %error, "cannot count a block of the journal");
-            }
-        }
+        restore_bucket(&mut self.shard, bucket, &uncommitted.blocks);
         if !uncommitted.unreadable.is_empty() {
             self.resources.unreadable.note(uncommitted.unreadable.iter().map(|&id| (bucket, id)));
         }

@@ -43,7 +43,7 @@ impl ShardState {
             self.shard.buckets().map(|bucket| bucket.start()).chain(self.journal_only.iter().copied());
         for start in starts.filter(|start| (from..to).contains(start)) {
             let coverage = match committed.coverage(start, self.shard.id()) {
-                Ok(coverage) => coverage.unwrap_or_default(),
+                Ok(coverage) => coverage,
                 Err(day) => {
                     unknown.push(day);
                     continue;

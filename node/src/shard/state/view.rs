@@ -167,7 +167,8 @@ impl ShardState {
             let is_in_tables = ctx.tables_of(start).is_some_and(|tables| tables.complete().contains(id));
             let is_unknown = self.partly_committed_buckets.get(&start) == Some(&PartlyCommitted::Unknown);
             let is_in_memory = is_in_tables || view.complete.contains(&start);
-            is_unknown || !is_in_memory && committed.coverage(start, id) != Ok(None)
+            is_unknown
+                || !is_in_memory && !committed.coverage(start, id).is_ok_and(|covered| covered.is_empty())
         };
         let last = BucketStart::containing(query.as_of.plus(MAX_AHEAD));
         let buckets = std::iter::successors(query.active_from(), |start| Some(start.next()));
