@@ -279,9 +279,10 @@ impl Bucket {
             + self.table.heap_bytes()
     }
 
-    /// Adds a block to the coverage. Returns false if it was covered already: its events are counted.
-    pub(crate) fn cover(&mut self, producer: ProducerId, seq: u64) -> bool {
-        self.coverage.insert(producer, seq)
+    /// Adds a block to the coverage.
+    pub(crate) fn cover(&mut self, producer: ProducerId, seq: u64) {
+        let is_new = self.coverage.insert(producer, seq);
+        assert!(is_new, "a block counts once");
     }
 
     /// Records events that are not counted.

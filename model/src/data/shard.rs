@@ -245,19 +245,19 @@ impl Shard {
         starts.zip(ends).map(|(&start, &end)| &names[start as usize..end as usize])
     }
 
-    /// Counts a block, unless a block with the same identity was counted. If two copies differ, the first one counts.
+    /// Same as [`apply_uncommitted`](Self::apply_uncommitted), for a block from its producer and a shard without commits.
     ///
     /// # Errors
-    /// If the block is malformed. None of its events are counted then.
+    /// If the block is malformed.
     pub fn apply(&mut self, block: &v1::Block) -> Result<ApplyOutcome, BlockError> {
         self.apply_uncommitted(block, BlockOrigin::Producer, &|_| false)
     }
 
-    /// Counts a block of which commits may have a part. Buckets whose commits have the block are treated as repeated, and all others as in
-    /// [`apply`](Self::apply).
+    /// Counts a block, unless a block with the same identity was counted. If two copies differ, the first one counts. Events in buckets whose
+    /// commits have the block are duplicates.
     ///
     /// # Errors
-    /// Same as [`apply`](Self::apply).
+    /// If the block is malformed. None of its events are counted then.
     pub fn apply_uncommitted(
         &mut self,
         block: &v1::Block,
@@ -347,13 +347,17 @@ impl Shard {
         for start in starts.into_iter().filter(|&start| only.is_none_or(|only| only(start))) {
             let range = placed.partition_point(|&(bucket, _)| bucket < start)
                 ..placed.partition_point(|&(bucket, _)| bucket <= start);
-            if is_known || is_committed(start) {
-                applied.repeated = true;
-                applied.duplicate += range.len() as u32;
-                if origin == BlockOrigin::Producer {
-                    self.record_duplicates(start, block, &placed[range]);
+            // The coverage of a bucket remembers the block longer than the shard does.
+            let covers = |bucket: &Arc<Bucket>| bucket.coverage().contains(id.producer, id.seq);
+            if is_known || is_committed(start) || self.buckets.get(&start).is_some_and(covers) {
+                if only.is_none() {
+                    applied.repeated = true;
+                    applied.duplicate += range.len() as u32;
+                    applied.buckets.push(start);
+                    if origin == BlockOrigin::Producer {
+                        self.record_duplicates(start, block, &placed[range]);
+                    }
                 }
-                applied.buckets.push(start);
                 continue;
             }
             if !self.buckets.contains_key(&start) {
@@ -368,18 +372,7 @@ impl Shard {
             let Some(bucket) = self.buckets.get_mut(&start) else { continue };
             // Copies the bucket only if a query outside of the actor reads it as a whole, which never happens to an open bucket.
             let bucket = Arc::make_mut(bucket);
-            if !bucket.cover(id.producer, id.seq) {
-                // The coverage of the bucket remembers the block longer than the shard does.
-                if only.is_none() {
-                    applied.repeated = true;
-                    applied.duplicate += range.len() as u32;
-                    applied.buckets.push(start);
-                    if origin == BlockOrigin::Producer {
-                        self.record_duplicates(start, block, &placed[range]);
-                    }
-                }
-                continue;
-            }
+            bucket.cover(id.producer, id.seq);
             applied.buckets.push(start);
             applied.counted += range.len() as u32;
             events.clear();
