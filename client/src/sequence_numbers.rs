@@ -34,6 +34,7 @@ impl SequenceNumbers {
     pub(crate) fn mark_used(&mut self, blocks: &[v1::Block]) {
         for block in blocks {
             if let Some(next) = self.next.get_mut(block.shard as usize) {
+                debug_assert_eq!(block.seq, *next, "the numbers of a shard are consecutive, and used once");
                 *next = block.seq + 1;
             }
         }

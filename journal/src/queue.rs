@@ -137,6 +137,7 @@ impl Queue {
 
     /// Queues a block that is not open.
     pub(crate) fn push(&self, mut state: MutexGuard<'_, QueueState>, job: AppendJob) {
+        debug_assert!(!state.is_open(&job.id), "a copy waits for the outcome of the first one");
         state.queued_bytes += job.bytes;
         state.open.insert(job.id, Vec::new());
         state.newest.insert(job.id.shard, job.id);

@@ -99,6 +99,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, salt: Salt, id: BlockId, buckets: &[Buck
     }
     // Encoding into a vector cannot fail, because the vector grows.
     let _ = block.encode(out);
+    debug_assert_eq!(out.len() - start, FRAME_BYTES + length, "a record is whole");
     let crc = checksum(salt, &out[start + 12..]);
     out[start + 8..start + 12].copy_from_slice(&crc.to_le_bytes());
 }

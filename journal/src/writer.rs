@@ -208,7 +208,8 @@ impl Writer {
         let mut index = self.inner.index();
         index.set_file_bytes(file, bytes);
         for unreported in &self.unreported {
-            index.insert(unreported.id, unreported.at, &unreported.buckets);
+            let is_new = index.insert(unreported.id, unreported.at, &unreported.buckets);
+            debug_assert!(is_new, "a live block is not written again");
         }
         drop(index);
         self.inner.kept.fetch_add(self.unreported.len() as u64, Ordering::Relaxed);

@@ -286,7 +286,8 @@ impl Roster {
         let own = self.own.member(false);
         let (own, own_read_only) = if self.own.is_read_only { (None, Some(own)) } else { (Some(own), None) };
         let read_only = self.read_only.values().map(|identity| identity.member(false)).chain(own_read_only);
-        // Names are unique, because the member itself is never among the others.
+        debug_assert!(!self.present.contains_key(&self.own.id), "the member is in its view once");
+        debug_assert!(!self.failed.contains(&self.own.id), "the member itself is never failed");
         let view = View::new(others.chain(own).collect()).unwrap_or_default();
         let awaited =
             if self.grace.is_some() { self.absent().map(|(id, _)| id.clone()).collect() } else { Vec::new() };

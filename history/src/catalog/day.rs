@@ -355,5 +355,9 @@ impl DayHistory {
         }
         self.reopened = replaced;
         self.replacement = Some(replacement);
+        debug_assert!(
+            self.commits().all(|commit| commit.number() > self.through(commit.bucket())),
+            "a day contains no replaced commit"
+        );
     }
 }

@@ -47,6 +47,7 @@ impl<K: Eq + Hash, V> Lru<K, V> {
         }
         let evicted = self.make_room(bytes);
         self.bytes += bytes;
+        debug_assert!(self.bytes <= self.limit, "the entries never exceed the limit");
         self.entries.put(key, (value, bytes));
         evicted
     }

@@ -63,6 +63,7 @@ impl ShardSet {
 
     /// Returns whether the set contains all shards of `other`.
     pub fn is_superset(&self, other: &Self) -> bool {
+        debug_assert_ne!(other.words.last(), Some(&0), "the last word is never zero");
         other.words.len() <= self.words.len() && self.pairs(other).all(|(mine, theirs)| theirs & !mine == 0)
     }
 

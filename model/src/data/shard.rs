@@ -266,6 +266,11 @@ impl Shard {
     ) -> Result<ApplyOutcome, BlockError> {
         self.with_decoded(block, |shard, decoded, scratch, id| {
             let applied = shard.apply_to_buckets(decoded, scratch, id, origin, None, is_committed);
+            debug_assert_eq!(
+                (applied.counted + applied.duplicate + applied.rejected.values().sum::<u32>()) as usize,
+                decoded.len(),
+                "each event is counted, a duplicate, or rejected"
+            );
             shard.known.insert(id);
             applied
         })

@@ -150,7 +150,13 @@ fn split_events(
         }
     }
     reader.salt_hot_urls(splitting, events.len());
-    Ok(reader.into_split(producer, header.seq))
+    let split = reader.into_split(producer, header.seq);
+    debug_assert_eq!(
+        split.blocks.iter().map(|block| block.event_count as usize).sum::<usize>() + split.rejected.len(),
+        events.len(),
+        "each event is in one block, or rejected"
+    );
+    Ok(split)
 }
 
 impl BatchReader<'_> {

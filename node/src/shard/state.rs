@@ -391,6 +391,10 @@ impl ShardState {
     }
 
     pub(super) fn evict(&mut self, eviction: Eviction) {
+        debug_assert!(
+            self.journal_only.iter().all(|&start| self.shard.bucket(start).is_none()),
+            "an evicted bucket receives no counts"
+        );
         let id = self.shard.id();
         self.shard.forget_blocks(eviction.now, || blocks_of(&self.resources.journal, id));
         self.committed_at_build.rotate(

@@ -211,6 +211,8 @@ impl SeqSet {
 
     /// Appends a span after all others.
     fn push(&mut self, span: Span) {
+        debug_assert!(span.bits() != 0, "no span is empty");
+        debug_assert!(self.0.last().is_none_or(|last| last.last() < span.first()), "spans ascend");
         match self.0.last_mut() {
             Some(last) if last.is_run() && span.is_run() && last.last() + 1 == span.first() => {
                 last.rest = span.rest
