@@ -67,7 +67,6 @@ async fn does_what_it_says(store: &Store) {
     );
     let listed = store.list("raw").await.unwrap();
     assert_eq!(listed.iter().map(|object| object.path.as_str()).collect::<Vec<_>>(), ["raw/1", "raw/2"]);
-    assert_eq!(store.list_after("raw", "raw/1").await.unwrap(), listed[1..]);
     for _ in 0..2 {
         store.delete("raw/1").await.unwrap();
     }

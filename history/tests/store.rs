@@ -67,10 +67,9 @@ async fn does_what_it_says(store: &Store) {
     assert_eq!(paths(store, "raw").await, ["raw/a/1", "raw/a/2", "raw/b", "raw/c"]);
     assert_eq!(paths(store, "").await.len(), 5);
     assert!(paths(store, "nothing").await.is_empty());
-    let after = store.list_after("raw", "raw/a/2").await.unwrap();
-    assert_eq!(after.iter().map(|object| object.path.as_str()).collect::<Vec<_>>(), ["raw/b", "raw/c"]);
-    assert_eq!(after[0].size_bytes, 10);
-    assert!(after[0].modified.as_unix_ms() > 0);
+    let listed = store.list("raw").await.unwrap();
+    assert_eq!(listed[2].size_bytes, 10);
+    assert!(listed[2].modified.as_unix_ms() > 0);
 
     store.delete("raw/b").await.unwrap();
     store.delete("raw/b").await.unwrap();

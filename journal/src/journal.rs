@@ -274,18 +274,6 @@ impl Journal {
         Ok(())
     }
 
-    /// Calls `done` with the outcome of a block in flight, from the writer's thread. For any other block, calls it with `Ok` at
-    /// once: the block is kept, covered by commits, or was never appended.
-    ///
-    /// A block whose append failed earlier also counts as never appended. If that matters, [`append`](Self::append) the block
-    /// again instead: that waits too, and writes the block if it is missing.
-    pub fn barrier(&self, id: BlockId, done: AppendCallback) {
-        let waiting = self.handle.inner.queue.lock().wait_for(&id, done);
-        if let Err(done) = waiting {
-            done(Ok(()));
-        }
-    }
-
     /// Calls `done` once each block of the shard that was appended before this call is kept or has failed. Calls it from the
     /// writer's thread, or at once if no block is in flight. The argument is the outcome of the last block.
     pub fn barrier_for_shard(&self, shard: ShardId, done: AppendCallback) {

@@ -36,15 +36,6 @@ impl ShardSet {
         }
     }
 
-    /// Removes a shard.
-    pub fn remove(&mut self, shard: ShardId) {
-        let (word, bit) = place(shard);
-        if let Some(word) = self.words.get_mut(word) {
-            *word &= !bit;
-        }
-        self.trim();
-    }
-
     /// Returns whether the set contains the shard.
     pub fn contains(&self, shard: ShardId) -> bool {
         let (word, bit) = place(shard);
@@ -132,7 +123,7 @@ mod tests {
         fn a_set_of_shards_is_a_set(
             a in prop::collection::btree_set(0_u32..300, 0..40),
             b in prop::collection::btree_set(0_u32..300, 0..40),
-            out in 0_u32..300,
+            other in 0_u32..300,
         ) {
             let (left, right) = (set(&a), set(&b));
             prop_assert_eq!(left.len(), a.len());
@@ -143,12 +134,8 @@ mod tests {
             prop_assert_eq!(left.intersection(&right), set(&both));
             prop_assert!(left.is_superset(&left.intersection(&right)));
 
-            let shard = ShardCount::new(ShardCount::MAX).unwrap().shard(out).unwrap();
-            prop_assert_eq!(left.contains(shard), a.contains(&out));
-            let (mut less, mut fewer) = (left, a);
-            less.remove(shard);
-            fewer.remove(&out);
-            prop_assert_eq!(less, set(&fewer));
+            let shard = ShardCount::new(ShardCount::MAX).unwrap().shard(other).unwrap();
+            prop_assert_eq!(left.contains(shard), a.contains(&other));
         }
     }
 }

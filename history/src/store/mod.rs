@@ -263,27 +263,9 @@ impl Store {
     /// # Errors
     /// See [`StoreError`].
     pub async fn list(&self, folder: &str) -> Result<Vec<ObjectInfo>, StoreError> {
-        self.list_from(folder, None).await
-    }
-
-    /// Lists the objects in a folder whose paths follow `after`, by path.
-    ///
-    /// # Errors
-    /// See [`StoreError`].
-    pub async fn list_after(&self, folder: &str, after: &str) -> Result<Vec<ObjectInfo>, StoreError> {
-        self.list_from(folder, Some(after)).await
-    }
-
-    async fn list_from(&self, folder: &str, after: Option<&str>) -> Result<Vec<ObjectInfo>, StoreError> {
-        let parse =
-            |text: &str| Path::parse(text).map_err(|error| self.error(Operation::List, folder, error.into()));
-        let path = parse(folder)?;
+        let path = Path::parse(folder).map_err(|error| self.error(Operation::List, folder, error.into()))?;
         let prefix = (!path.is_root()).then_some(&path);
-        let store = self.opened(Operation::List, folder)?;
-        let mut stream = match after {
-            Some(after) => store.list_with_offset(prefix, &parse(after)?),
-            None => store.list(prefix),
-        };
+        let mut stream = self.opened(Operation::List, folder)?.list(prefix);
         let mut objects = Vec::new();
         // The time limit applies to each step, that is, to each page of a long list.
         loop {

@@ -142,9 +142,9 @@ fn a_barrier_waits_for_a_block_in_flight() {
     disk.change(|plan| plan.hold_syncs = true);
     let first = append_later(&journal, 1, &[1], 100);
     let (waits, kept) = done();
-    journal.barrier(id(1, 2, 1), waits);
+    journal.barrier_for_shard(shard(2), waits);
     let (unknown, at_once) = done();
-    journal.barrier(id(1, 2, 77), unknown);
+    journal.barrier_for_shard(shard(3), unknown);
     at_once.try_recv().unwrap().unwrap();
     assert!(kept.try_recv().is_err());
     disk.change(|plan| plan.hold_syncs = false);
@@ -152,7 +152,7 @@ fn a_barrier_waits_for_a_block_in_flight() {
         outcome.recv_timeout(PATIENCE).unwrap().unwrap();
     }
     let (callback, at_once) = done();
-    journal.barrier(id(1, 2, 1), callback);
+    journal.barrier_for_shard(shard(2), callback);
     at_once.try_recv().unwrap().unwrap();
 }
 
@@ -164,7 +164,7 @@ fn a_failed_block_fails_its_barrier_and_its_copies_and_can_be_appended_again() {
     disk.change(|plan| (plan.hold_syncs, plan.fail_syncs) = (true, true));
     let first = append_later(&journal, 1, &[1], 100);
     let (waits, barrier) = done();
-    journal.barrier(id(1, 2, 1), waits);
+    journal.barrier_for_shard(shard(2), waits);
     let copy = append_later(&journal, 1, &[1], 100);
     disk.change(|plan| plan.hold_syncs = false);
     for outcome in [first, barrier, copy] {

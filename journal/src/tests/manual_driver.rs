@@ -98,7 +98,7 @@ fn a_callback_can_append_and_add_barriers() {
     let done = Box::new(move |_| {
         let (done, passed) = done();
         append_and_forget(&outer, 1);
-        outer.barrier(id(1, 2, 9), done);
+        outer.barrier_for_shard(shard(3), done);
         *slot.lock().unwrap() = Some(passed);
     });
     journal.append(id(1, 2, 0), vec![bucket(1)], block(1, 2, 0, 100), done);

@@ -85,11 +85,6 @@ impl SchemaFingerprint {
         xxh3_64(&self.to_bytes())
     }
 
-    /// Returns true if no name of both schemas is defined differently.
-    pub fn is_compatible_with(&self, other: &Self) -> bool {
-        self.first_conflict(other).is_none()
-    }
-
     /// Returns this schema's definition of the first name that the other schema defines differently. The definition is empty if this fingerprint came
     /// from another member. `None` if the schemas are compatible.
     pub fn conflict(&self, other: &Self) -> Option<&str> {
@@ -130,7 +125,7 @@ mod tests {
     fn a_name_of_only_one_schema_is_no_conflict() {
         let old = schema(&["country"], &["views=count(view)"]).fingerprint();
         let new = schema(&["colour", "country"], &["likes=count(like)", "views=count(view)"]).fingerprint();
-        assert!(old.is_compatible_with(&new) && new.is_compatible_with(&old));
+        assert!(old.conflict(&new).is_none() && new.conflict(&old).is_none());
         assert_ne!((&old, old.digest()), (&new, new.digest()));
     }
 
@@ -187,8 +182,8 @@ mod tests {
         #[test]
         fn schemas_are_compatible_if_no_common_name_differs(a in any_meanings(), b in any_meanings()) {
             let differ = a.iter().any(|(name, meaning)| b.get(name).is_some_and(|theirs| theirs != meaning));
-            prop_assert_eq!(fingerprint_of(&a).is_compatible_with(&fingerprint_of(&b)), !differ);
-            prop_assert_eq!(fingerprint_of(&b).is_compatible_with(&fingerprint_of(&a)), !differ);
+            prop_assert_eq!(fingerprint_of(&a).conflict(&fingerprint_of(&b)).is_some(), differ);
+            prop_assert_eq!(fingerprint_of(&b).conflict(&fingerprint_of(&a)).is_some(), differ);
         }
 
         #[test]
