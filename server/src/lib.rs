@@ -1,7 +1,8 @@
 //! Network and process code that all servers and clients share.
 //!
-//! Owns: connections, ports, TLS and datagrams; tokens and permissions ([`access`]); metrics and traces ([`telemetry`]); the thread pool for
-//! computations ([`work`]). A simulated network provides its own [`Connect`](link::Connect), [`Datagrams`](datagrams::Datagrams) and [`Port`](port::Port).
+//! Owns: connections, ports, TLS and datagrams; tokens and permissions ([`access`]); metrics and traces ([`telemetry`]); tables of
+//! settings ([`settings!`]); the thread pool for computations ([`work`]). A simulated network provides its own
+//! [`Connect`](link::Connect), [`Datagrams`](datagrams::Datagrams) and [`Port`](port::Port).
 //! Does not own: the services that are served.
 #![forbid(unsafe_code)]
 
@@ -28,6 +29,8 @@ pub mod port;
 pub mod refused_events;
 #[cfg(feature = "bodies")]
 pub mod request_body;
+#[cfg(feature = "settings")]
+pub mod settings;
 #[cfg(feature = "telemetry")]
 pub mod telemetry;
 #[cfg(feature = "net")]
