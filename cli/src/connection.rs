@@ -10,6 +10,7 @@ use clap::Args;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use tidemark_client::{ClientTls, Credential, Dialer};
+use tidemark_server::settings::Flag;
 
 pub(crate) const DEFAULT_NODE: &str = "http://127.0.0.1:7100";
 pub(crate) const DEFAULT_COORDINATOR: &str = "http://127.0.0.1:8100";
@@ -59,16 +60,18 @@ pub(crate) struct CoordinatorOption {
     pub(crate) at: String,
 }
 
-/// Certificate authority and token for connections.
-#[derive(Clone, Debug, Default, Args)]
-pub(crate) struct ConnectionOptions {
-    /// CA certificate of the cluster, for https:// addresses [default: the CAs of the system]
-    #[arg(long, value_name = "FILE", env = "TIDEMARK_CA", help_heading = "Access")]
-    ca: Option<PathBuf>,
+tidemark_server::settings! {
+    /// Certificate authority and token for connections.
+    #[derive(Clone, Debug)]
+    pub(crate) struct ConnectionOptions {
+        /// CA certificate of the cluster, for https:// addresses [default: the CAs of the system]
+        ca: Option<PathBuf>
+            => Flag::path("FILE").optional().with(|arg| arg.env("TIDEMARK_CA")).example("/etc/tidemark/tls/ca.crt").under("Access"),
 
-    /// File with a token [default: the token in TIDEMARK_TOKEN, if set]
-    #[arg(long, value_name = "FILE", env = "TIDEMARK_TOKEN_FILE", help_heading = "Access")]
-    token_file: Option<PathBuf>,
+        /// File with a token [default: the token in TIDEMARK_TOKEN, if set]
+        token_file: Option<PathBuf>
+            => Flag::path("FILE").optional().with(|arg| arg.env("TIDEMARK_TOKEN_FILE")).example("/etc/tidemark/token").under("Access"),
+    }
 }
 
 impl ConnectionOptions {

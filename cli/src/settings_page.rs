@@ -115,13 +115,13 @@ fn table(page: &mut String, title: &str, rows: &[(OptionRow, Vec<&str>)], is_sha
     }
 }
 
-/// Formats an item of a list, wrapped like the other pages.
-fn list_item(text: &str) -> String {
-    let mut lines = vec!["*".to_owned()];
+/// Breaks a text into lines of at most `width` bytes. `first` opens the first line, and `rest` the others.
+pub(crate) fn wrap(text: &str, first: &str, rest: &str, width: usize) -> String {
+    let mut lines = vec![first.to_owned()];
     for word in text.split(' ') {
         match lines.last_mut() {
-            Some(line) if line.len() + word.len() < 150 => _ = write!(line, " {word}"),
-            _ => lines.push(format!("  {word}")),
+            Some(line) if line.len() + word.len() < width => _ = write!(line, " {word}"),
+            _ => lines.push(format!("{rest} {word}")),
         }
     }
     lines.join("\n")
@@ -131,7 +131,7 @@ fn page() -> String {
     let commands = commands(&command_line::command(), "");
     let mut page = format!(
         "{INTRODUCTION}{}\n\n## Commands\n\n| command | purpose |\n| --- | --- |\n",
-        list_item(&format!("**Values**: {VALUE_SYNTAX}"))
+        wrap(&format!("**Values**: {VALUE_SYNTAX}"), "*", " ", 150)
     );
     for (name, command) in &commands {
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
@@ -151,12 +151,11 @@ fn page() -> String {
     page
 }
 
-#[test]
-fn the_page_of_settings_matches_the_command_line() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/settings.md");
-    let expected = page();
+/// Compares a file of the repository with its generated text. With `TIDEMARK_WRITE`, writes the file instead.
+pub(crate) fn check_or_write(name: &str, expected: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
     if std::env::var_os("TIDEMARK_WRITE").is_some() {
-        std::fs::write(&path, &expected).unwrap();
+        std::fs::write(&path, expected).unwrap();
         return;
     }
     let actual = std::fs::read_to_string(&path).unwrap_or_default();
@@ -165,9 +164,14 @@ fn the_page_of_settings_matches_the_command_line() {
     let line = differs.unwrap_or_else(|| actual.lines().count().min(expected.lines().count())) + 1;
     assert!(
         actual == expected,
-        "docs/settings.md differs from the command line, from line {line} on. To write it again:\n\
-         TIDEMARK_WRITE=1 cargo test -p tidemark --bin tidemark settings_page"
+        "{name} differs from the command line, from line {line} on. To write it again:\n\
+         TIDEMARK_WRITE=1 cargo test -p tidemark --bin tidemark settings"
     );
+}
+
+#[test]
+fn the_page_of_settings_matches_the_command_line() {
+    check_or_write("docs/settings.md", &page());
 }
 
 #[test]

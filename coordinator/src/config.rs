@@ -1,12 +1,12 @@
 //! Settings of a coordinator.
 //!
-//! Owns: the settings, their defaults and their validation.
-//! Does not own: dependencies such as the clock, view and metrics: see [`CoordinatorParts`](crate::CoordinatorParts).
+//! Owns: the fields, their defaults and their validation, and the flags that set exactly one of them.
+//! Does not own: flags that other commands share (`cli`); clock, view and metrics ([`CoordinatorParts`](crate::CoordinatorParts)).
 
 use crate::extension::Extension;
 use crate::http::ProxyPath;
 use crate::quotas::SiteQuotas;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,90 +15,75 @@ use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::cardinality;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
+use tidemark_server::settings::{Flag, Flatten};
 
-/// Settings of a coordinator.
-#[derive(Clone, Debug)]
-pub struct CoordinatorConfig {
-    /// Address to listen on with [`Port::Address`](tidemark_server::port::Port::Address), for JSON and gRPC. With port 0 the system chooses a port;
-    /// see [`RunningCoordinator::address`](crate::RunningCoordinator::address).
-    pub http: SocketAddr,
-    /// Path below which a proxy serves the coordinator, if the proxy forwards it.
-    pub proxy_path: Option<ProxyPath>,
-    /// Number of shards of the cluster. Must be the same on all members: nodes refuse queries with another number.
-    pub shards: ShardCount,
-    /// Number of owners per shard. Must be the same on all members: a coordinator with another number asks nodes for shards that they do not
-    /// have.
-    pub replication: Replication,
-    /// Dimensions and measures that can be queried. Names that only the nodes know cannot be queried here. Names that only the
-    /// coordinator knows are empty in answers.
-    pub schema: Arc<Schema>,
-    /// Maximum number of distinct values per site, dimension and bucket that keep their names. Must be the same on all members.
-    ///
-    /// A higher limit shows more of the long tail, but makes it more expensive to agree on a cutoff: up to eight bytes per value, node
-    /// and bucket. A lower limit counts more values under `(other)`.
-    pub dimension_values: u32,
-    /// Time limit of a query. After that, the answer is partial.
-    ///
-    /// A longer limit outlasts a failover during which no owner of a shard answers. A shorter one returns a partial answer sooner. The
-    /// caller's deadline (`grpc-timeout`) can only shorten the limit.
-    pub query_timeout: Duration,
-    /// Time limit of a post of events, from its first byte to the acknowledgement, including all retries.
-    ///
-    /// A longer limit outlasts the restart of a node. A shorter one frees capacity for other posts sooner.
-    pub ingest_timeout: Duration,
-    /// Maximum number of concurrent queries. Further ones are refused, with a time to retry.
-    ///
-    /// Each query holds the replies of all nodes in memory until they are merged. A higher limit uses many cores better. A lower one
-    /// bounds memory, and keeps the admitted queries fast.
-    pub max_queries: NonZeroUsize,
-    /// Maximum number of open subscriptions. Further ones are refused.
-    ///
-    /// The cost depends on the number of different queries: each one keeps its newest answer, and the last replies of the nodes.
-    /// Subscriptions to the same query share these.
-    pub max_subscriptions: NonZeroUsize,
-    /// Maximum number of concurrent posts of events. Further ones are refused, with a time to retry.
-    ///
-    /// Each post holds up to 4 MiB of body, and several times that as events. A higher limit admits more slow senders.
-    pub max_posts: NonZeroUsize,
-    /// Maximum number of connections with open streams, for example of browsers with a live query. Further streams are refused. A quarter
-    /// as many connections are accepted in addition, for short requests; idle ones close first.
-    ///
-    /// Each connection costs a file descriptor and some kilobytes. An `EventSource` has one per subscription, a gRPC client one for all.
-    pub max_connections: NonZeroUsize,
-    /// Limits on the queries of a single site.
-    pub site_quotas: SiteQuotas,
-    /// Time zones and weeks of sites. A query follows those of its site, unless it names others.
-    pub calendars: SiteCalendars,
-    /// Parts of other crates that run within the coordinator.
-    pub extensions: Vec<Arc<dyn Extension>>,
-}
+/// Default address of a coordinator.
+pub const DEFAULT_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8100);
 
-const fn non_zero(number: usize) -> NonZeroUsize {
-    match NonZeroUsize::new(number) {
-        Some(number) => number,
-        None => NonZeroUsize::MIN,
-    }
-}
+tidemark_server::settings! {
+    /// Settings of a coordinator.
+    #[derive(Clone, Debug)]
+    pub struct CoordinatorConfig {
+        /// Address for HTTP and gRPC, IP:PORT
+        ///
+        /// 127.0.0.1 is reachable from this machine only. 0.0.0.0 is reachable from everywhere, and needs --tls and --tokens. Port 0 is any
+        /// free port.
+        pub http: SocketAddr = DEFAULT_HTTP => Flag::address().under("Cluster"),
 
-impl Default for CoordinatorConfig {
-    fn default() -> Self {
-        Self {
-            http: SocketAddr::from((Ipv4Addr::LOCALHOST, 8100)),
-            proxy_path: None,
-            shards: ShardCount::DEFAULT,
-            replication: Replication::DEFAULT,
-            schema: Arc::new(Schema::default()),
-            dimension_values: cardinality::DEFAULT_LIMIT,
-            query_timeout: Duration::from_secs(2),
-            ingest_timeout: Duration::from_secs(5),
-            max_queries: non_zero(64),
-            max_subscriptions: non_zero(10_000),
-            max_posts: non_zero(32),
-            max_connections: non_zero(10_000),
-            site_quotas: SiteQuotas::default(),
-            calendars: SiteCalendars::default(),
-            extensions: Vec::new(),
-        }
+        /// Path of a proxy that serves the coordinator below it, like /stats
+        ///
+        /// Only for a proxy that forwards the path. One that removes it needs no setting.
+        pub proxy_path: Option<ProxyPath> => Flag::new("PATH", str::parse::<ProxyPath>).optional().example("/stats").under("Cluster"),
+
+        /// Time limit for a query; then its answer is partial
+        ///
+        /// A longer time waits for slow nodes. A shorter one gives a partial answer sooner.
+        pub query_timeout: Duration = Duration::from_secs(2) => Flag::timeout().under("Limits"),
+
+        /// Time limit for a post of events, including retries at other nodes
+        ///
+        /// A longer time outlasts the restart of a node. A shorter one frees the slot for the next post sooner.
+        pub ingest_timeout: Duration = Duration::from_secs(5) => Flag::timeout().under("Limits"),
+
+        /// Queries at a time; further ones are refused until one ends
+        ///
+        /// Each query holds the replies of all nodes until they are merged. More queries use many cores better. Fewer limit memory, and are
+        /// faster each.
+        pub max_queries: NonZeroUsize = const { NonZeroUsize::new(64).unwrap() } => Flag::positive_count().under("Limits"),
+
+        /// Subscriptions at a time; further ones are refused
+        ///
+        /// Subscriptions to the same query share its cost. Each takes a few kilobytes of its own.
+        pub max_subscriptions: NonZeroUsize = const { NonZeroUsize::new(10_000).unwrap() } => Flag::positive_count().under("Limits"),
+
+        /// Posts of events at a time; further ones are refused until one ends
+        ///
+        /// Each post holds up to 4 MiB of JSON, and several times that as events. A higher limit accepts more slow senders.
+        pub max_posts: NonZeroUsize = const { NonZeroUsize::new(32).unwrap() } => Flag::positive_count().under("Limits"),
+
+        /// Connections with open streams, like those of live views; further ones are refused
+        ///
+        /// A quarter more are accepted for short requests; idle ones close first. Each takes a file descriptor and a few kilobytes. Reduced
+        /// at the start if the limit on open files is lower.
+        pub max_connections: NonZeroUsize = const { NonZeroUsize::new(10_000).unwrap() } => Flag::positive_count().under("Limits"),
+
+        /// Limits on the queries of a single site.
+        pub site_quotas: SiteQuotas => Flatten,
+
+        /// Number of shards of the cluster. Must be the same on all members: nodes refuse queries with another number.
+        pub shards: ShardCount = ShardCount::DEFAULT,
+        /// Number of owners per shard. Must be the same on all members: a coordinator with another number asks nodes for shards that they
+        /// do not have.
+        pub replication: Replication = Replication::DEFAULT,
+        /// Dimensions and measures that can be queried. Names that only the nodes know cannot be queried here. Names that only the
+        /// coordinator knows are empty in answers.
+        pub schema: Arc<Schema>,
+        /// Distinct values per site, dimension and bucket that keep their names. Must be the same on all members.
+        pub dimension_values: u32 = cardinality::DEFAULT_LIMIT,
+        /// Time zones and weeks of sites. A query follows those of its site, unless it names others.
+        pub calendars: SiteCalendars,
+        /// Parts of other crates that run within the coordinator.
+        pub extensions: Vec<Arc<dyn Extension>>,
     }
 }
 

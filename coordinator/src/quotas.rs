@@ -13,6 +13,7 @@ use std::time::Duration;
 use tidemark_model::cluster::quota::{OverQuota, Quota};
 use tidemark_model::cluster::rates::{Rate, RateLimiter, RateMultipliers};
 use tidemark_model::data::time::EventTime;
+use tidemark_server::settings::Flag;
 
 /// Burst size of the scan quota, in seconds of its rate.
 const BURST_SECONDS: u32 = 10;
@@ -21,15 +22,23 @@ const MAX_SITES: usize = 100_000;
 /// Time after which to retry if too many queries of a site are running. Queries take milliseconds.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Quotas of one site on a coordinator. 0 means unlimited.
-#[derive(Clone, Debug, Default)]
-pub struct SiteQuotas {
-    /// Maximum number of concurrent queries.
-    pub queries: u32,
-    /// Maximum number of rollup rows that nodes scan per second, with bursts of ten times as many.
-    pub rows_per_second: u64,
-    /// Sites that may take several times that.
-    pub times: RateMultipliers,
+tidemark_server::settings! {
+    /// Quotas of each site on a coordinator.
+    #[derive(Clone, Debug)]
+    pub struct SiteQuotas {
+        /// Queries about a site at a time; further ones are refused until one ends; 0 is unlimited
+        ///
+        /// Queries about all sites (*) count like queries about one site.
+        pub queries: u32 => Flag::count().key("site_queries").under("Limits of each site"),
+
+        /// Rows per second that queries about a site may read; 0 is unlimited
+        ///
+        /// Bursts may read ten times as many. A query runs while any quota is left, and its rows are subtracted afterwards.
+        pub rows_per_second: u64 => Flag::count().key("site_scan").under("Limits of each site"),
+
+        /// Sites with a multiple of these quotas.
+        pub times: RateMultipliers,
+    }
 }
 
 const fn quota(setting: &'static str, unit: &'static str) -> Quota {

@@ -1,7 +1,7 @@
 //! Configuration of an edge.
 //!
-//! Owns: settings with their bounds and defaults, and checks across settings.
-//! Does not own: flags and files (`cli`), the rules of sites (`sites`).
+//! Owns: the fields, their defaults, the flags that set exactly one of them, and checks across settings.
+//! Does not own: flags that are combined into a field (`cli`), the rules of sites (`sites`).
 
 use crate::forwarding::ForwardingTargets;
 use crate::sites::Sites;
@@ -11,69 +11,80 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tidemark_client::SyncPolicy;
 use tidemark_model::data::canonical::KeepParams;
+use tidemark_proto::MAX_BATCH_BYTES;
+use tidemark_server::settings::{Flag, values};
 
-/// Settings of an edge.
-#[derive(Clone, Debug)]
-pub struct EdgeConfig {
-    /// Nodes to deliver events to, `http://host:port`; at least one. They name the other nodes.
-    pub nodes: Vec<String>,
-    /// Accepted sites, with the origins that may send their events.
-    pub sites: Sites,
-    /// Folder for undelivered events and the salt of the day. Only one edge at a time can use it.
-    pub spool: PathBuf,
-    /// Disk space for undelivered events. When it is full, new events are refused.
-    pub spool_limit_bytes: u64,
-    /// Time of the reply. [`SyncPolicy::Always`] survives a power failure, an interval only a crash of the process.
-    pub sync: SyncPolicy,
-    /// Longest time that an event waits to be written and sent together with others.
-    ///
-    /// A longer time makes larger blocks, which cost nodes less. A shorter one replies sooner.
-    pub batch_age: Duration,
-    /// Old systems that get the requests of their trackers as well.
-    pub forward: ForwardingTargets,
-    /// Query parameters that stay in URLs.
-    pub keep_params: KeepParams,
-    /// Number of trusted proxies in front of the edge. The client's address is that many entries from the end of `X-Forwarded-For`. With 0
-    /// the header is ignored.
-    pub trusted_proxies: u32,
-    /// Identification of visitors.
-    pub visitor: VisitorMode,
-    /// Counts requests that ask not to be tracked (`DNT`, `Sec-GPC`).
-    pub ignore_do_not_track: bool,
-    /// Events per second of a client address, with bursts of ten times as many; 0 is unlimited.
-    pub address_rate: u32,
-    /// Events per second of a site, with bursts of twice as many; 0 is unlimited.
-    pub site_rate: u64,
-    /// Largest post in bytes.
-    pub max_body_bytes: usize,
-    /// Connections at a time. Up to a quarter more are accepted, and idle ones close first.
-    pub max_connections: NonZeroUsize,
+tidemark_server::settings! {
+    /// Settings of an edge.
+    #[derive(Clone, Debug)]
+    pub struct EdgeConfig {
+        /// Folder for undelivered events and the salt of the day
+        ///
+        /// Use a persistent disk. Only one edge at a time can use the folder.
+        pub spool: PathBuf = PathBuf::from("tidemark-edge") => Flag::path("FOLDER").under("Edge"),
+
+        /// Disk space for undelivered events; when it is full, new events are refused
+        ///
+        /// More space outlasts a longer outage of the cluster. Nodes reject events that are older than their --accept-late (48h).
+        pub spool_limit_bytes: u64 = 1 << 30 => Flag::size().parser(values::size_of_batches).key("spool_limit").under("Edge"),
+
+        /// Accept events when they are on disk (always), or up to 100 ms before (interval)
+        ///
+        /// A crash of the edge loses nothing either way. With interval, a power failure may lose the last events.
+        pub sync: SyncPolicy = SyncPolicy::Always => Flag::new("WHEN", str::parse::<SyncPolicy>).format(ToString::to_string).under("Edge"),
+
+        /// Longest time that an event waits to be written and sent together with others
+        ///
+        /// A longer time makes larger blocks, which cost nodes less. A shorter one replies sooner.
+        pub batch_age: Duration = Duration::from_millis(10) => Flag::timeout().under("Edge"),
+
+        /// Number of trusted proxies in front of the edge that set X-Forwarded-For
+        ///
+        /// The client's address is that many entries from the end of the header. 0 uses the address of the connection. If the number is too
+        /// high, clients can forge their address.
+        pub trusted_proxies: u32 => Flag::count().under("Limits"),
+
+        /// Events per second of a client address, with bursts of ten times as many; 0 is unlimited
+        ///
+        /// Many people may share an address. An IPv6 network of 64 bits counts as one address.
+        pub address_rate: u32 = 100 => Flag::count().under("Limits"),
+
+        /// Events per second of a site, with bursts of twice as many; 0 is unlimited
+        pub site_rate: u64 = 20_000 => Flag::count().under("Limits"),
+
+        /// Largest post, up to 4MiB
+        ///
+        /// Browsers send up to 64KiB. Up to 256 posts are read at a time.
+        pub max_body_bytes: usize = 256 << 10 => Flag::size().parser(body_size).into_usize().key("max_body").under("Limits"),
+
+        /// Connections at a time; beyond that idle ones close first
+        ///
+        /// Up to a quarter more are accepted. Each takes a file descriptor and a few kilobytes. Reduced at the start if the limit on open
+        /// files is lower.
+        pub max_connections: NonZeroUsize = const { NonZeroUsize::new(4_096).unwrap() } => Flag::positive_count().under("Limits"),
+
+        /// Nodes to deliver events to, `http://host:port`; at least one. They name the other nodes.
+        pub nodes: Vec<String>,
+        /// Accepted sites, with the origins that may send their events.
+        pub sites: Sites,
+        /// Old systems that get the requests of their trackers as well.
+        pub forward: ForwardingTargets,
+        /// Query parameters that stay in URLs.
+        pub keep_params: KeepParams,
+        /// Identification of visitors.
+        pub visitor: VisitorMode = VisitorMode::Daily { key: None },
+        /// Counts requests that ask not to be tracked (`DNT`, `Sec-GPC`).
+        pub ignore_do_not_track: bool,
+    }
 }
 
 impl EdgeConfig {
     /// Largest number of events per post.
     pub const MAX_EVENTS: usize = 1_000;
 
-    /// Returns the defaults for these nodes and sites: the folder `tidemark-edge` with up to 1 GiB, synced always; 10 ms; no proxy; a daily
-    /// salt; 100 events/s per address and 20,000 per site; posts of up to 256 KiB; 4,096 connections.
+    /// Returns the defaults for these nodes and sites.
     pub fn new(nodes: Vec<String>, sites: Sites) -> Self {
-        Self {
-            nodes,
-            sites,
-            spool: PathBuf::from("tidemark-edge"),
-            spool_limit_bytes: 1 << 30,
-            sync: SyncPolicy::Always,
-            batch_age: Duration::from_millis(10),
-            forward: ForwardingTargets::default(),
-            keep_params: KeepParams::default(),
-            trusted_proxies: 0,
-            visitor: VisitorMode::Daily { key: None },
-            ignore_do_not_track: false,
-            address_rate: 100,
-            site_rate: 20_000,
-            max_body_bytes: 256 << 10,
-            max_connections: NonZeroUsize::MIN.saturating_add(4_095),
-        }
+        Self { nodes, sites, ..Self::default() }
     }
 
     /// Checks rules that involve several settings, or a missing one.
@@ -88,6 +99,16 @@ impl EdgeConfig {
             return Err(ConfigError::NoSites);
         }
         Ok(())
+    }
+}
+
+fn body_size(text: &str) -> Result<u64, String> {
+    let bytes = values::size(text)?;
+    let most = MAX_BATCH_BYTES as u64;
+    if (1..=most).contains(&bytes) {
+        Ok(bytes)
+    } else {
+        Err(format!("{text} is out of range: give 1B to {}MiB", most >> 20))
     }
 }
 

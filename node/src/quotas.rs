@@ -15,25 +15,42 @@ use std::time::Duration;
 use tidemark_model::cluster::quota::{OverQuota, Quota};
 use tidemark_model::cluster::rates::{Rate, RateLimiter, RateMultipliers};
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_server::settings::Flag;
 
 /// Burst after a pause, in seconds of the rate.
 const BURST_SECONDS: u32 = 2;
 /// Sites with a rate limiter of their own. All others share one.
 const MAX_SITES: usize = 100_000;
 
-/// Quotas of each site on a node. 0 means no limit.
-#[derive(Clone, Debug, Default)]
-pub struct SiteQuotas {
-    /// Events per second, with bursts of twice as many.
-    pub events_per_second: u64,
-    /// Bytes of batches and blocks per second, with bursts of twice as many.
-    pub bytes_per_second: u64,
-    /// URLs in an open bucket, in the shards of the node.
-    pub urls: u64,
-    /// Rows in an open bucket, in the shards of the node: combinations of a URL and values of dimensions.
-    pub rows: u64,
-    /// Sites with a multiple of these quotas.
-    pub times: RateMultipliers,
+tidemark_server::settings! {
+    /// Quotas of each site on a node.
+    #[derive(Clone, Debug)]
+    pub struct SiteQuotas {
+        /// Events per second of a site, with bursts of twice as many; 0 is unlimited
+        ///
+        /// Each node counts the events that it receives from senders. A batch or block with events of a site over its quota is refused as a
+        /// whole (over_quota), with the time to wait. If you send events of many sites, send those of each site separately, so that no site
+        /// waits for another.
+        pub events_per_second: u64 => Flag::count().key("site_rate").under("Limits of each site"),
+
+        /// Bytes per second of a site, with bursts of twice as many; 0 is unlimited
+        pub bytes_per_second: u64 => Flag::size().key("site_bytes").under("Limits of each site"),
+
+        /// URLs of a site per bucket, over the shards of this node; 0 is unlimited
+        ///
+        /// Measured every second. A site that has reached the limit must wait until the bucket ends. --dimension-values limits the values
+        /// of dimensions.
+        pub urls: u64 => Flag::count().key("site_urls").under("Limits of each site"),
+
+        /// Rows of a site per bucket, over the shards of this node; 0 is unlimited
+        ///
+        /// A row is a URL with one combination of dimension values, and takes 80 to 184 bytes: the setting limits the memory of a site.
+        /// Measured every second; a site at the limit must wait as with --site-urls.
+        pub rows: u64 => Flag::count().key("site_rows").under("Limits of each site"),
+
+        /// Sites with a multiple of these quotas.
+        pub times: RateMultipliers,
+    }
 }
 
 const fn quota(setting: &'static str, unit: &'static str) -> Quota {

@@ -11,7 +11,6 @@ use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::NodeConfig;
-use tidemark_node::config::DEFAULT_DRAIN_TIMEOUT;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_tests::WAIT_TIMEOUT;
@@ -206,7 +205,7 @@ async fn nodes_that_stop_together_do_not_wait_for_each_other() {
     sender.send(500, clock.now()).await;
     let begun = Instant::now();
     cluster.stop_all_nodes().await;
-    assert!(begun.elapsed() < DEFAULT_DRAIN_TIMEOUT / 2, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < NodeConfig::default().drain_timeout / 2, "{:?}", begun.elapsed());
     for node in 0..3 {
         cluster.start_node(node).await;
     }

@@ -16,7 +16,6 @@ use tidemark_history::retention::Retention;
 use tidemark_membership::{ClusterConfig, ClusterKey, MembershipConfig, Timing};
 use tidemark_model::cluster::member::{MemberState, NodeId, Role, View};
 use tidemark_model::data::schema::Schema;
-use tidemark_node::config::DEFAULT_MAX_CONNECTIONS;
 use tidemark_node::{Node, NodeConfig};
 use tidemark_server::open_files;
 use tidemark_server::port::Port;
@@ -60,7 +59,7 @@ impl DemoCluster {
         let gossip = CancellationToken::new();
         let node_stop = CancellationToken::new();
         let stop_nodes = node_stop.clone().drop_guard();
-        let of_node = DEFAULT_MAX_CONNECTIONS;
+        let of_node = NodeConfig::default().max_connections;
         let of_coordinator = CoordinatorConfig::default().max_connections;
         let [of_node, .., of_coordinator] = open_files::fit([of_node, of_node, of_node, of_coordinator]);
         let mut nodes = Vec::new();

@@ -4,26 +4,25 @@
 //! Does not own: certificates (`tidemark_server::tls`), tokens (`tidemark_server::access`).
 
 use crate::failure::UsageError;
-use clap::Args;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use tidemark_server::settings::Flag;
 
-/// Encryption and tokens of a server.
-#[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Access")]
-pub(crate) struct AccessSettings {
-    /// Folder with ca.crt, tls.crt and tls.key: enables TLS on all ports
-    ///
-    /// Members authenticate each other with these certificates. Changed files are read again, for new connections. A member's certificate must be valid for the name tidemark-member, besides the
-    /// names of its host. `tidemark certs` creates a set.
-    #[arg(long, value_name = "DIR")]
-    pub(crate) tls: Option<PathBuf>,
+tidemark_server::settings! {
+    /// Encryption and tokens of a server.
+    #[derive(Clone, Debug)]
+    pub(crate) struct AccessSettings {
+        /// Folder with ca.crt, tls.crt and tls.key: enables TLS on all ports
+        ///
+        /// Members authenticate each other with these certificates. Changed files are read again, for new connections. A member's
+        /// certificate must be valid for the name tidemark-member, besides the names of its host. `tidemark certs` creates a set.
+        pub(crate) tls: Option<PathBuf> => Flag::path("DIR").optional().example("/etc/tidemark/tls").under("Access"),
 
-    /// File of tokens, managed by `tidemark token`: every call then needs a token
-    ///
-    /// A changed file is read again. Without tokens, everyone who reaches the process may do everything.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) tokens: Option<PathBuf>,
+        /// File of tokens, managed by `tidemark token`: every call then needs a token
+        ///
+        /// A changed file is read again. Without tokens, everyone who reaches the process may do everything.
+        pub(crate) tokens: Option<PathBuf> => Flag::path("FILE").optional().example("/etc/tidemark/tokens/tokens").under("Access"),
+    }
 }
 
 impl AccessSettings {

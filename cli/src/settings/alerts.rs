@@ -5,27 +5,30 @@
 
 use super::values;
 use crate::failure::UsageError;
-use clap::Args;
 use serde::Deserialize;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use tidemark_alerts::{AlertConfig, Destination, EmailDestination, Secret};
 use tidemark_model::data::calendar::ALL_SITES;
+use tidemark_server::settings::Flag;
 use toml::{Table, Value};
 
 /// Dimensions that an alert watches by default.
 const DEFAULT_WATCH: [&str; 2] = ["url", "site"];
 const MAX_NAME: usize = 64;
 
-/// Alerts and summaries.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct AlertSettings {
-    /// Alerts and summaries by name, as name={site="example.com", slack="https://..."}
-    ///
-    /// They tell of pages, sections and sites with far more or far fewer views than usual. The configuration file can have a table for each,
-    /// [alerts.NAME]; docs/dashboard.md explains its keys. Configure them on one coordinator, because each one sends its messages.
-    #[arg(long, value_name = "NAME=TABLE", value_parser = alert, hide_env_values = true, help_heading = "Alerts")]
-    pub(crate) alerts: Vec<NamedAlert>,
+tidemark_server::settings! {
+    /// Alerts and summaries.
+    #[derive(Clone, Debug)]
+    pub(crate) struct AlertSettings {
+        /// Alerts and summaries by name, as name={site="example.com", slack="https://..."}
+        ///
+        /// They tell of pages, sections and sites with far more or far fewer views than usual. The configuration file can have a table for
+        /// each, [alerts.NAME]; docs/dashboard.md explains its keys. Configure them on one coordinator, because each one sends its
+        /// messages.
+        pub(crate) alerts: Vec<NamedAlert> => Flag::new("NAME=TABLE", alert).repeated().secret().under("Alerts")
+            .example(r#"editors={site="example.com", slack="https://hooks.slack.com/services/..."}"#),
+    }
 }
 
 /// Alert as it is written, with the names of files that hold secrets.

@@ -196,6 +196,10 @@ enum ValueKind {
 
 impl ValueKind {
     fn of(arg: &Arg) -> Self {
+        // A size is parsed into a number, but has a unit.
+        if arg.get_value_names().is_some_and(|names| names[0] == "SIZE") {
+            return Self::Text;
+        }
         let value = arg.get_value_parser().type_id();
         let integers = [
             TypeId::of::<u32>(),

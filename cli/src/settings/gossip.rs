@@ -6,51 +6,47 @@
 use super::{ClusterSettings, values};
 use crate::failure::UsageError;
 use crate::listen::local_address;
-use clap::Args;
 use std::net::{IpAddr, SocketAddr};
 use tidemark_membership::{ClusterConfig, ClusterKey};
-use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
+use tidemark_server::settings::Flag;
 
-const DEFAULT_CLUSTER: &str = "tidemark";
+tidemark_server::settings! {
+    /// Settings for finding other members.
+    #[derive(Clone, Debug)]
+    pub(crate) struct GossipSettings {
+        /// Members to contact first, as host:port, separated by commas
+        ///
+        /// A few members are enough, because each one names the others; all members can have the same list. Host names are resolved
+        /// repeatedly. A node without seeds starts a new cluster, which other members can join.
+        pub(crate) seeds: Vec<String>
+            => Flag::new("HOST:PORT", values::host_port).list().example("10.0.0.1:7100,10.0.0.2:7100,10.0.0.3:7100").under("Membership"),
 
-/// Settings for finding other members.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Membership")]
-pub(crate) struct GossipSettings {
-    /// Members to contact first, as host:port, separated by commas
-    ///
-    /// A few members are enough, because each one names the others; all members can have the same list. Host names are resolved repeatedly.
-    /// A node without seeds starts a new cluster, which other members can join.
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::host_port, value_delimiter = ',')]
-    pub(crate) seeds: Vec<String>,
+        /// Address for gossip (UDP), IP:PORT [default: the address of --listen, or of --http for a coordinator]
+        pub(crate) gossip: Option<SocketAddr> => Flag::address().optional().example("0.0.0.0:7100").under("Membership"),
 
-    /// Address for gossip (UDP), IP:PORT [default: the address of --listen, or of --http for a coordinator]
-    #[arg(long, value_name = "ADDRESS", value_parser = values::listen)]
-    pub(crate) gossip: Option<SocketAddr>,
+        /// Address at which other members reach this one, IP:PORT [default: the address of its listener]
+        ///
+        /// Required if the member listens on all interfaces (0.0.0.0) and has seeds. Gossip uses the same IP address.
+        pub(crate) advertise: Option<SocketAddr> => Flag::address().optional().example("10.0.0.1:7100").under("Membership"),
 
-    /// Address at which other members reach this one, IP:PORT [default: the address of its listener]
-    ///
-    /// Required if the member listens on all interfaces (0.0.0.0) and has seeds. Gossip uses the same IP address.
-    #[arg(long, value_name = "ADDRESS", value_parser = values::listen)]
-    pub(crate) advertise: Option<SocketAddr>,
+        /// Name of the cluster, the same on all members; it separates clusters of one network
+        pub(crate) cluster: String = "tidemark".to_owned()
+            => Flag::new("NAME", values::cluster_name).format(String::clone).under("Membership"),
 
-    /// Name of the cluster, the same on all members; it separates clusters of one network
-    #[arg(long, value_name = "NAME", value_parser = values::node_id, default_value = DEFAULT_CLUSTER)]
-    pub(crate) cluster: NodeId,
+        /// Secret that encrypts gossip, the same on all members [default: derived from the cluster's name]
+        ///
+        /// At least 16 characters. Only members with the secret can join or read gossip. Without a secret, everyone who knows the cluster's
+        /// name can. Prefer the environment or the configuration file: other users of the machine can see flags.
+        pub(crate) cluster_key: Option<String>
+            => Flag::new("TEXT", values::secret_key).optional().secret().example("at least sixteen random characters").under("Membership"),
 
-    /// Secret that encrypts gossip, the same on all members [default: derived from the cluster's name]
-    ///
-    /// At least 16 characters. Only members with the secret can join or read gossip. Without a secret, everyone who knows the cluster's
-    /// name can. Prefer the environment or the configuration file: other users of the machine can see flags.
-    #[arg(long, value_name = "TEXT", value_parser = values::cluster_key, hide_env_values = true)]
-    pub(crate) cluster_key: Option<String>,
-
-    /// Number of nodes that own each shard, the same on all members
-    ///
-    /// All but one of them may fail without loss or partial answers. Each owner costs about as much as the first one.
-    #[arg(long, value_name = "COUNT", value_parser = values::replication, default_value = Replication::DEFAULT.to_string())]
-    pub(crate) replication: Replication,
+        /// Number of nodes that own each shard, the same on all members
+        ///
+        /// All but one of them may fail without loss or partial answers. Each owner costs about as much as the first one.
+        pub(crate) replication: Replication = Replication::DEFAULT
+            => Flag::new("COUNT", values::replication).format(ToString::to_string).under("Membership"),
+    }
 }
 
 impl GossipSettings {
@@ -60,7 +56,7 @@ impl GossipSettings {
     /// If the schema is invalid.
     pub(crate) fn cluster_config(&self, cluster: &ClusterSettings) -> Result<ClusterConfig, UsageError> {
         Ok(ClusterConfig {
-            name: self.cluster.to_string(),
+            name: self.cluster.clone(),
             shards: cluster.shards,
             replication: self.replication,
             schema: cluster.schema()?.fingerprint(),

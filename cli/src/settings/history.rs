@@ -1,42 +1,34 @@
-//! Settings of storage: the node's folder, the store, and retention.
+//! Settings of storage that a node shares with the commands on history: its folder, the store, and retention.
 //!
-//! Owns: the flags, their defaults and their help.
+//! Owns: the flags and their help.
 //! Does not own: their effects (`tidemark_journal`, `tidemark_history`).
 
-use super::values::{self, ByteSize, duration_text, size_text};
-use clap::Args;
+use super::values;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tidemark_history::retention::Retention;
-use tidemark_history::store::{StoreIdentity, StoreLocation};
-use tidemark_journal::SyncPolicy;
-use tidemark_node::config::{
-    DEFAULT_CACHE_DISK_BYTES, DEFAULT_CACHE_MEMORY_BYTES, DEFAULT_COMPACT_AFTER, DEFAULT_KEEP,
-    DEFAULT_KEEP_ROLLBACK, DEFAULT_SETTLE,
-};
-use tidemark_tables::TableName;
+use tidemark_history::store::StoreLocation;
+use tidemark_node::NodeConfig;
+use tidemark_server::settings::Flag;
 
-/// Default folder of a node, relative to the current folder.
-pub(crate) const DEFAULT_DATA: &str = "tidemark-data";
+tidemark_server::settings! {
+    /// Location of history.
+    #[derive(Clone, Debug)]
+    pub(crate) struct StoreSettings {
+        /// Location of history: a folder, or s3://bucket/prefix [default: the folder `history` in `data`]
+        ///
+        /// All nodes of a cluster use the same location. S3 reads endpoint, region and credentials from the usual environment:
+        /// AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY or AWS_PROFILE, and AWS_ALLOW_HTTP=true for http. Google
+        /// Cloud Storage is gs://bucket/prefix, with GOOGLE_APPLICATION_CREDENTIALS. Azure is az://container/prefix, with
+        /// AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY.
+        pub(crate) store: Option<StoreLocation>
+            => Flag::new("LOCATION", values::location).optional().example("s3://bucket/tidemark").under("Storage"),
 
-/// Location of history.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Storage")]
-pub(crate) struct StoreSettings {
-    /// Location of history: a folder, or s3://bucket/prefix [default: the folder `history` in `data`]
-    ///
-    /// All nodes of a cluster use the same location. S3 reads endpoint, region and credentials from the usual environment:
-    /// AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY or AWS_PROFILE, and AWS_ALLOW_HTTP=true for http. Google
-    /// Cloud Storage is gs://bucket/prefix, with GOOGLE_APPLICATION_CREDENTIALS. Azure is az://container/prefix, with
-    /// AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY.
-    #[arg(long, value_name = "LOCATION", value_parser = values::location)]
-    pub(crate) store: Option<StoreLocation>,
-
-    /// Folder of the node: its journal, its cache, and by default its history
-    ///
-    /// Only one node at a time can use the folder. Acknowledged events that are not committed yet are only here: use a persistent disk.
-    #[arg(long, value_name = "FOLDER", default_value = DEFAULT_DATA)]
-    pub(crate) data: PathBuf,
+        /// Folder of the node: its journal, its cache, and by default its history
+        ///
+        /// Only one node at a time can use the folder. Acknowledged events that are not committed yet are only here: use a persistent disk.
+        pub(crate) data: PathBuf = NodeConfig::default().data => Flag::path("FOLDER").under("Storage"),
+    }
 }
 
 impl StoreSettings {
@@ -50,92 +42,21 @@ pub(crate) fn history_in(data: &Path) -> StoreLocation {
     StoreLocation::Folder(data.join("history"))
 }
 
-/// Storage settings of a node.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Storage")]
-pub(crate) struct HistorySettings {
-    #[command(flatten)]
-    pub(crate) store: StoreSettings,
+tidemark_server::settings! {
+    /// Retention of history.
+    #[derive(Clone, Debug)]
+    pub(crate) struct RetentionSettings {
+        /// Retention of five-minute rows, which only version 0.1.0 and rebuilds write
+        ///
+        /// Such days have only daily rows from then until --keep-raw. All other days have steps of five minutes for --keep-days.
+        pub(crate) keep_five_minutes: Duration = Retention::default().five_minutes => Flag::duration().under("Storage"),
 
-    /// Identity of a store that was emptied or replaced on purpose: lets the node use the new one
-    ///
-    /// A node writes only to the store that it knows, because an empty folder may be a missing mount. Its log has the identity. The setting
-    /// has no effect once the node has joined the new store.
-    #[arg(long, value_name = "ID", value_parser = values::store_identity)]
-    pub(crate) forget_store: Option<StoreIdentity>,
+        /// Retention of raw events with their ids and properties, which searches and rebuilds need
+        pub(crate) keep_raw: Duration = Retention::default().raw => Flag::duration().under("Storage"),
 
-    /// Acknowledge events when they are on disk (always), or up to 100 ms before (interval)
-    ///
-    /// interval:250ms sets another interval. Only a power failure makes a difference, not a crash of the process: it loses acknowledged
-    /// events of the last interval.
-    #[arg(long, value_name = "POLICY", value_parser = values::sync_policy, default_value = "always")]
-    pub(crate) sync: SyncPolicy,
-
-    /// Disk space for uncommitted events; beyond it senders have to wait [default: the free space]
-    ///
-    /// The journal grows while the store is unavailable. 64 MiB of the disk always stay free.
-    #[arg(long, value_name = "SIZE", value_parser = values::size)]
-    pub(crate) journal_limit: Option<ByteSize>,
-
-    /// Time for which committed buckets stay in memory, if the memory budget allows it
-    ///
-    /// A longer time answers more queries without reading segments.
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(DEFAULT_KEEP))]
-    pub(crate) keep: Duration,
-
-    /// Time that late events wait for others before they are committed, up to 5min
-    ///
-    /// A longer time makes fewer and larger commits during a backfill.
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(DEFAULT_SETTLE))]
-    pub(crate) settle: Duration,
-
-    /// Time after an upgrade for which version 0.1.0 can still read the store
-    ///
-    /// It begins when this node starts, or when the last node of that version leaves. Until it ends, commits take twice the space.
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(DEFAULT_KEEP_ROLLBACK))]
-    pub(crate) keep_rollback: Duration,
-
-    /// Disk space for cached parts of segments in a remote store (LRU)
-    #[arg(long, value_name = "SIZE", value_parser = values::size, default_value = size_text(DEFAULT_CACHE_DISK_BYTES))]
-    pub(crate) cache_disk: ByteSize,
-
-    /// Memory for cached parts of segments (LRU)
-    #[arg(long, value_name = "SIZE", value_parser = values::size, default_value = size_text(DEFAULT_CACHE_MEMORY_BYTES))]
-    pub(crate) cache_memory: ByteSize,
-
-    /// Time between the end of a day and its compaction
-    ///
-    /// A day is compacted again after it received late events.
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(DEFAULT_COMPACT_AFTER))]
-    pub(crate) compact_after: Duration,
-
-    /// Delta Lake tables to write for other engines, separated by commas: rows, receipts, raw, events
-    ///
-    /// raw is the folder raw of the store, and takes no further space. The others are in the folder tables, and take about as much space as the history that they contain. Set it on all nodes.
-    #[arg(long, value_name = "TABLE", value_delimiter = ',')]
-    pub(crate) tables: Vec<TableName>,
-
-    #[command(flatten)]
-    pub(crate) retention: RetentionSettings,
-}
-
-/// Retention of history.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Storage")]
-pub(crate) struct RetentionSettings {
-    /// Retention of five-minute rows, which only version 0.1.0 and rebuilds write
-    ///
-    /// Such days have only daily rows from then until --keep-raw. All other days have steps of five minutes for --keep-days.
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(Retention::default().five_minutes))]
-    pub(crate) keep_five_minutes: Duration,
-
-    /// Retention of raw events with their ids and properties, which searches and rebuilds need
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(Retention::default().raw))]
-    pub(crate) keep_raw: Duration,
-
-    /// Retention of everything that queries read about a day
-    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = duration_text(Retention::default().days))]
-    pub(crate) keep_days: Duration,
+        /// Retention of everything that queries read about a day
+        pub(crate) keep_days: Duration = Retention::default().days => Flag::duration().under("Storage"),
+    }
 }
 
 impl RetentionSettings {

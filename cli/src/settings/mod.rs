@@ -1,8 +1,10 @@
 //! Settings of the server commands.
 //!
-//! Owns: the settings of every server command, and the rule that each one is a flag, a key of the `--config` file and an environment
-//! variable with the same words. A flag overrides the environment, which overrides the file, which overrides the default.
-//! Does not own: the effects of settings (`tidemark_node`, `tidemark_coordinator`, `tidemark_edge`).
+//! Owns: the settings that several commands share or that are combined into a field, and the rule that each setting is a flag, a key of
+//! the `--config` file and an environment variable with the same words. A flag overrides the environment, which overrides the file, which
+//! overrides the default.
+//! Does not own: settings of exactly one field, which are rows of `NodeConfig`, `CoordinatorConfig` and `EdgeConfig`; the form of a table
+//! (`tidemark_server::settings`).
 //!
 //! Lists follow the same rule: values separated by commas, or the flag repeated; in the file, an array. A list replaces the default list.
 
@@ -10,124 +12,98 @@ pub(crate) mod access;
 pub(crate) mod alerts;
 pub(crate) mod coordinator;
 pub(crate) mod edge;
+#[cfg(test)]
+mod examples;
 pub(crate) mod file;
 pub(crate) mod gossip;
 pub(crate) mod history;
 pub(crate) mod node;
-pub(crate) mod quotas;
 pub(crate) mod sources;
 #[cfg(test)]
 mod tests;
 pub(crate) mod values;
 
 use crate::failure::UsageError;
-use clap::Args;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::num::NonZeroUsize;
+use clap::builder::StringValueParser;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tidemark_history::cold::OldEvents;
+use tidemark_model::cluster::rates::RateMultipliers;
 use tidemark_model::data::calendar::{SiteCalendars, Timezone, WeekStart};
 use tidemark_model::data::cardinality;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, Schema};
 use tidemark_model::data::sharding::ShardCount;
+use tidemark_server::settings::{Flag, Flatten};
 use values::MeasureList;
 
-pub(crate) const DEFAULT_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8100);
-pub(crate) const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7100);
+pub(crate) use tidemark_coordinator::config::DEFAULT_HTTP;
+pub(crate) use tidemark_node::config::DEFAULT_LISTEN;
 
-/// The configuration file.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct ConfigFileOption {
-    /// TOML file with settings; its keys are the names of flags with underscores
-    ///
-    /// Flags and environment variables override it. Unknown keys are errors.
-    #[arg(long, value_name = "FILE", help_heading = "Program")]
-    pub(crate) config: Option<PathBuf>,
+const SCHEMA: &str = "Schema (the same on all members)";
+const SITES: &str = "Sites (the same on all members)";
+
+tidemark_server::settings! {
+    /// The configuration file.
+    #[derive(Clone, Debug)]
+    pub(crate) struct ConfigFileOption {
+        /// TOML file with settings; its keys are the names of flags with underscores
+        ///
+        /// Flags and environment variables override it. Unknown keys are errors.
+        pub(crate) config: Option<PathBuf> => Flag::path("FILE").optional().under("Program"),
+    }
 }
 
-/// Settings that must be the same on all members of a cluster.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Schema (the same on all members)")]
-pub(crate) struct ClusterSettings {
-    /// Number of shards of the cluster, a power of two
-    ///
-    /// Fixed when the cluster is created. More shards spread better over many nodes and cores. Each one costs a few kilobytes per site and
-    /// bucket.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        value_parser = values::shard_count,
-        default_value = ShardCount::DEFAULT.get().to_string()
-    )]
-    pub(crate) shards: ShardCount,
+tidemark_server::settings! {
+    /// Settings that must be the same on all members of a cluster.
+    #[derive(Clone, Debug)]
+    pub(crate) struct ClusterSettings {
+        /// Number of shards of the cluster, a power of two
+        ///
+        /// Fixed when the cluster is created. More shards spread better over many nodes and cores. Each one costs a few kilobytes per site
+        /// and bucket.
+        pub(crate) shards: ShardCount = ShardCount::DEFAULT
+            => Flag::new("COUNT", values::shard_count).format(|shards| shards.get().to_string()).under(SCHEMA),
 
-    /// Dimensions for filters and groups, separated by commas
-    ///
-    /// At most 32. Each dimension multiplies the rows of the same events, in memory and in every scan. Other dimensions of events are
-    /// ignored.
-    #[arg(long, value_name = "NAME", value_delimiter = ',', default_value = DEFAULT_DIMENSIONS.join(","))]
-    pub(crate) dimensions: Vec<String>,
+        /// Dimensions for filters and groups, separated by commas
+        ///
+        /// At most 32. Each dimension multiplies the rows of the same events, in memory and in every scan. Other dimensions of events are
+        /// ignored.
+        pub(crate) dimensions: Vec<String> = DEFAULT_DIMENSIONS.map(str::to_owned).to_vec()
+            => Flag::new("NAME", StringValueParser::new()).list().format(|names| names.join(",")).under(SCHEMA),
 
-    /// Measures: name=count(kind), name=sum(value), name=unique(visitor), name=distribution(value)
-    ///
-    /// Separated by commas; at most 64. The last three accept a kind of event as a second argument: sum(engaged_ms, engage). Counts and
-    /// sums take 8 bytes per row, unique counts and distributions up to a few kilobytes per row.
-    #[arg(
-        long,
-        value_name = "MEASURE",
-        value_parser = values::measures,
-        default_value = DEFAULT_MEASURES.join(", ")
-    )]
-    pub(crate) measures: Vec<MeasureList>,
+        /// Measures: name=count(kind), name=sum(value), name=unique(visitor), name=distribution(value)
+        ///
+        /// Separated by commas; at most 64. The last three accept a kind of event as a second argument: sum(engaged_ms, engage). Counts and
+        /// sums take 8 bytes per row, unique counts and distributions up to a few kilobytes per row.
+        pub(crate) measures: Vec<MeasureList> = vec![MeasureList(Schema::default().measures().to_vec())]
+            => Flag::new("MEASURE", values::measures).repeated().format(|_| DEFAULT_MEASURES.join(", ")).under(SCHEMA),
 
-    /// Distinct values per site, dimension and bucket; further ones are counted as (other)
-    ///
-    /// A higher limit keeps more rare values. A lower one limits the memory that a site can take, and the cost of agreeing on the values to
-    /// keep.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        value_parser = clap::value_parser!(u32).range(1..),
-        default_value = cardinality::DEFAULT_LIMIT.to_string()
-    )]
-    pub(crate) dimension_values: u32,
+        /// Distinct values per site, dimension and bucket; further ones are counted as (other)
+        ///
+        /// A higher limit keeps more rare values. A lower one limits the memory that a site can take, and the cost of agreeing on the
+        /// values to keep.
+        pub(crate) dimension_values: u32 = cardinality::DEFAULT_LIMIT
+            => Flag::count().parser(clap::value_parser!(u32).range(1..)).under(SCHEMA),
 
-    /// Time zones of sites, as site=zone; * stands for all other sites [default: UTC]
-    ///
-    /// Days, weeks and months of a site follow its zone, like example.com=America/New_York. The configuration file can have a table for each
-    /// site instead: [sites."example.com"] with timezone = "America/New_York" and week_start = "sunday".
-    #[arg(
-        long,
-        value_name = "SITE=ZONE",
-        value_parser = values::site_timezone,
-        value_delimiter = ',',
-        help_heading = "Sites (the same on all members)"
-    )]
-    pub(crate) site_timezone: Vec<(String, Timezone)>,
+        /// Time zones of sites, as site=zone; * stands for all other sites [default: UTC]
+        ///
+        /// Days, weeks and months of a site follow its zone, like example.com=America/New_York. The configuration file can have a table for
+        /// each site instead: [sites."example.com"] with timezone = "America/New_York" and week_start = "sunday".
+        pub(crate) site_timezone: Vec<(String, Timezone)>
+            => Flag::new("SITE=ZONE", values::site_timezone).list().example("example.com=America/New_York,*=UTC").under(SITES),
 
-    /// First days of weeks, as site=day; * stands for all other sites [default: monday]
-    #[arg(
-        long,
-        value_name = "SITE=DAY",
-        value_parser = values::site_week_start,
-        value_delimiter = ',',
-        help_heading = "Sites (the same on all members)"
-    )]
-    pub(crate) site_week_start: Vec<(String, WeekStart)>,
+        /// First days of weeks, as site=day; * stands for all other sites [default: monday]
+        pub(crate) site_week_start: Vec<(String, WeekStart)>
+            => Flag::new("SITE=DAY", values::site_week_start).list().example("example.com=sunday").under(SITES),
 
-    /// Form of events after --keep-raw, as site=form; * stands for all other sites [default: auto]
-    ///
-    /// anonymous: visitors are numbers within a day. returning: the hashes of visitors stay. auto: returning if a visitor's hash comes back
-    /// after more than 28 hours, otherwise anonymous. totals: only totals by day, by URL and by each dimension.
-    #[arg(
-        long,
-        value_name = "SITE=FORM",
-        value_parser = values::site_old_events,
-        value_delimiter = ',',
-        help_heading = "Sites (the same on all members)"
-    )]
-    pub(crate) site_old_events: Vec<(String, OldEvents)>,
+        /// Form of events after --keep-raw, as site=form; * stands for all other sites [default: auto]
+        ///
+        /// anonymous: visitors are numbers within a day. returning: the hashes of visitors stay. auto: returning if a visitor's hash comes
+        /// back after more than 28 hours, otherwise anonymous. totals: only totals by day, by URL and by each dimension.
+        pub(crate) site_old_events: Vec<(String, OldEvents)>
+            => Flag::new("SITE=FORM", values::site_old_events).list().example("example.com=returning").under(SITES),
+    }
 }
 
 impl ClusterSettings {
@@ -146,53 +122,60 @@ impl ClusterSettings {
     }
 }
 
-/// Settings of the log.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct LogSettings {
-    /// Log filter: error, warn, info, debug or trace, also per module
-    ///
-    /// The log goes to stderr. info,tidemark_node=debug logs more of one module. Levels above info cost speed.
-    #[arg(
-        long,
-        value_name = "FILTER",
-        value_parser = values::log_filter,
-        default_value = "info",
-        help_heading = "Program"
-    )]
-    pub(crate) log: String,
-
-    #[command(flatten)]
-    pub(crate) form: LogFormatOption,
+tidemark_server::settings! {
+    /// Sites with larger quotas.
+    #[derive(Clone, Debug)]
+    pub(crate) struct SiteMultiples {
+        /// Sites with larger quotas, as site=times, separated by commas
+        site_times: Vec<(String, NonZeroU32)>
+            => Flag::new("SITE=TIMES", values::site_times).list().example("big.example=20").under("Limits of each site"),
+    }
 }
 
-/// Settings of tracing.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Program")]
-pub(crate) struct TraceSettings {
-    /// Collector for trace spans (OTLP over HTTP), like http://127.0.0.1:4318 [default: none]
-    ///
-    /// Each query, post, batch of blocks and repair has a span, with spans of the calls to other members. Single events have none.
-    #[arg(long, value_name = "URL", value_parser = values::collector)]
-    pub(crate) otlp: Option<String>,
-
-    /// Sampling of traces: one in this many is exported
-    ///
-    /// A lower number shows more and costs more. Traces that begin elsewhere are exported if their traceparent says so.
-    #[arg(long, value_name = "COUNT", default_value_t = ONE_TRACE_IN)]
-    pub(crate) otlp_one_in: NonZeroUsize,
+impl SiteMultiples {
+    fn multipliers(&self) -> RateMultipliers {
+        RateMultipliers::new(self.site_times.iter().cloned())
+    }
 }
 
-/// Default sampling of traces.
-const ONE_TRACE_IN: NonZeroUsize = NonZeroUsize::MIN.saturating_add(99);
+tidemark_server::settings! {
+    /// Settings of the log.
+    #[derive(Clone, Debug)]
+    pub(crate) struct LogSettings {
+        /// Log filter: error, warn, info, debug or trace, also per module
+        ///
+        /// The log goes to stderr. info,tidemark_node=debug logs more of one module. Levels above info cost speed.
+        pub(crate) log: String = "info".to_owned() => Flag::new("FILTER", values::log_filter).format(String::clone).under("Program"),
 
-/// Format of the log.
-#[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct LogFormatOption {
-    /// Log format: text, or json with one object per line
-    ///
-    /// An object has timestamp, level, target and fields; the message is the field message.
-    #[arg(long, value_name = "FORM", value_enum, default_value_t = LogFormat::Text, help_heading = "Program")]
-    pub(crate) log_format: LogFormat,
+        pub(crate) form: LogFormatOption => Flatten,
+    }
+}
+
+tidemark_server::settings! {
+    /// Settings of tracing.
+    #[derive(Clone, Debug)]
+    pub(crate) struct TraceSettings {
+        /// Collector for trace spans (OTLP over HTTP), like http://127.0.0.1:4318 [default: none]
+        ///
+        /// Each query, post, batch of blocks and repair has a span, with spans of the calls to other members. Single events have none.
+        pub(crate) otlp: Option<String> => Flag::new("URL", values::collector).optional().example("http://127.0.0.1:4318").under("Program"),
+
+        /// Sampling of traces: one in this many is exported
+        ///
+        /// A lower number shows more and costs more. Traces that begin elsewhere are exported if their traceparent says so.
+        pub(crate) otlp_one_in: NonZeroUsize = const { NonZeroUsize::new(100).unwrap() } => Flag::positive_count().under("Program"),
+    }
+}
+
+tidemark_server::settings! {
+    /// Format of the log.
+    #[derive(Clone, Copy, Debug)]
+    pub(crate) struct LogFormatOption {
+        /// Log format: text, or json with one object per line
+        ///
+        /// An object has timestamp, level, target and fields; the message is the field message.
+        pub(crate) log_format: LogFormat = LogFormat::Text => Flag::choice("FORM").under("Program"),
+    }
 }
 
 /// Values of `--log-format`.

@@ -1,19 +1,20 @@
 //! Setting for further sources of visits, the same for all commands that recognise sources.
 
 use crate::failure::UsageError;
-use clap::Args;
 use std::path::PathBuf;
 use tidemark_model::data::enrich::Sources;
+use tidemark_server::settings::Flag;
 
-/// Table that extends the built-in one.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct SourceSettings {
-    /// File with further sources of visits [default: only the built-in ones]
-    ///
-    /// Each line has a category, a name and hosts, separated by tabs, and the hosts by spaces. A source replaces a built-in one for its hosts.
-    /// Categories are ai, email, link, search, shopping, social, spam and video. Read at the start.
-    #[arg(long, value_name = "FILE", help_heading = "Events")]
-    pub(crate) sources: Option<PathBuf>,
+tidemark_server::settings! {
+    /// Table that extends the built-in one.
+    #[derive(Clone, Debug)]
+    pub(crate) struct SourceSettings {
+        /// File with further sources of visits [default: only the built-in ones]
+        ///
+        /// Each line has a category, a name and hosts, separated by tabs, and the hosts by spaces. A source replaces a built-in one for its
+        /// hosts. Categories are ai, email, link, search, shopping, social, spam and video. Read at the start.
+        pub(crate) sources: Option<PathBuf> => Flag::path("FILE").optional().example("/etc/tidemark/sources.tsv").under("Events"),
+    }
 }
 
 impl SourceSettings {

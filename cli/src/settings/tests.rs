@@ -1,111 +1,15 @@
 //! Tests of settings from files, and from files together with flags.
 
-use crate::command_line::{self, Command, SERVER_COMMANDS};
+use crate::command_line::{self, Command};
 use crate::settings::coordinator::CoordinatorSettings;
 use crate::settings::file::{self, ConfigFileError};
 use crate::settings::node::NodeSettings;
-use clap::{ArgMatches, FromArgMatches as _};
+use clap::{ArgMatches, FromArgMatches};
 use std::collections::BTreeSet;
 use tidemark_coordinator::CoordinatorConfig;
 use tidemark_node::NodeConfig;
 
-const EXAMPLE: &str = include_str!("../../../deploy/tidemark.toml");
-const COORDINATOR_EXAMPLE: &str = include_str!("../../../deploy/coordinator.toml");
-
-/// A value other than the default for every setting of every server command, as the file has it and as text.
-const VALUES: &[(&str, &str, &str)] = &[
-    ("id", r#""n1""#, "n1"),
-    ("listen", r#""127.0.0.1:7200""#, "127.0.0.1:7200"),
-    ("zone", r#""rack-7""#, "rack-7"),
-    ("seeds", r#"["h:1", "g:2"]"#, "h:1 g:2"),
-    ("gossip", r#""127.0.0.1:7300""#, "127.0.0.1:7300"),
-    ("advertise", r#""10.0.0.1:7200""#, "10.0.0.1:7200"),
-    ("cluster", r#""east""#, "east"),
-    ("cluster_key", r#""sixteen characters""#, "sixteen characters"),
-    ("replication", "3", "3"),
-    ("min_owners", "2", "2"),
-    ("drain_timeout", r#""5s""#, "5s"),
-    ("peer_bytes", r#""9MiB""#, "9MiB"),
-    ("tls", r#""certs""#, "certs"),
-    ("tokens", r#""tokens.toml""#, "tokens.toml"),
-    ("ca", r#""ca.crt""#, "ca.crt"),
-    ("token_file", r#""token""#, "token"),
-    ("single", "true", "true"),
-    ("http", r#""127.0.0.1:8200""#, "127.0.0.1:8200"),
-    ("shards", "16", "16"),
-    ("dimensions", r#"["country"]"#, "country"),
-    ("measures", r#"["a=count(x)", "b=sum(v, x)"]"#, "a=count(x) b=sum(v, x)"),
-    ("dimension_values", "5", "5"),
-    ("keep_params", r#"["*:id"]"#, "*:id"),
-    ("accept_late", r#""1h 30m""#, "1h 30m"),
-    ("in_flight_bytes", r#""8MiB""#, "8MiB"),
-    ("memory_budget", r#""1GiB""#, "1GiB"),
-    ("store", r#""s3://bucket/prefix""#, "s3://bucket/prefix"),
-    ("forget_store", r#""00000000000004d2""#, "00000000000004d2"),
-    ("data", r#""there""#, "there"),
-    ("sync", r#""interval""#, "interval"),
-    ("journal_limit", r#""2GiB""#, "2GiB"),
-    ("keep", r#""1h""#, "1h"),
-    ("settle", r#""3s""#, "3s"),
-    ("keep_rollback", r#""3h""#, "3h"),
-    ("cache_disk", r#""5GiB""#, "5GiB"),
-    ("cache_memory", r#""6MiB""#, "6MiB"),
-    ("compact_after", r#""2h""#, "2h"),
-    ("verify_every", r#""off""#, "off"),
-    ("refused_space", r#""off""#, "off"),
-    ("refused_keep", r#""1day""#, "1day"),
-    ("keep_five_minutes", r#""10days""#, "10days"),
-    ("keep_raw", r#""20days""#, "20days"),
-    ("tables", r#"["rows", "events"]"#, "rows events"),
-    ("keep_days", r#""300days""#, "300days"),
-    ("forward_timeout", r#""1s""#, "1s"),
-    ("query_timeout", r#""500ms""#, "500ms"),
-    ("ingest_timeout", r#""9s""#, "9s"),
-    ("max_queries", "3", "3"),
-    ("max_subscriptions", "5", "5"),
-    ("max_posts", "4", "4"),
-    ("max_connections", "5", "5"),
-    ("log", r#""warn,tidemark_node=debug""#, "warn,tidemark_node=debug"),
-    ("log_format", r#""json""#, "json"),
-    ("otlp", r#""http://127.0.0.1:4318""#, "http://127.0.0.1:4318"),
-    ("otlp_one_in", "7", "7"),
-    ("rate", "7", "7"),
-    ("days", "6", "6"),
-    ("seed", "9", "9"),
-    ("to", r#"["http://h:1", "http://g:2"]"#, "http://h:1 http://g:2"),
-    ("spool", r#""there""#, "there"),
-    ("spool_limit", r#""2GiB""#, "2GiB"),
-    ("batch_age", r#""5ms""#, "5ms"),
-    ("sites", r#"["a.example", "b.example=*"]"#, "a.example b.example=*"),
-    ("forward", r#"["umami=http://old.example"]"#, "umami=http://old.example"),
-    ("geo", r#""countries.mmdb""#, "countries.mmdb"),
-    ("sources", r#""sources.tsv""#, "sources.tsv"),
-    ("proxy_path", r#""/stats""#, "/stats"),
-    ("visitor", r#""none""#, "none"),
-    ("visitor_key", r#""sixteen characters""#, "sixteen characters"),
-    ("do_not_track", r#""ignore""#, "ignore"),
-    ("trusted_proxies", "1", "1"),
-    ("address_rate", "2", "2"),
-    ("destinations", r#"['a={kind="file", address="/x"}']"#, r#"a={kind="file", address="/x"}"#),
-    ("site_rate", "3", "3"),
-    ("site_bytes", r#""1MiB""#, "1MiB"),
-    ("site_urls", "8", "8"),
-    ("site_rows", "9", "9"),
-    ("site_queries", "2", "2"),
-    ("site_scan", "12", "12"),
-    ("site_timezone", r#"["a.example=Asia/Tokyo", "*=UTC"]"#, "a.example=Asia/Tokyo *=UTC"),
-    ("site_old_events", r#"["a.example=totals"]"#, "a.example=totals"),
-    ("site_week_start", r#"["a.example=sunday"]"#, "a.example=sunday"),
-    ("site_times", r#"["a.example=20", "b.example=3"]"#, "a.example=20 b.example=3"),
-    (
-        "alerts",
-        r#"["a={site=\"a.example\", slack=\"https://h\"}"]"#,
-        r#"a={site="a.example", slack="https://h"}"#,
-    ),
-    ("max_body", r#""1MiB""#, "1MiB"),
-];
-
-fn serving(name: &str) -> clap::Command {
+pub(super) fn serving(name: &str) -> clap::Command {
     command_line::command().find_subcommand(name).unwrap().clone()
 }
 
@@ -114,10 +18,15 @@ fn raw(matches: &ArgMatches, id: &str) -> String {
     values.map(|value| value.to_str().unwrap()).collect::<Vec<_>>().join(" ")
 }
 
-pub(crate) fn node_settings(text: &str, flags: &[&str]) -> NodeSettings {
-    let command = file::with_defaults_from(serving("node"), text, &BTreeSet::new()).unwrap();
-    let matches = command.try_get_matches_from([&["node"], flags].concat()).unwrap();
-    NodeSettings::from_arg_matches(&matches).unwrap()
+/// Returns the settings of a command with this file and these flags.
+pub(super) fn parse<T: FromArgMatches>(name: &str, text: &str, flags: &[&str]) -> T {
+    let command = file::with_defaults_from(serving(name), text, &BTreeSet::new()).unwrap();
+    let matches = command.try_get_matches_from([&[name], flags].concat()).unwrap();
+    T::from_arg_matches(&matches).unwrap()
+}
+
+pub(super) fn node_settings(text: &str, flags: &[&str]) -> NodeSettings {
+    parse("node", text, flags)
 }
 
 fn node_config(text: &str, flags: &[&str]) -> NodeConfig {
@@ -132,20 +41,11 @@ fn error(command: &str, text: &str) -> ConfigFileError {
 }
 
 #[test]
-fn every_setting_is_a_key_of_the_file() {
-    for name in SERVER_COMMANDS {
-        let command = serving(name);
-        for arg in file::settings(&command) {
-            let id = arg.get_id().as_str();
-            let (_, in_file, text) =
-                VALUES.iter().find(|(key, ..)| *key == id).unwrap_or_else(|| panic!("{id}"));
-            let from_file =
-                file::with_defaults_from(command.clone(), &format!("{id} = {in_file}"), &BTreeSet::new())
-                    .unwrap();
-            let matches = from_file.try_get_matches_from([name]).unwrap();
-            assert_eq!(raw(&matches, id), *text, "{name} {id}");
-        }
-    }
+fn defaults_of_flags_are_those_of_the_node_and_of_the_coordinator() {
+    assert_eq!(format!("{:?}", node_config("", &["--id", "node"])), format!("{:?}", NodeConfig::default()));
+    let coordinator =
+        CoordinatorConfig { extensions: Vec::new(), ..coordinator_config("", &["--seeds", "h:1"]) };
+    assert_eq!(format!("{coordinator:?}"), format!("{:?}", CoordinatorConfig::default()));
 }
 
 #[test]
@@ -211,6 +111,7 @@ fn an_invalid_value_is_named_with_its_key_and_valid_values() {
         (r#"cluster_key = "short""#, "is too short"),
         (r#"listen = "localhost""#, "is not an address to listen on"),
         (r#"memory_budget = "4G""#, "is not a size"),
+        ("memory_budget = 4", r#"give a text in quotes, like "4GiB""#),
         (r#"log = "loud=very""#, "is not a log filter"),
         ("listen = 2015-05-17", "give a text in quotes"),
     ] {
@@ -290,44 +191,7 @@ fn coordinator_config(text: &str, flags: &[&str]) -> CoordinatorConfig {
 }
 
 fn coordinator_settings(text: &str, flags: &[&str]) -> CoordinatorSettings {
-    let command = file::with_defaults_from(serving("coordinator"), text, &BTreeSet::new()).unwrap();
-    let matches = command.try_get_matches_from([&["coordinator"], flags].concat()).unwrap();
-    CoordinatorSettings::from_arg_matches(&matches).unwrap()
-}
-
-/// Returns the settings in an example file, including commented ones.
-fn mentioned(example: &str) -> BTreeSet<&str> {
-    let keys = example.lines().filter_map(|line| line.trim_start_matches("# ").split_once(" = "));
-    keys.map(|(key, _)| key).collect()
-}
-
-#[test]
-fn the_example_files_set_defaults_and_mention_every_setting() {
-    let debug = |config: NodeConfig| format!("{config:?}");
-    assert_eq!(debug(node_config(EXAMPLE, &[])), debug(node_config("", &[])));
-    let from_file = coordinator_config(COORDINATOR_EXAMPLE, &[]);
-    let default = coordinator_config("", &["--seeds", "127.0.0.1:7100"]);
-    assert_eq!(format!("{from_file:?}"), format!("{default:?}"));
-    for (name, example) in [("node", EXAMPLE), ("coordinator", COORDINATOR_EXAMPLE)] {
-        let command = serving(name);
-        let settings: BTreeSet<&str> = file::settings(&command).map(|arg| arg.get_id().as_str()).collect();
-        assert_eq!(mentioned(example), settings, "{name}");
-    }
-}
-
-#[test]
-fn commented_settings_of_the_example_file_are_valid() {
-    let uncommented: String = EXAMPLE
-        .lines()
-        .map(|line| match line.strip_prefix("# ") {
-            Some(rest) if rest.split_once(" = ").is_some_and(|(key, _)| !key.contains(' ')) => {
-                format!("{rest}\n")
-            }
-            _ => format!("{line}\n"),
-        })
-        .collect();
-    let config = node_config(&uncommented, &[]);
-    assert_eq!((config.id.as_str(), config.store.is_some()), ("n1", true));
+    parse("coordinator", text, flags)
 }
 
 #[test]
@@ -368,4 +232,9 @@ fn verification_can_be_switched_off_by_word_and_by_zero() {
     }
     assert_eq!(node_config("", &["--verify-every", "2m"]).verify_every.unwrap().as_secs(), 120);
     assert!(error("node", "verify_every = \"seldom\"").to_string().contains("or off"));
+}
+
+#[test]
+fn copies_of_refused_events_can_be_switched_off() {
+    assert_eq!(node_config("refused_space = \"off\"", &[]).refused_space, 0);
 }

@@ -1,16 +1,14 @@
 //! Parsers for values of settings.
 //!
-//! Owns: the spelling of durations, sizes, addresses, members and lists of measures, and errors that show valid values.
-//! Does not own: the settings (`settings`), names and measures themselves (`tidemark_model`).
+//! Owns: the spelling of sites, servers, members and lists of measures, and errors that show valid values.
+//! Does not own: durations, sizes and addresses (`tidemark_server::settings`), names and measures themselves (`tidemark_model`).
 
 use std::borrow::Cow;
-use std::net::SocketAddr;
-use std::time::Duration;
+use std::num::NonZeroU32;
 use tidemark_edge::Sites;
 use tidemark_history::cold::OldEvents;
-use tidemark_history::store::{IdentityError, StoreIdentity, StoreLocation};
-use tidemark_journal::{SyncPolicy, SyncPolicyError};
-use tidemark_model::cluster::member::{NodeId, Zone, ZoneError};
+use tidemark_history::store::StoreLocation;
+use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::calendar::{Timezone, TimezoneError, WeekStart, WeekStartError};
 use tidemark_model::data::canonical::{self, KeepParams};
@@ -19,92 +17,7 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{EventTime, parse_offset};
 use tracing_subscriber::EnvFilter;
 
-const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ByteSize(pub(crate) u64);
-
-/// Units of sizes, with their number of bytes.
-const SIZE_UNITS: [(&str, u64); 9] = [
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-    ("KB", 1_000),
-    ("MB", 1_000_000),
-    ("GB", 1_000_000_000),
-    ("TB", 1_000_000_000_000),
-    // The last one, because the others end with it.
-    ("B", 1),
-];
-
-/// Parses a size: a whole number and a unit. `KiB`, `MiB`, `GiB` and `TiB` are powers of 1024; `KB`, `MB`, `GB` and `TB` are powers of
-/// 1000; `B` is a byte. Case does not matter, and a space between number and unit is allowed.
-///
-/// # Errors
-/// If the text is not a size. The message shows valid ones.
-pub(crate) fn size(text: &str) -> Result<ByteSize, String> {
-    let error =
-        || format!("{text:?} is not a size: give a whole number and B, KiB, MiB, GiB or TiB, like 64MiB");
-    let lower = text.to_ascii_lowercase();
-    let by_unit = SIZE_UNITS
-        .iter()
-        .find_map(|(unit, bytes)| Some((lower.strip_suffix(&unit.to_ascii_lowercase())?, bytes)));
-    let (number, unit_bytes) = by_unit.ok_or_else(error)?;
-    let number = number.trim();
-    if number.is_empty() || !number.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(error());
-    }
-    let number: u64 = number.parse().map_err(|_| error())?;
-    number.checked_mul(*unit_bytes).map(ByteSize).ok_or_else(error)
-}
-
-/// Parses a size of at least one batch, so that every batch is accepted.
-pub(crate) fn size_of_batches(text: &str) -> Result<ByteSize, String> {
-    let bytes = size(text)?;
-    let least = tidemark_proto::MAX_BATCH_BYTES as u64;
-    if bytes.0 >= least {
-        Ok(bytes)
-    } else {
-        Err(format!("{text} is less than one batch: give at least {}MiB", least >> 20))
-    }
-}
-
-/// Parses a duration: `90s`, `48h`, `1h 30m`, `20years`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| {
-        format!("{text:?} is not a duration: give a number and a unit, like 500ms, 2s, 48h or 20years")
-    })
-}
-
-/// Parses a time limit: more than 0, and at most an hour.
-pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
-    let timeout = duration(text)?;
-    if !timeout.is_zero() && timeout <= MAX_TIMEOUT {
-        Ok(timeout)
-    } else {
-        Err(format!("{text:?} is not a time limit: give more than 0s and at most 1h"))
-    }
-}
-
-/// Formats a duration as a setting.
-pub(crate) fn duration_text(duration: Duration) -> String {
-    let hours = duration.as_secs() / 3600;
-    if hours > 0 && duration == Duration::from_secs(hours * 3600) {
-        // humantime would print 48h as 2days.
-        format!("{hours}h")
-    } else {
-        humantime::format_duration(duration).to_string()
-    }
-}
-
-/// Formats a size as a setting, in whole GiB or MiB.
-pub(crate) fn size_text(bytes: u64) -> String {
-    match bytes % (1 << 30) {
-        0 => format!("{}GiB", bytes >> 30),
-        _ => format!("{}MiB", bytes >> 20),
-    }
-}
+pub(crate) use tidemark_server::settings::values::{duration, listen, timeout};
 
 /// Checks a duration in the format of queries: `30m`, `7d`.
 pub(crate) fn offset(text: &str) -> Result<String, String> {
@@ -134,6 +47,14 @@ pub(crate) fn site_old_events(text: &str) -> Result<(String, OldEvents), String>
     Ok((site_or_all(site)?, form.parse()?))
 }
 
+/// Parses `site=times`.
+pub(crate) fn site_times(text: &str) -> Result<(String, NonZeroU32), String> {
+    let (site, times) = text.split_once('=').ok_or("write site=times, like example.com=20")?;
+    let site = canonical::site(site).map_err(|_| format!("{site:?} is not a site"))?;
+    let times = times.parse().map_err(|_| format!("{times:?} is not a whole number above 0"))?;
+    Ok((site.into_owned(), times))
+}
+
 /// Parses the start of a range until now, given as its length (`7d`) or as a time (`2026-12-21`, `yesterday`). Returns a time in the
 /// format of queries.
 pub(crate) fn since(text: &str) -> Result<String, String> {
@@ -146,12 +67,6 @@ pub(crate) fn since(text: &str) -> Result<String, String> {
         )
     };
     EventTime::parse(text, EventTime::EPOCH).map(|_| text.to_owned()).map_err(|_| message())
-}
-
-pub(crate) fn listen(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| {
-        format!("{text:?} is not an address to listen on: give IP:PORT, like 127.0.0.1:7100 (0.0.0.0 is every interface)")
-    })
 }
 
 /// Parses the address of a server: a URL, or `host:port`.
@@ -181,8 +96,8 @@ pub(crate) fn site(text: &str) -> Result<String, String> {
     site.map_err(|_| format!("{text:?} is not a site: give a host name, like example.com"))
 }
 
-pub(crate) fn node_id(text: &str) -> Result<NodeId, String> {
-    NodeId::new(text).map_err(|error| error.to_string())
+pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
+    NodeId::new(text).map(|name| name.to_string()).map_err(|error| error.to_string())
 }
 
 /// Checks `host:port`.
@@ -199,11 +114,7 @@ pub(crate) fn host_port(text: &str) -> Result<String, String> {
     }
 }
 
-pub(crate) fn zone(text: &str) -> Result<Zone, String> {
-    text.parse().map_err(|error: ZoneError| error.to_string())
-}
-
-pub(crate) fn cluster_key(text: &str) -> Result<String, String> {
+pub(crate) fn secret_key(text: &str) -> Result<String, String> {
     if text.chars().count() >= 16 {
         Ok(text.to_owned())
     } else {
@@ -211,23 +122,9 @@ pub(crate) fn cluster_key(text: &str) -> Result<String, String> {
     }
 }
 
-pub(crate) fn visitor_key(text: &str) -> Result<String, String> {
-    cluster_key(text)
-}
-
 /// Checks `site` or `site=origin`.
 pub(crate) fn edge_site(text: &str) -> Result<String, String> {
     Sites::parse([text]).map(|_| text.to_owned()).map_err(|error| error.to_string())
-}
-
-pub(crate) fn body_size(text: &str) -> Result<ByteSize, String> {
-    let bytes = size(text)?;
-    let most = tidemark_proto::MAX_BATCH_BYTES as u64;
-    if (1..=most).contains(&bytes.0) {
-        Ok(bytes)
-    } else {
-        Err(format!("{text} is out of range: give 1B to {}MiB", most >> 20))
-    }
 }
 
 pub(crate) fn replication(text: &str) -> Result<Replication, String> {
@@ -267,18 +164,10 @@ pub(crate) fn location(text: &str) -> Result<StoreLocation, String> {
     }
 }
 
-pub(crate) fn store_identity(text: &str) -> Result<StoreIdentity, String> {
-    text.parse().map_err(|error: IdentityError| error.to_string())
-}
-
-pub(crate) fn sync_policy(text: &str) -> Result<SyncPolicy, String> {
-    text.parse().map_err(|error: SyncPolicyError| error.to_string())
-}
-
-/// Parses measures separated by commas. Commas within parentheses belong to a measure.
-pub(crate) fn measures(text: &str) -> Result<MeasureList, String> {
+/// Splits measures at their commas. Commas within parentheses belong to a measure.
+pub(crate) fn split_measures(text: &str) -> impl Iterator<Item = &str> {
     let mut depth = 0;
-    let separators = |c: char| {
+    let separators = move |c: char| {
         match c {
             '(' => depth += 1,
             ')' => depth -= 1,
@@ -286,7 +175,11 @@ pub(crate) fn measures(text: &str) -> Result<MeasureList, String> {
         }
         c == ',' && depth == 0
     };
-    let measures = text.split(separators).map(|measure| measure.trim().parse::<Measure>());
+    text.split(separators).map(str::trim)
+}
+
+pub(crate) fn measures(text: &str) -> Result<MeasureList, String> {
+    let measures = split_measures(text).map(str::parse::<Measure>);
     measures.collect::<Result<_, _>>().map(MeasureList).map_err(|error| error.to_string())
 }
 
@@ -304,58 +197,11 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    #[test]
-    fn sizes_are_whole_numbers_with_a_unit() {
-        for (text, bytes) in [
-            ("0B", 0),
-            ("64MiB", 64 << 20),
-            ("4GiB", 4 << 30),
-            ("4 gib", 4 << 30),
-            ("1TiB", 1 << 40),
-            ("10kB", 10_000),
-            ("3GB", 3_000_000_000),
-            ("512b", 512),
-        ] {
-            assert_eq!(size(text), Ok(ByteSize(bytes)), "{text}");
-        }
-        for text in ["", "64", "MiB", "-1MiB", "1.5GiB", "64 M", "64MiBs", "99999999TiB", "１MiB"] {
-            assert!(size(text).expect_err(text).contains("like 64MiB"), "{text}");
-        }
-    }
-
-    #[test]
-    fn defaults_are_formatted_like_settings() {
-        assert_eq!(duration_text(Duration::from_secs(48 * 3600)), "48h");
-        assert_eq!(duration_text(Duration::from_secs(3)), "3s");
-        assert_eq!(size_text(64 << 20), "64MiB");
-        assert_eq!(size_text(4 << 30), "4GiB");
-    }
-
     proptest! {
-        #[test]
-        fn any_text_is_a_size_or_an_error(text in ".{0,12}") {
-            let _ = size(&text);
-        }
-
         #[test]
         fn any_text_is_a_list_of_measures_or_an_error(text in "[a-z=(), ]{0,30}") {
             let _ = measures(&text);
         }
-    }
-
-    #[test]
-    fn a_size_below_one_batch_is_an_error() {
-        assert!(size_of_batches("4MiB").is_ok());
-        assert!(size_of_batches("4095KiB").unwrap_err().contains("at least 4MiB"));
-    }
-
-    #[test]
-    fn durations_need_a_unit() {
-        assert_eq!(duration("48h"), Ok(Duration::from_secs(48 * 3600)));
-        assert_eq!(duration("20years"), Ok(Duration::from_secs(20 * 31_557_600)));
-        assert!(duration("48").unwrap_err().contains("like 500ms"));
-        assert!(timeout("0s").unwrap_err().contains("more than 0s"));
-        assert!(timeout("2h").unwrap_err().contains("at most 1h"));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use super::{NodeParts, StartError};
 use crate::completeness::Completeness;
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, RefusedEventsConfig};
 use crate::grpc::ingest::earlier_releases::EarlierReleases;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
@@ -59,8 +59,9 @@ impl Storage {
             Some(opened) => (None, opened),
             None => {
                 let clock = Arc::clone(&parts.clock);
-                let refused =
-                    RefusedEvents::new(config.id.clone(), &config.data, config.refused_events, clock);
+                let limits =
+                    RefusedEventsConfig { space_bytes: config.refused_space, keep: config.refused_keep };
+                let refused = RefusedEvents::new(config.id.clone(), &config.data, limits, clock);
                 (refused.map(Arc::new), open_journal(config).await?)
             }
         };
