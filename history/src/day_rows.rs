@@ -173,9 +173,9 @@ mod tests {
             let calendars = calendars(&[("a", zones.0), ("b", zones.1), (ALL_SITES, zones.2)]);
             let rows = DayRows::new(day, &calendars);
             let record = v1::ReplacedDay { local_midnights: rows.to_record(), ..v1::ReplacedDay::default() };
-            let read = DayRows::of_record(day, &record);
+            let decoded = DayRows::of_record(day, &record);
             for site in ["a", "b", "c"] {
-                prop_assert_eq!(read.of_site(site), rows.of_site(site));
+                prop_assert_eq!(decoded.of_site(site), rows.of_site(site));
                 let spans = &rows.of_site(site).spans;
                 prop_assert!(spans.windows(2).all(|pair| pair[0].1 == pair[1].0.time()));
                 prop_assert_eq!((spans[0].0.time(), spans[spans.len() - 1].1), (day.time(), day.end()));

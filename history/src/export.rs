@@ -112,20 +112,20 @@ pub async fn exported(
     day: DayStart,
 ) -> Result<Exported, StoreError> {
     let listed = store.list(&format!("{DESTINATIONS}/{destination}/{day}")).await?;
-    let mut found = Exported::default();
+    let mut markers = Exported::default();
     for object in listed {
         match object.path.parse() {
             Ok(ObjectPath::Exported { segment, events: None, .. }) => {
-                found.complete.insert(segment);
+                markers.complete.insert(segment);
             }
             Ok(ObjectPath::Exported { segment, events: Some(events), .. }) => {
-                let most = found.partial.entry(segment).or_default();
+                let most = markers.partial.entry(segment).or_default();
                 *most = events.max(*most);
             }
             _ => {}
         }
     }
-    Ok(found)
+    Ok(markers)
 }
 
 /// Returns the segments of a day of which all events were exported, each with the time of its marker.
@@ -207,9 +207,9 @@ mod tests {
         }
         mark(&store, &crm, &segment(2), None).await.unwrap();
         mark(&store, &other, &segment(3), None).await.unwrap();
-        let found = exported(&store, &crm, day).await.unwrap();
-        assert_eq!(found.complete, [segment(2)].into());
-        assert_eq!(found.partial, [(segment(1), 100)].into());
+        let markers = exported(&store, &crm, day).await.unwrap();
+        assert_eq!(markers.complete, [segment(2)].into());
+        assert_eq!(markers.partial, [(segment(1), 100)].into());
         let complete = exported_at(&store, &crm, day).await.unwrap();
         assert_eq!(complete.into_keys().collect::<Vec<_>>(), [segment(2)]);
         assert_eq!(exported(&store, &crm, day.next().unwrap()).await.unwrap(), Exported::default());

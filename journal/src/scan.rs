@@ -146,8 +146,8 @@ mod tests {
                 all.extend_from_slice(&MARKER);
                 all.extend_from_slice(&bytes);
             }
-            let (found, scanned) = offsets(&all);
-            prop_assert!(found.is_empty());
+            let (records, scanned) = offsets(&all);
+            prop_assert!(records.is_empty());
             prop_assert_eq!(scanned.bad.iter().map(ExactSizeIterator::len).sum::<usize>(), all.len());
         }
     }

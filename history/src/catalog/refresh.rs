@@ -37,7 +37,7 @@ pub(super) struct Changes {
     commits: Vec<Arc<CommitRecord>>,
     faulty_commits: Vec<(CommitKey, HistoryFault)>,
     listed: BTreeSet<u64>,
-    gone: BTreeSet<u64>,
+    removed: BTreeSet<u64>,
     /// True if a listed object was gone when it was read.
     lost_any: bool,
 }
@@ -51,7 +51,7 @@ impl Changes {
         for ((bucket, number), fault) in self.faulty_commits {
             history = history.with_faulty_commit(bucket, number, fault);
         }
-        history.with_list(&self.gone, &self.listed)
+        history.with_list(&self.removed, &self.listed)
     }
 
     fn apply_replacements(&self, mut history: History) -> History {
@@ -95,7 +95,7 @@ impl<'a> RefreshPass<'a> {
             return Err(CatalogError::Emptied { store: self.store.to_string() });
         }
         let removed = self.before.replacement_numbers().difference(&listed).copied().collect();
-        let mut changes = Changes { listed, gone: removed, ..Changes::default() };
+        let mut changes = Changes { listed, removed, ..Changes::default() };
         self.read_replacements(&mut changes).await?;
         let then = changes.apply_replacements(History::clone(&self.before));
         self.read_commits(&commits, &then, &mut changes).await?;

@@ -36,14 +36,14 @@ pub(crate) fn dimensions_over_limit(buckets: &[Arc<Bucket>], over: u64) -> BTree
 
 /// Sketches of the values of some dimensions, over any number of rollups.
 pub(crate) struct CutoffFinder {
-    of: Vec<DimensionOfBucket>,
+    dimensions: Vec<DimensionOfBucket>,
     sketches: Vec<BottomKSketch>,
     limit: u32,
 }
 
 impl CutoffFinder {
     pub(crate) fn new(dimensions: Vec<DimensionOfBucket>, limit: u32) -> Self {
-        Self { sketches: vec![BottomKSketch::default(); dimensions.len()], of: dimensions, limit }
+        Self { sketches: vec![BottomKSketch::default(); dimensions.len()], dimensions, limit }
     }
 
     pub(crate) fn add(&mut self, buckets: &[Arc<Bucket>]) {
@@ -51,7 +51,7 @@ impl CutoffFinder {
         for bucket in buckets {
             by_start.entry(bucket.start()).or_default().push(Arc::clone(bucket));
         }
-        for (dimension, sketch) in self.of.iter().zip(&mut self.sketches) {
+        for (dimension, sketch) in self.dimensions.iter().zip(&mut self.sketches) {
             let Some(parts) = by_start.get(&dimension.bucket) else { continue };
             for census in take_census(parts, std::slice::from_ref(dimension)) {
                 sketch.merge(&census, self.limit);
@@ -60,7 +60,7 @@ impl CutoffFinder {
     }
 
     pub(crate) fn finish(self, cutoffs: &mut CardinalityCutoffs) {
-        for (dimension, sketch) in self.of.into_iter().zip(self.sketches) {
+        for (dimension, sketch) in self.dimensions.into_iter().zip(self.sketches) {
             if let Some(cut) = sketch.max_kept_hash(self.limit) {
                 cutoffs.insert(dimension, cut);
             }

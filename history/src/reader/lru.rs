@@ -100,25 +100,25 @@ mod tests {
             for step in steps {
                 match step {
                     Step::Get(key) => {
-                        let at = naive.iter().position(|&(known, _)| known == key);
+                        let at = naive.iter().position(|&(cached, _)| cached == key);
                         let expected = at.map(|at| naive.remove(at));
                         naive.extend(expected);
                         prop_assert_eq!(lru.get(&key).copied(), expected.map(|(_, bytes)| bytes));
                     }
                     Step::Insert(key, bytes) => {
-                        naive.retain(|&(known, _)| known != key);
-                        let mut gone = Vec::new();
+                        naive.retain(|&(cached, _)| cached != key);
+                        let mut evicted = Vec::new();
                         if bytes <= LIMIT / 4 {
                             while naive.iter().map(|&(_, bytes)| bytes).sum::<u64>() + bytes > LIMIT {
-                                gone.push(naive.remove(0));
+                                evicted.push(naive.remove(0));
                             }
                             naive.push((key, bytes));
                         }
-                        prop_assert_eq!(lru.insert(key, bytes, bytes), gone);
+                        prop_assert_eq!(lru.insert(key, bytes, bytes), evicted);
                     }
                     Step::Remove(key) => {
                         lru.remove(&key);
-                        naive.retain(|&(known, _)| known != key);
+                        naive.retain(|&(cached, _)| cached != key);
                     }
                 }
                 prop_assert!(lru.bytes() <= LIMIT);

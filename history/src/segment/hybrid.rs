@@ -149,7 +149,7 @@ mod tests {
         ) {
             let value = |value: u32| if width == 0 { 0 } else { value >> (32 - width) };
             let values: Vec<u32> =
-                runs.into_iter().flat_map(|(of, len)| std::iter::repeat_n(value(of), len)).collect();
+                runs.into_iter().flat_map(|(seed, len)| std::iter::repeat_n(value(seed), len)).collect();
             let (mut bytes, mut out) = (Vec::new(), Vec::new());
             write(&values, width, &mut bytes);
             prop_assert_eq!(read(&bytes, width, values.len(), &mut out), Some(()));

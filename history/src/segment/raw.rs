@@ -143,9 +143,9 @@ fn read_group(
         Ok(values)
     };
     let bytes = |at: usize, width: Option<usize>| -> Result<Vec<Bytes>, FormatError> {
-        let mut sink = BlobSink { width, found: Vec::new() };
+        let mut sink = BlobSink { width, blobs: Vec::new() };
         chunk(at)?.read(wanted, &mut sink)?;
-        Ok(sink.found)
+        Ok(sink.blobs)
     };
     let producers = bytes(0, Some(PRODUCER_BYTES))?;
     let columns = bytes(5, None)?;
@@ -177,7 +177,7 @@ fn read_group(
 struct BlobSink {
     /// Size of each value, if all have the same.
     width: Option<usize>,
-    found: Vec<Bytes>,
+    blobs: Vec<Bytes>,
 }
 
 impl PageSink for BlobSink {
@@ -189,11 +189,11 @@ impl PageSink for BlobSink {
         let len = picks.iter().map(Range::len).sum();
         let (PageValues::Plain(values), Some(width)) = (page.values, self.width) else {
             return each_binary(page.values, len, |value| {
-                self.found.push(Bytes::copy_from_slice(value));
+                self.blobs.push(Bytes::copy_from_slice(value));
                 Ok(())
             });
         };
-        self.found.extend(values.chunks_exact(width).take(len).map(Bytes::copy_from_slice));
+        self.blobs.extend(values.chunks_exact(width).take(len).map(Bytes::copy_from_slice));
         Ok(())
     }
 }

@@ -468,16 +468,16 @@ mod tests {
             let bucket = BucketStart::containing(EventTime::from_unix_ms(START_MS));
             let wanted_shards = [true, true, false, true];
             let flushes = BTreeMap::from([((bucket, 7), 1)]);
-            let of = RawSearch { search: &search, flushes: &flushes, shards, wanted_shards: &wanted_shards };
-            let (mut expected, mut found) = (NewestEvents::new(search.limit), NewestEvents::new(search.limit));
-            of.search_blocks(&blocks, &mut expected).unwrap();
+            let raw_search = RawSearch { search: &search, flushes: &flushes, shards, wanted_shards: &wanted_shards };
+            let (mut expected, mut actual) = (NewestEvents::new(search.limit), NewestEvents::new(search.limit));
+            raw_search.search_blocks(&blocks, &mut expected).unwrap();
             let encoded = write_raw(&blocks, shards).unwrap();
-            search_raw(&encoded.to_segment("raw/x"), &encoded.bytes, of, &mut found).unwrap();
+            search_raw(&encoded.to_segment("raw/x"), &encoded.bytes, raw_search, &mut actual).unwrap();
             let sorted = |newest: NewestEvents<v1::StoredEvent>| newest.into_events().map(|(_, mut event)| {
                 if let Some(event) = &mut event.event { event.dimensions.sort_by(|a, b| a.key.cmp(&b.key)); }
                 event
             }).collect::<Vec<_>>();
-            prop_assert_eq!(sorted(found), sorted(expected));
+            prop_assert_eq!(sorted(actual), sorted(expected));
         }
     }
 }

@@ -243,12 +243,12 @@ proptest! {
         let reported: Vec<&PathBuf> =
             recovered.cut.iter().map(|cut| &cut.file).chain(recovered.damaged.iter().map(|damage| &damage.file)).collect();
         for (seq, (at, touched)) in places.iter().zip(&touched).enumerate() {
-            let found = left.contains(&(seq as u64));
-            prop_assert!(found || *touched, "block {} is lost", seq);
+            let is_left = left.contains(&(seq as u64));
+            prop_assert!(is_left || *touched, "block {} is lost", seq);
             // If a file is truncated between two records, the loss is not detectable.
             let len = file_path(dir.path(), at.file).metadata().map_or(0, |file| file.len());
             let beyond = len <= at.offset;
-            prop_assert!(found || beyond || reported.contains(&&path(&dir, at)), "the loss of {} is not reported", seq);
+            prop_assert!(is_left || beyond || reported.contains(&&path(&dir, at)), "the loss of {} is not reported", seq);
         }
         let mut in_order = left.clone();
         in_order.sort_unstable();

@@ -148,7 +148,7 @@ fn blocks_are_refused_while_free_space_is_below_the_minimum() {
     let full = Full::Disk { free_bytes: 999, min_free_bytes: 1000 };
     assert_eq!(journal.usage().accepting, Err(full.clone()));
     let error = append(&journal, 1, &[1], 100).unwrap_err();
-    assert!(matches!(&error, AppendError::Full(found) if *found == full), "{error}");
+    assert!(matches!(&error, AppendError::Full(reason) if *reason == full), "{error}");
     append(&journal, 0, &[1], 100).unwrap();
     free(1500);
     assert_eq!(journal.usage().accepting, Ok(()));

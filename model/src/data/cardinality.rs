@@ -229,10 +229,10 @@ mod tests {
             let mut made = ValueSet::default();
             let rows: Vec<u32> =
                 ids.iter().map(|&id| if made.admit(id, limit, hash_of) { id } else { OTHER_ID }).collect();
-            let mut read = ValueSet::of(&rows);
-            read.apply_limit(limit, hash_of);
-            prop_assert_eq!(read.max_kept_hash(), made.max_kept_hash());
-            prop_assert_eq!(read.sketch(hash_of).max_kept_hash(limit), made.sketch(hash_of).max_kept_hash(limit));
+            let mut from_rows = ValueSet::of(&rows);
+            from_rows.apply_limit(limit, hash_of);
+            prop_assert_eq!(from_rows.max_kept_hash(), made.max_kept_hash());
+            prop_assert_eq!(from_rows.sketch(hash_of).max_kept_hash(limit), made.sketch(hash_of).max_kept_hash(limit));
         }
 
         #[test]

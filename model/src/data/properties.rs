@@ -108,11 +108,11 @@ mod tests {
             let (properties, property_lengths) = column.to_wire(all.len());
             prop_assert_eq!(column.is_empty(), property_lengths.is_empty());
             let columns = Columns { properties, property_lengths, ..Columns::default() };
-            let mut read = PropertiesColumn::default();
-            read.set(3, "\"of the previous block\"");
-            prop_assert_eq!(read.read(&columns, all.len()), Some(()));
-            let found: Vec<&str> = (0..all.len()).map(|at| read.get(at)).collect();
-            prop_assert_eq!(found, all);
+            let mut column = PropertiesColumn::default();
+            column.set(3, "\"of the previous block\"");
+            prop_assert_eq!(column.read(&columns, all.len()), Some(()));
+            let texts: Vec<&str> = (0..all.len()).map(|at| column.get(at)).collect();
+            prop_assert_eq!(texts, all);
         }
 
         #[test]
@@ -120,9 +120,9 @@ mod tests {
             properties in prop::collection::vec(0_u8..128, 0..9), lengths in prop::collection::vec(0_u8..9, 0..9), len in 0..9_usize,
         ) {
             let columns = Columns { properties: properties.into(), property_lengths: lengths.into(), ..Columns::default() };
-            let mut read = PropertiesColumn::default();
-            if read.read(&columns, len).is_some() {
-                prop_assert!((0..len).all(|at| read.get(at).is_empty() || check(read.get(at).as_bytes()).is_ok()));
+            let mut column = PropertiesColumn::default();
+            if column.read(&columns, len).is_some() {
+                prop_assert!((0..len).all(|at| column.get(at).is_empty() || check(column.get(at).as_bytes()).is_ok()));
             }
         }
     }

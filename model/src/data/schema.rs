@@ -356,6 +356,10 @@ mod tests {
     fn a_schema_cannot_have_the_measure_active() {
         let active = Measure { name: "now".to_owned(), aggregate: Aggregate::Active, event_kind: None };
         assert!(Schema::new(Vec::new(), vec![active]).is_err());
-        assert!("active=unique(visitor)".parse().is_ok_and(|of| Schema::new(Vec::new(), vec![of]).is_err()));
+        assert!(
+            "active=unique(visitor)"
+                .parse()
+                .is_ok_and(|measure| Schema::new(Vec::new(), vec![measure]).is_err())
+        );
     }
 }

@@ -116,8 +116,8 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(columns in prop::collection::vec(any::<u8>(), 0..200), event_count: u32) {
             let block = v1::Block { columns: columns.into(), event_count, ..v1::Block::default() };
-            if let Some(of) = SiteEvents::of(&block) {
-                prop_assert!(of.iter().count() <= block.columns.len());
+            if let Some(site_events) = SiteEvents::of(&block) {
+                prop_assert!(site_events.iter().count() <= block.columns.len());
             }
         }
     }

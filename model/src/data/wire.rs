@@ -151,10 +151,10 @@ mod tests {
         ) {
             let values: Vec<u64> = values.into_iter().map(|value| value >> shift).collect();
             let column = UintColumn::of(uint_column(&values), values.len()).unwrap();
-            let mut read = Vec::new();
-            column.read_into(values.len(), &mut read);
+            let mut decoded = Vec::new();
+            column.read_into(values.len(), &mut decoded);
             prop_assert_eq!(Some(column.highest(values.len())), values.iter().copied().max());
-            prop_assert_eq!(read, values);
+            prop_assert_eq!(decoded, values);
         }
     }
 

@@ -243,13 +243,13 @@ mod tests {
 
         #[test]
         fn any_change_is_applied_or_fails_without_effect(
-            rows in rows(), at in prop::collection::vec((0..90_u32, any::<bool>()), 0..9), of in 0..3_u32,
+            rows in rows(), at in prop::collection::vec((0..90_u32, any::<bool>()), 0..9), class_count in 0..3_u32,
         ) {
             let before = answer(&rows);
             let placed = |&(at, there): &(u32, bool)| v1::PlacedRow { at, row: there.then(|| row("/x", None)) };
             let change = v1::Change {
                 added: at.iter().map(placed).collect(),
-                replaced: Some(v1::Replaced { of, classes: vec![1] }),
+                replaced: Some(v1::Replaced { of: class_count, classes: vec![1] }),
                 ..v1::Change::default()
             };
             let mut held = before.clone();

@@ -40,7 +40,7 @@ impl QueryExecutor {
         let mut days: Vec<DayStart> = days.into_iter().map(unit).collect();
         days.dedup();
         let completed = days.clone();
-        let read = async move {
+        let scan = async move {
             let span =
                 span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read segment", path = segment.path));
             let pieces = match self.history.reader.cold_rows(&segment, request).instrument(span).await {
@@ -54,7 +54,7 @@ impl QueryExecutor {
             let empty = std::iter::repeat_with(|| ScannedPiece::committed(ScanResult::new(query)));
             Ok(completed.into_iter().zip(pieces.into_iter().chain(empty)).collect())
         };
-        PendingPieces { days, read: read.boxed() }
+        PendingPieces { days, read: scan.boxed() }
     }
 }
 

@@ -142,14 +142,14 @@ proptest! {
         owners in 1_u8..4,
     ) {
         let before = Placement::of(&view(names.iter().copied()), count(256), replication(owners));
-        let gone = format!("n{}", names.pop_first().unwrap());
+        let removed = format!("n{}", names.pop_first().unwrap());
         let after = Placement::of(&view(names), count(256), replication(owners));
         for shard in before.shards() {
             let (was, is) = (ids(before.writers(shard)), ids(after.writers(shard)));
-            let left: Vec<&str> = was.iter().copied().filter(|&id| id != gone).collect();
+            let left: Vec<&str> = was.iter().copied().filter(|&id| id != removed).collect();
             // Remaining owners move up in their order, and a new one comes last.
             prop_assert_eq!(&is[..left.len()], &left[..]);
-            prop_assert!(is.len() <= left.len() + usize::from(was.contains(&gone.as_str())));
+            prop_assert!(is.len() <= left.len() + usize::from(was.contains(&removed.as_str())));
         }
     }
 
@@ -158,23 +158,23 @@ proptest! {
         mut zones in prop::collection::btree_map(0_u32..1000, 0_u8..4, 4..12),
         owners in 1_u8..4,
     ) {
-        let of = |zones: &std::collections::BTreeMap<u32, u8>| {
+        let placement_of = |zones: &std::collections::BTreeMap<u32, u8>| {
             let member = |(&name, zone): (&u32, &u8)| Member { zone: Some(format!("z{zone}").parse().unwrap()), ..member(name) };
             Placement::of(&View::new(zones.iter().map(member).collect()).unwrap(), count(64), replication(owners))
         };
-        let before = of(&zones);
+        let before = placement_of(&zones);
         let distinct: BTreeSet<u8> = zones.values().copied().collect();
         for shard in before.shards() {
             let used: BTreeSet<_> = before.writers(shard).map(|node| node.zone.clone()).collect();
             prop_assert_eq!(used.len(), distinct.len().min(usize::from(owners)));
             prop_assert_eq!(before.writers(shard).count(), usize::from(owners));
         }
-        let gone = format!("n{}", zones.pop_first().unwrap().0);
-        let after = of(&zones);
+        let removed = format!("n{}", zones.pop_first().unwrap().0);
+        let after = placement_of(&zones);
         for shard in before.shards() {
             let was: BTreeSet<&str> = ids(before.writers(shard)).into_iter().collect();
             let is: BTreeSet<&str> = ids(after.writers(shard)).into_iter().collect();
-            if was.contains(gone.as_str()) {
+            if was.contains(removed.as_str()) {
                 prop_assert!(was.difference(&is).count() == 1);
             } else {
                 prop_assert_eq!(was, is);

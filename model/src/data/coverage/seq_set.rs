@@ -323,18 +323,18 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_set_has_exactly_the_inserted_numbers_in_any_order(of in numbers(), seed in any::<u64>()) {
-            let mut shuffled: Vec<u64> = of.iter().copied().collect();
+        fn a_set_has_exactly_the_inserted_numbers_in_any_order(inserted in numbers(), seed in any::<u64>()) {
+            let mut shuffled: Vec<u64> = inserted.iter().copied().collect();
             shuffled.sort_by_key(|number| (number ^ seed).wrapping_mul(0x9e37_79b9_7f4a_7c15));
             let mut mine = set(shuffled);
             for number in 0..1_000 {
-                prop_assert_eq!(mine.contains(number), of.contains(&number));
+                prop_assert_eq!(mine.contains(number), inserted.contains(&number));
             }
-            prop_assert_eq!(mine.len(), of.len() as u64);
-            prop_assert_eq!(&mine, &set(of.iter().copied()), "equal sets are equal values");
+            prop_assert_eq!(mine.len(), inserted.len() as u64);
+            prop_assert_eq!(&mine, &set(inserted.iter().copied()), "equal sets are equal values");
             prop_assert_eq!(&appended(&mine.ranges()), &mine);
             prop_assert!(mine.ranges().windows(2).all(|pair| pair[0].1 + 1 < pair[1].0));
-            prop_assert!(of.iter().all(|&number| !mine.insert(number)));
+            prop_assert!(inserted.iter().all(|&number| !mine.insert(number)));
         }
 
         #[test]

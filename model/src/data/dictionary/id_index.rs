@@ -93,10 +93,10 @@ mod tests {
     fn check(len: u32, hash_of: impl Fn(u32) -> u64) {
         let mut index = IdIndex::default();
         for id in 0..len {
-            assert_eq!(index.find(hash_of(id), |known| known == id), None);
+            assert_eq!(index.find(hash_of(id), |candidate| candidate == id), None);
             index.insert(id, hash_of(id), &hash_of);
         }
-        assert!((0..len).all(|id| index.find(hash_of(id), |known| known == id) == Some(id)));
+        assert!((0..len).all(|id| index.find(hash_of(id), |candidate| candidate == id) == Some(id)));
         assert!(index.heap_bytes() as u32 <= 10 * len.max(4), "no more than ten bytes for each");
     }
 

@@ -413,9 +413,9 @@ mod tests {
         fn percentiles_are_within_one_percent_of_the_value(values in any_values(), quantile in 0.0..1.0_f64) {
             prop_assume!(!values.is_empty());
             let exact = exact_quantile(&values, quantile);
-            let read = of(values.iter().copied()).quantile(quantile).unwrap();
+            let estimate = of(values.iter().copied()).quantile(quantile).unwrap();
             // HDR histograms have a resolution of 1.
-            prop_assert!(read.abs_diff(exact) as f64 <= (RELATIVE_ERROR * exact as f64).max(1.0), "{} for {}", read, exact);
+            prop_assert!(estimate.abs_diff(exact) as f64 <= (RELATIVE_ERROR * exact as f64).max(1.0), "{} for {}", estimate, exact);
         }
 
         #[test]
@@ -444,9 +444,9 @@ mod tests {
         #[test]
         fn multisets_read_back_as_written(values in any_values()) {
             let distribution = of(values);
-            let read = Distribution::decode(&bytes(&distribution)).unwrap();
-            prop_assert_eq!(bytes(&read), bytes(&distribution));
-            prop_assert_eq!(read.mean(), distribution.mean());
+            let decoded = Distribution::decode(&bytes(&distribution)).unwrap();
+            prop_assert_eq!(bytes(&decoded), bytes(&distribution));
+            prop_assert_eq!(decoded.mean(), distribution.mean());
         }
 
         #[test]

@@ -39,7 +39,7 @@ mod tests {
     proptest! {
         #[test]
         fn rows_ascend_by_all_columns(rows in prop::collection::vec((0..4_u32, 0..3_u32, 0..500_u32), 0..200)) {
-            let column = |of: fn(&(u32, u32, u32)) -> u32| rows.iter().map(of).collect::<Vec<u32>>();
+            let column = |field: fn(&(u32, u32, u32)) -> u32| rows.iter().map(field).collect::<Vec<u32>>();
             let columns = [column(|row| row.0), column(|row| row.1), column(|row| row.2)];
             let order = order_by(&[&columns[0], &[], &columns[1], &columns[2]], rows.len());
             let mut expected: Vec<u32> = (0..rows.len() as u32).collect();

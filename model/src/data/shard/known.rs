@@ -151,23 +151,23 @@ mod tests {
         fn a_block_is_known_for_at_least_one_period_and_at_most_two(
             steps in prop::collection::vec((1..20_u64, 0..12_u64), 1..60),
         ) {
-            let mut known = KnownBlocks::default();
-            known.insert(block(0));
+            let mut known_blocks = KnownBlocks::default();
+            known_blocks.insert(block(0));
             let (mut now, mut noted, mut periods) = (EventTime::EPOCH, BTreeMap::new(), 0);
             for (seq, seconds) in steps {
                 now = now.plus(Duration::from_secs(seconds));
-                periods += u32::from(known.rotate(now, PERIOD, held));
+                periods += u32::from(known_blocks.rotate(now, PERIOD, held));
                 for (&seq, &(at, period)) in &noted {
                     if now.since(at) < PERIOD {
-                        prop_assert!(known.contains(block(seq)), "{seq} of {at} is forgotten at {now}");
+                        prop_assert!(known_blocks.contains(block(seq)), "{seq} of {at} is forgotten at {now}");
                     }
-                    prop_assert_eq!(known.contains(block(seq)), periods - period < 2);
+                    prop_assert_eq!(known_blocks.contains(block(seq)), periods - period < 2);
                     let mut asked = Coverage::default();
                     asked.insert(block(seq).producer, seq);
-                    prop_assert_eq!(known.missing(&asked).is_empty(), periods - period < 2);
+                    prop_assert_eq!(known_blocks.missing(&asked).is_empty(), periods - period < 2);
                 }
-                prop_assert!(known.contains(block(0)), "a retained block is forgotten");
-                known.insert(block(seq));
+                prop_assert!(known_blocks.contains(block(0)), "a retained block is forgotten");
+                known_blocks.insert(block(seq));
                 noted.insert(seq, (now, periods));
             }
         }

@@ -168,7 +168,7 @@ proptest! {
     ) {
         let (mut visits, mut time_ms) = (tracker(), 0);
         let (mut last, mut expected) = (BTreeMap::new(), BTreeMap::<(&str, String), i64>::new());
-        let mut found = BTreeMap::<(&str, String), i64>::new();
+        let mut actual = BTreeMap::<(&str, String), i64>::new();
         for (visitor, url, pause) in views {
             time_ms += pause / 3;
             let url = format!("/{url}");
@@ -190,21 +190,21 @@ proptest! {
             for (name, value) in values {
                 match name.as_str() {
                     VISIT_START => {
-                        *found.entry(("entries", url.clone())).or_default() += value;
-                        *found.entry(("bounces", url.clone())).or_default() += value;
+                        *actual.entry(("entries", url.clone())).or_default() += value;
+                        *actual.entry(("bounces", url.clone())).or_default() += value;
                     }
-                    VISIT_VIEW => *found.entry(("exits", url.clone())).or_default() += value,
+                    VISIT_VIEW => *actual.entry(("exits", url.clone())).or_default() += value,
                     _ => {}
                 }
             }
             if let Some((kind, from)) = mark {
-                *found.entry(("exits", from.clone())).or_default() -= 1;
-                *found.entry(("bounces", from)).or_default() -= i64::from(kind == VISIT_CONTINUED);
+                *actual.entry(("exits", from.clone())).or_default() -= 1;
+                *actual.entry(("bounces", from)).or_default() -= i64::from(kind == VISIT_CONTINUED);
             }
         }
         expected.retain(|_, count| *count != 0);
-        found.retain(|_, count| *count != 0);
-        prop_assert_eq!(found, expected);
+        actual.retain(|_, count| *count != 0);
+        prop_assert_eq!(actual, expected);
     }
 
     #[test]
@@ -213,7 +213,7 @@ proptest! {
         order in prop::collection::vec(any::<prop::sample::Index>(), 72),
         process in prop::collection::vec(0..3_usize, 72),
     ) {
-        let (mut expected, mut found) = (BTreeMap::<(&str, String), i64>::new(), BTreeMap::<(&str, String), i64>::new());
+        let (mut expected, mut actual) = (BTreeMap::<(&str, String), i64>::new(), BTreeMap::<(&str, String), i64>::new());
         let mut views = Vec::new();
         for (visitor, visit) in (1..).zip(&visits) {
             let url = |at: usize| format!("/{}", visit[at].0);
@@ -246,17 +246,17 @@ proptest! {
                 };
                 for &name in names {
                     let url = if name == "ms" { String::new() } else { url.clone() };
-                    *found.entry((name, url)).or_default() += entry.value;
+                    *actual.entry((name, url)).or_default() += entry.value;
                 }
             }
             if let Some(mark) = mark {
                 let from = String::from_utf8(mark.url.to_vec()).unwrap();
-                *found.entry(("exits", from.clone())).or_default() -= 1;
-                *found.entry(("bounces", from)).or_default() -= i64::from(mark.kind == VISIT_CONTINUED.as_bytes());
+                *actual.entry(("exits", from.clone())).or_default() -= 1;
+                *actual.entry(("bounces", from)).or_default() -= i64::from(mark.kind == VISIT_CONTINUED.as_bytes());
             }
         }
         expected.retain(|_, count| *count != 0);
-        found.retain(|_, count| *count != 0);
-        prop_assert_eq!(found, expected);
+        actual.retain(|_, count| *count != 0);
+        prop_assert_eq!(actual, expected);
     }
 }

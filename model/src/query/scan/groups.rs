@@ -136,11 +136,11 @@ mod tests {
             groups.split_by_nothing();
             groups.split(&second, 900);
             let mut keys = Vec::new();
-            let found = groups.rows(|key| {
+            let group_rows = groups.rows(|key| {
                 keys.push(key.to_vec());
                 keys.len() as u32 - 1
             });
-            for (row, (first, second, passes)) in found.iter().zip(rows) {
+            for (row, (first, second, passes)) in group_rows.iter().zip(rows) {
                 if passes {
                     prop_assert_eq!(&keys[*row as usize], &[first, 0, second]);
                 } else {
