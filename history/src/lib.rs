@@ -28,6 +28,7 @@ pub mod paths;
 pub mod probe;
 pub mod reader;
 pub mod rebuild;
+#[cfg(feature = "test-util")]
 pub mod receipts;
 pub mod record;
 pub mod replacement;

@@ -80,17 +80,14 @@ async fn a_commit_counts_until_a_replacement_of_its_day_replaces_it() {
 }
 
 #[tokio::test]
-async fn days_are_found_by_range() {
+async fn days_are_listed_in_order() {
     let store = memory();
     for text in ["2026-11-20", "2026-11-21", "2026-11-23"] {
         committed(&store, 1, &commit(day(text).buckets().last().unwrap(), "n1", 1, [1])).await;
     }
     let history = load(&store).await.current();
-    let days =
-        |from, to| history.days(day(from)..day(to)).map(|day| day.start().to_string()).collect::<Vec<_>>();
-    assert_eq!(days("2026-11-20", "2026-11-23"), ["2026-11-20", "2026-11-21"]);
-    assert_eq!(days("2026-11-21", "2026-11-24"), ["2026-11-21", "2026-11-23"]);
-    assert!(days("2026-11-24", "2026-11-20").is_empty());
+    let days: Vec<String> = history.all_days().map(|day| day.start().to_string()).collect();
+    assert_eq!(days, ["2026-11-20", "2026-11-21", "2026-11-23"]);
     assert!(history.day(day("2026-11-22")).is_none());
 }
 

@@ -17,7 +17,6 @@ use crate::paths::ObjectPath;
 use crate::replacement::ReplacementRecord;
 use crate::segment::is_table;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
@@ -154,12 +153,6 @@ impl History {
     /// Returns the committed state of a day; `None` if nothing is committed.
     pub fn day(&self, day: DayStart) -> Option<&Arc<DayHistory>> {
         self.days.get(&day)
-    }
-
-    /// Returns the days with records from the start of the range up to but not including its end.
-    pub fn days(&self, range: Range<DayStart>) -> impl DoubleEndedIterator<Item = &Arc<DayHistory>> {
-        let range = if range.start <= range.end { range } else { range.start..range.start };
-        self.days.range(range).map(|(_, day)| day)
     }
 
     /// Returns all days with records.
