@@ -9,11 +9,15 @@ use jiff::Timestamp;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::io::{self, Write};
-use tidemark_loadgen::sample::SampleLog;
+use tidemark_loadgen::traffic::access_log;
+use tidemark_loadgen::traffic::newspaper::Newspaper;
+use tidemark_model::data::time::EventTime;
 
 const SEED: u64 = 20_240_312;
 const SITE: &str = "example.com";
 const LINES: usize = 5_000;
+/// Gives slightly more than [`LINES`] in the buckets that have hits.
+const VIEWS_PER_SECOND: f64 = 0.07;
 
 /// 2024-03-12T04:00:00Z.
 const START_MS: i64 = 1_710_216_000_000;
@@ -28,30 +32,26 @@ const BY_HAND_EVERY: usize = 550;
 
 fn main() -> anyhow::Result<()> {
     let mut random = StdRng::seed_from_u64(SEED);
-    let mut log = SampleLog::new(SEED, SITE);
+    let is_busy: Vec<bool> = (0..BUCKETS).map(|_| random.random_bool(BUSY_SHARE)).collect();
+    let from = EventTime::from_unix_ms(START_MS);
+    let until = EventTime::from_unix_ms(START_MS + BUCKETS * BUCKET_MS);
+    let mut lines = access_log::lines(Newspaper::new(SEED, SITE, from, until, VIEWS_PER_SECOND), until);
+    lines.retain(|line| is_busy[((line.written_ms - START_MS) / BUCKET_MS) as usize]);
+    anyhow::ensure!(lines.len() >= LINES, "there are only {} lines: raise the rate", lines.len());
+    while lines.len() > LINES {
+        lines.remove(random.random_range(0..lines.len()));
+    }
     let mut out = io::BufWriter::new(io::stdout().lock());
-    for (number, time_ms) in times(&mut random).into_iter().enumerate() {
-        let line = match number % BY_HAND_EVERY {
+    for (number, line) in lines.into_iter().enumerate() {
+        let text = match number % BY_HAND_EVERY {
             0 if number > 0 => {
-                by_hand(number / BY_HAND_EVERY, time_ms).context("the time is out of range")?
+                by_hand(number / BY_HAND_EVERY, line.written_ms).context("the time is out of range")?
             }
-            _ => log.line(time_ms),
+            _ => line.text,
         };
-        writeln!(out, "{line}")?;
+        writeln!(out, "{text}")?;
     }
     out.flush().context("standard output is gone")
-}
-
-/// Returns the times of all lines, in order.
-fn times(random: &mut StdRng) -> Vec<i64> {
-    let busy: Vec<i64> = (0..BUCKETS).filter(|_| random.random_bool(BUSY_SHARE)).collect();
-    let mut time = || {
-        let bucket = busy[random.random_range(0..busy.len())];
-        START_MS + bucket * BUCKET_MS + random.random_range(0..BUCKET_MS)
-    };
-    let mut times: Vec<i64> = (0..LINES).map(|_| time()).collect();
-    times.sort_unstable();
-    times
 }
 
 /// Returns a line that the generator does not make.

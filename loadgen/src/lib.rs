@@ -1,10 +1,8 @@
-//! Made-up traffic.
+//! Made-up traffic, and load tests with it.
 //!
-//! Owns: events by a schedule, with measurement and verification ([`load`]); weeks of a newspaper's readers ([`newsroom`]); lines of an access
-//! log ([`sample`]).
+//! Owns: generating events and log lines ([`traffic`]); sending events by a schedule, with measurement and verification ([`load`]).
 //! Does not own: delivery of events (`tidemark-client`), reading logs (`tidemark-logs`).
 #![forbid(unsafe_code)]
 
 pub mod load;
-pub mod newsroom;
-pub mod sample;
+pub mod traffic;

@@ -24,8 +24,8 @@ fn the_sample_log_has_the_answers_of_the_reference() {
     let log = workspace().join("tests/data/sample-combined.log");
     let (mut counts, answers) = count(&log, ParseOptions::new(LogFormat::Combined, SITE));
     // The reference counts `about:blank`, which is no page, under a name.
-    counts.without_referrer -= 35;
-    counts.referrers.insert("(other)".to_owned(), 35);
+    counts.without_referrer -= 12;
+    counts.referrers.insert("(other)".to_owned(), 12);
     compare_referrers(&counts, &answers);
     compare_combined(&counts, &answers);
     assert_eq!(counts.hits, 4_998);

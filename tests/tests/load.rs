@@ -4,11 +4,11 @@
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_loadgen::load::profile::{Profile, Viral};
 use tidemark_loadgen::load::report;
 use tidemark_loadgen::load::run::{RunOptions, RunReport, WireFormat, run};
 use tidemark_loadgen::load::schedule::{Schedule, Shape};
 use tidemark_loadgen::load::stats::LoadStats;
+use tidemark_loadgen::traffic::profile::{Profile, Viral};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock as _;

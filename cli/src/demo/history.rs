@@ -1,7 +1,7 @@
 //! History of the demo: past days in the object store, in the form that compaction gives them.
 //!
 //! Owns: counting the events of the past, and writing their segments before the nodes start.
-//! Does not own: the events (`tidemark_loadgen::newsroom`), the form of segments and records (`tidemark_history`).
+//! Does not own: the events (`tidemark_loadgen::traffic::newspaper`), the form of segments and records (`tidemark_history`).
 //!
 //! The rows are the product's own. As after the retention period of raw events, only rows are left, so `tidemark rebuild` cannot recount
 //! them.
@@ -18,7 +18,7 @@ use tidemark_history::paths::{DaySegment, ObjectPath};
 use tidemark_history::replacement::{DayCoverage, ReplaceOutcome, replace};
 use tidemark_history::segment::{EncodedSegment, RowGroup, write_rollup};
 use tidemark_history::store::{Store, StoreLocation};
-use tidemark_loadgen::newsroom::Newsroom;
+use tidemark_loadgen::traffic::newspaper::Newspaper;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
 use tidemark_model::data::bucket::Bucket;
@@ -43,20 +43,20 @@ const PARALLEL: usize = 2;
 pub(super) async fn write(
     location: &StoreLocation,
     schema: &Arc<Schema>,
-    newsroom: Newsroom,
+    newspaper: Newspaper,
     (from, until): (BucketStart, BucketStart),
-) -> anyhow::Result<Newsroom> {
+) -> anyhow::Result<Newspaper> {
     let store = Store::open(location)?;
     join(&store, ShardCount::DEFAULT, None, random::seed()?).await?;
     let writer =
         DayWriter { store, schema: Arc::clone(schema), id: NodeId::new("demo")?, attempt: random::seed()? };
     let (sender, days) = mpsc::channel(1);
-    let counter = EventCounter::new(Arc::clone(schema), newsroom)?;
+    let counter = EventCounter::new(Arc::clone(schema), newspaper)?;
     let counting = tokio::task::spawn_blocking(move || counter.count_days(from, until, &sender));
     let days = stream::unfold(days, async |mut days| Some((days.recv().await?, days)));
     let days = days.map(|day| writer.write(day)).buffered(PARALLEL);
     let days: Vec<v1::ReplacedDay> = days.try_collect().await?;
-    let newsroom = counting.await.context("the history was not counted")??;
+    let newspaper = counting.await.context("the history was not counted")??;
     let message = v1::Replacement {
         shard_count: ShardCount::DEFAULT.get(),
         writer: writer.id.to_string(),
@@ -66,7 +66,7 @@ pub(super) async fn write(
         days,
     };
     match replace(&writer.store, 1, &message).await? {
-        ReplaceOutcome::Committed(_) => Ok(newsroom),
+        ReplaceOutcome::Committed(_) => Ok(newspaper),
         ReplaceOutcome::Taken(_) => anyhow::bail!("another process writes to {location}"),
     }
 }
@@ -79,7 +79,7 @@ struct CountedDay {
 
 /// Counts events as a shard does.
 struct EventCounter {
-    newsroom: Newsroom,
+    newspaper: Newspaper,
     rules: ShardRules,
     keep_params: KeepParams,
     producer: ProducerId,
@@ -87,13 +87,13 @@ struct EventCounter {
 }
 
 impl EventCounter {
-    fn new(schema: Arc<Schema>, newsroom: Newsroom) -> anyhow::Result<Self> {
+    fn new(schema: Arc<Schema>, newspaper: Newspaper) -> anyhow::Result<Self> {
         let times = TimeRules { accept_late: Duration::MAX, ..TimeRules::default() };
         // One shard has all URLs, because segments of days do not separate shards.
         let shards = ShardCount::new(1).context("there is no shard")?;
         let rules = ShardRules { schema, shards, times, dimension_values: DEFAULT_LIMIT };
         Ok(Self {
-            newsroom,
+            newspaper,
             rules,
             keep_params: KeepParams::default(),
             producer: random::producer_id()?,
@@ -106,7 +106,7 @@ impl EventCounter {
         from: BucketStart,
         until: BucketStart,
         days: &mpsc::Sender<CountedDay>,
-    ) -> anyhow::Result<Newsroom> {
+    ) -> anyhow::Result<Newspaper> {
         let buckets = std::iter::successors(Some(from), |bucket| Some(bucket.next()));
         let buckets: Vec<BucketStart> = buckets.take_while(|&bucket| bucket < until).collect();
         for day in buckets.chunk_by(|&a, &b| DayStart::of(a) == DayStart::of(b)) {
@@ -117,22 +117,25 @@ impl EventCounter {
                 break;
             }
         }
-        Ok(self.newsroom)
+        Ok(self.newspaper)
     }
 
     /// Counts the events of the next bucket. Returns `None` if there are none.
     fn count(&mut self, bucket: BucketStart) -> anyhow::Result<Option<Arc<Bucket>>> {
         let end = bucket.next().time();
-        let events: Vec<v1::Event> = std::iter::from_fn(|| self.newsroom.next_before(end)).collect();
         let first = self.rules.shards.shard(0).context("there is no shard")?;
         let mut shard = Shard::new(first, self.rules.clone());
-        for events in events.chunks(MAX_BLOCK_EVENTS) {
+        loop {
+            let events: Vec<v1::Event> = self.newspaper.events_before(end).take(MAX_BLOCK_EVENTS).collect();
+            if events.is_empty() {
+                return Ok(shard.forget(bucket));
+            }
             self.seq += 1;
             let batch = v1::EventBatch {
                 producer: self.producer.to_wire(),
                 seq: self.seq,
                 sealed_at_ms: end.as_unix_ms(),
-                events: events.to_vec(),
+                events,
             };
             let rules = SplitRules {
                 schema: Some(&self.rules.schema),
@@ -144,7 +147,6 @@ impl EventCounter {
                 shard.restore(&block, &|start| start == bucket)?;
             }
         }
-        Ok(shard.forget(bucket))
     }
 }
 

@@ -121,9 +121,12 @@ impl PageStats {
         }
     }
 
+    fn load(&self) -> String {
+        self.load_p95_ms.map_or_else(|| "-".to_owned(), |ms| format!("{} ms", thousands(ms)))
+    }
+
     fn line(&self, name: &str, width: usize) -> String {
-        let load = self.load_p95_ms.map_or_else(|| "-".to_owned(), |ms| format!("{} ms", thousands(ms)));
-        columns([name, &thousands(self.views), &thousands(self.visitors), &load], width)
+        columns([name, &thousands(self.views), &thousands(self.visitors), &self.load()], width)
     }
 }
 
@@ -171,7 +174,7 @@ fn status(snapshot: &Result<TrafficSnapshot, ClientError>, progress: TrafficProg
 fn line(snapshot: &Result<TrafficSnapshot, ClientError>, progress: TrafficProgress) -> String {
     match snapshot {
         Ok(TrafficSnapshot { top, all, .. }) => {
-            let load = all.load_p95_ms.map_or_else(|| "-".to_owned(), |ms| format!("{} ms", thousands(ms)));
+            let load = all.load();
             let first = top.first();
             let first =
                 first.map(|stats| format!("; most viewed: {} ({})", stats.url, thousands(stats.views)));

@@ -21,7 +21,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
-use tidemark_loadgen::newsroom::{MORE_DIMENSIONS, Newsroom};
+use tidemark_loadgen::traffic::newspaper::{MORE_DIMENSIONS, Newspaper};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
@@ -127,15 +127,15 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
     let now = SystemClock.now();
     let schema = Arc::new(schema()?);
     let range = DemoRange::new(now, settings.days, settings.rate);
-    let mut newsroom = Newsroom::new(settings.seed, SITE, range.from.time(), now, settings.rate);
+    let mut newspaper = Newspaper::new(settings.seed, SITE, range.from.time(), now, settings.rate);
     if range.has_history() {
         let is_terminal = output::terminal_width().is_some();
         if is_terminal {
             output::print("Writing the history ...")?;
         }
         let store = history_in(folder.path());
-        let written = history::write(&store, &schema, newsroom, (range.from, range.until));
-        newsroom = match shutdown.run_until_cancelled(written).await {
+        let written = history::write(&store, &schema, newspaper, (range.from, range.until));
+        newspaper = match shutdown.run_until_cancelled(written).await {
             Some(written) => written.context("cannot write the history of the demo")?,
             None => return Ok(()),
         };
@@ -148,7 +148,7 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
     let addresses = cluster.addresses();
     output::print(&intro::text(&addresses, folder.path(), now.since(range.from.time()), &intro::program()))?;
 
-    let traffic = TrafficGenerator::connect(&addresses, newsroom, range.until.time()).await?;
+    let traffic = TrafficGenerator::connect(&addresses, newspaper, range.until.time()).await?;
     let progress = traffic.progress();
     let traffic = tokio::spawn(traffic.run(shutdown.clone()));
     let display = live::show(&addresses, progress, &shutdown);

@@ -1,7 +1,7 @@
 //! Generated traffic of the demo.
 //!
 //! Owns: the last half hour and the present: sending events when they are due.
-//! Does not own: the events (`tidemark_loadgen::newsroom`), and those of earlier days (`history`).
+//! Does not own: the events (`tidemark_loadgen::traffic::newspaper`), and those of earlier days (`history`).
 //!
 //! Events of the past are sent as fast as the cluster accepts them, with their own times.
 
@@ -10,7 +10,7 @@ use crate::random;
 use anyhow::Context as _;
 use std::time::Duration;
 use tidemark_client::{Producer, ProducerConfig};
-use tidemark_loadgen::newsroom::Newsroom;
+use tidemark_loadgen::traffic::newspaper::Newspaper;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
@@ -35,23 +35,23 @@ pub(super) struct TrafficProgress {
 
 pub(super) struct TrafficGenerator {
     producer: Producer,
-    newsroom: Newsroom,
+    newspaper: Newspaper,
     schedule: SendSchedule,
     progress: watch::Sender<TrafficProgress>,
 }
 
 impl TrafficGenerator {
-    /// Connects to the first node, to send the events of `newsroom` from `from` on.
+    /// Connects to the first node, to send the events of `newspaper` from `from` on.
     pub(super) async fn connect(
         addresses: &ClusterAddresses,
-        newsroom: Newsroom,
+        newspaper: Newspaper,
         from: EventTime,
     ) -> anyhow::Result<Self> {
         let node = addresses.nodes.first().context("there is no node")?;
         let config = ProducerConfig::new(format!("http://{node}"));
         let producer = Producer::connect(config, random::producer_id()?).await?;
         let schedule = SendSchedule { first: from, present: SystemClock.now(), until: from };
-        Ok(Self { producer, newsroom, schedule, progress: watch::Sender::default() })
+        Ok(Self { producer, newspaper, schedule, progress: watch::Sender::default() })
     }
 
     pub(super) fn progress(&self) -> watch::Receiver<TrafficProgress> {
@@ -66,8 +66,7 @@ impl TrafficGenerator {
         loop {
             let now = SystemClock.now();
             let until = self.schedule.next(now);
-            let due = std::iter::from_fn(|| self.newsroom.next_before(until));
-            let events: Vec<v1::Event> = due.take(MAX_BATCH).collect();
+            let events: Vec<v1::Event> = self.newspaper.events_before(until).take(MAX_BATCH).collect();
             let is_full = events.len() == MAX_BATCH;
             if let Some(last) = events.last() {
                 let sealed_at = EventTime::from_unix_ms(last.time_ms);

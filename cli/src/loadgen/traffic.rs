@@ -1,11 +1,11 @@
 //! Flags for the profile of generated events.
 //!
-//! Does not own: their bounds (`tidemark_loadgen::load::profile`).
+//! Does not own: their bounds (`tidemark_loadgen::traffic::profile`).
 
 use crate::settings::values;
 use clap::Args;
 use std::time::Duration;
-use tidemark_loadgen::load::profile::{Profile, Viral};
+use tidemark_loadgen::traffic::profile::{Profile, Viral};
 
 /// Profile of the generated events.
 #[derive(Clone, Debug, Args)]

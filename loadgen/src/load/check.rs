@@ -7,7 +7,8 @@
 //! errors, and percentiles within the relative error. The cluster states both errors in its answer.
 
 use super::sent::{EventCount, SentEvents, SiteCounts};
-use super::traffic::{DIMENSIONS, TrafficNames};
+use crate::traffic::text;
+use crate::traffic::views::ViewGenerator;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _};
 use serde::Serialize;
@@ -121,20 +122,20 @@ pub enum CheckError {
 ///
 /// # Errors
 /// If the cluster gives no complete answer in this time.
-pub async fn check(
+pub(super) async fn check(
     client: &QueryClient,
-    names: &TrafficNames,
+    generator: &ViewGenerator,
     sent: &SentEvents,
     within: Duration,
 ) -> Result<Verdict, CheckError> {
     let deadline = Instant::now() + within;
-    let total = sent.total();
+    let total = sent.total;
     let mut verdict = Verdict { sure: total.sure, unsure: total.unsure, ..Verdict::default() };
     let site = |(&number, sent)| {
         let verdict = Verdict::default();
-        SiteCheck { client, names, number, sent, deadline, within, verdict }.check().boxed()
+        SiteCheck { client, generator, number, sent, deadline, within, verdict }.check().boxed()
     };
-    let sites: Vec<BoxFuture<'_, _>> = sent.sites().iter().map(site).collect();
+    let sites: Vec<BoxFuture<'_, _>> = sent.sites.iter().map(site).collect();
     let mut checked = futures::stream::iter(sites).buffer_unordered(ASKED);
     while let Some(of_site) = checked.next().await {
         verdict.merge(of_site?);
@@ -144,7 +145,7 @@ pub async fn check(
 
 struct SiteCheck<'a> {
     client: &'a QueryClient,
-    names: &'a TrafficNames,
+    generator: &'a ViewGenerator,
     number: u32,
     sent: &'a SiteCounts,
     deadline: Instant,
@@ -154,9 +155,6 @@ struct SiteCheck<'a> {
 
 impl SiteCheck<'_> {
     async fn check(mut self) -> Result<Verdict, CheckError> {
-        if self.sent.buckets.is_empty() {
-            return Ok(self.verdict);
-        }
         self.check_buckets().await?;
         self.check_dimensions().await?;
         self.check_urls().await?;
@@ -166,12 +164,12 @@ impl SiteCheck<'_> {
     async fn check_buckets(&mut self) -> Result<(), CheckError> {
         let measures = ["views", "visitors", "load_ms.p50", "load_ms.p95", "load_ms.p99"];
         let answer = self.ask(v1::Query { granularity: "5m".into(), ..self.query(&measures) }).await?;
-        let rows: BTreeMap<String, &v1::Row> =
+        let mut rows: BTreeMap<String, &v1::Row> =
             answer.rows.iter().map(|row| (row.values.first().map(key).unwrap_or_default(), row)).collect();
         let errors = answer.facts.as_ref().map(|facts| facts.errors.clone()).unwrap_or_default();
         for (start, sent) in &self.sent.buckets {
             let time = start.time().to_string();
-            let row = rows.get(&time);
+            let row = rows.remove(&time);
             let value = |at: usize| row.and_then(|row| row.values.get(at)).and_then(number);
             let label = format!("bucket={time}");
             self.compare(&label, "views", value(1), bounds(sent.events));
@@ -191,24 +189,26 @@ impl SiteCheck<'_> {
                 self.compare(&label, name, value(at), percentile_bounds(&sorted, share, error));
             }
         }
-        let beyond = rows.iter().filter(|(time, row)| {
-            let is_sent = self.sent.buckets.keys().any(|start| start.time().to_string() == **time);
-            !is_sent && row.values.get(1).and_then(number).unwrap_or(0.0) > 0.0
-        });
-        let beyond: Vec<(String, Option<f64>)> = beyond
-            .map(|(time, row)| (format!("bucket={time}"), row.values.get(1).and_then(number)))
-            .collect();
-        for (label, value) in beyond {
-            self.compare(&label, "views", value, (0.0, 0.0));
+        for (time, row) in rows {
+            if let Some(views) = row.values.get(1).and_then(number).filter(|&views| views > 0.0) {
+                self.compare(&format!("bucket={time}"), "views", Some(views), (0.0, 0.0));
+            }
         }
         Ok(())
     }
 
     async fn check_dimensions(&mut self) -> Result<(), CheckError> {
-        for (at, dimension) in DIMENSIONS.into_iter().enumerate() {
+        let audience = &self.generator.audience;
+        let mut dimensions: BTreeMap<&str, BTreeMap<&str, EventCount>> = BTreeMap::new();
+        for (&attribute, &count) in &self.sent.attributes {
+            for entry in audience.dimensions_of(attribute) {
+                *dimensions.entry(text(&entry.key)).or_default().entry(text(&entry.value)).or_default() +=
+                    count;
+            }
+        }
+        for (dimension, values) in dimensions {
             let mut counted = self.counts(dimension, Vec::new()).await?;
-            for (position, value) in self.names.values(at).enumerate() {
-                let sent = self.sent.values[at].get(&(position as u16)).copied().unwrap_or_default();
+            for (value, sent) in values {
                 self.compare(&format!("{dimension}={value}"), "views", counted.remove(value), bounds(sent));
             }
             for (value, views) in counted {
@@ -219,8 +219,7 @@ impl SiteCheck<'_> {
     }
 
     async fn check_urls(&mut self) -> Result<(), CheckError> {
-        let names = self.names;
-        let all: Vec<(u32, &str)> = names.urls_of(self.number).collect();
+        let all: Vec<(u32, &str)> = self.generator.urls_of(self.number).collect();
         for part in all.chunks(URLS) {
             let wanted = part.iter().map(|&(_, url)| url.to_owned()).collect();
             let filter = v1::Filter { dimension: "url".into(), r#in: wanted, ..v1::Filter::default() };
@@ -253,7 +252,7 @@ impl SiteCheck<'_> {
         let time =
             |start: Option<BucketStart>| start.map_or_else(String::new, |start| start.time().to_string());
         v1::Query {
-            site: self.names.site(self.number).to_owned(),
+            site: self.generator.site_name(self.number).to_owned(),
             from: time(buckets.keys().next().copied()),
             to: time(buckets.keys().next_back().map(|last| last.next())),
             measures: measures.iter().map(|&measure| measure.to_owned()).collect(),
@@ -290,7 +289,7 @@ impl SiteCheck<'_> {
         cluster: Option<f64>,
         (at_least, at_most): (f64, f64),
     ) {
-        let site = self.names.site(self.number).to_owned();
+        let site = self.generator.site_name(self.number).to_owned();
         self.verdict.compare(Difference { site, of: label.to_owned(), measure, cluster, at_least, at_most });
     }
 }

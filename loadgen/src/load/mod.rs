@@ -2,19 +2,17 @@
 //! counts.
 //!
 //! ```text
-//! profile ──> traffic ──┐
-//! schedule ─────────────┴─> sender (one per producer) ──> nodes      sent ──> check ──> verdict
-//!                           queries ──> coordinator                  stats ──> report
+//! traffic ───┐
+//! schedule ──┴─> batch ──> sender (one per producer) ──> nodes          ┌─> sent ──> check ──> verdict
+//!                          queries ──> coordinator           recorder ──┴─> stats ──> report
 //! ```
 //!
-//! [`run`](run::run) connects all parts. `traffic` decides the events and `schedule` their times; neither has I/O or a clock.
+//! [`run`](run::run) connects all parts. [`traffic`](crate::traffic) decides the events and `schedule` their times; neither has I/O or a clock.
 
 mod batch;
 pub mod check;
-mod error;
 pub mod failures;
 mod options;
-pub mod profile;
 mod queries;
 mod recorder;
 pub mod report;
@@ -26,4 +24,3 @@ mod sender;
 mod sent;
 pub mod stats;
 mod ticks;
-pub mod traffic;

@@ -2,8 +2,8 @@
 //!
 //! Owns: the settings, and the check of their bounds. Does not own: running the test (`run`).
 
-use super::profile::{Profile, ProfileError};
-use super::schedule::{Schedule, seconds};
+use super::schedule::Schedule;
+use crate::traffic::profile::{Profile, ProfileError, seconds};
 use serde::Serialize;
 use std::fmt::Debug;
 use std::ops::RangeInclusive;

@@ -3,14 +3,12 @@
 //! Owns: the choice of queries, and recording their outcomes.
 //! Does not own: events (`sender`), timers (`ticks`).
 
-use super::error::RunError;
-use super::options::RunOptions;
 use super::recorder::Recorder;
+use super::run::RunError;
 use super::stats::QUERY_KINDS;
 use super::ticks::{PreciseTimer, Ticks};
-use super::traffic::TrafficNames;
-use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
+use crate::traffic::random::{Random, stream};
+use rand::RngExt as _;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,8 +25,9 @@ const MAX_IN_FLIGHT: usize = 256;
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns a random query about a random site, and its position in [`QUERY_KINDS`].
-fn random_query(names: &TrafficNames, random: &mut StdRng) -> (usize, v1::Query) {
-    let site = names.site(random.random_range(0..names.site_count())).to_owned();
+fn random_query(recorder: &Recorder, random: &mut Random) -> (usize, v1::Query) {
+    let site =
+        recorder.generator.site_name(random.random_range(0..recorder.options.profile.sites)).to_owned();
     let list = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
     let query = v1::Query { site, from: "-30m".to_owned(), limit: 10, ..v1::Query::default() };
     let kind = random.random_range(0..QUERY_KINDS.len());
@@ -75,18 +74,12 @@ impl QueryLoad {
     }
 
     /// Sends a query at each tick. Returns when all queries have finished.
-    pub(super) async fn run(
-        self,
-        options: Arc<RunOptions>,
-        names: Arc<TrafficNames>,
-        recorder: Arc<Recorder>,
-        started: Instant,
-        stop: CancellationToken,
-    ) {
+    pub(super) async fn run(self, recorder: Arc<Recorder>, started: Instant, stop: CancellationToken) {
         let Self { runtime, client, timer } = self;
+        let options = &recorder.options;
         let step = Duration::from_secs_f64(1.0 / options.queries_per_second);
         let ticks = Ticks::every(step, options.schedule.duration, started, timer);
-        let result = runtime.run(send_queries(options, client, names, recorder, ticks, started, stop)).await;
+        let result = runtime.run(send_queries(client, recorder, ticks, started, stop)).await;
         if let Err(error) = result.and_then(|result| result) {
             tracing::error!(%error, "queries ended early");
         }
@@ -125,15 +118,13 @@ impl Drop for DedicatedRuntime {
 }
 
 async fn send_queries(
-    options: Arc<RunOptions>,
     client: QueryClient,
-    names: Arc<TrafficNames>,
     recorder: Arc<Recorder>,
     mut ticks: Ticks,
     started: Instant,
     stop: CancellationToken,
 ) -> io::Result<()> {
-    let mut random = StdRng::seed_from_u64(options.seed ^ 0x51);
+    let mut random = stream(recorder.options.seed, "queries", 0);
     let room = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
     let mut queries = JoinSet::new();
     while let Some(Some(due)) = stop.run_until_cancelled(ticks.next()).await.transpose()? {
@@ -141,7 +132,7 @@ async fn send_queries(
         let Ok(turn) = Arc::clone(&room).acquire_owned().await else { break };
         let client = client.clone();
         let recorder = Arc::clone(&recorder);
-        let (kind, query) = random_query(&names, &mut random);
+        let (kind, query) = random_query(&recorder, &mut random);
         queries.spawn(async move {
             let answer = client.query(query).await;
             let latency = started.elapsed().saturating_sub(due);
@@ -167,24 +158,27 @@ async fn send_queries(
 
 /// Subscribes to one query until `stop`. Counts updates, lost connections and reconnects.
 pub(super) async fn run_subscriber(
-    options: Arc<RunOptions>,
-    coordinator: String,
     number: u32,
-    names: Arc<TrafficNames>,
     recorder: Arc<Recorder>,
     started: Instant,
     stop: CancellationToken,
 ) {
+    let options = &recorder.options;
     // Fifty different queries, so that some subscribers share one, as readers of one dashboard do.
-    let mut random = StdRng::seed_from_u64(options.seed ^ (u64::from(number % 50) << 8));
-    let queries = vec![random_query(&names, &mut random).1];
+    let mut random = stream(options.seed, "subscriber", (number % 50).into());
+    let queries = vec![random_query(&recorder, &mut random).1];
     let seed = options.seed ^ u64::from(number);
     let lost = |because: &str| {
         let mut records = recorder.records();
         records.timeline.note(started.elapsed(), |now| now.lost_subscribers += 1);
         records.failures.subscribers.add(because);
     };
-    let mut subscription = match Subscription::new(vec![coordinator], queries, UPDATE_INTERVAL, seed) {
+    let mut subscription = match Subscription::new(
+        Vec::from_iter(options.coordinator.clone()),
+        queries,
+        UPDATE_INTERVAL,
+        seed,
+    ) {
         Ok(subscription) => subscription.through(options.dial.clone()),
         Err(error) => return lost(&format!("gave up: {error}")),
     };

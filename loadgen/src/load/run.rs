@@ -3,25 +3,43 @@
 //! Owns: starting them together, merging their records, and the final comparison.
 //! Does not own: the work of each task (`sender`, `queries`), and the report (`report`).
 
-use super::check::{Verdict, check};
+use super::check::{CheckError, Verdict, check};
 use super::failures::Failures;
 use super::queries::{QueryLoad, run_subscriber};
-use super::recorder::Recorder;
+use super::recorder::{Recorder, Records};
 use super::sender::Sender;
-use super::sent::SentEvents;
 use super::stats::{LoadStats, Timeline};
-use super::traffic::TrafficNames;
+use crate::traffic::profile::ProfileError;
+use crate::traffic::views::ViewGenerator;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tidemark_client::QueryClient;
+use tidemark_client::{ClientError, QueryClient};
 use tidemark_model::data::time::Clock;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use super::error::RunError;
 pub use super::options::{LINGER, RunOptions, WireFormat};
+
+/// Error that prevents a run, or its verification.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// Correct the setting.
+    #[error(transparent)]
+    Profile(#[from] ProfileError),
+    /// Start the member, or use the address of another one.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// Everything was sent, but the cluster's counts could not be read.
+    #[error("the run cannot be verified: {0}")]
+    Check(#[from] CheckError),
+    /// Set a coordinator.
+    #[error("queries, subscribers and verification need a coordinator: give its address")]
+    NoCoordinator,
+    /// Try again with less load on the machine.
+    #[error("cannot start a thread or timer ({0}): reduce the load on this machine")]
+    NoThread(#[source] std::io::Error),
+}
 
 /// Result of a run.
 #[derive(Clone, Debug)]
@@ -43,7 +61,7 @@ pub struct RunReport {
 /// Read access to a run in progress.
 #[derive(Clone)]
 pub struct RunMonitor {
-    parts: Vec<Arc<Recorder>>,
+    recorders: Vec<Arc<Recorder>>,
     started: Instant,
     duration: Duration,
 }
@@ -52,8 +70,8 @@ impl RunMonitor {
     /// Returns the measurements so far.
     pub fn timeline(&self) -> Timeline {
         let mut all = Timeline::of(self.duration);
-        for part in &self.parts {
-            all.merge(&part.records().timeline);
+        for recorder in &self.recorders {
+            all.merge(&recorder.records().timeline);
         }
         all
     }
@@ -76,7 +94,7 @@ pub async fn run(
     on_start: impl FnOnce(RunMonitor),
 ) -> Result<RunReport, RunError> {
     options.check()?;
-    let names = Arc::new(TrafficNames::new(&options.profile, &options.run));
+    let generator = Arc::new(ViewGenerator::new(&options.profile, options.seed, &options.run));
     let needs_coordinator = options.queries_per_second > 0.0 || options.subscribers > 0 || options.keeps_sent;
     let client = match (&options.coordinator, needs_coordinator) {
         (Some(coordinator), true) => Some(QueryClient::connect_with(coordinator, &options.dial).await?),
@@ -91,61 +109,40 @@ pub async fn run(
     };
     let options = Arc::new(options);
     let mut senders = Vec::new();
-    let mut parts = Vec::new();
-    for producer in (0_u32..).zip(options.producers.iter().copied()) {
-        let recorder = Arc::new(Recorder::new(&options, Arc::clone(&names)));
-        parts.push(Arc::clone(&recorder));
-        senders.push(
-            Sender::connect(Arc::clone(&options), producer, Arc::clone(&clock), recorder, stop.clone())
-                .await?,
-        );
+    let query_recorder = Recorder::new(&options, &generator);
+    let mut recorders = vec![Arc::clone(&query_recorder)];
+    for number in 0..options.producers.len() as u32 {
+        let recorder = Recorder::new(&options, &generator);
+        recorders.push(Arc::clone(&recorder));
+        senders.push(Sender::connect(number, recorder, Arc::clone(&clock)).await?);
     }
-    // Queries and events are recorded separately.
-    let query_records = Arc::new(Recorder::new(&options, Arc::clone(&names)));
-    parts.push(Arc::clone(&query_records));
 
     let started = Instant::now();
     let over = CancellationToken::new();
-    on_start(RunMonitor { parts: parts.clone(), started, duration: options.schedule.duration });
+    on_start(RunMonitor { recorders: recorders.clone(), started, duration: options.schedule.duration });
     let mut tasks = JoinSet::new();
     for sender in senders {
-        tasks.spawn(sender.run(started));
+        tasks.spawn(sender.run(started, stop.clone()));
     }
     if let Some(query_load) = query_load {
-        let options = Arc::clone(&options);
-        let names = Arc::clone(&names);
-        let query_records = Arc::clone(&query_records);
-        tasks.spawn(query_load.run(options, names, query_records, started, stop));
+        tasks.spawn(query_load.run(Arc::clone(&query_recorder), started, stop));
     }
     let mut subscribers = JoinSet::new();
     for number in 0..options.subscribers {
-        let coordinator = options.coordinator.clone().unwrap_or_default();
-        let options = Arc::clone(&options);
-        let names = Arc::clone(&names);
-        let query_records = Arc::clone(&query_records);
-        let over = over.clone();
-        subscribers.spawn(run_subscriber(options, coordinator, number, names, query_records, started, over));
+        subscribers.spawn(run_subscriber(number, Arc::clone(&query_recorder), started, over.clone()));
     }
     while tasks.join_next().await.is_some() {}
     let took = started.elapsed();
     over.cancel();
     while subscribers.join_next().await.is_some() {}
 
-    let mut timeline = Timeline::of(options.schedule.duration);
-    let mut sent = SentEvents::default();
-    let mut failures = Failures::default();
-    let mut retries = 0;
-    for part in &parts {
-        let mut records = part.records();
-        timeline.merge(&records.timeline);
-        failures.merge(&records.failures);
-        if let Some(of_part) = records.sent.take() {
-            sent.merge(of_part);
-        }
-        retries += part.retries.load(Ordering::Relaxed);
+    let mut records = Records::new(&options);
+    for recorder in &recorders {
+        records.merge(&mut recorder.records());
     }
+    let Records { timeline, failures, retries, sent } = records;
     let verdict = match client.filter(|_| options.keeps_sent) {
-        Some(client) => Some(check(&client, &names, &sent, options.retry_for).await?),
+        Some(client) => Some(check(&client, &generator, &sent, options.retry_for).await?),
         None => None,
     };
     Ok(RunReport { options: Arc::unwrap_or_clone(options), timeline, failures, retries, took, verdict })

@@ -5,6 +5,7 @@
 //! The load is open: the clock alone decides when an event is due, whether or not earlier events are acknowledged. Real visitors do not
 //! wait for each other's pages to be counted either.
 
+use crate::traffic::profile::seconds;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -48,10 +49,6 @@ pub struct Schedule {
     /// Length of the schedule.
     #[serde(rename = "durationS", serialize_with = "seconds")]
     pub duration: Duration,
-}
-
-pub(super) fn seconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_f64(duration.as_secs_f64())
 }
 
 impl Schedule {

@@ -2,7 +2,7 @@
 //!
 //! Owns: the plots, in SVG. Does not own: the numbers (`json`, `text`).
 
-use super::latency::{QUANTILES, milliseconds};
+use super::{QUANTILES, milliseconds};
 use crate::load::run::RunReport;
 use crate::load::stats::{Latencies, LoadStats};
 use std::fmt::Write as _;

@@ -1,6 +1,6 @@
 //! Report of a run as JSON.
 
-use super::latency::{milliseconds, quantiles};
+use super::{milliseconds, quantiles};
 use crate::load::run::RunReport;
 use crate::load::stats::{Latencies, LoadStats, QUERY_KINDS};
 use serde_json::{Map, Value, json};
@@ -61,8 +61,5 @@ pub fn json(report: &RunReport) -> Value {
 }
 
 fn latencies(histogram: &Latencies) -> Value {
-    let quantiles = quantiles(histogram)
-        .into_iter()
-        .map(|(name, duration)| (name.to_owned(), json!(milliseconds(duration))));
-    Value::Object(quantiles.collect::<Map<_, _>>())
+    quantiles(histogram).map(|(name, duration)| (name, milliseconds(duration))).collect()
 }

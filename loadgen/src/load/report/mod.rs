@@ -4,22 +4,35 @@
 
 mod html;
 mod json;
-mod latency;
 mod text;
 
 pub use html::html;
 pub use json::json;
 pub use text::text;
 
+use super::stats::Latencies;
+use std::time::Duration;
+
+const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999)];
+
+/// Returns the quantiles and the maximum by name; nothing for an empty histogram.
+fn quantiles(latencies: &Latencies) -> impl Iterator<Item = (&'static str, Duration)> {
+    let shares = QUANTILES.into_iter().filter_map(|(name, share)| Some((name, latencies.quantile(share)?)));
+    shares.chain(latencies.max().map(|max| ("max", max)))
+}
+
+fn milliseconds(duration: Duration) -> f64 {
+    (duration.as_secs_f64() * 1e6).round() / 1e3
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::load::failures::Failures;
-    use crate::load::profile::Profile;
     use crate::load::run::{RunOptions, RunReport, WireFormat};
     use crate::load::schedule::{Schedule, Shape};
     use crate::load::stats::Timeline;
-    use std::time::Duration;
+    use crate::traffic::profile::Profile;
     use tidemark_model::data::block::ProducerId;
 
     /// Returns a run of one second with a failure of each kind.

@@ -1,6 +1,6 @@
 //! Report of a run as a few lines of text.
 
-use super::latency::quantiles;
+use super::quantiles;
 use crate::load::failures::ReasonCounts;
 use crate::load::run::RunReport;
 use crate::load::stats::{Latencies, QUERY_KINDS};
@@ -100,10 +100,8 @@ pub fn text(report: &RunReport) -> String {
 }
 
 fn latencies(out: &mut String, label: &str, latencies: &Latencies) {
-    let quantiles: Vec<String> = quantiles(latencies)
-        .into_iter()
-        .map(|(name, latency)| format!("{name} {}", short(latency)))
-        .collect();
+    let quantiles: Vec<String> =
+        quantiles(latencies).map(|(name, latency)| format!("{name} {}", short(latency))).collect();
     if !quantiles.is_empty() {
         let _ = writeln!(out, "{label}:  {}", quantiles.join("  "));
     }

@@ -1,3 +1,5 @@
+//! Tests of the newspaper's events.
+
 use super::*;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -7,8 +9,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 const NOW: EventTime = EventTime::from_unix_ms(1_710_244_800_000);
 
 fn events(seed: u64, from: EventTime, until: EventTime, rate: f64) -> Vec<v1::Event> {
-    let mut newsroom = Newsroom::new(seed, "demo.example", from, NOW, rate);
-    std::iter::from_fn(|| newsroom.next_before(until)).collect()
+    Newspaper::new(seed, "demo.example", from, NOW, rate).events_before(until).collect()
 }
 
 fn text<'a>(event: &'a v1::Event, name: &str) -> Option<&'a str> {
@@ -69,4 +70,15 @@ fn events_have_what_a_dashboard_shows() {
     let bots = some.iter().filter(|event| text(event, "device") == Some("bot")).count();
     assert!((0.04..0.2).contains(&(bots as f64 / some.len() as f64)), "{bots} of {}", some.len());
     assert!(some.iter().all(|event| text(event, "device") == Some("bot") || event.kind != "http_request"));
+}
+
+#[test]
+fn each_view_of_a_visit_but_the_last_has_a_mark() {
+    let events = events(1, NOW.minus(DAY), NOW, 0.1);
+    let of_kind = |kind: &str| events.iter().filter(|event| event.kind == kind).count();
+    let visits = events.iter().filter(|event| event.values.iter().any(|entry| entry.key == VISIT_START));
+    assert_eq!(of_kind("view"), visits.count() + of_kind(VISIT_CONTINUED) + of_kind(VIEW_CONTINUED));
+    let later = events.iter().filter(|event| event.kind == VIEW_CONTINUED);
+    assert!(later.clone().all(|mark| mark.visitor_hash == 0 && text(mark, "channel") == Some("internal")));
+    assert!(later.clone().any(|mark| text(mark, VISIT_SOURCE) == Some("Google")));
 }

@@ -1,9 +1,8 @@
-//! Settings of generated traffic.
+//! Profile of a load test's traffic.
 //!
 //! Owns: the settings, their defaults and their bounds.
-//! Does not own: the schedule (`schedule`), and generating events (`traffic`).
+//! Does not own: the schedule (`load::schedule`), and generating events (`views`).
 
-use super::schedule::seconds;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -82,6 +81,10 @@ impl Default for Profile {
             viral: None,
         }
     }
+}
+
+pub(crate) fn seconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_f64(duration.as_secs_f64())
 }
 
 /// Error: a setting of the profile or of the run is out of bounds.
