@@ -66,7 +66,7 @@ impl RunningParts {
         let routing =
             ShardRouting::of(config.id.clone(), first, expects_others, config.shards, config.replication);
         let routing = watch::Sender::new(Arc::new(routing));
-        let resources = Arc::new(shard_resources(&config, parts, &storage, routing.subscribe()));
+        let resources = Arc::new(shard_resources(&config, &storage, routing.subscribe()));
         // Actors for all shards, even if others own them: an actor without blocks costs little, and owners change.
         let all = config.shards.shards().collect();
         let (supervisor, shards) =
@@ -226,7 +226,6 @@ impl RunningParts {
 
 fn shard_resources(
     config: &NodeConfig,
-    parts: &NodeParts,
     storage: &Storage,
     routing: watch::Receiver<Arc<ShardRouting>>,
 ) -> ShardResources {
