@@ -8,7 +8,7 @@
 use crate::config::{AlertConfig, AlertError, Destination, Secret};
 use crate::email::EmailSender;
 use crate::message::AlertMessage;
-use crate::metrics::{AlertMetrics, DeliveryOutcome};
+use crate::metrics::{AlertMetrics, DELIVERED, UNDELIVERED};
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
 use serde_json::{Value, json};
@@ -79,7 +79,7 @@ impl DeliveryQueue {
     pub(crate) fn push(&self, message: Arc<AlertMessage>) {
         if let Err(error) = self.waiting.try_send(message) {
             tracing::warn!(alert = self.alert, %error, "dropped a message: too many wait for delivery");
-            self.metrics.message(DeliveryOutcome::Undelivered);
+            self.metrics.alert_messages.with([UNDELIVERED]).inc();
         }
     }
 }
@@ -96,16 +96,16 @@ impl Delivery {
     async fn run(self, mut messages: mpsc::Receiver<Arc<AlertMessage>>) {
         while let Some(message) = messages.recv().await {
             let outcome = match self.deliver(&message).await {
-                Ok(()) => DeliveryOutcome::Delivered,
+                Ok(()) => DELIVERED,
                 Err(error) => {
                     let Self { alert, sender, .. } = &self;
                     let id = &message.id;
                     let error = error.message;
                     tracing::warn!(alert, to = %sender, id, error, "cannot deliver a message: dropped");
-                    DeliveryOutcome::Undelivered
+                    UNDELIVERED
                 }
             };
-            self.metrics.message(outcome);
+            self.metrics.alert_messages.with([outcome]).inc();
         }
     }
 

@@ -27,7 +27,7 @@ pub use config::{AlertConfig, AlertError, Destination, EmailDestination, Secret}
 
 use axum::Router;
 use delivery::DeliveryQueue;
-use metrics::AlertMetrics;
+pub use metrics::AlertMetrics;
 use std::time::Duration;
 use task::AlertTask;
 use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};

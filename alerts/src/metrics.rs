@@ -1,40 +1,24 @@
 //! Metrics of alerts.
 
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::registry::Registry;
+use tidemark_server::metrics::{Counter, Family, Registry};
 
-/// Outcome of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeliveryOutcome {
-    Delivered,
-    /// All attempts failed, or too many messages waited.
-    Undelivered,
+tidemark_server::metrics! {
+    /// Metrics of alerts and summaries.
+    pub struct AlertMetrics { prefix: "tidemark", from: "coordinator", scope: [] }
+    "Coordinators" {
+        /// Messages of alerts and summaries, once for each destination and mailbox. `undelivered`: the log has the reason.
+        alert_messages: Family<Counter> [outcome],
+    }
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct AlertMetrics {
-    delivered: Counter,
-    undelivered: Counter,
-}
+pub(crate) const DELIVERED: &str = "delivered";
+/// All attempts failed, or too many messages waited.
+pub(crate) const UNDELIVERED: &str = "undelivered";
 
 impl AlertMetrics {
     pub(crate) fn new(registry: &mut Registry) -> Self {
-        let messages: Family<[(&str, &str); 1], Counter> = Family::default();
-        let counter = |outcome| messages.get_or_create(&[("outcome", outcome)]).clone();
-        let metrics = Self { delivered: counter("delivered"), undelivered: counter("undelivered") };
-        registry.register(
-            "tidemark_alert_messages",
-            "Messages of alerts and summaries, by outcome",
-            messages,
-        );
+        let metrics = Self::register(registry).of([]);
+        metrics.alert_messages.start_at_zero([DELIVERED, UNDELIVERED]);
         metrics
-    }
-
-    pub(crate) fn message(&self, outcome: DeliveryOutcome) {
-        match outcome {
-            DeliveryOutcome::Delivered => self.delivered.inc(),
-            DeliveryOutcome::Undelivered => self.undelivered.inc(),
-        };
     }
 }

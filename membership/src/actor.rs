@@ -173,7 +173,8 @@ impl ActorState {
     }
 
     fn handle_datagram(&mut self, datagram: &Bytes, from: SocketAddr) {
-        self.parts.meter.received(datagram.len());
+        self.parts.meter.gossip_received.inc();
+        self.parts.meter.gossip_received_bytes.add(datagram.len() as u64);
         let now = self.now();
         let opened = self
             .opener
@@ -209,9 +210,11 @@ impl ActorState {
                     self.failure.send_replace(Some(failure));
                 }
                 Action::Count(MetricUpdate::Dropped(reason)) => self.parts.meter.dropped(reason),
-                Action::Count(MetricUpdate::Rejoined) => self.parts.meter.rejoined(),
-                Action::Count(MetricUpdate::Suspected) => self.parts.meter.suspected(),
-                Action::Count(MetricUpdate::Suspects(members)) => self.parts.meter.suspects(members),
+                Action::Count(MetricUpdate::Rejoined) => self.parts.meter.gossip_rejoins.inc(),
+                Action::Count(MetricUpdate::Suspected) => self.parts.meter.gossip_suspicions.inc(),
+                Action::Count(MetricUpdate::Suspects(members)) => {
+                    self.parts.meter.members_suspected.set(members)
+                }
             }
         }
         if self.protocol.is_stopped() {
@@ -240,10 +243,13 @@ impl ActorState {
             return self.parts.meter.dropped(DropReason::TooLarge);
         };
         match self.parts.datagrams.send(&sealed, to) {
-            Ok(()) => self.parts.meter.sent(sealed.len()),
+            Ok(()) => {
+                self.parts.meter.gossip_sent.inc();
+                self.parts.meter.gossip_sent_bytes.add(sealed.len() as u64);
+            }
             // Gossip tolerates lost datagrams.
             Err(error) => {
-                self.parts.meter.unsent();
+                self.parts.meter.gossip_unsent.inc();
                 tracing::debug!(%error, %to, "cannot send gossip");
             }
         }

@@ -142,6 +142,11 @@ impl Membership {
         self.meter.as_ref().map(MembershipMeter::dropped_so_far).unwrap_or_default()
     }
 
+    /// Returns how often this member was declared failed and has returned.
+    pub fn rejoins(&self) -> u64 {
+        self.meter.as_ref().map_or(0, |meter| meter.gossip_rejoins.since_start())
+    }
+
     /// Returns `true` if there is a seed other than the member itself, or if the member knew other nodes before it restarted. It
     /// must not take itself for the whole cluster then.
     pub fn expects_others(&self) -> bool {

@@ -22,11 +22,11 @@ pub mod log_throttle;
 #[cfg(feature = "net")]
 pub mod maybe_tls_stream;
 #[cfg(feature = "net")]
+pub mod metrics;
+#[cfg(feature = "net")]
 pub mod open_files;
 #[cfg(feature = "net")]
 pub mod port;
-#[cfg(all(feature = "access", feature = "telemetry"))]
-pub mod refused_events;
 #[cfg(feature = "bodies")]
 pub mod request_body;
 #[cfg(feature = "settings")]

@@ -23,12 +23,14 @@ pub use streams::{RequestConnection, limit_streams};
 pub use table::{OpenStream, TooManyStreams};
 
 use crate::log_throttle::LogThrottle;
+use crate::metrics::Raised;
 use crate::tls::MemberTls;
 use axum::Router;
 use connection::ConnectionServer;
 use rustix::io::Errno;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use table::{ConnectionTable, OpenConnection};
@@ -95,12 +97,27 @@ const fn reserve(connections: NonZeroUsize) -> usize {
 
 /// Serves `router` on `listener` until `shutdown`; then lets requests finish. `opened` is called for each connection, and its result is
 /// dropped when the connection closes.
-pub async fn serve<Held: Send + 'static>(
+pub fn serve(
     listener: TcpListener,
     router: Router,
     limits: Limits,
     tls: Option<MemberTls>,
-    opened: impl Fn() -> Held,
+    opened: OnOpen,
+    shutdown: CancellationToken,
+) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    // Each caller's crate would otherwise compile the whole HTTP server again.
+    Box::pin(accept(listener, router, limits, tls, opened, shutdown))
+}
+
+/// Counts a connection in the metrics.
+pub type OnOpen = Box<dyn Fn() -> Option<Raised> + Send + Sync>;
+
+async fn accept(
+    listener: TcpListener,
+    router: Router,
+    limits: Limits,
+    tls: Option<MemberTls>,
+    opened: OnOpen,
     shutdown: CancellationToken,
 ) {
     let mut acceptor = Acceptor::new(listener, limits.connections);

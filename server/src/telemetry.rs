@@ -7,7 +7,6 @@
 //! No metric is per event, site or URL. A request counts once, however many events it contains. Labels come from lists that are fixed when
 //! the process starts.
 
-pub mod connections;
 mod incoming;
 mod methods;
 pub mod otlp;
@@ -18,39 +17,45 @@ mod server_kind;
 pub mod standard_services;
 pub mod trace;
 
-pub use requests::code_name;
+pub use requests::{CallMetrics, HttpMetrics};
 pub use server_kind::ServerKind;
 
 use crate::link::Connect;
+use crate::metrics::Raised;
 use axum::Router;
 use axum::middleware;
-use connections::{ConnectionMetrics, CountedConnection};
 use incoming::InstrumentedServer;
 use methods::MethodTable;
 use outgoing::TracingConnect;
 use prometheus_client::registry::Registry;
-use requests::RequestMetrics;
 use std::sync::Arc;
 use trace::Tracing;
 
 /// Metrics and traces of a process's servers. Cheap to clone. The default value exports nothing.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Telemetry {
-    requests: RequestMetrics,
-    connections: ConnectionMetrics,
+    calls: Arc<CallMetrics>,
+    requests: Arc<HttpMetrics>,
     methods: Arc<MethodTable>,
     tracing: Tracing,
+}
+
+impl Default for Telemetry {
+    fn default() -> Self {
+        Self::new(&mut Registry::default(), "")
+    }
 }
 
 impl Telemetry {
     /// Registers the metrics, including those of the process. To be called once per registry. `version` is that of the program.
     pub fn new(registry: &mut Registry, version: &str) -> Self {
-        let telemetry = Self::default();
         process::register(registry, version);
-        let registry = registry.sub_registry_with_prefix("tidemark");
-        telemetry.requests.register(registry);
-        telemetry.connections.register(registry);
-        telemetry
+        Self {
+            calls: Arc::new(CallMetrics::register(registry).of([])),
+            requests: Arc::new(HttpMetrics::register(registry).of([])),
+            methods: Arc::default(),
+            tracing: Tracing::default(),
+        }
     }
 
     /// Adds spans.
@@ -77,14 +82,16 @@ impl Telemetry {
     }
 
     /// Counts an accepted connection as open until the value is dropped.
-    pub fn connection(&self, server: ServerKind) -> CountedConnection {
-        self.connections.open(server)
+    pub fn connection(&self, server: ServerKind) -> Raised {
+        self.calls.connections_accepted.with([server.name()]).inc();
+        self.calls.connections_open.with([server.name()]).raise()
     }
 
     fn instrumented(&self, kind: ServerKind) -> InstrumentedServer {
         InstrumentedServer {
             kind,
-            requests: self.requests.clone(),
+            calls: Arc::clone(&self.calls),
+            requests: Arc::clone(&self.requests),
             methods: Arc::clone(&self.methods),
             tracing: self.tracing.clone(),
         }

@@ -5,7 +5,7 @@
 
 use crate::access::caller::{Caller, Forbidden};
 use crate::access::keyring::{Keyring, TokenRejection};
-use crate::access::metrics::{AccessMetrics, Reason};
+use crate::access::metrics::AccessMetrics;
 use crate::access::paths::{Requirement, requirement_of_request};
 use crate::link::MEMBER_SECRET;
 use crate::maybe_tls_stream::PeerInfo;
@@ -62,7 +62,7 @@ impl Access {
     /// Counts a request that a handler refused.
     pub fn refused(&self, forbidden: Forbidden) {
         if let Some(guard) = &self.0 {
-            guard.metrics.refused(forbidden);
+            guard.metrics.access_refused.with([forbidden.label()]).inc();
         }
     }
 }
@@ -106,7 +106,7 @@ async fn guard(State(access): State<Access>, mut request: Request, next: Next) -
         Err(refused) => Err(Denial::Unknown(*refused)),
     };
     if let Err(denial) = judged {
-        guard.metrics.refused(denial.reason());
+        guard.metrics.access_refused.with([denial.label()]).inc();
         return denial.answer(request.headers());
     }
     // Handlers must not see the credentials.
@@ -127,11 +127,11 @@ impl Denial {
         forbidden.map_or(Self::NoMember, Self::Forbidden)
     }
 
-    fn reason(&self) -> Reason {
+    fn label(&self) -> &'static str {
         match self {
-            Self::Unknown(refused) => (*refused).into(),
-            Self::Forbidden(forbidden) => (*forbidden).into(),
-            Self::NoMember => Reason::no_member,
+            Self::Unknown(refused) => refused.label(),
+            Self::Forbidden(forbidden) => forbidden.label(),
+            Self::NoMember => "no_member",
         }
     }
 

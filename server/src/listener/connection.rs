@@ -9,7 +9,7 @@ use super::monitored::MonitoredStream;
 use super::rest_of_body::{ReadToEnd, RequestBody};
 use super::streams::RequestConnection;
 use super::table::{Activity, OpenConnection, RequestInFlight};
-use crate::http_error::HttpError;
+use crate::http_error::ApiError;
 use crate::maybe_tls_stream::{MaybeTlsStream, PeerInfo};
 use crate::tls::MemberTls;
 use axum::Router;
@@ -178,15 +178,7 @@ fn head_too_large(most_bytes: usize) -> Response<Body> {
     let message = format!(
         "the address and the headers have over {most_bytes} bytes: send less, for instance as a POST"
     );
-    let error = HttpError {
-        status: StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-        code: "invalid_argument",
-        message: &message,
-        field: None,
-        repeat_at: None,
-        retry_after: None,
-    };
-    error.into_response()
+    ApiError::invalid(message).with_status(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE).into_response()
 }
 
 /// The response of a router, which keeps its request in flight.

@@ -4,7 +4,7 @@
 //! Does not own: the metrics (`requests`), spans (`trace`).
 
 use crate::telemetry::methods::{MethodTable, OTHER};
-use crate::telemetry::requests::{ActiveCall, RequestMetrics};
+use crate::telemetry::requests::{ActiveCall, CallMetrics, HttpMetrics};
 use crate::telemetry::server_kind::ServerKind;
 use crate::telemetry::trace::{CallSpan, Tracing};
 use axum::body::Body;
@@ -24,7 +24,8 @@ use tonic::{Code, Status};
 #[derive(Clone, Debug)]
 pub(crate) struct InstrumentedServer {
     pub(crate) kind: ServerKind,
-    pub(crate) requests: RequestMetrics,
+    pub(crate) calls: Arc<CallMetrics>,
+    pub(crate) requests: Arc<HttpMetrics>,
     pub(crate) methods: Arc<MethodTable>,
     pub(crate) tracing: Tracing,
 }
@@ -33,7 +34,7 @@ pub(crate) struct InstrumentedServer {
 pub(crate) async fn grpc(State(server): State<InstrumentedServer>, request: Request, next: Next) -> Response {
     let method = server.methods.of(request.uri().path());
     let mut span = server.tracing.incoming(request.headers(), &method.name, server.kind);
-    let mut call = server.requests.call(server.kind, method);
+    let mut call = server.calls.call(server.kind, method);
     let response = match &span {
         None => next.run(request).await,
         Some(span) => span.around(next.run(request)).await,

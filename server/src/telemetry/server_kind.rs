@@ -1,9 +1,7 @@
 //! Kinds of servers, as the label `server` of metrics and spans.
 
-use prometheus_client::encoding::EncodeLabelValue;
-
 /// Kind of a server. One process may run several.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(non_camel_case_types, reason = "the names are the label's values")]
 pub enum ServerKind {
     /// Coordinator.

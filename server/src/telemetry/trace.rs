@@ -7,7 +7,7 @@
 //! There is no global state: each server is given a [`Tracing`]. Trace contexts are passed on even without a collector, so that a
 //! trace does not end at such a member. There are no spans for single events or messages between actors.
 
-use crate::telemetry::requests::code_name;
+use crate::http_error::code_name;
 use crate::telemetry::server_kind::ServerKind;
 use http::HeaderMap;
 use opentelemetry::propagation::TextMapPropagator as _;
