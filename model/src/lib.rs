@@ -13,4 +13,3 @@
 pub mod cluster;
 pub mod data;
 pub mod query;
-pub mod refused;

@@ -358,7 +358,7 @@ impl AntiEntropy {
         // A leaving node stops only after the new owners answer for the shard.
         let done = if self.is_leaving.load(Ordering::Relaxed) { reply.ready } else { reply.done };
         let done: Vec<ShardId> = done.into_iter().filter_map(|shard| self.shards.shard(shard)).collect();
-        self.meter.handed_over(done.len() as u64);
+        self.meter.repair_shards_handed_over.add(done.len() as u64);
         let mut ownership = self.ownership();
         ownership.note_pushed(&node.id, done.iter().copied());
         self.publish_ready_shards(&ownership);
@@ -452,6 +452,10 @@ impl AntiEntropy {
             tracing::info!(node = %self.me, took = ?begun.elapsed(), "handed over all uncommitted blocks");
         }
         self.membership.leave().await;
+    }
+
+    pub(crate) fn rejoins(&self) -> u64 {
+        self.membership.rejoins()
     }
 
     /// Returns the number of dropped gossip messages by reason, without zeros.

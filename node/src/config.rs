@@ -24,7 +24,7 @@ use tidemark_model::data::cardinality;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_server::refused_events::DEFAULT_SPACE_BYTES;
+use tidemark_refused::DEFAULT_SPACE_BYTES;
 use tidemark_server::settings::{Flag, Flatten, values};
 
 /// Default address of a node.
@@ -178,15 +178,6 @@ tidemark_server::settings! {
         /// Interval at which owners compare their blocks even without a reason.
         pub check_every: Duration = Duration::from_secs(10),
     }
-}
-
-/// Settings for copies of refused events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RefusedEventsConfig {
-    /// Space in `data`, in bytes. 0: no copies. The oldest ones are deleted when it is used up.
-    pub space_bytes: u64,
-    /// Time after which copies are deleted.
-    pub keep: Duration,
 }
 
 impl NodeConfig {

@@ -245,7 +245,7 @@ impl Flusher {
                         Some(bucket)
                     }
                     Err(error) => {
-                        self.metrics.flush_failed();
+                        self.metrics.flush_failures.inc();
                         tracing::warn!(%error, bucket = %bucket.time(), "cannot flush a bucket; retrying later");
                         None
                     }

@@ -1,4 +1,4 @@
-//! gRPC services of a node: `Ingest`, `Cluster`, `Admin` and `RefusedEvents`.
+//! gRPC services of a node: `Ingest`, `Cluster` and `Admin`.
 //!
 //! Owns: translating messages to calls, results to messages, and errors to status codes, with one file per service.
 //! Does not own: the work behind the calls.
@@ -8,7 +8,6 @@ mod cluster;
 mod events;
 mod health;
 pub(crate) mod ingest;
-mod refused_events;
 mod schema_mismatch;
 
 use crate::admission::Admission;
@@ -20,7 +19,6 @@ use crate::metrics::NodeMeter;
 use crate::peers::Peers;
 use crate::query::QueryExecutor;
 use crate::quotas::QuotaTracker;
-use crate::refused_events::RefusedEvents;
 use crate::router::Router;
 use crate::shard::ShardResources;
 use crate::stored_events::EventFinder;
@@ -32,6 +30,7 @@ use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::shard::ShardRules;
 use tidemark_model::data::time::Clock;
+use tidemark_refused::{Keeper, KeeperService};
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -66,7 +65,7 @@ pub(crate) struct Inner {
     /// Limits log messages about names that the schema lacks.
     pub(crate) ignored_names: LogThrottle,
     /// Copies of refused events, unless they are off.
-    pub(crate) refused: Option<Arc<RefusedEvents>>,
+    pub(crate) refused: Option<Arc<Keeper>>,
     /// Ends open streams.
     pub(crate) shutdown: CancellationToken,
     /// Starts a drain: the node hands over its uncommitted blocks and stops.
@@ -74,6 +73,10 @@ pub(crate) struct Inner {
 }
 
 impl Services {
+    pub(crate) fn refused_events(&self) -> KeeperService {
+        KeeperService(self.0.refused.clone())
+    }
+
     pub(crate) fn new(inner: Inner) -> Self {
         Self(Arc::new(inner))
     }

@@ -180,7 +180,7 @@ impl NodeHistory {
 
     /// Records a failed request. Logged once per outage, because there are many retries.
     pub(crate) fn note_store_failure(&self, error: &dyn std::fmt::Display) {
-        self.metrics.store_failed();
+        self.metrics.store_failures.inc();
         let error = error.to_string();
         match &mut *self.lock_outage() {
             Some(outage) => outage.error = error,
@@ -195,7 +195,7 @@ impl NodeHistory {
     fn note_flush_failure(&self, error: &impl Retryable) {
         self.note_store_failure(error);
         if error.retry_may_help() {
-            self.metrics.flush_failed();
+            self.metrics.flush_failures.inc();
         }
     }
 

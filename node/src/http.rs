@@ -71,12 +71,8 @@ async fn wrong_member(headers: HeaderMap) -> Response {
     (StatusCode::NOT_FOUND, [(header::CONTENT_TYPE, "application/json")], error).into_response()
 }
 
-fn metrics(registry: &Mutex<Registry>) -> impl IntoResponse + use<> {
-    let mut text = String::new();
-    let registry = registry.lock().unwrap_or_else(PoisonError::into_inner);
-    let encoded = prometheus_client::encoding::text::encode(&mut text, &registry);
-    let status = if encoded.is_ok() { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
-    (status, [(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], text)
+fn metrics(registry: &Mutex<Registry>) -> Response {
+    tidemark_server::metrics::page(&[&registry.lock().unwrap_or_else(PoisonError::into_inner)])
 }
 
 /// Returns the answer of `/readyz`. gRPC health reports the same.

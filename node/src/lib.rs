@@ -39,8 +39,6 @@ mod read_only;
 mod read_pass;
 mod rebuild;
 mod refusal;
-mod refused_events;
-mod refused_store;
 mod router;
 mod routing;
 mod segment_selection;
@@ -52,5 +50,5 @@ mod stored_events;
 mod unreadable;
 
 pub use config::NodeConfig;
-pub use metrics::NodeMetrics;
+pub use metrics::{DestinationSeries, NodeMetrics, NodeSeries};
 pub use start::{Node, NodeParts, StartError};

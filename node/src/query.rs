@@ -124,7 +124,7 @@ impl QueryExecutor {
         let _admitted = self.admitted.try_acquire().map_err(|_| self.busy())?;
         let ctx = Arc::new(self.query_context(&query, &scan_context, now));
         let part = self.part(&shards, ctx).await?;
-        self.metrics.query_answered();
+        self.metrics.partial_queries.inc();
         Ok(part)
     }
 

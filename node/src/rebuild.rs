@@ -67,7 +67,7 @@ fn read_block(resources: &ShardResources, entry: &Entry) -> Option<Result<v1::Bl
         Ok(block) => Some(Ok(block)),
         Err(ReadError::Trimmed { .. }) => None,
         Err(error) => {
-            resources.metrics.block_lost();
+            resources.metrics.journal_blocks_lost.inc();
             if let Some(left_out) = resources.unreadable_log.due() {
                 tracing::error!(block = %entry.id, %error, left_out, "cannot read a block of the journal");
             }

@@ -111,7 +111,7 @@ impl Router {
                 return acks;
             }
             for _ in &refused {
-                self.metrics.owners_differed();
+                self.metrics.owners_differed.inc();
             }
             tokio::time::sleep(VIEWS_DIFFER_PAUSE).await;
             let again: Vec<AdmittedBlock> = refused.iter().map(|&at| blocks[at].clone()).collect();

@@ -13,6 +13,7 @@ use tidemark_proto::v1::cluster_server::ClusterServer;
 use tidemark_proto::v1::ingest_server::IngestServer;
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_MESSAGE_BYTES};
+use tidemark_refused::KeeperService;
 use tidemark_server::listener::{self, Limits, limit_streams};
 use tidemark_server::port::Port;
 use tidemark_server::telemetry::standard_services::{self, add_standard_services};
@@ -64,7 +65,7 @@ pub(crate) async fn serve(
 ) {
     match port {
         Port::Listener(listener) => {
-            let opened = || telemetry.connection(ServerKind::node);
+            let opened = Box::new(move || Some(telemetry.connection(ServerKind::node)));
             listener::serve(listener, routes, limits, tls, opened, stop).await;
         }
         // `open_port` leaves no port in this state.
@@ -81,7 +82,7 @@ const SERVICES: &[&str] = &[
     <IngestServer<Services> as NamedService>::NAME,
     <ClusterServer<Services> as NamedService>::NAME,
     <AdminServer<Services> as NamedService>::NAME,
-    <RefusedEventsServer<Services> as NamedService>::NAME,
+    <RefusedEventsServer<KeeperService> as NamedService>::NAME,
 ];
 
 pub(crate) async fn routes(services: Services) -> Result<Routes, tonic_reflection::server::Error> {
@@ -90,7 +91,8 @@ pub(crate) async fn routes(services: Services) -> Result<Routes, tonic_reflectio
         .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
     let admin = AdminServer::new(services.clone());
-    let refused = RefusedEventsServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let refused =
+        RefusedEventsServer::new(services.refused_events()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let routes = Routes::new(ingest).add_service(cluster).add_service(admin).add_service(refused);
     let routes = add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?;
     Ok(limit_streams(routes.into_axum_router(), stays_open).into())

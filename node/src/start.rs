@@ -11,6 +11,7 @@ use crate::history::StoreRefused;
 use crate::metrics::NodeMetrics;
 use crate::serve::{limits, open_port};
 use crate::startup_server::StartupServer;
+use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use running::RunningParts;
 use std::net::SocketAddr;
@@ -115,7 +116,16 @@ impl Node {
     ///
     /// # Errors
     /// If it cannot start. No part of it keeps running.
-    pub async fn start(
+    pub fn start(
+        config: NodeConfig,
+        parts: NodeParts,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        // The caller's crate would otherwise compile all of the node again.
+        Box::pin(Self::start_parts(config, parts, shutdown))
+    }
+
+    async fn start_parts(
         config: NodeConfig,
         mut parts: NodeParts,
         shutdown: CancellationToken,

@@ -36,7 +36,8 @@ impl StartupServer {
         let handle = std::net::TcpListener::from(listener.as_fd().try_clone_to_owned()?);
         let listener = TcpListener::from_std(handle)?;
         let stop = CancellationToken::new();
-        let serving = listener::serve(listener, routes(watched), limits, tls, || (), stop.clone());
+        let serving =
+            listener::serve(listener, routes(watched), limits, tls, Box::new(|| None), stop.clone());
         Ok(Self { phase, serving: Some((tokio::spawn(serving), stop.drop_guard())) })
     }
 

@@ -11,13 +11,14 @@ use crate::show::grid::{Align, Grid};
 use clap::Args;
 use std::fmt::Write as _;
 use tidemark_client::{ClientError, Link, open};
-use tidemark_coordinator::{refused_event_text, refused_to_csv, refused_to_json};
+use tidemark_coordinator::answer_to_csv;
 use tidemark_model::data::canonical;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1::refused_events_client::RefusedEventsClient;
 use tidemark_proto::v1::{self, Reason};
+use tidemark_refused::json::{refused_event_text, refused_to_json, refused_to_table};
 
 /// Options for refused events.
 #[derive(Clone, Debug, Args)]
@@ -93,7 +94,7 @@ pub(super) async fn run(options: &EventsOptions) -> anyhow::Result<()> {
         for missing in &reply.missing {
             output::note(&format!("INCOMPLETE: {missing}"));
         }
-        output::print_csv(&refused_to_csv(&reply))?;
+        output::print_csv(&answer_to_csv(&refused_to_table(&reply)))?;
     } else {
         output::print(&table(&reply, output::terminal_width()))?;
     }

@@ -6,9 +6,8 @@
 use super::app_state::AppState;
 use super::csv::{FormatParameters, csv_headers};
 use super::params::{Pairs, set_once};
-use crate::error::ApiError;
+use crate::answer_csv::answer_to_csv;
 use crate::file_name;
-use crate::refused_events::{refused_to_csv, refused_to_json, resent_to_json};
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, Uri};
@@ -19,7 +18,9 @@ use std::sync::Arc;
 use tidemark_model::data::canonical;
 use tidemark_model::data::time::{EventTime, parse_offset};
 use tidemark_proto::v1::{self, Reason};
+use tidemark_refused::json::{refused_to_json, refused_to_table, resent_to_json};
 use tidemark_server::access::Caller;
+use tidemark_server::http_error::ApiError;
 
 pub(super) async fn get(
     State(app): State<Arc<AppState>>,
@@ -42,7 +43,7 @@ pub(super) async fn get(
         return Ok(([(CONTENT_TYPE, "application/json")], no_store, json).into_response());
     };
     let head = csv_headers(file_name, refused.missing.is_empty());
-    Ok((head, no_store, csv.begin(refused_to_csv(&refused))).into_response())
+    Ok((head, no_store, csv.begin(answer_to_csv(&refused_to_table(&refused)))).into_response())
 }
 
 pub(super) async fn resend(
@@ -138,5 +139,21 @@ mod tests {
         ] {
             assert_eq!(parsed(query).expect_err(query).field.as_deref(), Some(field));
         }
+    }
+
+    #[test]
+    fn csv_cannot_start_a_formula() {
+        let event = v1::RefusedEvent {
+            reason: Reason::TooLate.into(),
+            site: "a.example".into(),
+            refused_by: "edge".into(),
+            content: Some(v1::refused_event::Content::Other("=1+1".into())),
+            ..v1::RefusedEvent::default()
+        };
+        let csv = answer_to_csv(&refused_to_table(&v1::ListRefusedReply {
+            events: vec![event],
+            ..v1::ListRefusedReply::default()
+        }));
+        assert_eq!(csv, b"time,reason,site,refused_by,message,event\r\n1970-01-01T00:00:00Z,too_late,a.example,edge,,'=1+1\r\n");
     }
 }

@@ -317,7 +317,8 @@ impl DecodedBlock {
         at_times.filter(|&at| is_mark(self.text(self.kind[at]))).filter(is_site).map(|at| at as u32).collect()
     }
 
-    pub(crate) fn event(&self, at: usize) -> v1::Event {
+    /// Returns the event at a position, as a row.
+    pub fn event(&self, at: usize) -> v1::Event {
         let text = |id: u32| Bytes::copy_from_slice(self.text(id).as_bytes());
         let name = |name: &str| Bytes::copy_from_slice(name.as_bytes());
         let page = self.pages[self.page[at] as usize];
@@ -345,6 +346,11 @@ impl DecodedBlock {
             id: Bytes::new(),
             properties: Bytes::copy_from_slice(self.properties.get(at).as_bytes()),
         }
+    }
+
+    /// Returns the time of the event at a position.
+    pub fn time(&self, at: usize) -> EventTime {
+        EventTime::from_unix_ms(self.time_ms[at])
     }
 
     fn read_dictionary(&mut self, columns: &v1::Columns) -> Result<(), BlockError> {
@@ -486,7 +492,7 @@ impl DecodedBlock {
     }
 
     pub(crate) fn bucket_of(&self, at: usize) -> BucketStart {
-        BucketStart::containing(EventTime::from_unix_ms(self.time_ms[at]))
+        BucketStart::containing(self.time(at))
     }
 }
 

@@ -95,7 +95,7 @@ impl AntiEntropy {
             let blocks = blocks.map(|block| LocalBlock { block, targets: None, permit: permit.clone() });
             let acks = self.router.apply_all(blocks.collect()).await;
             drop(permit);
-            self.meter.pulled(acks.len() as u64);
+            self.meter.repair_blocks_pulled.add(acks.len() as u64);
             if let Some(refused) = acks.into_iter().find_map(|ack| ack.refused) {
                 return Err(Status::unavailable(refused.message));
             }

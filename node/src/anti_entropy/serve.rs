@@ -141,7 +141,7 @@ fn read(resources: &crate::shard::ShardResources, entries: &[Entry]) -> Vec<v1::
         // Commits cover the block meanwhile.
         Err(tidemark_journal::ReadError::Trimmed { .. }) => None,
         Err(error) => {
-            resources.metrics.block_lost();
+            resources.metrics.journal_blocks_lost.inc();
             tracing::error!(block = %entry.id, %error, "cannot read a block of the journal");
             None
         }

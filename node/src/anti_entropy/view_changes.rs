@@ -41,7 +41,8 @@ impl AntiEntropy {
         drop(ownership);
         self.peers.retain_members(&view);
         if !changes.gained.is_empty() || !changes.lost.is_empty() {
-            self.meter.shards_moved(changes.gained.len(), changes.lost.len());
+            self.meter.shards_given.add(changes.gained.len() as u64);
+            self.meter.shards_taken.add(changes.lost.len() as u64);
             let present = view.nodes().count();
             let given = changes.gained.len();
             let taken = changes.lost.len();
@@ -70,7 +71,9 @@ impl AntiEntropy {
 
     fn report_ownership(&self, ownership: &Ownership) {
         let (owned, ready) = ownership.owned_and_ready();
-        self.meter.ownership(owned, ready, self.blocks_behind.load(Ordering::Relaxed));
+        self.meter.shards_owned.set(owned);
+        self.meter.shards_ready.set(ready);
+        self.meter.repair_blocks_behind.set(self.blocks_behind.load(Ordering::Relaxed));
     }
 
     /// Moves to the next member state when its conditions are met.

@@ -115,7 +115,7 @@ impl DayMaintainer {
                 compacted = compactor.compact(day) => match compacted {
                     Ok(compacted) => self.replaced(usize::from(compacted.is_some())).await,
                     Err(error) => {
-                        self.meter.store_failed();
+                        self.meter.store_failures.inc();
                         tracing::warn!(%error, %day, "cannot compact a day; retrying later");
                         return;
                     }
@@ -145,7 +145,7 @@ impl DayMaintainer {
         tokio::select! {
             biased;
             retained = retaining => if let Err(error) = retained {
-                self.meter.store_failed();
+                self.meter.store_failures.inc();
                 tracing::warn!(%error, "cannot delete expired data; retrying later");
             },
             () = stop.cancelled() => {}
@@ -154,7 +154,7 @@ impl DayMaintainer {
 
     async fn replaced(&self, days: usize) {
         self.history.publish().await;
-        self.meter.days_replaced(days);
+        self.meter.replaced_days.add(days as u64);
     }
 }
 
@@ -198,7 +198,7 @@ impl PublisherTask {
                     published = self.publisher.publish(&files) => match published {
                         Ok(()) => done = current,
                         Err(error) => {
-                            self.meter.store_failed();
+                            self.meter.store_failures.inc();
                             tracing::warn!(%error, "cannot update tables; retrying later");
                         }
                     },

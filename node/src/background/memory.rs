@@ -2,6 +2,7 @@
 
 use super::context::TaskContext;
 use crate::admission::Admission;
+use crate::anti_entropy::AntiEntropy;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::quotas::{QuotaTracker, SiteUsage};
@@ -29,6 +30,7 @@ pub(super) struct MemoryMonitor {
     resources: Arc<ShardResources>,
     history: Arc<NodeHistory>,
     admission: Arc<Admission>,
+    anti_entropy: Arc<AntiEntropy>,
     quotas: Arc<QuotaTracker>,
     clock: Arc<dyn Clock>,
     budget_bytes: u64,
@@ -46,6 +48,7 @@ impl MemoryMonitor {
             resources: Arc::clone(&context.resources),
             history: Arc::clone(&context.history),
             admission: Arc::clone(&context.admission),
+            anti_entropy: Arc::clone(&context.anti_entropy),
             quotas: Arc::clone(&context.quotas),
             clock: Arc::clone(&context.clock),
             budget_bytes: context.config.memory_budget_bytes,
@@ -112,8 +115,8 @@ impl MemoryMonitor {
         self.quotas.measured(by_site);
         // A busy shard that does not reply is left out: an estimate that is low for a second is better than refusing events.
         let mut rollup_bytes = answered.iter().map(|usage| usage.rollup_bytes).sum();
-        let mut rows = answered.iter().map(|usage| usage.rows).sum();
-        let mut buckets = answered.iter().map(|usage| usage.buckets.len()).sum();
+        let mut rows: u64 = answered.iter().map(|usage| usage.rows).sum();
+        let mut buckets: usize = answered.iter().map(|usage| usage.buckets.len()).sum();
         for (_, tables) in self.history.committed().tables().iter() {
             rollup_bytes += tables.bytes();
             rows += tables.events() as u64;
@@ -121,17 +124,33 @@ impl MemoryMonitor {
         }
         let used_bytes = self.update_used(rollup_bytes);
         let up = self.shards.iter().filter(|shard| shard.is_up()).count();
-        self.meter.usage(used_bytes, self.admission.in_flight_bytes(), up);
-        self.meter.rollups(rows, rollup_bytes);
-        self.meter.buckets_in_memory(buckets);
-        self.meter.journal(&self.resources.journal.usage());
-        self.meter.flow().update_gauges(&self.resources.journal, &self.history.committed());
-        // The flusher updates this as well, but its flush may last as long as the store is away.
-        self.meter.unflushed(&self.resources.journal.buckets());
-        self.meter.store_up(self.history.outage().is_none());
-        self.meter.limits(self.budget_bytes, self.admission.in_flight_limit_bytes());
-        self.meter.segment_cache(self.history.reader.usage());
+        let meter = &self.meter;
+        meter.memory_bytes.set(used_bytes);
+        meter.memory_budget_bytes.set(self.budget_bytes);
+        meter.in_flight_bytes.set(self.admission.in_flight_bytes());
+        meter.in_flight_limit_bytes.set(self.admission.in_flight_limit_bytes());
+        meter.shards_up.set(up);
+        meter.rollup_rows.set(rows);
+        meter.rollup_bytes.set(rollup_bytes);
+        meter.buckets_in_memory.set(buckets);
+        self.measure_storage();
         answered
+    }
+
+    fn measure_storage(&self) {
+        let meter = &self.meter;
+        let journal = &self.resources.journal;
+        let usage = journal.usage();
+        meter.journal(&usage);
+        meter.last_hour(self.clock.now(), self.anti_entropy.rejoins(), usage.free_bytes);
+        meter.flow().update_gauges(journal, &self.history.committed());
+        // The flusher updates this as well, but its flush may last as long as the store is away.
+        meter.unflushed(&journal.buckets());
+        meter.store_up.set(self.history.outage().is_none());
+        let cache = self.history.reader.usage();
+        meter.segment_cache_bytes.set(cache.memory_bytes);
+        meter.segment_cache_hits.set(cache.hits);
+        meter.segment_cache_misses.set(cache.misses);
     }
 }
 

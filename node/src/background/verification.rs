@@ -125,7 +125,7 @@ impl CommitVerifier {
         let bucket = commit.bucket();
         match verified {
             Err(error) => {
-                self.meter.flow().verify_failed();
+                self.meter.verify_failures.inc();
                 tracing::warn!(%error, bucket = %bucket.time(), "cannot verify a bucket; retrying later");
             }
             // The day of this commit was replaced meanwhile, so its objects may be deleted. `tidemark verify` covers replacements.

@@ -57,7 +57,7 @@ impl BlockReader {
         });
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).note(entry.id, loaded);
         loaded.clone().map_err(|error| {
-            resources.metrics.block_lost();
+            resources.metrics.journal_blocks_lost.inc();
             tracing::error!(block = %entry.id, %error, "cannot archive a block of the journal");
             FlushError::Failed
         })

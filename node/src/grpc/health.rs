@@ -42,6 +42,13 @@ impl Inner {
             gossip_dropped: self.anti_entropy.gossip_dropped(),
             recovering: !self.recovered.load(Ordering::Relaxed),
             store_identity: self.history.store().pinned().map(|id| id.to_string()).unwrap_or_default(),
+            last_hour: Some(self.metrics.last_hour(
+                self.clock.now(),
+                self.anti_entropy.rejoins(),
+                journal.free_bytes,
+            )),
+            peer_failures: self.metrics.peer_failures.since_start(),
+            store_failures: self.metrics.store_failures.since_start(),
         }
     }
 }

@@ -54,7 +54,7 @@ impl Inner {
         let ack =
             v1::BatchAck { producer: batch.producer.clone(), seq: batch.seq, ..v1::BatchAck::default() };
         let refuse_batch = |refusal: v1::Refusal| {
-            self.metrics.refused(refusal.reason());
+            self.metrics.batches_refused.with([&refusal.reason().name()]).inc();
             v1::BatchAck { refused: Some(refusal), nothing_counted: true, ..ack.clone() }
         };
         let refuse_for = |reason: RefusalReason, message: String| refuse_batch(refusal(reason, message));
@@ -111,7 +111,7 @@ impl Inner {
             Ok(acks) => acks,
             // Other blocks of the batch may have been counted.
             Err(refused) => {
-                self.metrics.refused(refused.reason());
+                self.metrics.batches_refused.with([&refused.reason().name()]).inc();
                 return v1::BatchAck { refused: Some(refused), ..ack };
             }
         };
@@ -201,7 +201,7 @@ impl Inner {
                 self.count_fields(&[], &ack.ignored);
             }
             if let Some(refused) = &ack.refused {
-                self.metrics.refused(refused.reason());
+                self.metrics.batches_refused.with([&refused.reason().name()]).inc();
             }
             self.metrics.flow().block(*event_count, ack);
         }
@@ -212,7 +212,7 @@ impl Inner {
     fn with_rejected(&self, mut ack: v1::BlockAck, rejected: BTreeMap<Reason, u32>) -> v1::BlockAck {
         if ack.refused.is_none() {
             for (&reason, &events) in &rejected {
-                self.metrics.rejected(reason, events.into());
+                self.metrics.events_rejected.with([&reason.name()]).add(events.into());
             }
             let counts = rejected.into_iter();
             ack.rejected
@@ -277,14 +277,14 @@ impl Inner {
             *by_reason.entry(rejection.reason()).or_default() += 1;
         }
         for (reason, events) in by_reason {
-            self.metrics.rejected(reason, events);
+            self.metrics.events_rejected.with([&reason.name()]).add(events);
         }
         let mut by_why: BTreeMap<IgnoredWhy, u64> = BTreeMap::new();
         for ignored in ignored {
             *by_why.entry(ignored.why()).or_default() += u64::from(ignored.events);
         }
         for (why, fields) in by_why {
-            self.metrics.ignored(why, fields);
+            self.metrics.fields_ignored.with([&why.name()]).add(fields);
         }
         self.log_ignored(ignored);
     }

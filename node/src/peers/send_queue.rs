@@ -182,7 +182,7 @@ impl BatchSender {
             request.writers.push(outgoing.targets.to_wire());
             senders.push((reply, _permit));
         }
-        self.metrics.forwarded(senders.len() as u64);
+        self.metrics.blocks_forwarded.add(senders.len() as u64);
         let replies = trace.attach(self.call(request, senders.len())).await;
         self.update_breaker(&replies);
         if let Ok(acks) = &replies {
@@ -230,7 +230,7 @@ impl BatchSender {
             Ok(_) | Err(PeerError::Full { .. }) => breaker.succeeded(),
             Err(error) => {
                 breaker.failed(Instant::now());
-                self.metrics.peer_failed();
+                self.metrics.peer_failures.inc();
                 if breaker.just_opened() {
                     tracing::warn!(%error, "circuit breaker opened after repeated failures");
                 }

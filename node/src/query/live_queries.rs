@@ -65,7 +65,7 @@ impl QueryExecutor {
         }
         let ctx = Arc::new(self.query_context(&query, &scan_context, now));
         let part = self.part(&shards, ctx).await?;
-        self.metrics.query_answered();
+        self.metrics.partial_queries.inc();
         Ok(LivePartial { part, version: 0, is_unchanged: false })
     }
 
@@ -101,8 +101,8 @@ impl QueryExecutor {
         let answered = next.basis.shards.keys().copied().collect();
         // Active visitors are not cached, so a result with them always has a new version.
         let version = if active.is_some() { self.partial_cache.next_version() } else { version };
-        self.metrics.query_answered();
-        self.metrics.live_query_answered(if is_unchanged { "nothing" } else { extent });
+        self.metrics.partial_queries.inc();
+        self.metrics.live_queries.with([if is_unchanged { "nothing" } else { extent }]).inc();
         if is_unchanged {
             *cached = Some(next);
             let part = NodePartial { partial: Partial::new(query), distinct: Default::default(), answered };

@@ -342,7 +342,7 @@ impl QueryExecutor {
         if matches!(error, ReadError::Gone { .. }) && !reading.is_last_try {
             return Err(ReadStopped::Outdated);
         }
-        self.metrics.store_failed();
+        self.metrics.store_failures.inc();
         if let Some(left_out) = self.log_throttles.missing_history.due() {
             tracing::error!(%error, left_out, "an answer lacks a part of history");
         }

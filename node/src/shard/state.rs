@@ -293,7 +293,7 @@ impl ShardState {
             self.lost_blocks_handled_at = Some(Instant::now());
         }
         if let Some(block) = self.resources.quarantine(id).quarantine_unfinished() {
-            self.resources.metrics.block_quarantined();
+            self.resources.metrics.blocks_quarantined.inc();
             tracing::error!(%block, "quarantined a block that made the shard fail");
         }
         (id, Arc::clone(&self.resources))

@@ -118,7 +118,7 @@ impl SupervisorState {
         while shard.failures.front().is_some_and(|&at| at < now.minus(RESTART_WINDOW)) {
             shard.failures.pop_front();
         }
-        self.resources.metrics.shard_restarted();
+        self.resources.metrics.shard_restarts.inc();
         if shard.failures.len() > MAX_RESTARTS {
             tracing::error!(shard = %shard.id, %error, "shard failed too often and stays down");
             shard.actor.send_replace(ActorState::Down);

@@ -15,7 +15,6 @@ use crate::peers::{Peers, SendSettings};
 use crate::quarantine::Quarantine;
 use crate::query::QueryExecutor;
 use crate::quotas::QuotaTracker;
-use crate::refused_events::RefusedEvents;
 use crate::router::Router;
 use crate::routing::ShardRouting;
 use crate::serve::{limits, routes, serve};
@@ -26,9 +25,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tidemark_model::data::shard::{ScratchPool, ShardRules};
+use tidemark_refused::CopyTask;
+use tidemark_refused::Keeper;
 use tidemark_server::log_throttle::LogThrottle;
 use tidemark_server::port::Port;
-use tidemark_server::refused_events::RefusedEventTask;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tidemark_server::tls::MemberTls;
 use tokio::sync::{Semaphore, watch};
@@ -43,7 +43,7 @@ pub(super) struct RunningParts {
     context: TaskContext,
     supervisor: Supervisor,
     view_follower: JoinHandle<()>,
-    refused: Option<Arc<RefusedEvents>>,
+    refused: Option<Arc<Keeper>>,
     /// Set once the shards have counted the journal.
     recovered: Arc<AtomicBool>,
     drain: CancellationToken,
@@ -192,10 +192,8 @@ impl RunningParts {
     ) {
         let Self { context, stop, drain, .. } = &self;
         let tasks = BackgroundTasks::start(context, Arc::clone(&self.recovered), stop);
-        let writing = self
-            .refused
-            .clone()
-            .map(|refused| RefusedEventTask::start(async move |stop| refused.run(stop).await));
+        let writing =
+            self.refused.clone().map(|refused| CopyTask::start(async move |stop| refused.run(stop).await));
         let leaving = async {
             tokio::select! {
                 biased;

@@ -5,12 +5,11 @@
 
 use super::{NodeParts, StartError};
 use crate::completeness::Completeness;
-use crate::config::{NodeConfig, RefusedEventsConfig};
+use crate::config::NodeConfig;
 use crate::grpc::ingest::earlier_releases::EarlierReleases;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::peers::store_discovery::StoreDiscovery;
-use crate::refused_events::RefusedEvents;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::known_store::KnownStoreFile;
@@ -20,6 +19,7 @@ use tidemark_history::store::{Store, StoreLocation};
 use tidemark_journal::{Damage, Journal, JournalConfig, Recovered};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::time::EventTime;
+use tidemark_refused::{Keeper, StoreConfig};
 use tokio_util::sync::CancellationToken;
 
 /// Backoff of reads for a query, which waits for them.
@@ -37,7 +37,7 @@ pub(super) struct Storage {
     pub(super) journal: Journal,
     pub(super) completeness: Arc<Completeness>,
     pub(super) earlier_releases: EarlierReleases,
-    pub(super) refused: Option<Arc<RefusedEvents>>,
+    pub(super) refused: Option<Arc<Keeper>>,
     pub(super) history: Arc<NodeHistory>,
     /// History outlives the services: closed buckets are flushed after the last stream has ended.
     pub(super) history_stop: CancellationToken,
@@ -59,9 +59,8 @@ impl Storage {
             Some(opened) => (None, opened),
             None => {
                 let clock = Arc::clone(&parts.clock);
-                let limits =
-                    RefusedEventsConfig { space_bytes: config.refused_space, keep: config.refused_keep };
-                let refused = RefusedEvents::new(config.id.clone(), &config.data, limits, clock);
+                let limits = StoreConfig { space_bytes: config.refused_space, keep: config.refused_keep };
+                let refused = Keeper::new(config.id.clone(), &config.data, limits, clock);
                 (refused.map(Arc::new), open_journal(config).await?)
             }
         };
@@ -130,7 +129,7 @@ fn log_recovery(node: &NodeId, recovered: &Recovered, meter: &NodeMeter) {
     }
     for damage in &recovered.damaged {
         // The number of lost blocks is unknown: at least one.
-        meter.block_lost();
+        meter.journal_blocks_lost.inc();
         tracing::error!(file = %damage.file.display(), offset = damage.offset, bytes = damage.bytes, "journal has damaged bytes; their blocks are lost");
     }
     tracing::info!(%node, blocks = recovered.blocks, bytes = recovered.bytes, took = ?recovered.took, "opened the journal");

@@ -1,14 +1,14 @@
 //! Files with copies of refused events.
 //!
 //! Owns: writing copies, reading the newest ones, and deleting old ones by age and size.
-//! Does not own: making copies (`tidemark_model::refused`), the format of the files (`tidemark-journal`).
+//! Does not own: making copies (`copy`), selecting them (`search`), the format of the files (`tidemark-journal`).
 //!
 //! The files are a journal of their own, whose blocks have an encoded `KeepRefusedRequest` in place of columns. So damage loses only the
 //! records that it touches. Nothing waits for a sync: a loss of power may lose the copies of some seconds.
 
-use crate::config::RefusedEventsConfig;
+use crate::search::Search;
 use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -26,13 +26,17 @@ const MIN_FREE_BYTES: u64 = 256 << 20;
 const RECORD_BYTES: usize = 256 << 10;
 /// Number of files. The oldest one is deleted when the space is used up.
 const FILES: u64 = 16;
-/// Largest size of the copies that a search returns.
-const MAX_REPLY_BYTES: usize = 8 << 20;
-/// Largest number of events that a search returns, and the default.
-const MAX_EVENTS: usize = 10_000;
-const DEFAULT_EVENTS: usize = 100;
 
 const PRODUCER: ProducerId = ProducerId::from_u128(1);
+
+/// Limits of the files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoreConfig {
+    /// Space in bytes. 0: no copies. The oldest ones are deleted when it is used up.
+    pub space_bytes: u64,
+    /// Time after which copies are deleted.
+    pub keep: Duration,
+}
 
 /// Failure to write copies. They are lost.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +52,7 @@ pub(crate) enum StoreError {
 /// Copies of refused events in a folder, which is created for the first one.
 pub(crate) struct RefusedStore {
     folder: PathBuf,
-    config: RefusedEventsConfig,
+    config: StoreConfig,
     open: Mutex<Option<OpenStore>>,
 }
 
@@ -60,7 +64,7 @@ struct OpenStore {
 }
 
 impl RefusedStore {
-    pub(crate) fn new(data: &Path, config: RefusedEventsConfig) -> Self {
+    pub(crate) fn new(data: &Path, config: StoreConfig) -> Self {
         Self { folder: data.join("refused"), config, open: Mutex::default() }
     }
 
@@ -220,65 +224,6 @@ fn records(request: v1::KeepRefusedRequest, most_bytes: usize) -> Vec<v1::KeepRe
         }
     }
     records
-}
-
-/// Search for the newest copies.
-struct Search<'a> {
-    request: &'a v1::ListRefusedRequest,
-    limit: usize,
-    bytes: usize,
-    /// Ids of the copies that were found, or whose events count now.
-    seen: BTreeSet<bytes::Bytes>,
-    left_out: BTreeMap<(String, i32), u64>,
-    reply: v1::ListRefusedReply,
-}
-
-impl<'a> Search<'a> {
-    fn new(request: &'a v1::ListRefusedRequest) -> Self {
-        let limit = match request.limit {
-            0 => DEFAULT_EVENTS,
-            limit => MAX_EVENTS.min(limit as usize),
-        };
-        let reply = v1::ListRefusedReply::default();
-        Self { request, limit, bytes: 0, seen: BTreeSet::new(), left_out: BTreeMap::new(), reply }
-    }
-
-    fn matches(&self, site: &String, reason: i32) -> bool {
-        let v1::ListRefusedRequest { sites, reasons, .. } = self.request;
-        (sites.is_empty() || sites.contains(site)) && (reasons.is_empty() || reasons.contains(&reason))
-    }
-
-    /// Adds the copies of a record, which is older than the previous ones. Returns `false` once there are enough.
-    fn add(&mut self, record: v1::KeepRefusedRequest) -> bool {
-        self.seen.extend(record.counted.iter().cloned());
-        self.reply.counted.extend(record.counted);
-        for event in record.events.into_iter().rev() {
-            let is_wanted =
-                event.refused_at_ms >= self.request.since_ms && self.matches(&event.site, event.reason);
-            if !is_wanted || self.seen.contains(&event.id) {
-                continue;
-            }
-            self.bytes += event.encoded_len();
-            if self.reply.events.len() == self.limit || self.bytes > MAX_REPLY_BYTES {
-                self.reply.has_more = true;
-                return false;
-            }
-            self.seen.insert(event.id.clone());
-            self.reply.events.push(event);
-        }
-        for left_out in record.left_out {
-            if self.matches(&left_out.site, left_out.reason) {
-                *self.left_out.entry((left_out.site, left_out.reason)).or_default() += left_out.events;
-            }
-        }
-        true
-    }
-
-    fn finish(self) -> v1::ListRefusedReply {
-        let left_out = self.left_out.into_iter();
-        let left_out = left_out.map(|((site, reason), events)| v1::LeftOutEvents { site, reason, events });
-        v1::ListRefusedReply { left_out: left_out.collect(), ..self.reply }
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Batches that send refused events again.
 //!
-//! Owns: the identity of each event and batch, and the size of batches.
+//! Owns: the identity of each event and batch, the size of batches, and the tally of their outcomes.
 //! Does not own: reading copies, sending batches (coordinators).
 //!
 //! Invariants:
@@ -8,13 +8,15 @@
 //! * A batch has the seal time of the refused one. So events keep their times, nodes judge them as at the first time unless a setting has
 //!   changed, and a block that nodes may have forgotten is refused by its age.
 
-use super::copy::RESENT;
-use crate::data::derived_id::DerivedId;
-use crate::data::time::EventTime;
+use crate::copy::RESENT;
 use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
-use tidemark_proto::v1;
+use std::collections::BTreeMap;
+use tidemark_model::data::derived_id::DerivedId;
+use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1::refused_event::Content;
+use tidemark_proto::v1::{self, Reason};
 
 const MAX_EVENTS: usize = 1_000;
 const MAX_BYTES: usize = 2 << 20;
@@ -28,6 +30,18 @@ pub struct ResentEvent {
     pub sealed_at: EventTime,
     /// The event.
     pub event: v1::Event,
+}
+
+impl ResentEvent {
+    /// Returns the event of a copy, if it is complete and valid. `from_json` parses a posted element.
+    pub fn of(copy: &v1::RefusedEvent, from_json: impl Fn(&[u8]) -> Option<v1::Event>) -> Option<Self> {
+        let event = match copy.content.as_ref()? {
+            Content::Event(bytes) => v1::Event::decode(bytes.clone()).ok()?,
+            Content::Json(json) => from_json(json)?,
+            Content::Other(_) => return None,
+        };
+        Some(Self { id: copy.id.clone(), sealed_at: EventTime::from_unix_ms(copy.sealed_at_ms), event })
+    }
 }
 
 /// Batch of events that are sent again.
@@ -82,6 +96,57 @@ fn identity_of(ids: &[Bytes]) -> DerivedId {
     }
     let hash = hash.finalize().iter().take(16).fold(0_u128, |hash, &byte| hash << 8 | u128::from(byte));
     DerivedId::of_keyed_request(hash)
+}
+
+/// Outcomes of events that were sent again.
+#[derive(Debug, Default)]
+pub struct Tally {
+    reply: v1::ResendReply,
+    rejected: BTreeMap<Reason, u32>,
+    counted: Vec<Bytes>,
+}
+
+impl Tally {
+    /// Counts an event that is rejected again.
+    pub fn reject(&mut self, reason: Reason) {
+        *self.rejected.entry(reason).or_default() += 1;
+    }
+
+    /// Adds the outcome of a batch with these copies.
+    pub fn add(&mut self, ids: Vec<Bytes>, outcome: Result<v1::BatchAck, String>) {
+        let ack = match outcome {
+            Ok(ack) => ack,
+            Err(failure) => {
+                self.reply.failed += ids.len() as u32;
+                self.reply.failure = failure;
+                return;
+            }
+        };
+        self.reply.counted += ack.accepted.saturating_sub(ack.duplicate);
+        self.reply.duplicate += ack.duplicate;
+        for rejection in &ack.rejected {
+            self.reject(rejection.reason());
+        }
+        let is_rejected = |at: usize| ack.rejected.iter().any(|rejection| rejection.index as usize == at);
+        let counted = ids.into_iter().enumerate().filter(|(at, _)| !is_rejected(*at));
+        self.counted.extend(counted.map(|(_, id)| id));
+    }
+
+    /// Returns the reply for the listed events, and the ids of the copies whose events count now.
+    pub fn finish(self, listed: v1::ListRefusedReply) -> (v1::ResendReply, Vec<Bytes>) {
+        let rejected = self
+            .rejected
+            .into_iter()
+            .map(|(reason, events)| v1::ReasonCount { reason: reason.into(), events });
+        let reply = v1::ResendReply {
+            sent: listed.events.len() as u32,
+            has_more: listed.has_more,
+            missing: listed.missing,
+            rejected: rejected.collect(),
+            ..self.reply
+        };
+        (reply, self.counted)
+    }
 }
 
 #[cfg(test)]

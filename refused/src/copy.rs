@@ -1,20 +1,20 @@
 //! Copy of a refused event.
 //!
 //! Owns: the id, the site and the size limit of a copy.
-//! Does not own: storing copies (`buffer`, nodes).
+//! Does not own: storing copies (`queue`, `store`).
 //!
 //! The id is a function of the event's batch and position, so that a batch that is refused twice has one copy of each event. An event with
 //! an id of its own keeps it, also if it comes in another batch.
 
-use crate::data::block::DecodedBlock;
-use crate::data::canonical;
-use crate::data::event::{TimeRules, visitor_hash};
-use crate::data::event_ref::EventRef;
-use crate::data::sharding::ShardCount;
-use crate::data::time::EventTime;
 use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
+use tidemark_model::data::block::DecodedBlock;
+use tidemark_model::data::canonical;
+use tidemark_model::data::event::{TimeRules, visitor_hash};
+use tidemark_model::data::event_ref::EventRef;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 use tidemark_proto::v1::refused_event::Content;
@@ -22,9 +22,9 @@ use tidemark_proto::v1::refused_event::Content;
 /// Largest content of a copy. The rest is cut, and the event cannot be sent again.
 pub const MAX_CONTENT_BYTES: usize = 16 << 10;
 /// Largest number of copies of one batch. Further events are only counted.
-pub const MAX_COPIES: usize = 1_000;
+pub(crate) const MAX_COPIES: usize = 1_000;
 /// Start of the ids of events that were sent again. The id of their copy follows, as hexadecimal digits.
-pub const RESENT: &str = "refused:";
+pub(crate) const RESENT: &str = "refused:";
 
 /// Member that refused an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,10 +57,10 @@ impl RefusedBy<'_> {
 }
 
 /// Batch with refused events.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct RefusedBatch<'a> {
     /// Producer of the batch.
-    pub producer: &'a [u8],
+    pub producer: Bytes,
     /// Its sequence number.
     pub seq: u64,
     /// Its seal time, which is the time of events without one.
@@ -73,7 +73,7 @@ pub struct RefusedBatch<'a> {
 
 impl RefusedBatch<'_> {
     /// Copies an encoded event, with the hash of its visitor. `position` is unique within the batch.
-    pub fn encoded(&self, position: u64, reason: Reason, event: &[u8]) -> v1::RefusedEvent {
+    pub(crate) fn encoded(&self, position: u64, reason: Reason, event: &[u8]) -> v1::RefusedEvent {
         let mut parsed = EventRef::default();
         if parsed.read(event).is_err() || event.len() > MAX_CONTENT_BYTES {
             return self.copy(
@@ -129,7 +129,7 @@ impl RefusedBatch<'_> {
     ) -> v1::RefusedEvent {
         let hash = Sha256::new()
             .chain_update([self.refused_by.stage()])
-            .chain_update(self.producer)
+            .chain_update(&self.producer)
             .chain_update(self.seq.to_le_bytes())
             .chain_update(position.to_le_bytes());
         v1::RefusedEvent {
@@ -147,7 +147,7 @@ impl RefusedBatch<'_> {
 }
 
 /// Returns the events of a block whose times are not accepted, with their positions, up to [`MAX_COPIES`].
-pub fn with_unacceptable_times(
+pub(crate) fn with_unacceptable_times(
     block: &v1::Block,
     times: TimeRules,
     shards: ShardCount,
@@ -158,7 +158,7 @@ pub fn with_unacceptable_times(
     }
     let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
     let refused = (0..decoded.len()).filter_map(|at| {
-        let reason = times.check(EventTime::from_unix_ms(decoded.time_ms[at]), sealed_at).err()?;
+        let reason = times.check(decoded.time(at), sealed_at).err()?;
         // Positions in blocks of other shards differ.
         let position = u64::from(block.shard) << 32 | at as u64;
         Some((position, reason, decoded.event(at).encode_to_vec()))
@@ -167,7 +167,7 @@ pub fn with_unacceptable_times(
 }
 
 /// Returns the canonical name of a site, or an empty text if it is not valid.
-pub fn site_of(site: &[u8]) -> String {
+pub(crate) fn site_of(site: &[u8]) -> String {
     let site = std::str::from_utf8(site).ok().and_then(|site| canonical::site(site).ok());
     site.unwrap_or_default().into_owned()
 }
@@ -216,7 +216,7 @@ mod tests {
     fn batch(refused_by: RefusedBy<'_>) -> RefusedBatch<'_> {
         let sealed_at = EventTime::from_unix_ms(5_000);
         let refused_at = EventTime::from_unix_ms(6_000);
-        RefusedBatch { producer: &[7; 16], seq: 3, sealed_at, refused_at, refused_by }
+        RefusedBatch { producer: vec![7; 16].into(), seq: 3, sealed_at, refused_at, refused_by }
     }
 
     fn event(id: &str) -> Vec<u8> {

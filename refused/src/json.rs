@@ -1,12 +1,11 @@
-//! Refused events as JSON and CSV.
+//! Refused events as JSON and as a table.
 //!
 //! Owns: the names of the fields, and the form of events as in `POST /v1/events`.
-//! Does not own: escaping CSV for spreadsheets (`answer_csv`).
+//! Does not own: writing the table as CSV (coordinators).
 //!
 //! Posted JSON is shown as it came. An event that came encoded has the fields of `POST /v1/events`, so that it can be corrected and
 //! posted. Content that is neither is a text, or bytes in Base64.
 
-use crate::answer_csv::answer_to_csv;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message as _;
@@ -149,8 +148,8 @@ pub fn refused_to_json(reply: &v1::ListRefusedReply) -> String {
     serde_json::to_string(&json).unwrap_or_default()
 }
 
-/// Converts refused events to CSV that is safe for spreadsheets.
-pub fn refused_to_csv(reply: &v1::ListRefusedReply) -> Vec<u8> {
+/// Converts refused events to a table of texts.
+pub fn refused_to_table(reply: &v1::ListRefusedReply) -> v1::Answer {
     let value =
         |text: &str| v1::Value { kind: (!text.is_empty()).then(|| v1::value::Kind::Text(text.to_owned())) };
     let row = |copy: &v1::RefusedEvent| {
@@ -159,14 +158,15 @@ pub fn refused_to_csv(reply: &v1::ListRefusedReply) -> Vec<u8> {
         let fields = fields.into_iter().map(String::as_str).chain([json.content()]);
         v1::Row { values: fields.map(value).collect() }
     };
-    answer_to_csv(&v1::Answer {
+    v1::Answer {
         columns: ["time", "reason", "site", "refused_by", "message", "event"].map(str::to_owned).to_vec(),
         rows: reply.events.iter().map(row).collect(),
         facts: None,
-    })
+    }
 }
 
-pub(crate) fn resent_to_json(reply: &v1::ResendReply) -> Value {
+/// Converts the result of sending events again to JSON.
+pub fn resent_to_json(reply: &v1::ResendReply) -> Value {
     let rejected = reply.rejected.iter().map(|rejected| (rejected.reason().name(), rejected.events.into()));
     json!({
         "sent": reply.sent,
@@ -224,15 +224,5 @@ mod tests {
         assert_eq!(shown.get("base64"), None);
         let shown = event(Content::Event(encoded(b"/\xff").into()));
         assert_eq!((&shown["event"]["url"], shown["base64"].is_string()), (&json!("/\u{fffd}"), true));
-    }
-
-    #[test]
-    fn csv_cannot_start_a_formula() {
-        let csv = refused_to_csv(&reply(Content::Other("=1+1".into())));
-        let csv = String::from_utf8(csv).unwrap();
-        assert_eq!(
-            csv,
-            "time,reason,site,refused_by,message,event\r\n1970-01-01T00:00:00Z,too_late,a.example,edge,,'=1+1\r\n"
-        );
     }
 }

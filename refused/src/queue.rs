@@ -1,4 +1,4 @@
-//! Buffer for copies of refused events on their way to a file or a node.
+//! Queue of copies of refused events on their way to a file or a node.
 //!
 //! Owns: the limit on its size, the shares of sites and reasons, and the numbers of events without a copy.
 //! Does not own: where the copies go.
@@ -6,16 +6,23 @@
 //! A site may fill a sixteenth of the space at once, and with one reason half of that. Over three days each may add three times as much.
 //! So a sender that is broken never pushes out the events of others, and its newest events still appear, as a sample.
 
-use super::copy::{MAX_COPIES, RefusedBatch, site_of};
-use crate::cluster::rates::{Rate, RateLimiter};
-use crate::data::event_ref;
-use crate::data::time::EventTime;
+use crate::copy::{MAX_COPIES, RefusedBatch, site_of};
+use crate::search::{LeftOut, left_out_to_wire};
 use prost::Message as _;
-use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tidemark_model::cluster::rates::{Rate, RateLimiter};
+use tidemark_model::data::event_ref;
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
+use tidemark_server::log_throttle::LogThrottle;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
+/// Time for which copies are gathered.
+const GATHER: Duration = Duration::from_secs(1);
 /// Time in which a used share is available again.
 const REFILL_SECONDS: u32 = 24 * 3600;
 /// Sites and reasons with a share of their own. Further ones have one share together.
@@ -25,22 +32,24 @@ const MAX_COUNTS: usize = 1_000;
 
 /// Copies of refused events, up to a size.
 #[derive(Debug)]
-pub struct RefusedBuffer {
+pub struct CopyQueue {
     limit_bytes: usize,
     by_site: RateLimiter<String>,
     by_reason: RateLimiter<(String, i32)>,
     waiting: Mutex<WaitingCopies>,
+    added: Notify,
+    failures: LogThrottle,
 }
 
 #[derive(Debug, Default)]
 struct WaitingCopies {
     copies: Vec<v1::RefusedEvent>,
     bytes: usize,
-    left_out: BTreeMap<(String, i32), u64>,
+    left_out: LeftOut,
 }
 
-impl RefusedBuffer {
-    /// Creates a buffer for a place with `space_bytes` for copies.
+impl CopyQueue {
+    /// Creates a queue for a place with `space_bytes` for copies.
     pub fn new(space_bytes: u64) -> Self {
         let share = |part: u64| {
             let per_second = (space_bytes / part / u64::from(REFILL_SECONDS)).max(1);
@@ -51,6 +60,8 @@ impl RefusedBuffer {
             by_site: RateLimiter::new(share(16), MAX_SHARES),
             by_reason: RateLimiter::new(share(32), MAX_SHARES),
             waiting: Mutex::default(),
+            added: Notify::new(),
+            failures: LogThrottle::default(),
         }
     }
 
@@ -78,6 +89,7 @@ impl RefusedBuffer {
         let has_share = self.by_site.check(&copy.site, now).is_ok()
             && self.by_reason.take(&key, bytes as f64, now).is_ok();
         let mut waiting = self.lock();
+        self.added.notify_one();
         if !has_share || waiting.bytes + bytes > self.limit_bytes {
             waiting.leave_out(key, 1);
             return;
@@ -90,19 +102,37 @@ impl RefusedBuffer {
     /// Counts events without a copy.
     pub fn leave_out(&self, site: String, reason: Reason, events: u64) {
         self.lock().leave_out((site, reason.into()), events);
+        self.added.notify_one();
     }
 
-    /// Removes and returns everything.
-    pub fn take(&self) -> v1::KeepRefusedRequest {
-        let WaitingCopies { copies, left_out, .. } = std::mem::take(&mut *self.lock());
-        let left_out = left_out.into_iter();
-        v1::KeepRefusedRequest {
-            events: copies,
-            left_out: left_out
-                .map(|((site, reason), events)| v1::LeftOutEvents { site, reason, events })
-                .collect(),
-            counted: Vec::new(),
+    /// Waits for copies, and returns those of a second. Returns the rest at once when `stop` is cancelled, and then `None`.
+    pub(crate) async fn next(&self, stop: &CancellationToken) -> Option<v1::KeepRefusedRequest> {
+        loop {
+            let gathered = async {
+                self.added.notified().await;
+                sleep(GATHER).await;
+            };
+            let is_last = stop.run_until_cancelled(gathered).await.is_none();
+            let taken = self.take();
+            if !taken.events.is_empty() || !taken.left_out.is_empty() {
+                return Some(taken);
+            }
+            if is_last {
+                return None;
+            }
         }
+    }
+
+    /// Logs that copies are lost, at most every ten seconds.
+    pub fn log_loss(&self, events: usize, error: &str) {
+        if let Some(left_out) = self.failures.due() {
+            tracing::warn!(events, error, left_out, "copies of refused events are lost");
+        }
+    }
+
+    fn take(&self) -> v1::KeepRefusedRequest {
+        let WaitingCopies { copies, left_out, .. } = std::mem::take(&mut *self.lock());
+        v1::KeepRefusedRequest { events: copies, left_out: left_out_to_wire(left_out), counted: Vec::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, WaitingCopies> {
@@ -122,14 +152,13 @@ impl WaitingCopies {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::refused::copy::RefusedBy;
-    use std::time::Duration;
+    use crate::copy::RefusedBy;
 
     const NOW: EventTime = EventTime::from_unix_ms(1_700_000_000_000);
 
-    fn add(buffer: &RefusedBuffer, site: &'static str, reason: Reason, events: u64, now: EventTime) {
+    fn add(queue: &CopyQueue, site: &'static str, reason: Reason, events: u64, now: EventTime) {
         let batch = RefusedBatch {
-            producer: &[1; 16],
+            producer: vec![1; 16].into(),
             seq: 1,
             sealed_at: now,
             refused_at: now,
@@ -137,18 +166,18 @@ mod tests {
         };
         let url = "x".repeat(1_000).into();
         let event = v1::Event { site: site.into(), url, ..v1::Event::default() }.encode_to_vec();
-        buffer.add_events(&batch, (0..events).map(|at| (at, reason, &event[..])));
+        queue.add_events(&batch, (0..events).map(|at| (at, reason, &event[..])));
     }
 
     #[test]
     fn a_flood_of_one_site_leaves_space_for_others_and_is_counted() {
-        let buffer = RefusedBuffer::new(16 << 20);
+        let queue = CopyQueue::new(16 << 20);
         for _ in 0..5 {
-            add(&buffer, "flood.example", Reason::TooLate, 2_000, NOW);
+            add(&queue, "flood.example", Reason::TooLate, 2_000, NOW);
         }
-        add(&buffer, "flood.example", Reason::BadUrl, 10, NOW);
-        add(&buffer, "calm.example", Reason::TooLate, 10, NOW);
-        let taken = buffer.take();
+        add(&queue, "flood.example", Reason::BadUrl, 10, NOW);
+        add(&queue, "calm.example", Reason::TooLate, 10, NOW);
+        let taken = queue.take();
         let copies = |site: &str, reason| {
             taken.events.iter().filter(|copy| copy.site == site && copy.reason() == reason).count()
         };
@@ -162,8 +191,8 @@ mod tests {
         assert_eq!(left_out.events as usize + copies("flood.example", Reason::TooLate), 10_000);
 
         let later = NOW.plus(Duration::from_secs(600));
-        add(&buffer, "flood.example", Reason::TooLate, 100, later);
-        let taken = buffer.take();
+        add(&queue, "flood.example", Reason::TooLate, 100, later);
+        let taken = queue.take();
         assert!(
             (1..100).contains(&taken.events.len()),
             "new events appear as a sample: {}",
@@ -172,15 +201,31 @@ mod tests {
     }
 
     #[test]
-    fn a_full_buffer_counts_and_the_number_of_counts_is_limited() {
-        let buffer = RefusedBuffer::new(0);
+    fn a_full_queue_counts_and_the_number_of_counts_is_limited() {
+        let queue = CopyQueue::new(0);
         for at in 0..MAX_COUNTS as u64 + 5 {
-            buffer.leave_out(format!("s{at}.example"), Reason::TooLate, 2);
+            queue.leave_out(format!("s{at}.example"), Reason::TooLate, 2);
         }
-        add(&buffer, "s1.example", Reason::TooLate, 3, NOW);
-        let taken = buffer.take();
+        add(&queue, "s1.example", Reason::TooLate, 3, NOW);
+        let taken = queue.take();
         assert!(taken.events.is_empty() && taken.left_out.len() <= MAX_COUNTS + 1);
-        assert_eq!(taken.left_out.iter().map(|of| of.events).sum::<u64>(), 2 * (MAX_COUNTS as u64 + 5) + 3);
+        assert_eq!(
+            taken.left_out.iter().map(|left_out| left_out.events).sum::<u64>(),
+            2 * (MAX_COUNTS as u64 + 5) + 3
+        );
         assert_eq!(taken.left_out[0].site, "");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn copies_are_gathered_and_the_rest_is_returned_at_the_end() {
+        let queue = CopyQueue::new(crate::DEFAULT_SPACE_BYTES);
+        let stop = CancellationToken::new();
+        queue.leave_out("a.example".to_owned(), Reason::TooLate, 1);
+        queue.leave_out("a.example".to_owned(), Reason::TooLate, 1);
+        assert_eq!(queue.next(&stop).await.unwrap().left_out[0].events, 2);
+        queue.leave_out("a.example".to_owned(), Reason::TooLate, 3);
+        stop.cancel();
+        assert_eq!(queue.next(&stop).await.unwrap().left_out[0].events, 3);
+        assert_eq!(queue.next(&stop).await, None);
     }
 }

@@ -7,7 +7,7 @@ const NOW: EventTime = EventTime::from_unix_ms(1_700_000_000_000);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 fn store(folder: &Path, space_bytes: u64) -> RefusedStore {
-    RefusedStore::new(folder, RefusedEventsConfig { space_bytes, keep: 3 * DAY })
+    RefusedStore::new(folder, StoreConfig { space_bytes, keep: 3 * DAY })
 }
 
 fn event(id: u32, at: EventTime, bytes: usize) -> v1::RefusedEvent {
