@@ -71,7 +71,7 @@ pub(crate) struct FailedPost {
 
 impl FailedPost {
     pub(crate) fn is_sealed_too_long_ago(&self) -> bool {
-        matches!(&self.error, PostError::Refused(of) if of.reason() == v1::RefusalReason::BadSealTime)
+        matches!(&self.error, PostError::Refused(refusal) if refusal.reason() == v1::RefusalReason::BadSealTime)
     }
 }
 
@@ -120,7 +120,7 @@ impl EventForwarder {
     /// Begins a post without an identity from its caller. It resumes the identity of an equal post that was not acknowledged.
     pub(crate) fn begin(&self, key: DedupKey) -> RunningPost<'_> {
         let named = match &key {
-            DedupKey::Key(hash) => Some(DerivedId::of_keyed_request(hash.first_half())),
+            DedupKey::Key(hash) => Some(hash.block_id()),
             DedupKey::Body(..) => None,
         };
         let sealed_at = self.now();

@@ -1,24 +1,20 @@
-//! Parses bodies of `POST /v1/events`.
+//! Events of a body of `POST /v1/events`.
 //!
-//! Owns: splitting a body into elements, and parsing each element by itself into an event or an error.
-//! Does not own: the validation of events (done by the nodes), sending them (`event_forwarder`).
+//! Owns: the fields `site` and `id` of an event, and the notes on a body for its reply.
+//! Does not own: reading JSON (`tidemark_model::data::post`), the validation of events (done by the nodes), sending them (`event_forwarder`).
 //!
-//! A body is a JSON array, newline-delimited JSON, one JSON value, or a post as edges accept it: `{"site", "sent", "id", "events": []}`. Blank lines are
-//! ignored. An element is `{"site", "url", "time", "kind", "visitor", "id", "dimensions": {}, "values": {}, "properties"}`. Fields that are null or
-//! absent are not set. `tidemark_model::data::json` defines the valid values of the fields. Unknown fields are reported as ignored, and the event counts.
-//!
-//! An array must have an end. In a truncated one, the last elements are missing.
+//! Unknown fields are reported as ignored, and the event counts.
 
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use tidemark_model::data::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::canonical;
-use tidemark_model::data::json::{self, BrokenArray, Elements, WrongValue, shortened};
+use tidemark_model::data::json::{self, shortened};
+use tidemark_model::data::post::{self, JsonEvent, JsonPost};
 use tidemark_model::data::sender_clock::{SenderClock, time_by_receiver};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::refused::copy::MAX_CONTENT_BYTES;
 use tidemark_proto::v1;
+use tidemark_refused::MAX_CONTENT_BYTES;
 use v1::event::{DimensionsEntry, ValuesEntry};
 
 /// Maximum number of unknown names that are listed. Further ones are counted under the empty name.
@@ -62,7 +58,7 @@ pub(crate) struct RefusedJson {
 }
 
 impl RefusedJson {
-    fn of(element: &str, post: &PostFields) -> Self {
+    fn of(element: &str, post: &JsonPost<'_>) -> Self {
         let fields: Option<Value> = serde_json::from_str(element).ok();
         let site = fields.as_ref().and_then(|fields| fields.get("site")?.as_str());
         let site = canonical::site(site.unwrap_or(&post.site)).ok();
@@ -80,151 +76,61 @@ pub(crate) enum BodyError {
     /// Send several smaller bodies.
     #[error("the body has {0} elements: send at most {MAX_BLOCK_EVENTS} at a time")]
     TooMany(usize),
-    /// Send the whole array.
-    #[error("the body is not a JSON array: {0}")]
-    Broken(#[from] BrokenArray),
+    /// Correct the body.
+    #[error(transparent)]
+    Malformed(#[from] post::BodyError),
     /// Send JSON.
     #[error(
         "the body is not JSON, it begins with {0:?}: send a JSON array, one object, or one object per line"
     )]
     NotJson(String),
-    /// Correct the fields of the post.
-    #[error("{0}")]
-    Post(String),
 }
 
 pub(crate) fn read(body: &[u8]) -> Result<EventBody, BodyError> {
     let text = json::utf8(body);
     let text = text.trim();
-    if text.is_empty() {
-        return Err(BodyError::Empty);
+    let post = JsonPost::of_any_form(text, MAX_BLOCK_EVENTS)?;
+    match post.count {
+        0 => return Err(BodyError::Empty),
+        count if count > MAX_BLOCK_EVENTS => return Err(BodyError::TooMany(count)),
+        _ => {}
     }
-    let separated = json::separate_events(text);
-    let (post, elements) = match &separated {
-        Some((post, events)) => (PostFields::parse(post)?, RawElements::of_array(events)?),
-        None if text.starts_with('[') => (PostFields::default(), RawElements::of_array(text)?),
-        None => (PostFields::default(), RawElements::of_lines(text)),
+    let is_json = |element: &&str| {
+        element.starts_with('{') || serde_json::from_str::<serde::de::IgnoredAny>(element).is_ok()
     };
-    match elements.count {
-        0 => Err(BodyError::Empty),
-        count if count > MAX_BLOCK_EVENTS => Err(BodyError::TooMany(count)),
-        _ => {
-            let not_json = (!elements.has_json()).then(|| shortened(text).into_owned());
-            Ok(EventBody { not_json, ..elements.read(post) })
-        }
+    let not_json = (!post.elements.iter().any(is_json)).then(|| shortened(text).into_owned());
+    let mut body = EventBody { id: post.id.clone(), clock: post.clock, not_json, ..EventBody::default() };
+    for name in &post.unknown {
+        count_name(&mut body.unknown, name);
     }
-}
-
-/// Fields of a post besides its events.
-#[derive(Default)]
-struct PostFields {
-    /// Site of events that do not name one.
-    site: String,
-    id: Option<String>,
-    clock: SenderClock,
-    unknown: Vec<String>,
-}
-
-impl PostFields {
-    fn parse(post: &str) -> Result<Self, BodyError> {
-        let repaired = json::repaired(post);
-        let fields =
-            json::fields(repaired.as_deref().unwrap_or(post), r#"{"site": "example.com", "events": []}"#);
-        let mut post = Self::default();
-        for (name, raw) in fields.map_err(BodyError::Post)? {
-            post.take(name, raw).map_err(|error| BodyError::Post(error.to_string()))?;
-        }
-        Ok(post)
+    for (index, element) in (0..).zip(&post.elements) {
+        body.add(index, element, &post);
     }
-
-    fn take(&mut self, name: String, raw: &RawValue) -> Result<(), WrongValue> {
-        match name.trim() {
-            "site" | "id" | "sent" if raw.get() == "null" => {}
-            "site" => self.site = site(raw)?,
-            "id" => self.id = Some(text("id", raw)?).filter(|id| !id.is_empty()),
-            "sent" => self.clock = SenderClock::of_post(&json::value("sent", raw)?)?,
-            _ => self.unknown.push(name),
-        }
-        Ok(())
-    }
-}
-
-/// Elements of a body before parsing.
-#[derive(Default)]
-struct RawElements<'a> {
-    /// At most as many as are accepted, so that a body such as `[[],[],...` does not use more memory than its own size.
-    first: Vec<&'a str>,
-    count: usize,
-}
-
-impl<'a> RawElements<'a> {
-    fn of_array(array: &'a str) -> Result<Self, BodyError> {
-        let mut elements = Self::default();
-        for element in Elements::of_array(array).into_iter().flatten() {
-            elements.push(element?);
-        }
-        Ok(elements)
-    }
-
-    /// Splits a body with one value per line, or with a single one.
-    fn of_lines(text: &'a str) -> Self {
-        let mut elements = Self::default();
-        if json::is_one_value(text) {
-            elements.push(text);
-        } else {
-            for line in text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty()) {
-                elements.push(line);
-            }
-        }
-        elements
-    }
-
-    /// Returns true if an element is JSON, or is meant to be an object.
-    fn has_json(&self) -> bool {
-        let is_json = |element: &&str| {
-            element.starts_with('{') || serde_json::from_str::<serde::de::IgnoredAny>(element).is_ok()
-        };
-        self.first.iter().any(is_json)
-    }
-
-    fn push(&mut self, element: &'a str) {
-        self.count += 1;
-        if self.first.len() < MAX_BLOCK_EVENTS {
-            self.first.push(element);
-        }
-    }
-
-    fn read(self, post: PostFields) -> EventBody {
-        let mut body = EventBody { clock: post.clock, ..EventBody::default() };
-        for name in &post.unknown {
-            count_name(&mut body.unknown, name);
-        }
-        for (index, element) in (0..).zip(self.first) {
-            match event(element, &post) {
-                Ok(parsed) => {
-                    body.events.push(parsed.event);
-                    body.indexes.push(index);
-                    for name in &parsed.unknown {
-                        count_name(&mut body.unknown, name);
-                    }
-                    for name in &parsed.rounded {
-                        count_name(&mut body.rounded, name);
-                    }
-                }
-                Err(why) => {
-                    body.unreadable.push((index, why));
-                    if body.unreadable_json.len() < MAX_REFUSED {
-                        body.unreadable_json.push(RefusedJson::of(element, &post));
-                    }
-                }
-            }
-        }
-        body.id = post.id;
-        body
-    }
+    Ok(body)
 }
 
 impl EventBody {
+    fn add(&mut self, index: u32, element: &str, post: &JsonPost<'_>) {
+        match parse(element, post) {
+            Ok(parsed) => {
+                self.events.push(parsed.event);
+                self.indexes.push(index);
+                for name in &parsed.unknown {
+                    count_name(&mut self.unknown, name);
+                }
+                for name in &parsed.rounded {
+                    count_name(&mut self.rounded, name);
+                }
+            }
+            Err(message) => {
+                self.unreadable.push((index, message));
+                if self.unreadable_json.len() < MAX_REFUSED {
+                    self.unreadable_json.push(RefusedJson::of(element, post));
+                }
+            }
+        }
+    }
+
     /// Refuses a body without any JSON. Only for senders that do not claim to send JSON: the others know the reply that names each line.
     pub(crate) fn checked(self) -> Result<Self, BodyError> {
         match self.not_json {
@@ -271,105 +177,44 @@ fn count_name(counts: &mut BTreeMap<String, u32>, name: &str) {
 
 /// Parses a single event. Returns `None` if it is not valid.
 pub(crate) fn read_one(element: &[u8]) -> Option<v1::Event> {
-    event(&json::utf8(element), &PostFields::default()).ok().map(|parsed| parsed.event)
+    parse(&json::utf8(element), &JsonPost::default()).ok().map(|parsed| parsed.event)
 }
 
-#[derive(Default)]
 struct ParsedElement {
     event: v1::Event,
     unknown: Vec<String>,
-    /// Names of values that had a fraction.
     rounded: Vec<String>,
 }
 
-/// Parses an element, after a repair if necessary.
-///
-/// # Errors
-/// If the JSON is invalid, or a field has a wrong value. The message names the field.
-fn event(element: &str, post: &PostFields) -> Result<ParsedElement, String> {
-    parse(element, post).or_else(|error| match json::repaired(element) {
-        Some(repaired) => parse(&repaired, post),
-        None => Err(error),
-    })
-}
-
-fn parse(element: &str, post: &PostFields) -> Result<ParsedElement, String> {
-    let mut parsed = ParsedElement::default();
-    parsed.event.site = post.site.clone().into();
-    for (name, raw) in json::fields(element, r#"an event like {"site": "example.com", "url": "/"}"#)? {
-        parsed.take(name, raw, post.clock).map_err(|error| error.to_string())?;
-    }
-    Ok(parsed)
-}
-
-impl ParsedElement {
-    fn take(&mut self, name: String, raw: &RawValue, clock: SenderClock) -> Result<(), WrongValue> {
-        let event = &mut self.event;
-        match name.trim() {
-            "site" | "url" | "kind" | "visitor" | "id" | "time" | "dimensions" | "values" | "properties"
-                if raw.get() == "null" => {}
-            "site" => event.site = site(raw)?.into(),
-            "url" => match json::value("url", raw)? {
-                Value::String(text) => event.url = text.into(),
-                other => return Err(WrongValue::new("url", &other, "a path like /news, or a whole address")),
-            },
-            "kind" => event.kind = text("kind", raw)?.into(),
-            "visitor" => event.visitor = text("visitor", raw)?.into(),
-            "id" => event.id = text("id", raw)?.into(),
-            "time" => event.time_ms = clock.time_ms("time", &json::value("time", raw)?)?,
-            "dimensions" => event.dimensions = dimensions(raw)?,
-            "values" => event.values = values(raw, &mut self.rounded)?,
-            // As they were sent, so that long numbers keep their digits, and at any depth: nodes check them.
-            "properties" => event.properties = raw.get().to_owned().into(),
-            _ => self.unknown.push(name),
-        }
-        Ok(())
-    }
-}
-
-fn text(field: &str, raw: &RawValue) -> Result<String, WrongValue> {
-    json::text(field, json::value(field, raw)?)
-}
-
-fn site(raw: &RawValue) -> Result<String, WrongValue> {
-    match json::value("site", raw)? {
-        Value::String(site) => Ok(site),
-        other => Err(WrongValue::new("site", &other, "a host name like example.com")),
-    }
-}
-
-/// Parses the fields of `dimensions` or `values`, without those that are null.
-fn set_fields<'a>(
-    field: &str,
-    raw: &'a RawValue,
-    takes: &'static str,
-) -> Result<json::Fields<'a>, WrongValue> {
-    let fields = serde_json::from_str::<json::Fields<'_>>(raw.get());
-    let mut fields = fields.or_else(|_| Err(WrongValue::new(field, &json::value(field, raw)?, takes)))?;
-    fields.retain(|_, value| value.get() != "null");
-    Ok(fields)
-}
-
-fn dimensions(raw: &RawValue) -> Result<Vec<DimensionsEntry>, WrongValue> {
-    let fields = set_fields("dimensions", raw, r#"{"name": "text"}"#)?;
-    let entry = |(key, raw): (String, &RawValue)| {
-        let value = text(&format!("dimensions.{key}"), raw)?.into();
-        Ok(DimensionsEntry { key: key.into(), value })
-    };
-    fields.into_iter().map(entry).collect()
-}
-
-fn values(raw: &RawValue, rounded: &mut Vec<String>) -> Result<Vec<ValuesEntry>, WrongValue> {
-    let fields = set_fields("values", raw, r#"{"name": 1}"#)?;
-    let entry = |(key, raw): (String, &RawValue)| {
-        let field = format!("values.{key}");
-        let number = json::number(&field, &json::value(&field, raw)?)?;
-        if number.is_rounded {
-            rounded.push(key.clone());
-        }
-        Ok(ValuesEntry { key: key.into(), value: number.whole })
-    };
-    fields.into_iter().map(entry).collect()
+fn parse(element: &str, post: &JsonPost<'_>) -> Result<ParsedElement, String> {
+    JsonEvent::parse(
+        element,
+        post.clock,
+        r#"an event like {"site": "example.com", "url": "/"}"#,
+        |mut json| {
+            let site = json.take_site()?.unwrap_or_else(|| post.site.clone());
+            let id = json.take_text("id")?;
+            let dimensions = json
+                .dimensions
+                .into_iter()
+                .map(|(key, value)| DimensionsEntry { key: key.into(), value: value.into() });
+            let values = json.values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value });
+            let event = v1::Event {
+                site: site.into(),
+                id: id.into(),
+                url: json.url.into(),
+                kind: json.kind.into(),
+                visitor: json.visitor.into(),
+                time_ms: json.time_ms.unwrap_or(0),
+                dimensions: dimensions.collect(),
+                values: values.collect(),
+                properties: json.properties.to_owned().into(),
+                ..v1::Event::default()
+            };
+            let unknown = json.others.into_iter().map(|(name, _)| name).collect();
+            Ok(ParsedElement { event, unknown, rounded: json.rounded })
+        },
+    )
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 mod request;
 mod spool;
 
-use crate::metrics::{EdgeMetrics, ForwardingOutcome};
+use crate::metrics::EdgeMetrics;
 use crate::visitor::RandomSource;
 use axum::http::{HeaderMap, Method, Uri};
 use bytes::Bytes;
@@ -145,7 +145,7 @@ impl Forwarder {
         match self.spool.append(*number, &request.encode(), self.clock.now()).await {
             Ok(()) => wake.notify_one(),
             Err(error) => {
-                self.metrics.forwarded(product, ForwardingOutcome::Lost);
+                self.metrics.requests_forwarded.with([product, "lost"]).inc();
                 tracing::warn!(product, error, "cannot store a request for the old system");
             }
         }
@@ -195,26 +195,26 @@ impl Deliveries {
     async fn deliver(&self, entry: SpoolEntry) -> bool {
         let is_old = self.clock.now().since(entry.stored_at) > MAX_AGE;
         let outcome = match entry.request().filter(|_| !is_old) {
-            None => ForwardingOutcome::Lost,
+            None => "lost",
             Some(request) => match self.send(request).await {
                 Some(outcome) => outcome,
                 None => return false,
             },
         };
-        self.metrics.forwarded(&self.product, outcome);
+        self.metrics.requests_forwarded.with([&self.product, outcome]).inc();
         self.spool.remove(&entry);
         true
     }
 
-    /// Returns `None` if a later attempt may succeed.
-    async fn send(&self, request: StoredRequest) -> Option<ForwardingOutcome> {
+    /// Returns the outcome for the metrics, or `None` if a later attempt may succeed.
+    async fn send(&self, request: StoredRequest) -> Option<&'static str> {
         let address = format!("{}{}", self.address.as_str().trim_end_matches('/'), request.path);
         let call = self.http.request(request.method, address).headers(request.headers).body(request.body);
         let status = call.send().await.ok()?.status();
         match status.as_u16() {
-            200..400 => Some(ForwardingOutcome::Delivered),
+            200..400 => Some("delivered"),
             408 | 429 | 500.. => None,
-            _ => Some(ForwardingOutcome::Refused),
+            _ => Some("refused"),
         }
     }
 }

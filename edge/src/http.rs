@@ -17,18 +17,17 @@
 use crate::address::{self, UNKNOWN_ADDRESS};
 use crate::event::{EventBuilder, RequestContext};
 use crate::forwarding::Forwarder;
-use crate::idempotency::{self, IdempotencyCache, OutcomeCallback, PostIdState};
 use crate::intake::{Intake, TakeError};
 use crate::json;
-use crate::metrics::{EdgeMetrics, RefusalReason};
+use crate::metrics::EdgeMetrics;
 use crate::post::{self, Post, PostedEvent};
-use crate::refusal::Refusal;
+use crate::refusal::{self, RefusalReason};
 use crate::refused_events::{RefusedElement, RefusedEvents};
+use crate::retries::{Earlier, OutcomeSender, PostKey, Retries};
 use crate::setting_warnings::SettingWarnings;
 use crate::sites::{Sites, origin_of};
 use crate::tracker::TrackerScript;
 use crate::trackers;
-use crate::unanswered::{EarlierPost, PostContent, UnansweredPosts};
 use crate::visits::Visits;
 use axum::extract::{RawQuery, State};
 use axum::http::header::{
@@ -41,10 +40,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use bytes::Bytes;
-use prometheus_client::encoding::text::encode;
-use prometheus_client::registry::Registry;
 use prost::Message as _;
-use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -56,17 +52,20 @@ use tidemark_model::data::enrich::ClientHints;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::event_ref::EventRef;
 use tidemark_model::data::json::shortened;
+use tidemark_model::data::post::RejectedElement;
+use tidemark_model::data::post::recent::{PostHash, idempotency_key};
 use tidemark_model::data::rejection::{MAX_EXPLAINED, explain};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1::Reason;
 use tidemark_server::access::Access;
+use tidemark_server::http_error::ApiError;
 use tidemark_server::maybe_tls_stream::PeerInfo;
+use tidemark_server::metrics::{self, Registry};
 use tidemark_server::request_body::{ReceivedBody, RequestBody};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bodies that are read at a time. Further ones wait up to the same time limit.
 pub(crate) const MAX_BODIES: usize = 256;
@@ -92,9 +91,8 @@ pub(crate) struct AppState {
     pub(crate) forwarder: Option<Forwarder>,
     pub(crate) address_rates: RateLimiter<u128>,
     pub(crate) site_rates: RateLimiter<String>,
-    pub(crate) post_ids: Arc<IdempotencyCache>,
-    pub(crate) unanswered: UnansweredPosts,
-    pub(crate) refused: Arc<RefusedEvents>,
+    pub(crate) retries: Retries,
+    pub(crate) refused: RefusedEvents,
     pub(crate) reading: Semaphore,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) tracker: TrackerScript,
@@ -124,7 +122,7 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
 #[derive(Debug, Default)]
 pub(crate) struct PostResult {
     pub(crate) accepted: usize,
-    pub(crate) rejected: Vec<RejectedEvent>,
+    pub(crate) rejected: Vec<RejectedElement>,
     /// Some names of dimensions and values that the schema lacks. The events count without them.
     pub(crate) ignored: BTreeSet<String>,
 }
@@ -143,10 +141,10 @@ impl PostResult {
     }
 
     /// Returns a refusal with the first reason if an event does not count. It is for replies that have no list of rejected events.
-    pub(crate) fn refusal(&self) -> Option<Refusal> {
-        let RejectedEvent { reason, message, .. } = self.rejected.first()?;
+    pub(crate) fn refusal(&self) -> Option<ApiError> {
+        let RejectedElement { reason, message, .. } = self.rejected.first()?;
         let message = message.as_deref().unwrap_or("correct it");
-        Some(Refusal::malformed(format!("the event does not count: {reason}, {message}")))
+        Some(refusal::malformed(format!("the event does not count: {reason}, {message}")))
     }
 }
 
@@ -159,16 +157,6 @@ pub(crate) fn name_ignored(ignored: &BTreeSet<String>, mut reply: Response) -> R
         reply.headers_mut().insert(IGNORED, names);
     }
     reply
-}
-
-/// An event that does not count.
-#[derive(Debug, Serialize)]
-pub(crate) struct RejectedEvent {
-    index: usize,
-    reason: String,
-    /// The field, its value and a remedy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<String>,
 }
 
 async fn collect(
@@ -184,15 +172,14 @@ async fn collect(
         let body = app.read(body).await?;
         let copied = |refusal| app.copied(&body, &headers, refusal);
         let json = json::readable(&body);
-        let mut post = post::from_json(json.as_bytes())
-            .map_err(|error| copied(Refusal::malformed(error.to_string())))?;
+        let mut post = post::from_json(&json).map_err(|error| copied(refusal::malformed(error)))?;
         app.origin_may(&post.site, text(&headers, &ORIGIN)).map_err(copied)?;
-        post.id =
-            post.id.or_else(|| text(&headers, &IDEMPOTENCY_KEY).filter(|id| !id.is_empty()).map(Into::into));
-        if post.id.is_some() {
-            return app.take(post, address, &headers, None).await;
-        }
-        app.take_unnamed(post, address, &headers, body.clone()).await
+        let key = headers
+            .get(IDEMPOTENCY_KEY)
+            .map(|header| idempotency_key(header.as_bytes()))
+            .filter(|key| !key.is_empty());
+        post.id = post.id.or_else(|| key.map(String::from_utf8_lossy));
+        app.take(post, address, &headers, body.clone()).await
     };
     let reply = match outcome.await {
         Ok(result) if result.rejected.is_empty() => {
@@ -220,7 +207,7 @@ async fn pixel(
         // Requests for images usually have no origin, but most browsers send the page in `Referer`.
         let of_page = referer.and_then(origin_of);
         app.origin_may(&post.site, text(&headers, &ORIGIN).or(of_page.as_deref()))?;
-        app.take(post, address, &headers, None).await
+        app.take(post, address, &headers, Bytes::new()).await
     };
     let reply = match outcome.await {
         Ok(result) => match result.refusal() {
@@ -271,12 +258,7 @@ async fn script(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Respons
 }
 
 async fn metrics(State(app): State<Arc<AppState>>) -> Response {
-    let mut text = String::new();
-    let encoded = encode(&mut text, &app.registry.lock().unwrap_or_else(PoisonError::into_inner));
-    match encoded {
-        Ok(()) => ([(CONTENT_TYPE, METRICS_TYPE)], text).into_response(),
-        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
-    }
+    metrics::page(&[&app.registry.lock().unwrap_or_else(PoisonError::into_inner)])
 }
 
 async fn readyz(State(app): State<Arc<AppState>>) -> Response {
@@ -292,7 +274,7 @@ async fn readyz(State(app): State<Arc<AppState>>) -> Response {
 
 async fn wrong_method(method: Method, uri: Uri) -> Response {
     let message = format!("{} does not support {method}", uri.path());
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "unimplemented", message).into_response()
+    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "unimplemented", message).into_response()
 }
 
 async fn unknown_route(uri: Uri) -> Response {
@@ -300,7 +282,7 @@ async fn unknown_route(uri: Uri) -> Response {
     let message = format!(
         "there is no route {path}: send events with POST /v1/collect, and let a proxy remove a path of its own"
     );
-    Refusal::new(StatusCode::NOT_FOUND, "not_found", message).into_response()
+    ApiError::new(StatusCode::NOT_FOUND, "not_found", message).into_response()
 }
 
 impl AppState {
@@ -308,7 +290,7 @@ impl AppState {
         if self.trusted_proxies == 0
             && let Some(header) = address::PROXY_HEADERS.iter().find(|header| headers.contains_key(**header))
         {
-            self.metrics.ignored_proxy();
+            self.metrics.requests_with_ignored_proxy.inc();
             self.warnings.ignored_proxy(header);
         }
         address::client(
@@ -318,62 +300,39 @@ impl AppState {
         )
     }
 
-    pub(crate) fn admit_address(&self, address: IpAddr, events: usize) -> Result<(), Refusal> {
+    pub(crate) fn admit_address(&self, address: IpAddr, events: usize) -> Result<(), ApiError> {
         let admitted = self.address_rates.take(&address::rate_key(address), events as f64, self.clock.now());
-        admitted.map_err(|after| Refusal::too_many(RefusalReason::AddressRate, after))
+        admitted.map_err(|after| refusal::over_rate(RefusalReason::ADDRESS_RATE, "address", after))
     }
 
     /// Checks that pages of this origin may send events of the site. Requests of servers have no origin.
-    pub(crate) fn origin_may(&self, site: &str, origin: Option<&str>) -> Result<(), Refusal> {
+    pub(crate) fn origin_may(&self, site: &str, origin: Option<&str>) -> Result<(), ApiError> {
         let site = self.site(site)?;
         match origin {
             Some(origin) if !self.sites.allow(site, origin) => {
                 self.warnings.refused_origin(site, origin, self.clock.now());
-                Err(Refusal::origin())
+                Err(refusal::origin())
             }
             _ => Ok(()),
         }
     }
 
     /// Returns the name under which events of a site are counted.
-    fn site(&self, site: &str) -> Result<&str, Refusal> {
-        let site = canonical::site(site).map_err(|reason| Refusal::site(&reason.name()))?;
-        self.sites.known(&site).ok_or_else(Refusal::unknown_site)
+    fn site(&self, site: &str) -> Result<&str, ApiError> {
+        let site = canonical::site(site).map_err(|reason| {
+            refusal::malformed(format!(
+                "`site` is invalid ({}): give a host name, like example.com",
+                reason.name()
+            ))
+        })?;
+        self.sites.known(&site).ok_or_else(refusal::unknown_site)
     }
 
-    /// Accepts a post without an id. If it retries a post whose sender got no answer, only one of them counts.
-    pub(crate) async fn take_unnamed(
-        &self,
-        post: Post<'_>,
-        address: IpAddr,
-        headers: &HeaderMap,
-        body: Bytes,
-    ) -> Result<PostResult, Refusal> {
-        let agent = headers.get(USER_AGENT).map(|agent| Bytes::copy_from_slice(agent.as_bytes()));
-        let content = PostContent { address, agent: agent.unwrap_or_default(), body };
-        match self.unanswered.earlier(&content) {
-            EarlierPost::Nothing => {}
-            EarlierPost::InProgress => return Err(self.in_progress()),
-            EarlierPost::Counted => {
-                self.metrics.refused(RefusalReason::Repeated);
-                return Ok(PostResult::default());
-            }
-        }
-        let unanswered = self.unanswered.begin(content);
-        let outcome = unanswered.outcome();
-        let callback = OutcomeCallback::calling(move |counted| outcome.set(counted));
-        let result = self.take(post, address, headers, Some(callback)).await;
-        if !result.as_ref().is_err_and(Refusal::may_count) {
-            unanswered.answered();
-        }
-        result
-    }
-
-    /// Refuses a retry while the outcome of the first copy is unknown, which may wait for a full spool.
-    fn in_progress(&self) -> Refusal {
+    /// Refuses a retry while the outcome of the first attempt is unknown, which may wait for a full spool.
+    fn in_progress(&self) -> ApiError {
         match self.intake.check() {
-            Ok(_) => Refusal::in_progress(),
-            Err(error) => Refusal::unavailable(error.to_string()),
+            Ok(_) => refusal::unavailable("an equal post is still in progress: post again in a moment"),
+            Err(error) => refusal::unavailable(error),
         }
     }
 
@@ -384,72 +343,80 @@ impl AppState {
     }
 
     /// Keeps a copy of a refused post, so that its developer can see it. Returns the refusal.
-    pub(crate) fn copied(&self, body: &[u8], headers: &HeaderMap, refusal: Refusal) -> Refusal {
+    pub(crate) fn copied(&self, body: &[u8], headers: &HeaderMap, refusal: ApiError) -> ApiError {
         if !self.is_not_tracked(headers) {
             self.refused.add_post(body, &refusal, self.clock.now());
         }
         refusal
     }
 
-    /// Accepts a post. `callback` receives the outcome of a post without an id.
+    /// Accepts a post, unless it is a retry of one that counts. A post without an id is recognised by `content`, if there is any.
     pub(crate) async fn take(
         &self,
         post: Post<'_>,
         address: IpAddr,
         headers: &HeaderMap,
-        callback: Option<OutcomeCallback>,
-    ) -> Result<PostResult, Refusal> {
+        content: Bytes,
+    ) -> Result<PostResult, ApiError> {
         let Post { site, sent_ms, id, events } = post;
         if self.is_not_tracked(headers) {
-            // The sender cannot change this, so the reply is the usual one.
-            self.metrics.refused(RefusalReason::DoNotTrack);
-            return Ok(PostResult::default());
+            return Ok(self.ignore(RefusalReason::DO_NOT_TRACK));
         }
         let site = self.site(&site)?;
-        let name = id.map(|id| idempotency::hash_id(site, &id));
-        match name.map(|name| self.post_ids.begin(name)) {
-            Some(PostIdState::Counted) => {
-                self.metrics.refused(RefusalReason::Repeated);
-                return Ok(PostResult::default());
-            }
-            Some(PostIdState::InProgress) => return Err(self.in_progress()),
-            Some(PostIdState::New) | None => {}
-        }
         let agent = headers.get(USER_AGENT).map_or(&b""[..], HeaderValue::as_bytes);
+        let key = match id {
+            Some(id) => PostKey::Id(PostHash::of_key(site.as_bytes(), id.as_bytes())),
+            None if content.is_empty() => PostKey::None,
+            None => {
+                PostKey::Content { sender: [format!("{address} ").as_bytes(), agent].concat(), body: content }
+            }
+        };
+        let now = self.clock.now();
+        let (attempt, counted) = match self.retries.begin(key, now) {
+            Ok(begun) => begun,
+            Err(Earlier::Counted) => return Ok(self.ignore(RefusalReason::REPEATED)),
+            Err(Earlier::InProgress) => return Err(self.in_progress()),
+        };
         let hint = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let hints = ClientHints { brands: hint("sec-ch-ua"), platform: hint("sec-ch-ua-platform") };
         // Without the rules of nodes, the events are not accepted anyway.
         let times = self.intake.check().unwrap_or_else(|_| TimeRules::of_producers());
-        let context = RequestContext { site, address, agent, hints, sent_ms, now: self.clock.now(), times };
-        let callback = callback.or_else(|| name.map(|name| OutcomeCallback::new(&self.post_ids, name)));
-        self.take_events(events, &context, callback).await
+        let context = RequestContext { site, address, agent, hints, sent_ms, now, times };
+        let result = self.take_events(events, &context, counted).await?;
+        attempt.succeed();
+        Ok(result)
+    }
+
+    fn ignore(&self, reason: RefusalReason) -> PostResult {
+        self.metrics.requests_refused.with([reason.name]).inc();
+        PostResult::default()
     }
 
     async fn take_events(
         &self,
         posted: Vec<Result<post::PostedEvent<'_>, post::UnreadableEvent<'_>>>,
         context: &RequestContext<'_>,
-        callback: Option<OutcomeCallback>,
-    ) -> Result<PostResult, Refusal> {
+        counted: OutcomeSender,
+    ) -> Result<PostResult, ApiError> {
         let started = Instant::now();
         self.admit_address(context.address, posted.len())?;
         let site_rate = self.site_rates.take(context.site, posted.len() as f64, context.now);
-        site_rate.map_err(|after| Refusal::too_many(RefusalReason::SiteRate, after))?;
+        site_rate.map_err(|after| refusal::over_rate(RefusalReason::SITE_RATE, "site", after))?;
         // Each view may add a mark for the one before.
         let mut events = Vec::with_capacity(2 * posted.len());
         let mut result = PostResult::default();
         let mut visits_of = Vec::with_capacity(posted.len());
         let mut refused = Vec::new();
         let schema = self.intake.schema();
-        for (index, event) in posted.into_iter().enumerate() {
+        for (index, event) in (0..).zip(posted) {
             let event = match event {
                 Ok(event) => event,
                 Err(post::UnreadableEvent { text, message }) => {
-                    self.metrics.unreadable(1);
+                    self.metrics.events_unreadable.inc();
                     refused.push((index, RefusedElement::Unreadable(text, message.clone())));
-                    result.rejected.push(RejectedEvent {
+                    result.rejected.push(RejectedElement {
                         index,
-                        reason: "unreadable".to_owned(),
+                        reason: Reason::Unreadable.name(),
                         message: Some(message),
                     });
                     continue;
@@ -460,14 +427,14 @@ impl AppState {
             }
             let built = self.builder.event(event, context);
             let mut built = built.map_err(|error| {
-                Refusal::unavailable(format!("cannot get random numbers from the operating system: {error}"))
+                refusal::unavailable(format!("cannot get random numbers from the operating system: {error}"))
             })?;
             if let Some(name) = built.bot {
                 self.warnings.bot(name);
             }
             if let Some(reason) = built.rejected {
                 let is_explained = result.rejected.len() < MAX_EXPLAINED;
-                result.rejected.push(RejectedEvent {
+                result.rejected.push(RejectedElement {
                     index,
                     reason: reason.name(),
                     message: is_explained.then(|| explain(reason, &EventRef::of(&built.event))),
@@ -487,46 +454,44 @@ impl AppState {
             events.push(built.event);
         }
         let changes = self.visits.place(&mut events, &visits_of, context.now);
-        self.intake.take(events, callback).await.map_err(|error| {
+        self.intake.take(events, counted).await.map_err(|error| {
             // The sender posts the same events again.
             self.visits.undo(changes);
             match error {
-                TakeError::Lost(_) => Refusal::lost(error.to_string()),
-                TakeError::Busy | TakeError::Full(_) | TakeError::NotReady => {
-                    Refusal::unavailable(error.to_string())
+                TakeError::Lost(_) => RefusalReason::LOST.refuse(error),
+                TakeError::Busy | TakeError::Full(_) | TakeError::NotReady | TakeError::Late(_) => {
+                    refusal::unavailable(error)
                 }
-                TakeError::Late(_) => Refusal::outcome_unknown(error.to_string()),
             }
         })?;
         self.refused.add(context.site, refused, context.now);
-        self.metrics.accepted(result.accepted, started.elapsed());
+        self.metrics.events_taken.add(result.accepted as u64);
+        self.metrics.safe_seconds.observe(started.elapsed());
         Ok(result)
     }
 
     /// Reads and decompresses a body.
-    async fn read(&self, body: RequestBody) -> Result<Bytes, Refusal> {
+    async fn read(&self, body: RequestBody) -> Result<Bytes, ApiError> {
         self.decompress(&self.receive(body).await?).await
     }
 
     /// Reads a body as it was sent.
-    pub(crate) async fn receive(&self, body: RequestBody) -> Result<ReceivedBody, Refusal> {
+    pub(crate) async fn receive(&self, body: RequestBody) -> Result<ReceivedBody, ApiError> {
         let receive = async {
             // The semaphore is never closed.
-            let _permit = self.reading.acquire().await.map_err(|_| Refusal::slow())?;
-            Ok(body.receive(self.max_body_bytes).await?)
+            let _permit = self.reading.acquire().await.map_err(|_| refusal::slow())?;
+            body.receive(self.max_body_bytes).await.map_err(refusal::of_body)
         };
-        timeout(BODY_TIMEOUT, receive).await.map_err(|_| Refusal::slow())?
+        timeout(BODY_TIMEOUT, receive).await.map_err(|_| refusal::slow())?
     }
 
     /// Returns the content of a body.
-    pub(crate) async fn decompress(&self, received: &ReceivedBody) -> Result<Bytes, Refusal> {
-        Ok(received.decompress(self.max_body_bytes).await?)
+    pub(crate) async fn decompress(&self, received: &ReceivedBody) -> Result<Bytes, ApiError> {
+        received.decompress(self.max_body_bytes).await.map_err(refusal::of_body)
     }
 
-    pub(crate) fn refuse(&self, refusal: Refusal) -> Response {
-        if let Some(reason) = refusal.reason() {
-            self.metrics.refused(reason);
-        }
+    pub(crate) fn refuse(&self, refusal: ApiError) -> Response {
+        self.metrics.requests_refused.with([&refusal.code]).inc();
         refusal.into_response()
     }
 

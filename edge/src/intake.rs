@@ -8,8 +8,8 @@
 //! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`].
 
 use crate::config::EdgeConfig;
-use crate::idempotency::OutcomeCallback;
 use crate::metrics::EdgeMetrics;
+use crate::retries::OutcomeSender;
 use crate::visitor::Visitors;
 use crate::visits::Visits;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ struct IncomingEvents {
     bytes: usize,
     stored: oneshot::Sender<Result<(), String>>,
     /// Receives the outcome, even if the request has ended.
-    callback: Option<OutcomeCallback>,
+    counted: OutcomeSender,
     /// Held until the events are stored, even if the request has ended.
     permit: OwnedSemaphorePermit,
 }
@@ -159,12 +159,8 @@ impl Intake {
         self.schema.borrow().clone()
     }
 
-    /// Accepts events, and returns when they are stored. If it fails or is dropped before, `callback` still receives the outcome.
-    pub(crate) async fn take(
-        &self,
-        events: Vec<v1::Event>,
-        callback: Option<OutcomeCallback>,
-    ) -> Result<(), TakeError> {
+    /// Accepts events, and returns when they are stored. If it fails or is dropped before, `counted` still receives the outcome.
+    pub(crate) async fn take(&self, events: Vec<v1::Event>, counted: OutcomeSender) -> Result<(), TakeError> {
         if events.is_empty() {
             return Ok(());
         }
@@ -174,7 +170,7 @@ impl Intake {
         let permit = Arc::clone(&self.room).try_acquire_many_owned(permits).map_err(|_| TakeError::Busy)?;
         let (stored, outcome) = oneshot::channel();
         self.arrivals
-            .try_send(IncomingEvents { events, bytes, stored, callback, permit })
+            .try_send(IncomingEvents { events, bytes, stored, counted, permit })
             .map_err(|_| TakeError::Busy)?;
         let late = |why: &str| Err(TakeError::Late(why.into()));
         tokio::select! {
@@ -385,7 +381,7 @@ impl EventBatcher {
             None if was_full => tracing::info!("the edge accepts events again"),
             _ => {}
         }
-        self.work.metrics.show_full(full.is_some());
+        self.work.metrics.spool_full.set(full.is_some());
         let accepted_since = self.producer.accepted_since();
         if accepted_since != self.accepted_since {
             self.accepted_since = accepted_since;
@@ -415,10 +411,13 @@ impl EventBatcher {
 /// Tells all requests of a batch when it is stored.
 async fn notify(mut ticket: Ticket, requests: Vec<IncomingEvents>) {
     let stored = ticket.safe().await.map_err(|why: DeliveryError| why.to_string());
-    for IncomingEvents { stored: reply, callback, permit, .. } in requests {
+    for IncomingEvents { stored: reply, counted, permit, .. } in requests {
         drop(permit);
-        if let Some(callback) = callback.filter(|_| stored.is_ok()) {
-            callback.counts();
+        if stored.is_ok() {
+            counted.counts();
+        } else {
+            // The outcome must be known before the request ends.
+            drop(counted);
         }
         // The request may have timed out.
         _ = reply.send(stored.clone());

@@ -21,18 +21,17 @@ mod forwarding;
 pub mod fuzzing;
 mod geo;
 mod http;
-mod idempotency;
 mod intake;
 mod json;
 mod metrics;
 mod post;
 mod refusal;
 mod refused_events;
+mod retries;
 mod setting_warnings;
 mod sites;
 mod tracker;
 mod trackers;
-mod unanswered;
 mod visitor;
 mod visits;
 
@@ -46,14 +45,12 @@ pub use visitor::{RandomSource, VisitorMode};
 use crate::event::EventBuilder;
 use crate::forwarding::Forwarder;
 use crate::http::AppState;
-use crate::idempotency::IdempotencyCache;
 use crate::intake::{Intake, IntakeParts};
-use crate::metrics::OpenConnection;
 use crate::refused_events::RefusedEvents;
 use crate::tracker::TrackerScript;
-use crate::unanswered::UnansweredPosts;
 use crate::visitor::Visitors;
 use crate::visits::Visits;
+use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -66,7 +63,6 @@ use tidemark_model::data::time::Clock;
 use tidemark_server::access::Access;
 use tidemark_server::link::Connect;
 use tidemark_server::listener::{self, Limits};
-use tidemark_server::refused_events::RefusedEventTask;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tidemark_server::tls::MemberTls;
 use tokio::net::TcpListener;
@@ -80,8 +76,6 @@ const MAX_ADDRESSES: usize = 65_536;
 const ADDRESS_BURST_SECONDS: u32 = 10;
 /// Burst of a site, in seconds of its rate.
 const SITE_BURST_SECONDS: u32 = 2;
-/// Number of post ids that are remembered.
-const MAX_RECENT: usize = 100_000;
 
 /// Dependencies of an edge besides its settings.
 pub struct EdgeParts {
@@ -141,7 +135,16 @@ impl Edge {
     ///
     /// # Errors
     /// If a setting is invalid. Nothing keeps running then.
-    pub async fn start(
+    pub fn start(
+        config: EdgeConfig,
+        parts: EdgeParts,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, Result<RunningEdge, StartError>> {
+        // The caller's crate would otherwise compile all of the edge again.
+        Box::pin(Self::start_parts(config, parts, shutdown))
+    }
+
+    async fn start_parts(
         config: EdgeConfig,
         parts: EdgeParts,
         shutdown: CancellationToken,
@@ -169,13 +172,8 @@ impl Edge {
         let visitors = Arc::new(Visitors::new(config.visitor.clone(), &folder, parts.entropy));
         let visits = Arc::new(Visits::default());
         let forget = intake::forgetting(Arc::clone(&visitors), Arc::clone(&visits), Arc::clone(&parts.clock));
-        let refused = Arc::new(RefusedEvents::new(parts.producer));
-        let sending = RefusedEventTask::start({
-            let refused = Arc::clone(&refused);
-            let nodes = config.nodes.clone();
-            let connect = Arc::clone(&parts.connect);
-            async move |stop| refused.run(&nodes, connect, stop).await
-        });
+        let (refused, sending) =
+            RefusedEvents::start(parts.producer, &config.nodes, Arc::clone(&parts.connect));
         let intake_parts = IntakeParts {
             clock: Arc::clone(&parts.clock),
             connect: parts.connect,
@@ -183,7 +181,7 @@ impl Edge {
             metrics: parts.metrics.clone(),
         };
         let (intake, delivery) = Intake::new(&config, intake_parts, forget, shutdown.clone());
-        let connections = parts.metrics.connections().clone();
+        let connections = parts.metrics.connections.clone();
         let app = AppState {
             sites: config.sites,
             trusted_proxies: config.trusted_proxies,
@@ -203,8 +201,8 @@ impl Edge {
                 MAX_ADDRESSES,
             ),
             site_rates: RateLimiter::new(Rate::new(config.site_rate, SITE_BURST_SECONDS), usize::MAX),
-            post_ids: Arc::new(IdempotencyCache::new(MAX_RECENT)),
-            unanswered: UnansweredPosts::default(),
+
+            retries: retries::Retries::default(),
             refused,
             reading: Semaphore::new(http::MAX_BODIES),
             clock: parts.clock,
@@ -219,7 +217,7 @@ impl Edge {
         // Browsers open connections in advance, so heads may arrive late. Headers are most of a `GET /t.gif`.
         let limits =
             Limits { head: Duration::from_secs(15), streams: 64, ..Limits::of(config.max_connections) };
-        let opened = move || OpenConnection::of(&connections);
+        let opened = Box::new(move || Some(connections.raise()));
         let serving = listener::serve(parts.listener, router, limits, parts.tls, opened, shutdown.clone());
         let serving = tokio::spawn(async move {
             // The intake ends when the routes are dropped, or if it cannot start. Then there is nothing left to serve.

@@ -1,19 +1,18 @@
 //! Formats of a post.
 //!
-//! Owns: the JSON of `POST /v1/collect`, and the query string of `GET /t.gif`.
-//! Does not own: building events from them (`event`), checks of senders (`http`).
+//! Owns: the fields of an event that only an edge knows, and the query string of `GET /t.gif`.
+//! Does not own: reading JSON (`tidemark_model::data::post`), building events (`event`), checks of senders (`http`).
 //!
-//! A post is `{"site", "sent", "id", "events": [...]}`, an event `{"kind", "url", "referrer", "time", "visitor", "userAgent", "address",
-//! "dimensions": {}, "values": {}, "properties", "visit": {"id", "views", "ms", "page", "url", "referrer"}}`. Only `site`, `events` and each
-//! event's `url` are required. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
+//! Browsers add `"referrer"` and `"visit": {"id", "views", "ms", "page", "url", "referrer"}` to an event, servers `"userAgent"` and
+//! `"address"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
 
 use crate::config::EdgeConfig;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use tidemark_model::data::json::{self, WrongValue};
+use tidemark_model::data::json;
+use tidemark_model::data::post::{BodyError, JsonEvent, JsonPost};
 use tidemark_model::data::sender_clock::SenderClock;
 use url::form_urlencoded;
 
@@ -80,9 +79,9 @@ pub(crate) enum PostError {
     #[error(
         "the body is not a post: {0}; send {{\"site\": \"example.com\", \"events\": [{{\"url\": \"/\"}}]}}"
     )]
-    Malformed(#[from] serde_json::Error),
+    NoPost(String),
     #[error(transparent)]
-    WrongValue(#[from] WrongValue),
+    Malformed(#[from] BodyError),
     #[error("the post has no events")]
     Empty,
     /// There are too many events. Send several posts.
@@ -90,117 +89,46 @@ pub(crate) enum PostError {
     TooMany(usize),
 }
 
-#[derive(Deserialize)]
-struct PostJson<'a> {
-    #[serde(borrow, default, deserialize_with = "text")]
-    site: Cow<'a, str>,
-    #[serde(default)]
-    sent: Value,
-    #[serde(borrow, default, deserialize_with = "text")]
-    id: Cow<'a, str>,
-    #[serde(borrow, default)]
-    events: Vec<&'a RawValue>,
-}
-
-/// Post before its events are parsed.
-struct RawPost<'a> {
-    site: Cow<'a, str>,
-    sent: Value,
-    id: Cow<'a, str>,
-    events: Vec<&'a str>,
-}
-
-impl<'a> RawPost<'a> {
-    fn parse(body: &'a [u8]) -> Result<Self, serde_json::Error> {
-        match serde_json::from_slice(body) {
-            Ok(PostJson { site, sent, id, events }) => {
-                Ok(Self { site, sent, id, events: events.into_iter().map(RawValue::get).collect() })
-            }
-            Err(error) => Self::separated(body).ok_or(error),
-        }
-    }
-
-    /// Parses a post with an event that is not valid JSON.
-    fn separated(body: &'a [u8]) -> Option<Self> {
-        let (post, events) = json::separate_events(std::str::from_utf8(body).ok()?)?;
-        let PostJson { site, sent, id, .. } = serde_json::from_str(&post).ok()?;
-        let events = json::Elements::of_array(events)?.collect::<Result<_, _>>().ok()?;
-        Some(Self { site: site.into_owned().into(), sent, id: id.into_owned().into(), events })
-    }
-}
-
 /// Parses the body of `POST /v1/collect`. An invalid event does not affect the others, even if it is not JSON.
-pub(crate) fn from_json(body: &[u8]) -> Result<Post<'_>, PostError> {
-    let wire = RawPost::parse(body)?;
-    let clock = SenderClock::of_post(&wire.sent)?;
-    match wire.events.len() {
+pub(crate) fn from_json(body: &str) -> Result<Post<'_>, PostError> {
+    let Some(post) = JsonPost::of_post(body, EdgeConfig::MAX_EVENTS) else {
+        let fields = json::fields(body, "an object").map_err(PostError::NoPost)?;
+        let has_events = fields.contains_key("events");
+        return Err(if has_events {
+            PostError::NoPost("events is not an array".to_owned())
+        } else {
+            PostError::Empty
+        });
+    };
+    let JsonPost { site, id, clock, elements, count, .. } = post?;
+    match count {
         0 => return Err(PostError::Empty),
-        events if events > EdgeConfig::MAX_EVENTS => return Err(PostError::TooMany(events)),
+        count if count > EdgeConfig::MAX_EVENTS => return Err(PostError::TooMany(count)),
         _ => {}
     }
     let parse = |text| posted(text, clock).map_err(|message| UnreadableEvent { text, message });
-    let events = wire.events.into_iter().map(parse).collect();
-    let id = Some(wire.id).filter(|id| !id.is_empty());
-    Ok(Post { site: wire.site, sent_ms: clock.sent_ms(), id, events })
+    let events = elements.into_iter().map(parse).collect();
+    Ok(Post { site: site.into(), sent_ms: clock.sent_ms(), id: id.map(Cow::Owned), events })
 }
 
-/// Parses an event.
-///
-/// # Errors
-/// If the JSON is invalid, or a field has a wrong value. The message names the field.
-fn posted(event: &str, clock: SenderClock) -> Result<PostedEvent<'static>, String> {
-    let fields = match serde_json::from_str(event).map_err(|error| error.to_string())? {
-        Value::Object(fields) => fields,
-        other => {
-            return Err(WrongValue::new("the element", &other, r#"an event like {"url": "/"}"#).to_string());
-        }
-    };
-    let mut posted = PostedEvent::default();
-    if fields.contains_key("properties") {
-        posted.properties = json::properties(event.as_bytes()).unwrap_or_default().to_owned().into();
-    }
-    for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {
-        posted.take(&name, value, clock).map_err(|error| error.to_string())?;
-    }
-    Ok(posted)
-}
-
-impl PostedEvent<'_> {
-    fn take(&mut self, name: &str, value: Value, clock: SenderClock) -> Result<(), WrongValue> {
-        let text = |value| json::text(name, value).map(Cow::Owned);
-        match (name, value) {
-            ("url", value) if !value.is_string() => {
-                return Err(WrongValue::new("url", &value, "a path like /news, or a whole address"));
-            }
-            ("url", value) => self.url = text(value)?,
-            ("kind", value) => self.kind = text(value)?,
-            ("referrer", value) => self.referrer = text(value)?,
-            ("visitor", value) => self.visitor = text(value)?,
-            ("userAgent", value) => self.user_agent = text(value)?,
-            ("address", value) => self.address = text(value)?,
-            ("time", value) => self.time_ms = Some(clock.time_ms(name, &value)?),
-            // Any other value is from a sender that has its own use for the name.
-            ("visit", visit @ Value::Object(_)) => {
-                self.visit = PostedVisit::deserialize(visit).ok();
-            }
-            ("dimensions", Value::Object(fields)) => {
-                for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {
-                    let value = json::text(&format!("dimensions.{name}"), value)?;
-                    self.dimensions.insert(name, value);
-                }
-            }
-            ("dimensions", value) => return Err(WrongValue::new(name, &value, r#"{"name": "text"}"#)),
-            ("values", Value::Object(fields)) => {
-                for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {
-                    let number = json::number(&format!("values.{name}"), &value)?;
-                    self.values.insert(name, number.whole);
-                }
-            }
-            ("values", value) => return Err(WrongValue::new(name, &value, r#"{"name": 1}"#)),
-            _ => {}
-        }
-        Ok(())
-    }
+fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, String> {
+    JsonEvent::parse(element, clock, r#"an event like {"url": "/"}"#, |mut json| {
+        // Any other value is from a sender that has its own use for the name.
+        let visit = json.take("visit").map(|visit| visit.get()).filter(|visit| visit.starts_with('{'));
+        Ok(PostedEvent {
+            visit: visit.and_then(|visit| serde_json::from_str(visit).ok()),
+            referrer: json.take_text("referrer")?.into(),
+            user_agent: json.take_text("userAgent")?.into(),
+            address: json.take_text("address")?.into(),
+            kind: json.kind.into(),
+            url: json.url.into(),
+            time_ms: json.time_ms,
+            visitor: json.visitor.into(),
+            dimensions: json.dimensions,
+            values: json.values,
+            properties: json.properties.to_owned().into(),
+        })
+    })
 }
 
 /// Parses the query string of `GET /t.gif`. Without `url`, the event is of the page in `referer`.
@@ -241,13 +169,6 @@ pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'
     post
 }
 
-/// Deserializes a text; null is an empty text.
-fn text<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Cow<'a, str>, D::Error> {
-    #[derive(Deserialize)]
-    struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
-    Ok(Option::<Text<'_>>::deserialize(from)?.map(|Text(text)| text).unwrap_or_default())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -255,7 +176,7 @@ mod tests {
 
     #[test]
     fn every_field_of_a_post_is_parsed_and_unknown_ones_are_ignored() {
-        let body = br#"{"site":"a.example","sent":1700000000000,"id":"x1","later":1,"events":[
+        let body = r#"{"site":"a.example","sent":1700000000000,"id":"x1","later":1,"events":[
             {"kind":"share","url":"/\u00e9","referrer":"https://x.example/","time":"2015-05-17T10:05:00Z","visitor":"v",
              "userAgent":"u","address":"1.2.3.4","dimensions":{"section":"news","country":null},"values":{"load_ms":12},"properties":[1.0],"new":{}}]}"#;
         let post = from_json(body).unwrap();
@@ -291,12 +212,12 @@ mod tests {
 
     #[test]
     fn an_invalid_event_does_not_affect_the_others() {
-        let body = br#"{"site":"a.example","events":[{"url":"/a"},7,{"url":1},{"values":{"x":"y"}},{"time":"noon"},{"url":null}]}"#;
+        let body = r#"{"site":"a.example","events":[{"url":"/a"},7,{"url":1},{"values":{"x":"y"}},{"time":"noon"},{"url":null}]}"#;
         let post = from_json(body).unwrap();
         let fine: Vec<bool> = post.events.iter().map(Result::is_ok).collect();
         assert_eq!(fine, [true, false, false, false, false, true]);
         let body =
-            br#"{"events":[{"url":"/a"},{"url":"/b","kind":"say "hi""},{"url":"/c"}],"site":"a.example"}"#;
+            r#"{"events":[{"url":"/a"},{"url":"/b","kind":"say "hi""},{"url":"/c"}],"site":"a.example"}"#;
         let post = from_json(body).unwrap();
         let fine: Vec<bool> = post.events.iter().map(Result::is_ok).collect();
         assert_eq!((&*post.site, fine), ("a.example", vec![true, false, true]));
@@ -321,10 +242,12 @@ mod tests {
             r#"{"site":"a","events":[]}"#,
             r#"{"site":1,"events":[{}]}"#,
         ] {
-            assert!(from_json(body.as_bytes()).is_err(), "{body}");
+            assert!(from_json(body).is_err(), "{body}");
         }
+        let no_array = from_json(r#"{"site":"a","events":{"url":"/"}}"#).unwrap_err().to_string();
+        assert!(no_array.contains("events is not an array"), "{no_array}");
         let many = format!(r#"{{"site":"a","events":[{}0]}}"#, "0,".repeat(EdgeConfig::MAX_EVENTS));
-        assert!(from_json(many.as_bytes()).unwrap_err().to_string().contains("at most 1000"));
+        assert!(from_json(&many).unwrap_err().to_string().contains("at most 1000"));
     }
 
     #[test]
@@ -346,14 +269,14 @@ mod tests {
     proptest! {
         #[test]
         fn any_bytes_are_parsed_or_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = from_json(&bytes);
+            let _ = from_json(&json::utf8(&bytes));
         }
 
         #[test]
         fn any_text_like_a_post_is_parsed_or_refused_without_a_panic(
             text in r#"\{"site":"a","events":\[(["{}\[\],:0-9.eE\\u -]|url|time|values|null){0,60}\]\}"#, query in any::<String>(),
         ) {
-            let _ = from_json(text.as_bytes());
+            let _ = from_json(&text);
             prop_assert_eq!(from_query(&query, None).events.len(), 1);
         }
     }

@@ -1,131 +1,97 @@
-//! Replies to requests whose events do not count.
+//! Reasons why the events of a request do not count.
 //!
-//! Owns: status, code and text of each refusal, and `Retry-After`.
-//! Does not own: counting refusals (`metrics`).
+//! Owns: name, status and text of each reason.
+//! Does not own: the form of the reply (`tidemark_server::http_error`), counting refusals (`metrics`).
 
-use crate::metrics::RefusalReason;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
 use std::time::Duration;
-use tidemark_server::http_error::HttpError;
+use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBodyError;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+/// Reason, with its name in JSON and metrics.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RefusalReason {
+    pub(crate) name: &'static str,
     status: StatusCode,
-    code: &'static str,
-    message: String,
-    reason: Option<RefusalReason>,
-    retry_after: Option<Duration>,
-    may_count: bool,
 }
 
-impl Refusal {
-    /// Creates a refusal that is not counted, because the request had no events.
-    pub(crate) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
-        Self { status, code, message: message.into(), reason: None, retry_after: None, may_count: false }
+impl RefusalReason {
+    pub(crate) const UNKNOWN_SITE: Self = Self { name: "unknown_site", status: StatusCode::FORBIDDEN };
+    pub(crate) const ORIGIN: Self = Self { name: "origin", status: StatusCode::FORBIDDEN };
+    pub(crate) const ADDRESS_RATE: Self =
+        Self { name: "address_rate", status: StatusCode::TOO_MANY_REQUESTS };
+    pub(crate) const SITE_RATE: Self = Self { name: "site_rate", status: StatusCode::TOO_MANY_REQUESTS };
+    const TOO_LARGE: Self = Self { name: "too_large", status: StatusCode::PAYLOAD_TOO_LARGE };
+    const SLOW: Self = Self { name: "slow", status: StatusCode::REQUEST_TIMEOUT };
+    pub(crate) const MALFORMED: Self = Self { name: "malformed", status: StatusCode::BAD_REQUEST };
+    const UNAVAILABLE: Self = Self { name: "unavailable", status: StatusCode::SERVICE_UNAVAILABLE };
+    pub(crate) const LOST: Self = Self { name: "lost", status: StatusCode::INTERNAL_SERVER_ERROR };
+    // The sender cannot change the last two, so it gets the usual reply.
+    pub(crate) const DO_NOT_TRACK: Self = Self { name: "do_not_track", status: StatusCode::NO_CONTENT };
+    pub(crate) const REPEATED: Self = Self { name: "repeated", status: StatusCode::NO_CONTENT };
+
+    pub(crate) const ALL: [Self; 11] = [
+        Self::UNKNOWN_SITE,
+        Self::ORIGIN,
+        Self::ADDRESS_RATE,
+        Self::SITE_RATE,
+        Self::TOO_LARGE,
+        Self::SLOW,
+        Self::MALFORMED,
+        Self::UNAVAILABLE,
+        Self::LOST,
+        Self::DO_NOT_TRACK,
+        Self::REPEATED,
+    ];
+
+    pub(crate) fn refuse(self, message: impl ToString) -> ApiError {
+        ApiError::new(self.status, self.name, message)
     }
 
-    fn of(status: StatusCode, reason: RefusalReason, message: impl Into<String>) -> Self {
-        Self { reason: Some(reason), ..Self::new(status, reason.name(), message) }
-    }
-
-    /// Refuses an unknown site. The text does not reveal the known ones.
-    pub(crate) fn unknown_site() -> Self {
-        let message = "this edge does not accept events of this site: add the site to --sites";
-        Self::of(StatusCode::FORBIDDEN, RefusalReason::UnknownSite, message)
-    }
-
-    pub(crate) fn site(reason: &str) -> Self {
-        Self::of(
-            StatusCode::BAD_REQUEST,
-            RefusalReason::Malformed,
-            format!("`site` is invalid ({reason}): give a host name, like example.com"),
-        )
-    }
-
-    pub(crate) fn origin() -> Self {
-        let message = "pages of this origin may not send events of this site: add SITE=ORIGIN to --sites";
-        Self::of(StatusCode::FORBIDDEN, RefusalReason::Origin, message)
-    }
-
-    pub(crate) fn too_many(reason: RefusalReason, retry_after: Duration) -> Self {
-        let who = if reason == RefusalReason::SiteRate { "this site" } else { "this address" };
-        let message =
-            format!("{who} is over its rate of events: post the same again after Retry-After seconds");
-        Self { retry_after: Some(retry_after), ..Self::of(StatusCode::TOO_MANY_REQUESTS, reason, message) }
-    }
-
-    pub(crate) fn slow() -> Self {
-        Self::of(
-            StatusCode::REQUEST_TIMEOUT,
-            RefusalReason::Slow,
-            "the body did not arrive in time: send it faster",
-        )
-    }
-
-    pub(crate) fn malformed(message: impl Into<String>) -> Self {
-        Self::of(StatusCode::BAD_REQUEST, RefusalReason::Malformed, message)
-    }
-
-    pub(crate) fn unavailable(message: impl Into<String>) -> Self {
-        let refusal = Self::of(StatusCode::SERVICE_UNAVAILABLE, RefusalReason::Unavailable, message);
-        Self { retry_after: Some(Duration::from_secs(1)), ..refusal }
-    }
-
-    /// Refuses a retry while the outcome of the first copy is unknown.
-    pub(crate) fn in_progress() -> Self {
-        Self::unavailable("an equal post is still in progress: post again in a moment")
-    }
-
-    /// Refuses a post whose events may still count.
-    pub(crate) fn outcome_unknown(message: impl Into<String>) -> Self {
-        Self { may_count: true, ..Self::unavailable(message) }
-    }
-
-    pub(crate) fn lost(message: impl Into<String>) -> Self {
-        Self::of(StatusCode::INTERNAL_SERVER_ERROR, RefusalReason::Lost, message)
-    }
-
-    /// Reports if a retry of the same request can succeed.
-    pub(crate) fn may_repeat(&self) -> bool {
-        self.retry_after.is_some() || self.status.is_server_error()
-    }
-
-    /// Reports if the events may count although the client has to retry.
-    pub(crate) fn may_count(&self) -> bool {
-        self.may_count
-    }
-
-    pub(crate) fn message(&self) -> &str {
-        &self.message
-    }
-
-    /// Returns the reason for the metrics.
-    pub(crate) fn reason(&self) -> Option<RefusalReason> {
-        self.reason
+    pub(crate) fn is_reason_of(self, refusal: &ApiError) -> bool {
+        refusal.code == self.name
     }
 }
 
-impl From<RequestBodyError> for Refusal {
-    fn from(error: RequestBodyError) -> Self {
-        let message = error.to_string();
-        match error {
-            RequestBodyError::Incomplete(_) | RequestBodyError::Damaged { .. } => Self::malformed(message),
-            RequestBodyError::TooLarge(_) => {
-                Self::of(StatusCode::PAYLOAD_TOO_LARGE, RefusalReason::TooLarge, message)
-            }
-            RequestBodyError::UnknownEncoding(_) => {
-                Self::of(StatusCode::UNSUPPORTED_MEDIA_TYPE, RefusalReason::Malformed, message)
-            }
-        }
+/// Refuses an unknown site. The text does not reveal the known ones.
+pub(crate) fn unknown_site() -> ApiError {
+    RefusalReason::UNKNOWN_SITE
+        .refuse("this edge does not accept events of this site: add the site to --sites")
+}
+
+pub(crate) fn origin() -> ApiError {
+    RefusalReason::ORIGIN
+        .refuse("pages of this origin may not send events of this site: add SITE=ORIGIN to --sites")
+}
+
+pub(crate) fn over_rate(reason: RefusalReason, sender: &str, retry_after: Duration) -> ApiError {
+    let message =
+        format!("this {sender} is over its rate of events: post the same again after Retry-After seconds");
+    ApiError { retry_after: Some(retry_after), ..reason.refuse(message) }
+}
+
+pub(crate) fn slow() -> ApiError {
+    RefusalReason::SLOW.refuse(ApiError::slow_body())
+}
+
+pub(crate) fn malformed(message: impl ToString) -> ApiError {
+    RefusalReason::MALFORMED.refuse(message)
+}
+
+pub(crate) fn unavailable(message: impl ToString) -> ApiError {
+    ApiError { retry_after: Some(Duration::from_secs(1)), ..RefusalReason::UNAVAILABLE.refuse(message) }
+}
+
+pub(crate) fn of_body(error: RequestBodyError) -> ApiError {
+    let error = ApiError::from(error);
+    if RefusalReason::TOO_LARGE.is_reason_of(&error) {
+        error
+    } else {
+        ApiError { code: RefusalReason::MALFORMED.name.into(), ..error }
     }
 }
 
-impl IntoResponse for Refusal {
-    fn into_response(self) -> Response {
-        let Self { status, code, message, retry_after, .. } = self;
-        HttpError { status, code, message: &message, field: None, repeat_at: None, retry_after }
-            .into_response()
-    }
+/// Returns true if a retry of the same request can succeed.
+pub(crate) fn may_repeat(refusal: &ApiError) -> bool {
+    refusal.retry_after.is_some() || refusal.status.is_server_error()
 }

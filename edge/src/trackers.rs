@@ -17,7 +17,7 @@ mod umami;
 use crate::config::EdgeConfig;
 use crate::http::{AppState, name_ignored, preflight_of_tracker};
 use crate::post::{Post, PostedEvent};
-use crate::refusal::Refusal;
+use crate::refusal;
 use crate::sites::Sites;
 use axum::extract::State;
 use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CONTENT_TYPE, ORIGIN, REFERER};
@@ -25,12 +25,12 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use bytes::Bytes;
 use fields::wrong;
 use futures::future::{join, join_all};
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use tidemark_server::http_error::ApiError;
 use tidemark_server::maybe_tls_stream::PeerInfo;
 use tidemark_server::request_body::RequestBody;
 use url::Url;
@@ -202,7 +202,7 @@ async fn accept(
             sites: &app.sites,
         };
         let malformed = |message: String| {
-            let refusal = Refusal::malformed(format!("{}: {message}", format.name));
+            let refusal = refusal::malformed(format!("{}: {message}", format.name));
             app.copied(request.content(), &headers, refusal)
         };
         let events = (format.parse)(&request).map_err(malformed)?;
@@ -234,15 +234,15 @@ async fn accept(
     with_credentials(app.allowing(reply, &headers))
 }
 
-/// Accepts the events of a request. A refusal that a retry can change refers to all of them: those that count have an id, or are recognized by
-/// their content.
+/// Accepts the events of a request. If any event can succeed on a retry, the reply asks for the whole request again: events that count have
+/// an id, or are recognized by their content.
 async fn take(
     app: &AppState,
     events: TrackedEvents,
     address: IpAddr,
     headers: &HeaderMap,
     request: &TrackerRequest<'_>,
-) -> Result<TrackedCounts, Refusal> {
+) -> Result<TrackedCounts, ApiError> {
     let mut counts = TrackedCounts::default();
     // Elements that are no events, and events of sites that the edge does not accept.
     let mut refused = None;
@@ -253,7 +253,7 @@ async fn take(
             Ok(event) => event,
             Err(message) => {
                 counts.rejected += 1;
-                refused = refused.or_else(|| Some(Refusal::malformed(message)));
+                refused = refused.or_else(|| Some(refusal::malformed(message)));
                 continue;
             }
         };
@@ -275,18 +275,17 @@ async fn take(
             }
         }
     }
-    app.metrics.unreadable(counts.rejected);
+    app.metrics.events_unreadable.add(counts.rejected as u64);
     let origin = headers.get(ORIGIN).map(|origin| origin.to_str().unwrap_or("null"));
     let taken = posts.into_iter().map(async |post| {
         let events = post.events.len();
         let taken = async {
             app.origin_may(&post.site, origin)?;
-            if post.id.is_some() || request.body.is_empty() {
-                return app.take(post, address, headers, None).await;
-            }
-            // A retry is recognized by its content. A request for two sites has two posts, which differ.
-            let content = Bytes::from([post.site.as_bytes(), b"\n", request.body].concat());
-            app.take_unnamed(post, address, headers, content).await
+            // A request for two sites has two posts, whose contents differ.
+            let has_content = post.id.is_none() && !request.body.is_empty();
+            let content =
+                if has_content { [post.site.as_bytes(), b"\n", request.body].concat() } else { Vec::new() };
+            app.take(post, address, headers, content.into()).await
         };
         (events, taken.await)
     });
@@ -299,7 +298,7 @@ async fn take(
                 rejected = rejected.or_else(|| result.refusal());
                 counts.ignored.extend(result.ignored);
             }
-            Err(refusal) if refusal.may_repeat() => return Err(refusal),
+            Err(refusal) if refusal::may_repeat(&refusal) => return Err(refusal),
             Err(refusal) => {
                 counts.rejected += events;
                 refused = refused.or(Some(refusal));
@@ -311,7 +310,7 @@ async fn take(
     match refused.or(rejected) {
         Some(refusal) if counts.accepted == 0 => Err(refusal),
         refused => {
-            counts.reason = refused.map(|refusal| refusal.message().to_owned()).unwrap_or_default();
+            counts.reason = refused.map(|refusal| refusal.message).unwrap_or_default();
             Ok(counts)
         }
     }

@@ -31,6 +31,7 @@ pub mod hot_keys;
 pub mod json;
 pub mod measure;
 pub(crate) mod pages;
+pub mod post;
 pub mod properties;
 pub mod rejection;
 pub mod rows;

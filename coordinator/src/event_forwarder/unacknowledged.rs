@@ -12,11 +12,10 @@
 
 use super::identity::BatchIdentity;
 use bytes::Bytes;
-use sha2::{Digest as _, Sha256};
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::data::post::recent::{PostHash, RecentPosts};
+use tidemark_model::data::time::Clock;
 use tidemark_server::access::Caller;
 
 /// Maximum number of cached identities. Each takes about 200 bytes. The oldest are evicted first.
@@ -24,40 +23,6 @@ const MAX_IDENTITIES: usize = 65_536;
 /// Time for which an identity is cached. A sender repeats a post within seconds or minutes. A post with the same content much later is a new
 /// one, and has its own seal time.
 const IDENTITY_TTL: Duration = Duration::from_secs(3600);
-
-/// Hash of the sender of a post, and of its body or idempotency key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct PostHash([u8; 32]);
-
-impl PostHash {
-    /// Hashes a post without an idempotency key.
-    pub(crate) fn of_body(caller: &Caller, body: &[u8]) -> Self {
-        Self::of(caller, b"body", body)
-    }
-
-    /// Hashes a post with an idempotency key. The body is ignored.
-    pub(crate) fn of_key(caller: &Caller, key: &[u8]) -> Self {
-        Self::of(caller, b"idempotency key", key)
-    }
-
-    fn of(caller: &Caller, kind: &[u8], content: &[u8]) -> Self {
-        let token = match caller {
-            Caller::Token(grant) => grant.id.to_string(),
-            Caller::Anyone | Caller::Member | Caller::Unauthenticated => String::new(),
-        };
-        let mut hash = Sha256::new();
-        // The separators are unambiguous, because neither a kind nor the id of a token has a zero byte.
-        for part in [kind, b"\0", token.as_bytes(), b"\0", content] {
-            hash.update(part);
-        }
-        Self(hash.finalize().into())
-    }
-
-    /// Returns the first 128 bits.
-    pub(crate) fn first_half(self) -> u128 {
-        self.0.iter().take(16).fold(0, |hash, &byte| hash << 8 | u128::from(byte))
-    }
-}
 
 /// Key by which repeated posts are recognized. A body is hashed only if needed.
 #[derive(Clone, Debug)]
@@ -71,101 +36,58 @@ pub(crate) enum DedupKey {
 impl DedupKey {
     /// Returns the key of a post with an idempotency key.
     pub(crate) fn of_key(caller: &Caller, key: &[u8]) -> Self {
-        Self::Key(PostHash::of_key(caller, key))
+        Self::Key(PostHash::of_key(sender(caller).as_bytes(), key))
     }
 
     fn hash(&self) -> PostHash {
         match self {
-            Self::Body(caller, body) => PostHash::of_body(caller, body),
+            Self::Body(caller, body) => PostHash::of_body(sender(caller).as_bytes(), body),
             Self::Key(hash) => *hash,
         }
     }
 }
 
+fn sender(caller: &Caller) -> String {
+    match caller {
+        Caller::Token(grant) => grant.id.to_string(),
+        Caller::Anyone | Caller::Member | Caller::Unauthenticated => String::new(),
+    }
+}
+
 pub(crate) struct UnacknowledgedPosts {
     clock: Arc<dyn Clock>,
-    cache: Mutex<IdentityCache>,
-}
-
-#[derive(Default)]
-struct IdentityCache {
-    /// Identity and time of insertion, by hash and insertion number. Equal posts have an entry each.
-    by_hash: BTreeMap<(PostHash, u64), (BatchIdentity, EventTime)>,
-    /// Hashes by insertion number, oldest first.
-    by_age: BTreeMap<u64, PostHash>,
-    next_number: u64,
-}
-
-impl IdentityCache {
-    fn remove(&mut self, hash: PostHash, number: u64) -> Option<(BatchIdentity, EventTime)> {
-        self.by_age.remove(&number);
-        self.by_hash.remove(&(hash, number))
-    }
+    identities: Mutex<RecentPosts<BatchIdentity>>,
 }
 
 impl UnacknowledgedPosts {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, cache: Mutex::default() }
+        Self { clock, identities: Mutex::new(RecentPosts::new(MAX_IDENTITIES, IDENTITY_TTL)) }
     }
 
     /// Begins a post with the identity of an equal one that was not acknowledged, or with a new one.
     pub(crate) fn begin(&self, key: DedupKey, new: impl FnOnce() -> BatchIdentity) -> RunningPost<'_> {
-        let resumed = self.take(&key);
+        let resumed = self.take(&key, |_| true);
         let is_resumed = resumed.is_some();
         let identity = resumed.unwrap_or_else(new);
         RunningPost { unacknowledged: self, key: Some(key), identity, is_resumed }
     }
 
-    fn take(&self, key: &DedupKey) -> Option<BatchIdentity> {
+    /// Removes a post that was acknowledged with an identity from its caller.
+    pub(crate) fn forget(&self, key: &DedupKey, identity: BatchIdentity) {
+        self.take(key, |cached| *cached == identity);
+    }
+
+    fn take(&self, key: &DedupKey, matches: impl Fn(&BatchIdentity) -> bool) -> Option<BatchIdentity> {
         // Hashing takes time, and the cache is mostly empty.
-        if self.lock().by_hash.is_empty() {
+        if self.lock().is_empty() {
             return None;
         }
         let hash = key.hash();
-        let now = self.clock.now();
-        let mut cache = self.lock();
-        loop {
-            let (&(_, number), _) = cache.by_hash.range((hash, 0)..=(hash, u64::MAX)).next()?;
-            let (identity, at) = cache.remove(hash, number)?;
-            if now.since(at) <= IDENTITY_TTL {
-                return Some(identity);
-            }
-        }
+        self.lock().take(hash, self.clock.now(), matches)
     }
 
-    /// Removes a post that was acknowledged with an identity from its caller.
-    pub(crate) fn forget(&self, key: &DedupKey, identity: BatchIdentity) {
-        if self.lock().by_hash.is_empty() {
-            return;
-        }
-        let hash = key.hash();
-        let mut cache = self.lock();
-        let mut equal = cache.by_hash.range((hash, 0)..=(hash, u64::MAX));
-        let entry_number = equal.find(|(_, (cached, _))| *cached == identity).map(|(&(_, number), _)| number);
-        if let Some(number) = entry_number {
-            cache.remove(hash, number);
-        }
-    }
-
-    fn insert(&self, hash: PostHash, identity: BatchIdentity) {
-        let now = self.clock.now();
-        let mut cache = self.lock();
-        let number = cache.next_number;
-        cache.next_number += 1;
-        cache.by_hash.insert((hash, number), (identity, now));
-        cache.by_age.insert(number, hash);
-        while let Some((&oldest, &hash)) = cache.by_age.first_key_value() {
-            let is_expired =
-                cache.by_hash.get(&(hash, oldest)).is_none_or(|(_, at)| now.since(*at) > IDENTITY_TTL);
-            if !is_expired && cache.by_age.len() <= MAX_IDENTITIES {
-                return;
-            }
-            cache.remove(hash, oldest);
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, IdentityCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, RecentPosts<BatchIdentity>> {
+        self.identities.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -188,7 +110,8 @@ impl RunningPost<'_> {
 impl Drop for RunningPost<'_> {
     fn drop(&mut self) {
         if let Some(key) = self.key.take() {
-            self.unacknowledged.insert(key.hash(), self.identity);
+            let hash = key.hash();
+            self.unacknowledged.lock().insert(hash, self.identity, self.unacknowledged.clock.now());
         }
     }
 }
@@ -198,6 +121,7 @@ mod tests {
     use super::*;
     use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
     use tidemark_model::data::block::ProducerId;
+    use tidemark_model::data::time::EventTime;
 
     #[derive(Default)]
     struct TestClock(AtomicI64);
@@ -275,25 +199,18 @@ mod tests {
     }
 
     #[test]
-    fn posts_with_another_body_or_key_are_different() {
+    fn posts_with_another_body_are_different() {
         let test = TestPosts::new();
         drop(test.begin("a"));
         assert!(!test.begin("b").is_resumed);
-        assert_ne!(PostHash::of_body(&Caller::Anyone, b"a"), PostHash::of_key(&Caller::Anyone, b"a"));
         assert!(test.begin("a").is_resumed);
     }
 
     #[test]
-    fn identities_expire_after_an_hour_and_are_evicted_above_the_limit() {
+    fn identities_expire_after_an_hour() {
         let test = TestPosts::new();
         drop(test.begin("a"));
         test.clock.0.store(3_600_001, Ordering::Relaxed);
         assert!(!test.begin("a").is_resumed);
-        for number in 0..MAX_IDENTITIES as u128 + 10 {
-            let hash = PostHash::of_body(&Caller::Anyone, &number.to_be_bytes());
-            test.posts.insert(hash, test.begin("b").identity);
-        }
-        let cache = test.posts.lock();
-        assert_eq!((cache.by_hash.len(), cache.by_age.len()), (MAX_IDENTITIES, MAX_IDENTITIES));
     }
 }

@@ -1,14 +1,12 @@
 //! Reads the bodies of requests, within limits on size and time.
 
-use crate::error::ApiError;
 use crate::fanout::Deadline;
-use axum::http::StatusCode;
 use bytes::Bytes;
 use std::time::Duration;
 use tidemark_proto::MAX_BATCH_BYTES;
-use tidemark_server::request_body::{RequestBody, RequestBodyError};
+use tidemark_server::http_error::ApiError;
+use tidemark_server::request_body::RequestBody;
 use tokio::time::timeout;
-use tonic::Code;
 
 /// Reads a body of at most [`MAX_BATCH_BYTES`].
 pub(super) async fn read_body(body: RequestBody, deadline: Deadline) -> Result<Bytes, ApiError> {
@@ -24,23 +22,6 @@ pub async fn read_body_within(
     body: RequestBody,
     time_limit: Duration,
 ) -> Result<Bytes, ApiError> {
-    let body = timeout(time_limit, body.read(max_bytes)).await.map_err(|_| slow_body())?;
+    let body = timeout(time_limit, body.read(max_bytes)).await.map_err(|_| ApiError::slow_body())?;
     Ok(body?)
-}
-
-pub(super) fn slow_body() -> ApiError {
-    let error = ApiError::of(Code::DeadlineExceeded, "the body did not arrive in time: send it faster", None);
-    error.with_status(StatusCode::REQUEST_TIMEOUT)
-}
-
-impl From<RequestBodyError> for ApiError {
-    fn from(error: RequestBodyError) -> Self {
-        match error {
-            RequestBodyError::Incomplete(_) | RequestBodyError::Damaged { .. } => Self::invalid(error),
-            RequestBodyError::TooLarge(_) => Self::too_large(error),
-            RequestBodyError::UnknownEncoding(_) => {
-                Self::invalid_field("Content-Encoding", error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
-            }
-        }
-    }
 }

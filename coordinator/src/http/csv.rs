@@ -7,10 +7,10 @@
 //! Programs ask with `Accept: text/csv`, and would take the mark for a part of the first column's name.
 
 use super::params;
-use crate::error::ApiError;
 use axum::http::header::{ACCEPT, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use tidemark_model::data::excerpt::quoted;
+use tidemark_server::http_error::ApiError;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 

@@ -7,11 +7,10 @@ mod identity;
 
 use super::app_state::AppState;
 use super::body::read_body;
-use crate::error::ApiError;
 use crate::event_forwarder::{BatchIdentity, DedupKey, FailedPost, PostError};
 use crate::event_json::{self, BodyError, EventBody};
 use crate::fanout::Deadline;
-use crate::metrics::PostOutcome;
+use crate::metrics::post_outcome;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
@@ -21,9 +20,11 @@ use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::event_ref::EventRef;
+use tidemark_model::data::post::RejectedElement;
 use tidemark_model::data::rejection::explain;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBody;
 use tonic::Code;
 use v1::{Reason, RefusalReason};
@@ -41,20 +42,6 @@ pub(super) struct Reply {
     /// Ascending by index.
     rejected: Vec<RejectedElement>,
     ignored: Vec<IgnoredName>,
-}
-
-#[derive(Debug, Serialize)]
-struct RejectedElement {
-    index: u32,
-    #[serde(serialize_with = "reason_name")]
-    reason: Reason,
-    /// The field, its value and a remedy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<String>,
-}
-
-fn reason_name<S: serde::Serializer>(reason: &Reason, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&reason.name())
 }
 
 #[derive(Debug, Serialize)]
@@ -77,14 +64,17 @@ pub(super) async fn post(
     };
     match &reply {
         Ok(reply) => {
-            app.metrics.posted(PostOutcome::Taken);
-            app.metrics.accepted(reply.accepted, reply.duplicate);
+            app.metrics.http_posts.with([post_outcome::TAKEN]).inc();
+            app.metrics.http_events_accepted.add(reply.accepted.into());
+            app.metrics.http_events_duplicate.add(reply.duplicate.into());
             for rejected in &reply.rejected {
-                app.metrics.rejected(rejected.reason, 1);
+                app.metrics.http_events_rejected.with([&rejected.reason]).inc();
             }
         }
-        Err(error) if error.retry_after.is_some() => app.metrics.posted(PostOutcome::Unavailable),
-        Err(_) => app.metrics.posted(PostOutcome::Invalid),
+        Err(error) if error.retry_after.is_some() => {
+            app.metrics.http_posts.with([post_outcome::UNAVAILABLE]).inc()
+        }
+        Err(_) => app.metrics.http_posts.with([post_outcome::INVALID]).inc(),
     }
     reply.map(Json)
 }
@@ -110,7 +100,7 @@ async fn accept(
     let mut body = match parsed.and_then(|body| if may_be_json { Ok(body) } else { body.checked() }) {
         Ok(body) => body,
         Err(error) => {
-            if matches!(error, BodyError::Broken(_) | BodyError::NotJson(_) | BodyError::Post(_)) {
+            if matches!(error, BodyError::Malformed(_) | BodyError::NotJson(_)) {
                 let identity = given.identity_without_events(app, caller, &bytes);
                 app.refused.add_malformed(&bytes, identity, error.to_string());
             }
@@ -140,7 +130,7 @@ async fn accept(
     let mut running = app.events.begin(key);
     running.identity.sealed_at = sealed_at.unwrap_or(running.identity.sealed_at);
     if running.is_resumed {
-        app.metrics.resumed();
+        app.metrics.http_posts_resumed.inc();
     }
     body.convert_times(running.identity.sealed_at);
     match app.events.send(&mut body, running.identity, deadline).await {
@@ -185,17 +175,17 @@ impl GivenIdentity {
 fn reply(ack: v1::BatchAck, body: &EventBody) -> Reply {
     let by_node = ack.rejected.iter().map(|rejection| RejectedElement {
         index: body.indexes.get(rejection.index as usize).copied().unwrap_or(rejection.index),
-        reason: rejection.reason(),
+        reason: rejection.reason().name(),
         message: Some(&rejection.message).filter(|message| !message.is_empty()).cloned(),
     });
     let unreadable = body.unreadable.iter().enumerate().map(|(at, (index, error))| RejectedElement {
         index: *index,
-        reason: Reason::Unreadable,
+        reason: Reason::Unreadable.name(),
         message: (at < MAX_MESSAGES).then(|| error.clone()),
     });
     let not_allowed = body.not_allowed.iter().enumerate().map(|(at, &index)| RejectedElement {
         index,
-        reason: Reason::SiteNotAllowed,
+        reason: Reason::SiteNotAllowed.name(),
         message: body
             .not_allowed_events
             .get(at)
@@ -232,7 +222,7 @@ impl From<BodyError> for ApiError {
         match error {
             BodyError::Empty => Self { code: "empty".into(), ..Self::invalid(error) },
             BodyError::TooMany(_) => Self::too_large(error),
-            BodyError::Broken(_) | BodyError::NotJson(_) | BodyError::Post(_) => Self::invalid(error),
+            BodyError::Malformed(_) | BodyError::NotJson(_) => Self::invalid(error),
         }
     }
 }
@@ -261,12 +251,7 @@ fn refused(refusal: &v1::Refusal) -> ApiError {
         RefusalReason::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, asked),
         _ => (StatusCode::BAD_REQUEST, asked),
     };
-    ApiError {
-        code: refusal.reason().name().into(),
-        status,
-        retry_after,
-        ..ApiError::invalid(&refusal.message)
-    }
+    ApiError { retry_after, ..ApiError::new(status, refusal.reason().name(), &refusal.message) }
 }
 
 /// Returns the error for a post that no node acknowledged. If some events may be counted, it includes the path at which the same body counts once.

@@ -9,7 +9,6 @@
 use super::app_state::AppState;
 use super::csv::CsvFormat;
 use crate::answer_csv::{answer_to_csv, rows_to_csv};
-use crate::error::ApiError;
 use crate::query::AnswerError;
 use axum::body::Body;
 use bytes::Bytes;
@@ -20,6 +19,7 @@ use std::time::Duration;
 use tidemark_model::query::export::{PageOutcome, PageTooLarge, Pages};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::http_error::ApiError;
 use tidemark_server::work;
 use tokio::time::sleep;
 use tonic::Code;

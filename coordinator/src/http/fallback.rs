@@ -1,10 +1,10 @@
 //! Responses to requests that match no route.
 
-use crate::error::ApiError;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use tidemark_server::http_error::ApiError;
 use tonic::{Code, Status};
 
 pub(super) async fn wrong_method(method: Method, uri: Uri) -> ApiError {

@@ -5,7 +5,6 @@
 
 use super::app_state::AppState;
 use crate::describe::{DescriptionJson, describe};
-use crate::error::ApiError;
 use crate::flow::{FlowError, FlowJson};
 use axum::Json;
 use axum::extract::State;
@@ -13,9 +12,10 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_server::http_error::ApiError;
 use tonic::Code;
 
-/// Returns one report. Its rates cover the time since the last report for any caller, if that was less than a minute ago.
+/// Returns one report. Its rates cover the time since the last report for any caller, if that was less than two minutes ago.
 pub(super) async fn get(State(app): State<Arc<AppState>>) -> Result<Response, ApiError> {
     let flow = app.flow.watch(0)?.next().await?;
     // Serialization cannot fail, as for answers.

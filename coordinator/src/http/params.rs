@@ -21,12 +21,12 @@
 //!
 //! A comma separates values only in the first two forms.
 
-use crate::error::ApiError;
 use axum::extract::Query;
 use axum::http::Uri;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::query::condition::parse_query_filter;
 use tidemark_proto::v1;
+use tidemark_server::http_error::ApiError;
 
 /// Parameters of a request, in their order.
 pub struct Pairs(Vec<(String, String)>);

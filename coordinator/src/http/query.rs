@@ -5,13 +5,12 @@
 //! length (`export`).
 
 use super::app_state::AppState;
-use super::body::{read_body, slow_body};
+use super::body::read_body;
 use super::csv::{CsvFormat, FormatParameters, accepts_csv, csv_headers, flag};
 use super::export::export;
 use super::params::{self, Pairs};
 use crate::answer_csv::answer_to_csv;
 use crate::answer_json::AnswerJson;
-use crate::error::ApiError;
 use crate::file_name;
 use axum::Extension;
 use axum::extract::State;
@@ -23,6 +22,7 @@ use std::sync::Arc;
 use tidemark_model::query::{Query, QueryError};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBody;
 use tidemark_server::work;
 use tokio::time::timeout_at;
@@ -42,7 +42,8 @@ pub(super) async fn post(
 /// Reads and parses the body. The body is dropped before the permit, so that the permits bound the memory for bodies.
 async fn read_query(app: &AppState, body: RequestBody) -> Result<v1::Query, ApiError> {
     let deadline = app.queries.deadline(None);
-    let _permit = timeout_at(deadline.at(), app.body_permits.acquire()).await.map_err(|_| slow_body())?;
+    let _permit =
+        timeout_at(deadline.at(), app.body_permits.acquire()).await.map_err(|_| ApiError::slow_body())?;
     read(&read_body(body, deadline).await?)
 }
 

@@ -10,7 +10,6 @@ use super::app_state::AppState;
 use super::csv::{CsvFormat, FormatParameters, csv_headers};
 use super::params::{self, Pairs};
 use super::watch::{event_stream, is_transient, last_event};
-use crate::error::ApiError;
 use crate::event_feed::EventFeed;
 use crate::file_name;
 use crate::stored_event_csv::events_to_csv;
@@ -27,6 +26,7 @@ use std::sync::Arc;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
+use tidemark_server::http_error::ApiError;
 use tidemark_server::listener::RequestConnection;
 use tidemark_server::work;
 

@@ -19,7 +19,6 @@
 use super::app_state::AppState;
 use super::params::{self, Pairs};
 use crate::answer_json::{answer_event, change_event};
-use crate::error::ApiError;
 use crate::subscriptions::{Feed, FeedUpdate, SubscriptionError, UpdateContent};
 use axum::Extension;
 use axum::body::Body;
@@ -34,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::http_error::ApiError;
 use tidemark_server::listener::RequestConnection;
 
 /// Header with which an `EventSource` resumes.
@@ -106,7 +106,7 @@ fn event(update: &FeedUpdate) -> Bytes {
 
 pub(super) fn last_event(error: &ApiError) -> Bytes {
     let retry_ms = error.retry_after.unwrap_or(RETRY).as_millis();
-    let json = serde_json::to_string(&error.response()).unwrap_or_default();
+    let json = serde_json::to_string(&error).unwrap_or_default();
     format!("retry: {retry_ms}\nevent: error\ndata: {json}\n\n").into()
 }
 

@@ -1,12 +1,11 @@
 //! Lenient parsing of events in JSON.
 //!
 //! Owns: conversions of field values, splitting a body into its elements, and the repair of JSON that is invalid but unambiguous.
-//! Does not own: the names of fields (coordinators, edges), the clock of a sender (`sender_clock`), the validation of events (`split`).
+//! Does not own: the names of fields (`post`), the clock of a sender (`sender_clock`), the validation of events (`split`).
 //!
 //! A value with one possible meaning is accepted. Any other value is an error, which names the field and its valid values.
 
 use crate::data::timestamp;
-use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -201,16 +200,6 @@ fn time_of_number(number: &serde_json::Number) -> Option<i64> {
     }
 }
 
-/// Returns the field `properties` of a JSON object as it was sent, so that long numbers keep their digits; `None` if it is absent or null.
-pub fn properties(object: &[u8]) -> Option<&str> {
-    #[derive(Deserialize)]
-    struct Element<'a> {
-        #[serde(borrow)]
-        properties: Option<&'a RawValue>,
-    }
-    serde_json::from_slice::<Element<'_>>(object).ok()?.properties.map(RawValue::get)
-}
-
 /// Converts a body to UTF-8 without a byte order mark. Bytes that are not valid become U+FFFD, so that they affect only their own text.
 pub fn utf8(body: &[u8]) -> Cow<'_, str> {
     let utf16 = |from: &[u8], decode_unit: fn([u8; 2]) -> u16| {
@@ -291,7 +280,7 @@ const MAX_POST_FIELDS: usize = 64;
 
 /// Separates a post like `{"site": "example.com", "events": [...]}` from its events, so that an invalid event does not affect the others. Returns the post
 /// without the field `events`, and the array. `None` if the text has no such field.
-pub fn separate_events(post: &str) -> Option<(String, &str)> {
+pub(super) fn separate_events(post: &str) -> Option<(String, &str)> {
     let members = Elements::between('{', '}', post)?.take(MAX_POST_FIELDS);
     let members: Vec<&str> = members.collect::<Result<_, BrokenArray>>().ok()?;
     if members.len() == MAX_POST_FIELDS {
@@ -309,7 +298,7 @@ fn events_in(member: &str) -> Option<&str> {
 }
 
 /// Returns true if a text is a single JSON value, as far as its brackets show.
-pub fn is_one_value(text: &str) -> bool {
+pub(super) fn is_one_value(text: &str) -> bool {
     end_of_value(text) == text.len()
 }
 
@@ -453,14 +442,6 @@ mod tests {
         for value in of_spreadsheets.iter().chain(&others) {
             assert!(time_ms("time", value).unwrap_err().to_string().starts_with("time is "), "{value}");
         }
-    }
-
-    #[test]
-    fn properties_are_the_text_that_was_sent() {
-        let properties_of = |object: &str| properties(object.as_bytes()).map(str::to_owned);
-        let sent = r#"{"order": 123456789012345678901234567890, "a":[1.10]}"#;
-        assert_eq!(properties_of(&format!(r#"{{"url":"/","properties": {sent} }}"#)).as_deref(), Some(sent));
-        assert_eq!((properties_of(r#"{"url":"/"}"#), properties_of(r#"{"properties":null}"#)), (None, None));
     }
 
     #[test]

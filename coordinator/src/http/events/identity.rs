@@ -9,12 +9,13 @@
 //! `&sealedAt=<RFC 3339 or Unix ms>` is valid with both. It is the seal time, which is the time of events without a time. The default is
 //! the current time.
 
-use crate::error::ApiError;
 use crate::event_forwarder::BatchIdentity;
 use crate::http::params::{Pairs, set_once};
 use axum::http::{HeaderMap, Uri};
 use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::post::recent::idempotency_key;
 use tidemark_model::data::time::EventTime;
+use tidemark_server::http_error::ApiError;
 
 /// Header, as spelled in errors. Lookups ignore case.
 const KEY: &str = "Idempotency-Key";
@@ -91,16 +92,13 @@ impl GivenBatch {
     }
 }
 
-/// Returns the key without the quotation marks that the standard of the header requires.
 fn key_of(headers: &HeaderMap) -> Result<Option<Vec<u8>>, ApiError> {
     let mut values = headers.get_all(KEY).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
         return Err(ApiError::invalid_field(KEY, "is given twice: give it once"));
     }
-    let text = value.as_bytes().trim_ascii();
-    let quoted = text.strip_prefix(b"\"").and_then(|text| text.strip_suffix(b"\""));
-    let key = quoted.unwrap_or(text);
+    let key = idempotency_key(value.as_bytes());
     match key.len() {
         1..=MAX_KEY_BYTES => Ok(Some(key.to_vec())),
         length => {

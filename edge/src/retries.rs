@@ -1,0 +1,211 @@
+//! Retries of posts, which count once.
+//!
+//! Owns: recognising a retry, and the outcome of the first attempt.
+//! Does not own: the memory (`tidemark_model::data::post::recent`), the choice of ids, which clients make.
+//!
+//! A post with an id is remembered in any case, because a browser may lose the reply. A post without one is recognised by its content, and
+//! only if its sender got no answer: a disk may take longer than the time limit of a request, and store the events a moment later.
+//!
+//! Posts are only in memory: one that is retried after a restart of the edge, or at another edge, counts twice.
+
+use bytes::Bytes;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use tidemark_model::data::post::recent::{PostHash, RecentPosts};
+use tidemark_model::data::time::EventTime;
+
+const MAX_IDS: usize = 100_000;
+const MAX_UNANSWERED: usize = 10_000;
+/// Time after which an equal post without an id is a new one.
+const UNANSWERED_TTL: Duration = Duration::from_secs(600);
+
+/// True if the events of a post count. It may be set after the request has ended.
+type Outcome = Arc<OnceLock<bool>>;
+
+/// Sets the outcome of a post. If it is dropped unused, the events do not count.
+#[derive(Debug)]
+pub(crate) struct OutcomeSender(Outcome);
+
+impl OutcomeSender {
+    pub(crate) fn counts(self) {
+        _ = self.0.set(true);
+    }
+}
+
+impl Drop for OutcomeSender {
+    fn drop(&mut self) {
+        _ = self.0.set(false);
+    }
+}
+
+/// Key by which a retry is recognised.
+#[derive(Debug)]
+pub(crate) enum PostKey {
+    Id(PostHash),
+    /// Hashed only if needed.
+    Content {
+        sender: Vec<u8>,
+        body: Bytes,
+    },
+    /// A request without an id and a body, such as that of a pixel.
+    None,
+}
+
+/// Earlier attempt of a post.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Earlier {
+    Counted,
+    /// Its events are still being stored.
+    InProgress,
+}
+
+#[derive(Debug)]
+pub(crate) struct Retries {
+    with_id: Mutex<RecentPosts<Outcome>>,
+    /// Apart from the others, so that a flood of ids does not evict them.
+    unanswered: Mutex<RecentPosts<Outcome>>,
+}
+
+impl Default for Retries {
+    fn default() -> Self {
+        Self {
+            with_id: Mutex::new(RecentPosts::new(MAX_IDS, Duration::MAX)),
+            unanswered: Mutex::new(RecentPosts::new(MAX_UNANSWERED, UNANSWERED_TTL)),
+        }
+    }
+}
+
+impl Retries {
+    /// Begins an attempt.
+    ///
+    /// # Errors
+    /// If an earlier attempt counts, or may count.
+    pub(crate) fn begin(
+        &self,
+        key: PostKey,
+        now: EventTime,
+    ) -> Result<(Attempt<'_>, OutcomeSender), Earlier> {
+        let outcome = Outcome::default();
+        match &key {
+            PostKey::Id(hash) => {
+                let mut posts = lock(&self.with_id);
+                check_earlier(&mut posts, *hash, now)?;
+                posts.insert(*hash, Arc::clone(&outcome), now);
+            }
+            PostKey::Content { sender, body } if !lock(&self.unanswered).is_empty() => {
+                let hash = PostHash::of_body(sender, body);
+                let mut posts = lock(&self.unanswered);
+                // An unanswered post has one retry. The next equal post is a new one.
+                if posts.take(hash, now, |earlier| earlier.get() == Some(&true)).is_some() {
+                    return Err(Earlier::Counted);
+                }
+                // A post that has counted just now is left for the next retry.
+                check_earlier(&mut posts, hash, now).map_err(|_| Earlier::InProgress)?;
+            }
+            PostKey::Content { .. } | PostKey::None => {}
+        }
+        Ok((
+            Attempt { retries: self, key, outcome: Arc::clone(&outcome), began: now },
+            OutcomeSender(outcome),
+        ))
+    }
+}
+
+/// Forgets the attempts of a post that do not count, and fails if there is another one.
+fn check_earlier(posts: &mut RecentPosts<Outcome>, hash: PostHash, now: EventTime) -> Result<(), Earlier> {
+    while posts.take(hash, now, |earlier| earlier.get() == Some(&false)).is_some() {}
+    match posts.get(hash, now).next().map(|earlier| earlier.get()) {
+        None => Ok(()),
+        Some(Some(true)) => Err(Earlier::Counted),
+        Some(_) => Err(Earlier::InProgress),
+    }
+}
+
+fn lock(posts: &Mutex<RecentPosts<Outcome>>) -> MutexGuard<'_, RecentPosts<Outcome>> {
+    posts.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Post whose sender waits. If it is dropped before [`succeed`](Self::succeed) while its events may count, a retry is expected.
+#[derive(Debug)]
+pub(crate) struct Attempt<'a> {
+    retries: &'a Retries,
+    key: PostKey,
+    outcome: Outcome,
+    began: EventTime,
+}
+
+impl Attempt<'_> {
+    /// Records that the sender gets a confirmation.
+    pub(crate) fn succeed(mut self) {
+        self.key = PostKey::None;
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if let PostKey::Content { sender, body } = &self.key
+            && self.outcome.get() != Some(&false)
+        {
+            let hash = PostHash::of_body(sender, body);
+            lock(&self.retries.unanswered).insert(hash, Arc::clone(&self.outcome), self.began);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: EventTime = EventTime::from_unix_ms(1_000);
+
+    fn id(id: &str) -> PostKey {
+        PostKey::Id(PostHash::of_key(b"a.example", id.as_bytes()))
+    }
+
+    fn content(body: &'static str) -> PostKey {
+        PostKey::Content { sender: Vec::new(), body: body.into() }
+    }
+
+    /// Returns the earlier attempt of a post. If there is none, the post does not count.
+    fn earlier(retries: &Retries, key: PostKey) -> Option<Earlier> {
+        retries.begin(key, NOW).map(|(_attempt, outcome)| drop(outcome)).err()
+    }
+
+    #[test]
+    fn a_retry_with_an_id_is_known_if_the_first_attempt_counts_and_new_otherwise() {
+        let retries = Retries::default();
+        let (attempt, outcome) = retries.begin(id("1"), NOW).unwrap();
+        assert_eq!(earlier(&retries, id("1")), Some(Earlier::InProgress));
+        outcome.counts();
+        attempt.succeed();
+        assert_eq!([earlier(&retries, id("1")), earlier(&retries, id("1"))], [Some(Earlier::Counted); 2]);
+        assert_eq!([earlier(&retries, id("2")), earlier(&retries, id("2"))], [None; 2]);
+    }
+
+    #[test]
+    fn a_retry_takes_the_outcome_of_the_unanswered_post_and_the_next_equal_post_is_new() {
+        let retries = Retries::default();
+        let (attempt, outcome) = retries.begin(content("a"), NOW).unwrap();
+        assert_eq!(earlier(&retries, content("a")), None, "the first request is still open");
+        drop(attempt);
+        assert_eq!(earlier(&retries, content("a")), Some(Earlier::InProgress));
+        assert_eq!(earlier(&retries, content("b")), None);
+        outcome.counts();
+        assert_eq!(
+            [earlier(&retries, content("a")), earlier(&retries, content("a"))],
+            [Some(Earlier::Counted), None]
+        );
+    }
+
+    #[test]
+    fn a_post_that_did_not_count_or_was_answered_has_no_retry() {
+        let retries = Retries::default();
+        let (lost, outcome) = retries.begin(content("a"), NOW).unwrap();
+        drop(lost);
+        drop(outcome);
+        let (answered, outcome) = retries.begin(content("a"), NOW).unwrap();
+        outcome.counts();
+        answered.succeed();
+        assert!(retries.begin(content("a"), NOW).is_ok());
+    }
+}
