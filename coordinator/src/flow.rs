@@ -1,24 +1,25 @@
 //! Monitors the flow of events through the cluster.
 //!
 //! Owns: polling the status of all nodes once per second, shared by all watchers, and the report that follows from it.
-//! Does not own: the condition of each stage (`flow::conditions`), rates (`flow::sample_window`), the wire formats (`grpc`,
+//! Does not own: judging it (`health`), the numbers of each stage (`flow::stages`), the wire formats (`grpc`,
 //! `http::flow`).
 //!
-//! Nodes are polled only while a client watches. The last samples are kept for a minute, so that occasional single reports have
+//! Nodes are polled only while a client watches, or Prometheus scrapes. The last samples are kept, so that occasional single reports have
 //! rates as well.
 
-mod conditions;
 mod json;
-mod sample_window;
+mod stages;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use json::FlowJson;
 
 use crate::fanout::{Deadline, call_all};
+use crate::health::{self, SampleWindow};
 use crate::metrics::CoordinatorMetrics;
 use crate::peers::Peers;
 use crate::permit::Permit;
 use crate::plan::Peer;
-use sample_window::SampleWindow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -117,7 +118,7 @@ impl FlowMonitor {
             interval,
             due: Instant::now(),
             shutdown: self.shutdown.clone(),
-            _permit: Permit::new(permit, self.poller.metrics.flow_watchers()),
+            _permit: Permit::new(permit, &self.poller.metrics.flow_watchers),
             _task: task,
         })
     }
@@ -165,16 +166,17 @@ impl FlowPoller {
         let mut flow = v1::Flow {
             time_ms: self.clock.now().as_unix_ms(),
             stages: Vec::new(),
+            findings: Vec::new(),
+            is_judged: true,
             members: members.collect(),
             missing: view.failed().iter().map(ToString::to_string).collect(),
             placement: Some(placement),
         };
-        let recent = {
-            let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
-            samples.push(Instant::now(), &flow.members);
-            samples.recent_changes()
-        };
-        flow.stages = conditions::stages(&flow, &recent);
+        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        samples.push(Instant::now(), &flow.members, self.metrics.own_counters());
+        let recent = samples.recent();
+        flow.findings = health::judge(&flow, &recent, &samples.last_minute());
+        flow.stages = stages::stages(&flow, &recent);
         flow
     }
 

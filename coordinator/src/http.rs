@@ -37,22 +37,17 @@ pub(crate) use app_state::AppState;
 pub use body::read_body_within;
 pub use proxy_path::{ProxyPath, ProxyPathError};
 
-use crate::error::ApiError;
+use crate::health;
 use crate::plan::NO_NODES;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use fallback::{unknown_route, wrong_method};
-use prometheus_client::encoding::text::encode;
 use serde_json::json;
 use std::sync::{Arc, PoisonError};
 use tidemark_server::access::Access;
-use tonic::Code;
-
-const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Error text while the coordinator is stopping.
 const STOPPING: &str = "the coordinator is stopping: use another one";
@@ -84,12 +79,9 @@ pub(crate) fn router(app: Arc<AppState>, added: Router, grpc: Router, access: &A
 }
 
 async fn metrics(State(app): State<Arc<AppState>>) -> Response {
-    let mut text = String::new();
-    let encoded = encode(&mut text, &app.registry.lock().unwrap_or_else(PoisonError::into_inner));
-    match encoded {
-        Ok(()) => ([(CONTENT_TYPE, METRICS_TYPE)], text).into_response(),
-        Err(_) => ApiError::of(Code::Internal, "the metrics cannot be encoded", None).into_response(),
-    }
+    let report = async { app.flow.watch(0).ok()?.next().await.ok() };
+    let findings = report.await.map(|flow| health::to_metrics(&flow)).unwrap_or_default();
+    tidemark_server::metrics::page(&[&app.registry.lock().unwrap_or_else(PoisonError::into_inner), &findings])
 }
 
 async fn readyz(State(app): State<Arc<AppState>>) -> Response {

@@ -32,6 +32,7 @@
 #![forbid(unsafe_code)]
 
 pub mod config;
+pub mod health;
 pub mod metrics;
 
 mod answer_csv;
@@ -70,16 +71,15 @@ mod tests;
 pub use answer_csv::{answer_to_csv, rows_to_csv};
 pub use answer_json::{answer_to_json, change_to_json};
 pub use config::{ConfigError, CoordinatorConfig};
-pub use error::ApiError;
 pub use extension::{CoordinatorApi, Extension, ExtensionError};
 pub use http::params::{Pairs, set_once};
 pub use http::{ProxyPath, ProxyPathError, read_body_within};
 pub use metrics::CoordinatorMetrics;
 pub use query::{AnswerError, RefreshCache};
 pub use readable::{isolated, readable_url};
-pub use refused_events::{refused_event_text, refused_to_csv, refused_to_json};
 pub use stored_event_csv::events_to_csv;
 pub use stored_event_json::{events_to_json, stored_event_to_json};
+pub use tidemark_server::http_error::ApiError;
 
 use crate::event_forwarder::EventForwarder;
 use crate::flow::FlowMonitor;
@@ -91,18 +91,18 @@ use crate::refused_events::{RefusedEventService, RefusedEventsApi};
 use crate::site_names::SiteNames;
 use crate::subscriptions::Subscriptions;
 use axum::Router;
-use futures::future::Either;
+use futures::future::{BoxFuture, Either};
 use prometheus_client::registry::Registry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use tidemark_model::cluster::member::View;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock;
+use tidemark_refused::CopyTask;
 use tidemark_server::access::Access;
 use tidemark_server::link::Connect;
 use tidemark_server::listener::{self, Limits};
 use tidemark_server::port::Port;
-use tidemark_server::refused_events::RefusedEventTask;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tidemark_server::tls::MemberTls;
 use tokio::net::TcpListener;
@@ -169,7 +169,16 @@ impl Coordinator {
     ///
     /// # Errors
     /// If a setting is invalid, or the address is not available. Then nothing keeps running.
-    pub async fn start(
+    pub fn start(
+        config: CoordinatorConfig,
+        parts: CoordinatorParts,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, Result<RunningCoordinator, StartError>> {
+        // The caller's crate would otherwise compile all of the coordinator again.
+        Box::pin(Self::start_parts(config, parts, shutdown))
+    }
+
+    async fn start_parts(
         config: CoordinatorConfig,
         parts: CoordinatorParts,
         shutdown: CancellationToken,
@@ -211,7 +220,7 @@ impl Coordinator {
         let refused =
             RefusedEventService::new(Arc::clone(&peers), Arc::clone(&events), Arc::clone(&site_names));
         let refused = Arc::new(refused);
-        let sending = RefusedEventTask::start({
+        let sending = CopyTask::start({
             let refused = Arc::clone(&refused);
             async move |stop| refused.run(stop).await
         });
@@ -257,7 +266,7 @@ impl Coordinator {
         let closed = match port {
             BoundPort::Listening(listener) => Either::Left(async move {
                 let limits = Limits::of(config.max_connections);
-                let opened = || telemetry.connection(ServerKind::coordinator);
+                let opened = Box::new(move || Some(telemetry.connection(ServerKind::coordinator)));
                 listener::serve(listener, router, limits, parts.tls, opened, shutdown).await;
             }),
             BoundPort::Handed(take) => {

@@ -23,7 +23,7 @@ pub use partial_cache::RefreshCache;
 
 use crate::config::CoordinatorConfig;
 use crate::fanout::Deadline;
-use crate::metrics::{CoordinatorMetrics, QueryOutcome};
+use crate::metrics::{CoordinatorMetrics, query_outcome};
 use crate::peers::Peers;
 use crate::quotas::{QuotaPermit, QuotaTracker};
 use collector::PartialCollector;
@@ -111,8 +111,10 @@ impl QueryService {
         let answer = self.try_answer(inputs, caller, caller_timeout).await;
         let answer = answer.map(|answer| finish(derived.as_ref(), answer));
         let outcome = match &answer {
-            Ok(answer) if answer.facts.as_ref().is_some_and(|facts| facts.complete) => QueryOutcome::Complete,
-            Ok(_) => QueryOutcome::Partial,
+            Ok(answer) if answer.facts.as_ref().is_some_and(|facts| facts.complete) => {
+                query_outcome::COMPLETE
+            }
+            Ok(_) => query_outcome::PARTIAL,
             Err(error) => error.outcome(),
         };
         self.metrics.query_ended(outcome, start.elapsed());
@@ -225,7 +227,7 @@ impl QueryService {
         query: Arc<Query>,
         permits: Option<(OwnedSemaphorePermit, QuotaPermit)>,
     ) -> Result<v1::Answer, AnswerError> {
-        self.metrics.shards_missing(collected.missing.len());
+        self.metrics.query_shards_missing.add(collected.missing.len() as u64);
         let plan = self.peers.plan();
         let clock = Arc::clone(&self.clock);
         let merging = work::run_sized(collected.bytes(), move || {

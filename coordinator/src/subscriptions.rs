@@ -89,13 +89,13 @@ impl Subscriptions {
         let full = |_| SubscriptionError::Full { max: self.max };
         let opened =
             stream.map_err(SubscriptionError::from).and_then(|stream| Ok((stream, permit.map_err(full)?)));
-        let (stream, permit) = opened.inspect_err(|_| self.context.metrics.subscription_refused())?;
+        let (stream, permit) = opened.inspect_err(|_| self.context.metrics.subscriptions_refused.inc())?;
         let notifier = self.notifier();
         Ok(SiteChanges {
             listener: notifier.listen(sites),
             shutdown: self.shutdown.clone(),
             _notifier: notifier,
-            _permits: (Permit::new(permit, self.context.metrics.subscriptions()), stream),
+            _permits: (Permit::new(permit, &self.context.metrics.subscriptions), stream),
         })
     }
 
@@ -112,7 +112,7 @@ impl Subscriptions {
     ) -> Result<Vec<Feed>, SubscriptionError> {
         let opened = self.open_all(subscriptions, caller, connection);
         if let Err(SubscriptionError::Full { .. } | SubscriptionError::Connections(_)) = &opened {
-            self.context.metrics.subscription_refused();
+            self.context.metrics.subscriptions_refused.inc();
         }
         opened
     }
@@ -149,7 +149,7 @@ impl Subscriptions {
         let parsed = self.context.queries.parse(&query)?;
         self.context.queries.authorize(&parsed, caller)?;
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| OpenError::Full)?;
-        let permit = Permit::new(permit, self.context.metrics.subscriptions());
+        let permit = Permit::new(permit, &self.context.metrics.subscriptions);
         let upstream = self.upstream(query, interval);
         Ok(Feed::new(upstream, subscription.resume, (permit, stream), &self.shutdown))
     }

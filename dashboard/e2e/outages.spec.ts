@@ -61,6 +61,7 @@ test.describe("with two owners for each shard", () => {
     await expect(node).toHaveAttribute("data-state", "missing", within);
     // The remaining nodes own all of its shards.
     await expect(page.locator('.flow-arc[data-owner="n2"]')).toHaveCount(0, within);
+    await expect(page.locator('[data-finding="node-missing"]')).toContainText("n2 failed", within);
     await expect(page.locator(".flow-ring-state")).toContainText("all owners ready", within);
     expect(await arcs.count()).toBe(2 * 16);
 

@@ -1,5 +1,8 @@
 # Alerts that need immediate attention (severity: page) or a look within a day (severity: ticket). docs/runbook.md has a chapter for each.
 #
+# Coordinators judge the cluster, and export the result as tidemark_condition. The first rules are about what only Prometheus sees: all
+# processes, including edges.
+#
 # Tested by alerts_test.yml:   promtool test rules deploy/grafana/alerts_test.yml
 groups:
   - name: tidemark
@@ -13,204 +16,6 @@ groups:
           description: The member is down, or it and Prometheus reject each other's certificate or token. Check whether the member runs.
           runbook: docs/runbook.md#tidemarkdown
 
-      - alert: TidemarkNodeMissing
-        expr: max(tidemark_members_missing) > 0
-        for: 2m
-        labels: { severity: page }
-        annotations:
-          summary: "{{ $value }} nodes failed without leaving the cluster."
-          description: Restart them with their journals, or replace them, before others fail.
-          runbook: docs/runbook.md#tidemarknodemissing
-
-      - alert: TidemarkBucketDiffers
-        expr: increase(tidemark_verify_differing_buckets_total[1h]) > 0
-        labels: { severity: page }
-        annotations:
-          summary: A committed bucket differs from its raw events on {{ $labels.node }}.
-          description: The log names the bucket, `tidemark verify` shows the difference, and `tidemark rebuild` writes the bucket again.
-          runbook: docs/runbook.md#tidemarkbucketdiffers
-
-      - alert: TidemarkBlocksLost
-        expr: increase(tidemark_journal_blocks_lost_total[1h]) > 0
-        labels: { severity: page }
-        annotations:
-          summary: The journal of {{ $labels.node }} cannot read acknowledged blocks.
-          description: "The disk is damaged. Other owners have the blocks and send them again. Keep those nodes running, and replace the disk."
-          runbook: docs/runbook.md#tidemarkblockslost
-
-      - alert: TidemarkBlockQuarantined
-        expr: increase(tidemark_blocks_quarantined_total[1h]) > 0
-        labels: { severity: page }
-        annotations:
-          summary: A shard of {{ $labels.node }} failed on a block, and its events are not counted.
-          description: The log names the block. Report it.
-          runbook: docs/runbook.md#tidemarkblockquarantined
-
-      - alert: TidemarkJournalRefuses
-        expr: tidemark_journal_accepting == 0
-        for: 1m
-        labels: { severity: page }
-        annotations:
-          summary: The journal of {{ $labels.node }} accepts no events, and senders must retry.
-          description: Free space on its disk, or find out why buckets are not flushed.
-          runbook: docs/runbook.md#tidemarkjournalrefuses
-
-      - alert: TidemarkBucketNotFlushed
-        expr: tidemark_flush_due_since_timestamp_seconds > 0 and time() - tidemark_flush_due_since_timestamp_seconds > 600
-        labels: { severity: page }
-        annotations:
-          summary: A bucket of {{ $labels.node }} has been due for a flush for more than ten minutes.
-          description: Its events are safe in the journal, but the journal grows. Check whether the store is reachable.
-          runbook: docs/runbook.md#tidemarkbucketnotflushed
-
-      - alert: TidemarkDiskFilling
-        expr: predict_linear(tidemark_disk_free_bytes[1h], 4 * 3600) < 64 * 1024 * 1024
-        for: 10m
-        labels: { severity: page }
-        annotations:
-          summary: The journal's disk of {{ $labels.node }} will be full within four hours at the rate of the last hour.
-          description: The journal grows while the store is unreachable, or other files fill the disk. Free space, or find out why buckets are not flushed.
-          runbook: docs/runbook.md#tidemarkdiskfilling
-
-      - alert: TidemarkPostsUnavailable
-        expr: sum(rate(tidemark_http_posts_total{outcome="unavailable"}[5m])) > 0.01 * sum(rate(tidemark_http_posts_total[5m]))
-        for: 5m
-        labels: { severity: page }
-        annotations:
-          summary: More than 1 % of posts of events are refused.
-          description: Coordinators find no node that accepts them. Check whether nodes are ready, and whether they have reached a limit.
-          runbook: docs/runbook.md#tidemarkpostsunavailable
-
-      - alert: TidemarkJournalSlow
-        expr: tidemark_journal_lag_seconds > 1
-        for: 2m
-        labels: { severity: ticket }
-        annotations:
-          summary: Blocks wait for the disk of {{ $labels.node }}, which delays acknowledgements.
-          description: Check for other programs that use the disk, and for disk errors.
-          runbook: docs/runbook.md#tidemarkjournalslow
-
-      - alert: TidemarkEventsRejected
-        expr: sum(rate(tidemark_ingest_events_rejected_total[5m])) > 0.01 * sum(rate(tidemark_ingest_events_received_total[5m]))
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: More than 1 % of the events of producers are rejected.
-          description: The dashboard of the cluster shows the reasons. Correct the programs that send these events.
-          runbook: docs/runbook.md#tidemarkeventsrejected
-
-      - alert: TidemarkEventsRefused
-        expr: sum(rate(tidemark_ingest_events_refused_total[5m])) > 0.01 * sum(rate(tidemark_ingest_events_received_total[5m]))
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: More than 1 % of the events of producers are refused and must be sent again.
-          description: "tidemark_batches_refused_total has the reasons. If it is `overloaded`, nodes have reached a limit: add a node, or find the sender of the load."
-          runbook: docs/runbook.md#tidemarkeventsrefused
-
-      - alert: TidemarkNotVerified
-        expr: tidemark_unverified_since_timestamp_seconds > 0 and time() - tidemark_unverified_since_timestamp_seconds > 6 * 3600
-        labels: { severity: ticket }
-        annotations:
-          summary: A commit of {{ $labels.node }} has waited for six hours to be verified.
-          description: Set a shorter verify_every, or find the reason in the log if its raw events cannot be read.
-          runbook: docs/runbook.md#tidemarknotverified
-
-      - alert: TidemarkStoreFailing
-        expr: increase(tidemark_store_failures_total[5m]) > 0
-        for: 15m
-        labels: { severity: ticket }
-        annotations:
-          summary: Calls of {{ $labels.node }} to the object store have been failing for a quarter of an hour.
-          description: The log has the errors. No event is lost, but journals grow, and answers lack history.
-          runbook: docs/runbook.md#tidemarkstorefailing
-
-      - alert: TidemarkShardRestarts
-        expr: increase(tidemark_shard_restarts_total[15m]) > 3
-        labels: { severity: ticket }
-        annotations:
-          summary: Shards of {{ $labels.node }} fail repeatedly.
-          description: The log has the cause. While a shard restarts, other owners answer for it.
-          runbook: docs/runbook.md#tidemarkshardrestarts
-
-      - alert: TidemarkShardsNotReady
-        expr: tidemark_shards_ready < tidemark_shards_owned
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: "{{ $labels.node }} has not been answering for all of its shards for ten minutes."
-          description: The node lacks data that others have, and cannot fetch it. `tidemark members` shows its progress.
-          runbook: docs/runbook.md#tidemarkshardsnotready
-
-      - alert: TidemarkRepairBehind
-        expr: min_over_time(tidemark_repair_blocks_behind[15m]) > 0
-        labels: { severity: ticket }
-        annotations:
-          summary: "{{ $labels.node }} has lacked blocks that others have for a quarter of an hour."
-          description: Check whether the node is slow, or calls between nodes fail.
-          runbook: docs/runbook.md#tidemarkrepairbehind
-
-      - alert: TidemarkPeersFail
-        expr: rate(tidemark_peer_failures_total[5m]) > 0.1
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: Calls of {{ $labels.node }} to other nodes keep failing.
-          description: Check whether the nodes reach each other, and whether one of them hangs or has an expired certificate.
-          runbook: docs/runbook.md#tidemarkpeersfail
-
-      - alert: TidemarkMemberFlaps
-        expr: increase(tidemark_gossip_rejoins_total[1h]) > 3
-        labels: { severity: ticket }
-        annotations:
-          summary: "{{ $labels.node }} was declared failed and returned more than three times in an hour."
-          description: The node is paused or lacks CPU time, or the network loses datagrams. Its shards move each time.
-          runbook: docs/runbook.md#tidemarkmemberflaps
-
-      - alert: TidemarkGossipRefused
-        expr: rate(tidemark_gossip_dropped_total{reason=~"seal|replay|facts|version"}[5m]) > 0.1
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: "{{ $labels.node }} drops datagrams ({{ $labels.reason }})."
-          description: Another member uses a different key (seal), different settings (facts) or another release (version), or old datagrams are repeated (replay).
-          runbook: docs/runbook.md#tidemarkgossiprefused
-
-      - alert: TidemarkAnswersPartial
-        expr: sum(rate(tidemark_queries_total{outcome="partial"}[5m])) > 0.01 * sum(rate(tidemark_queries_total[5m]))
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: More than 1 % of answers lack shards.
-          description: Each answer names the missing shards. Check whether nodes are missing, slow or not ready.
-          runbook: docs/runbook.md#tidemarkanswerspartial
-
-      - alert: TidemarkQueriesFailed
-        expr: sum(increase(tidemark_queries_total{outcome="failed"}[10m])) > 0
-        labels: { severity: ticket }
-        annotations:
-          summary: Queries failed because of an internal error of a coordinator.
-          description: The log has the error. Report it.
-          runbook: docs/runbook.md#tidemarkqueriesfailed
-
-      - alert: TidemarkQueriesSlow
-        expr: histogram_quantile(0.99, sum by (le) (rate(tidemark_query_seconds_bucket[5m]))) > 1
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: One in a hundred queries takes longer than a second.
-          description: Check whether nodes lack CPU time or memory, or whether queries read a long history.
-          runbook: docs/runbook.md#tidemarkqueriesslow
-
-      - alert: TidemarkMemoryFull
-        expr: tidemark_memory_bytes > 0.9 * tidemark_memory_budget_bytes
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: The memory budget of {{ $labels.node }} has been nearly used up for ten minutes.
-          description: Near the budget, senders must retry. Find the site with many URLs or dimension values, or add a node.
-          runbook: docs/runbook.md#tidemarkmemoryfull
-
       - alert: TidemarkFilesShort
         expr: process_open_fds > 0.8 * process_max_fds
         for: 5m
@@ -220,15 +25,6 @@ groups:
           description: At the limit, new connections wait. Raise the limit (LimitNOFILE), or find the clients that open many connections.
           runbook: docs/runbook.md#tidemarkfilesshort
 
-      - alert: TidemarkWatchersRefused
-        expr: increase(tidemark_subscriptions_refused_total[10m]) > 0
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: "{{ $labels.instance }} refuses live queries."
-          description: The coordinator has reached its limit of subscriptions, or of connections with open streams. Browsers retry automatically.
-          runbook: docs/runbook.md#tidemarkwatchersrefused
-
       - alert: TidemarkVersionsMixed
         expr: count(count by (version) (tidemark_build_info)) > 1
         for: 6h
@@ -237,3 +33,230 @@ groups:
           summary: Members have been running several versions for six hours.
           description: An upgrade is incomplete. Finish it, or roll it back.
           runbook: docs/runbook.md#tidemarkversionsmixed
+
+      - alert: TidemarkNotJudged
+        expr: absent(tidemark_condition)
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: No coordinator reports the health of the cluster, so the other alerts cannot fire.
+          description: Scrape the HTTP port of a coordinator of this release, also with `node --single`.
+          runbook: docs/runbook.md#tidemarknotjudged
+
+      # Made from the table of conditions by `TIDEMARK_WRITE=1 cargo test -p tidemark-tests --test all generated`. Do not edit below.
+
+      - alert: TidemarkNodeMissing
+        expr: max by (node) (tidemark_condition{condition=~"node-missing|node-read-only"}) >= 2
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node has failed without leaving."
+          description: "Start it again with its name and its data folder. If its disk is lost, start an empty node with its name."
+          runbook: docs/runbook.md#tidemarknodemissing
+
+      - alert: TidemarkMemberFlaps
+        expr: max by (node) (tidemark_condition{condition=~"node-flaps"}) >= 2
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node was declared failed and returned more than three times in an hour."
+          description: "Look for pauses of the node, a lack of CPU time, or lost datagrams. Its shards move each time."
+          runbook: docs/runbook.md#tidemarkmemberflaps
+
+      - alert: TidemarkGossipRefused
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"strangers"}[200s])) >= 1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node drops gossip with another key, other settings or another version, or many repeated datagrams."
+          description: "Give all members the same release, --cluster-key, --cluster and schema, or keep others away from this port."
+          runbook: docs/runbook.md#tidemarkgossiprefused
+
+      - alert: TidemarkPeersFail
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"peers-fail"}[200s])) >= 1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}More than six calls of a node to other nodes fail per minute."
+          description: "Check that the nodes reach each other, and that none hangs or has an expired certificate."
+          runbook: docs/runbook.md#tidemarkpeersfail
+
+      - alert: TidemarkShardsNotReady
+        expr: max by (node) (tidemark_condition{condition=~"shards-not-ready|recovering"}) >= 2
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node does not answer for all shards that it owns."
+          description: "Other owners answer until it has compared its blocks with them. If it stays so, look at its log."
+          runbook: docs/runbook.md#tidemarkshardsnotready
+
+      - alert: TidemarkRepairBehind
+        expr: max by (node) (tidemark_condition{condition=~"repair-behind"}) >= 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node lacks blocks that others have."
+          description: "It pulls them. If it stays behind, check whether the node is slow, or calls between nodes fail."
+          runbook: docs/runbook.md#tidemarkrepairbehind
+
+      - alert: TidemarkShardRestarts
+        expr: max by (node) (tidemark_condition{condition=~"shards-restart|shards-down"}) >= 2
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Shards of a node have failed more than three times in an hour."
+          description: "The log has the cause: report it. While a shard restarts, other owners answer for it."
+          runbook: docs/runbook.md#tidemarkshardrestarts
+
+      - alert: TidemarkBlockQuarantined
+        expr: max by (node) (tidemark_condition{condition=~"block-quarantined"}) >= 3
+        for: 0m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A shard has failed on a block within the last hour."
+          description: "The log names the block. Report it."
+          runbook: docs/runbook.md#tidemarkblockquarantined
+
+      - alert: TidemarkPostsUnavailable
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"posts-unavailable"}[100s])) >= 2
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A coordinator cannot deliver over 1 % of the posts of events."
+          description: "Check whether nodes are ready, and whether they have reached a limit. Senders that do not retry lose events."
+          runbook: docs/runbook.md#tidemarkpostsunavailable
+
+      - alert: TidemarkEventsRefused
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"events-refused"}[100s])) >= 2
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Over 1 % of the events are in refused batches."
+          description: "The cluster lacks memory, disk space or owners, or batches are malformed: see tidemark_batches_refused_total."
+          runbook: docs/runbook.md#tidemarkeventsrefused
+
+      - alert: TidemarkEventsRejected
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"events-rejected"}[100s])) >= 2
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Over 1 % of the events are rejected."
+          description: "`tidemark events --site '*' --refused --since 1h` lists them with their reasons: correct the sender or the setting."
+          runbook: docs/runbook.md#tidemarkeventsrejected
+
+      - alert: TidemarkJournalRefuses
+        expr: max by (node) (tidemark_condition{condition=~"journal-full"}) >= 3
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}The journal of a node accepts no events."
+          description: "Free space on the disk or raise --journal-limit, and find out why commits do not free space (store, log)."
+          runbook: docs/runbook.md#tidemarkjournalrefuses
+
+      - alert: TidemarkJournalSlow
+        expr: max by (node) (tidemark_condition{condition=~"journal-slow"}) >= 2
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Blocks wait over 1 s for the disk."
+          description: "Check for other programs that use the disk, and for disk errors."
+          runbook: docs/runbook.md#tidemarkjournalslow
+
+      - alert: TidemarkBlocksLost
+        expr: max by (node) (tidemark_condition{condition=~"blocks-lost"}) >= 3
+        for: 0m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A journal could not read acknowledged blocks within the last hour."
+          description: "The disk is damaged: replace it. Keep the other owners running, because they send the blocks again."
+          runbook: docs/runbook.md#tidemarkblockslost
+
+      - alert: TidemarkBucketNotFlushed
+        expr: max by (node) (tidemark_condition{condition=~"journal-not-trimmed"}) >= 3
+        for: 0m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A bucket has been due for a flush for over 2 minutes. Critical over 10 minutes."
+          description: "Its events are safe in the journal, but the journal grows. Check the store, and the node's log."
+          runbook: docs/runbook.md#tidemarkbucketnotflushed
+
+      - alert: TidemarkStoreFailing
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"store-failing|store-away"}[300s])) >= 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Calls to the object store have failed in the last minute."
+          description: "They are retried, and the log has the errors. No event is lost, but journals grow, and answers may lack history."
+          runbook: docs/runbook.md#tidemarkstorefailing
+
+      - alert: TidemarkBucketDiffers
+        expr: max by (node) (tidemark_condition{condition=~"bucket-differs"}) >= 3
+        for: 0m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A committed bucket differs from its events. Critical for an hour, then a warning until a restart."
+          description: "The log names the bucket, `tidemark verify` shows the difference, and `tidemark rebuild` writes the bucket again."
+          runbook: docs/runbook.md#tidemarkbucketdiffers
+
+      - alert: TidemarkNotVerified
+        expr: max by (node) (tidemark_condition{condition=~"not-verified"}) >= 2
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A commit has waited over six hours to be verified."
+          description: "Reduce --verify-every, or check in the log that its raw events can be read."
+          runbook: docs/runbook.md#tidemarknotverified
+
+      - alert: TidemarkMemoryFull
+        expr: max by (node) (tidemark_condition{condition=~"memory-near-limit"}) >= 2
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node uses 90 % of `--memory-budget`."
+          description: "Raise --memory-budget, add nodes, or use fewer dimensions. From 15/16 of the budget on, senders have to wait."
+          runbook: docs/runbook.md#tidemarkmemoryfull
+
+      - alert: TidemarkDiskFilling
+        expr: max by (node) (tidemark_condition{condition=~"disk-filling"}) >= 2
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}The journal's disk will be full within four hours at the rate of the last hour."
+          description: "The journal grows while the store is unreachable, or other files fill the disk. Free space, or repair the store."
+          runbook: docs/runbook.md#tidemarkdiskfilling
+
+      - alert: TidemarkAnswersPartial
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"partial-answers"}[100s])) >= 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Over 1 % of the last minute's answers were partial."
+          description: "Each answer names the missing shards. Start the nodes that are named, or solve their problems."
+          runbook: docs/runbook.md#tidemarkanswerspartial
+
+      - alert: TidemarkQueriesFailed
+        expr: max by (node) (tidemark_condition{condition=~"queries-failed"}) >= 2
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Queries have failed in the last minute because of a defect."
+          description: "The coordinator's log has the error. Report it."
+          runbook: docs/runbook.md#tidemarkqueriesfailed
+
+      - alert: TidemarkQueriesSlow
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"queries-slow"}[200s])) >= 1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Over 1 % of the last minute's queries took longer than a second."
+          description: "Check whether nodes lack CPU time or memory, or whether queries read a long history."
+          runbook: docs/runbook.md#tidemarkqueriesslow
+
+      - alert: TidemarkWatchersRefused
+        expr: max by (node) (max_over_time(tidemark_condition{condition=~"watchers-refused"}[200s])) >= 1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A coordinator has refused live queries in the last minute."
+          description: "Raise --max-subscriptions and --max-connections, or add a coordinator. Browsers retry by themselves."
+          runbook: docs/runbook.md#tidemarkwatchersrefused

@@ -1,6 +1,6 @@
 //! Names of enum values in JSON, metrics and on the command line.
 
-use crate::v1::{IgnoredWhy, Reason, RefusalReason};
+use crate::v1::{IgnoredWhy, Reason, RefusalReason, Severity};
 
 fn lower_without(prefix: &str, name: &str) -> String {
     name.strip_prefix(prefix).unwrap_or(name).to_ascii_lowercase()
@@ -51,5 +51,12 @@ impl IgnoredWhy {
     /// Name outside the wire format: `unknown_dimension`.
     pub fn name(self) -> String {
         lower_without("IGNORED_WHY_", self.as_str_name())
+    }
+}
+
+impl Severity {
+    /// Name outside the wire format: `warning`.
+    pub fn name(self) -> String {
+        lower_without("SEVERITY_", self.as_str_name())
     }
 }

@@ -12,6 +12,7 @@ mod duckdb;
 mod edge_http;
 mod examples;
 mod forget;
+mod generated;
 mod grafana;
 mod history;
 mod large_values;

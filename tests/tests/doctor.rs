@@ -128,14 +128,25 @@ async fn clocks_apart_late_and_rejected_events_and_a_journal_that_is_not_trimmed
     assert!(send_batch(&to, 2, vec![without_url; 10], now_ms).await);
     until_found(&to, &at, "events-rejected", "cluster").await;
     taken(&to, 3, 50, now_ms - 900_000, now_ms).await;
-    until_found(&to, &at, "events-late", "cluster").await;
+    let (_, report) = examine(&to, &at, "100ms").await;
+    assert!(
+        report["notices"].as_array().unwrap().iter().any(|notice| notice["check"] == "events-late"),
+        "{report}"
+    );
 
     faulty.set(Faults { away: true, ..Faults::default() });
     // Some seconds have passed. The test clock stands still, so after a few more seconds it is wrong again.
     clock.set(SystemClock.now());
     let found = until_found(&to, &at, "store-away", "n0").await;
     assert!(!found.iter().any(|(check, _)| check == "clocks-apart"), "{found:?}");
-    until_found(&to, &at, "journal-not-trimmed", "n0").await;
+    // The bucket is due from the flusher's next poll on, so the clock advances until two minutes have passed since.
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    while !self::found(&examine(&to, &at, "100ms").await.1)
+        .contains(&("journal-not-trimmed".to_owned(), "n0".to_owned()))
+    {
+        assert!(tokio::time::Instant::now() < deadline, "no flush is late");
+        clock.set(clock.now().plus(Duration::from_secs(150)));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -704,7 +704,8 @@ async fn every_metric_of_an_edge_and_every_reason_of_a_refusal_is_in_its_documen
             assert!(edge_page.contains(&format!("`{reason}`")), "{reason} is not in docs/edge.md");
         }
     }
-    assert_eq!(metrics_page.matches("| `tidemark_edge_").count(), exported);
+    // One more appears with `--forward`.
+    assert_eq!(metrics_page.matches("| `tidemark_edge_").count(), exported + 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -79,10 +79,7 @@ async fn a_commit_with_damaged_raw_events_is_reported_and_the_others_are_verifie
         assert!(tokio::time::Instant::now() < deadline, "{verified}");
     };
     assert_eq!(verified["condition"], "on_fire", "{verified}");
-    assert!(
-        verified["explanation"].as_str().unwrap().starts_with("1 committed buckets differ"),
-        "{verified}"
-    );
+    assert!(verified["explanation"].as_str().unwrap().contains("1 committed buckets differ"), "{verified}");
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Collects the state of a cluster.
 //!
 //! Owns: the requests to nodes and coordinators, repeated after a pause, and their time limits.
-//! Does not own: judging the replies (`checks`).
+//! Does not own: judging the replies (`findings`).
 
 use super::member_certificates::{MemberCertificate, certificates};
 use futures::future::join_all;
@@ -18,6 +18,20 @@ use tidemark_proto::v1::analytics_client::AnalyticsClient;
 const UNCOMMITTED: &str = "-48h";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Failed request.
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) message: String,
+    /// True if the member has answered that the token is missing, unknown or lacks a scope.
+    pub(super) is_denied: bool,
+}
+
+impl<Text: Into<String>> From<Text> for Failure {
+    fn from(message: Text) -> Self {
+        Self { message: message.into(), is_denied: false }
+    }
+}
+
 /// Replies of the given node about the cluster, at the beginning and at the end.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeReport {
@@ -33,7 +47,7 @@ pub(super) struct NodeReport {
 pub(super) struct CoordinatorReport {
     /// Name of the coordinator if the node knows it, otherwise its address.
     pub(super) name: String,
-    pub(super) report: Result<v1::Flow, String>,
+    pub(super) report: Result<v1::Flow, Failure>,
 }
 
 #[derive(Clone, Debug)]
@@ -41,29 +55,29 @@ pub(super) struct Observation {
     pub(super) now: EventTime,
     pub(super) watched_for: Duration,
     pub(super) to: String,
-    pub(super) node: Result<NodeReport, String>,
+    pub(super) node: Result<NodeReport, Failure>,
     /// Nodes that each other reachable node sees.
     pub(super) views: Vec<(String, BTreeSet<String>)>,
     /// Starts with the coordinator that the user named.
     pub(super) coordinators: Vec<CoordinatorReport>,
     /// Facts of the given coordinator's answer about the last hour of all sites, and the number of views. The completeness is that of the
     /// last two days.
-    pub(super) answer: Option<Result<(v1::Facts, u64), String>>,
+    pub(super) answer: Option<Result<(v1::Facts, u64), Failure>>,
     pub(super) certificates: Vec<MemberCertificate>,
 }
 
 impl Observation {
-    pub(super) fn has_replies(&self) -> bool {
-        self.node.is_ok() || self.coordinators.iter().any(|seen| seen.report.is_ok())
-    }
-
     /// Returns true if the cluster is a single process (`node --single`): the node is its only member, and none is missing.
     pub(super) fn is_single(&self) -> bool {
         self.members().len() == 1 && self.missing().is_empty() && self.report().is_some()
     }
 
+    pub(super) fn reports(&self) -> impl Iterator<Item = &v1::Flow> {
+        self.coordinators.iter().filter_map(|seen| seen.report.as_ref().ok())
+    }
+
     fn report(&self) -> Option<&v1::Flow> {
-        self.coordinators.iter().find_map(|seen| seen.report.as_ref().ok())
+        self.reports().next()
     }
 
     /// Returns the members in the view of the given node, or of a coordinator.
@@ -91,19 +105,10 @@ impl Observation {
         }
     }
 
-    pub(super) fn nodes(&self) -> impl Iterator<Item = (&v1::Member, &v1::StatusReply)> {
-        let nodes = self.members().iter().filter(|member| member.role == "node");
-        nodes.filter_map(|member| Some((member, member.status.as_ref()?)))
-    }
-
     pub(super) fn healths(&self) -> impl Iterator<Item = (&str, &v1::NodeHealth)> {
-        self.nodes().filter_map(|(member, status)| Some((member.id.as_str(), status.health.as_ref()?)))
-    }
-
-    /// Returns the status that a node reported at the beginning.
-    pub(super) fn before(&self, id: &str) -> Option<&v1::StatusReply> {
-        let report = self.node.as_ref().ok()?;
-        report.before.members.iter().find(|member| member.id == id)?.status.as_ref()
+        self.members()
+            .iter()
+            .filter_map(|member| Some((member.id.as_str(), member.status.as_ref()?.health.as_ref()?)))
     }
 }
 
@@ -167,12 +172,18 @@ pub(super) fn names(members: &[v1::Member]) -> BTreeSet<String> {
     nodes.map(|member| member.id.clone()).collect()
 }
 
-async fn within<T>(call: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, String> {
+async fn within<T>(call: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, Failure> {
     match tokio::time::timeout(TIMEOUT, call).await {
         Ok(Ok(reply)) => Ok(reply),
-        Ok(Err(status)) if status.message().is_empty() => Err(status.code().to_string()),
-        Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("no answer within {TIMEOUT:?}")),
+        Ok(Err(status)) => Err(Failure {
+            message: if status.message().is_empty() {
+                status.code().to_string()
+            } else {
+                status.message().to_owned()
+            },
+            is_denied: matches!(status.code(), tonic::Code::PermissionDenied | tonic::Code::Unauthenticated),
+        }),
+        Err(_) => Err(format!("no answer within {TIMEOUT:?}").into()),
     }
 }
 
@@ -183,16 +194,16 @@ struct ClusterClient<'a> {
 }
 
 impl ClusterClient<'_> {
-    async fn connect(&self, url: &str) -> Result<Link, String> {
+    async fn connect(&self, url: &str) -> Result<Link, Failure> {
         match tokio::time::timeout(TIMEOUT, open(url, self.dial)).await {
             Ok(Ok(link)) => Ok(link),
-            Ok(Err(ClientError::Unreachable { message, .. })) => Err(message),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no connection within {TIMEOUT:?}")),
+            Ok(Err(ClientError::Unreachable { message, .. })) => Err(message.into()),
+            Ok(Err(error)) => Err(error.to_string().into()),
+            Err(_) => Err(format!("no connection within {TIMEOUT:?}").into()),
         }
     }
 
-    async fn members(&self, url: &str) -> Result<v1::MembersReply, String> {
+    async fn members(&self, url: &str) -> Result<v1::MembersReply, Failure> {
         let mut client = AdminClient::new(self.connect(url).await?);
         let reply = within(client.members(v1::MembersRequest { with_status: true })).await?;
         Ok(reply.into_inner())
@@ -203,7 +214,7 @@ impl ClusterClient<'_> {
         to: &str,
         before: v1::MembersReply,
         clock: &dyn Clock,
-    ) -> Result<NodeReport, String> {
+    ) -> Result<NodeReport, Failure> {
         let mut client =
             AdminClient::new(self.connect(to).await?).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
         let placement = within(client.placement(v1::PlacementRequest {})).await?.into_inner();
@@ -220,7 +231,7 @@ impl ClusterClient<'_> {
     }
 
     /// Returns a coordinator's last flow report after `watch_for`. Rates need two reports.
-    async fn watch(&self, url: &str, watch_for: Duration) -> Result<v1::Flow, String> {
+    async fn watch(&self, url: &str, watch_for: Duration) -> Result<v1::Flow, Failure> {
         let mut client = AnalyticsClient::new(self.connect(url).await?)
             .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
         let until = tokio::time::Instant::now() + watch_for;
@@ -233,7 +244,7 @@ impl ClusterClient<'_> {
         }
     }
 
-    async fn answer(&self, url: &str) -> Result<(v1::Facts, u64), String> {
+    async fn answer(&self, url: &str) -> Result<(v1::Facts, u64), Failure> {
         let client = AnalyticsClient::new(self.connect(url).await?);
         let ask = async |from: &str| {
             let query = v1::Query {

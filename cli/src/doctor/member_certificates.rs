@@ -1,7 +1,7 @@
 //! Certificates that members present.
 //!
 //! Owns: reading a certificate's end from a TLS handshake.
-//! Does not own: judging it (`checks`).
+//! Does not own: judging it (`findings`).
 
 use futures::future::join_all;
 use std::time::Duration;

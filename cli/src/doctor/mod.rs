@@ -1,10 +1,9 @@
 //! `tidemark doctor`: checks a running cluster, and prints problems with their remedies.
 //!
-//! Owns: the flags, the report, and the exit code: 0 without findings, 1 with findings, 2 if no member answers.
-//! Does not own: collecting the state (`gather`), judging it (`checks`).
+//! Owns: the flags, the report, and the exit code: 0 without problems, 1 with problems, 2 if no member answers.
+//! Does not own: collecting the state (`gather`), judging it (`tidemark_coordinator::health`).
 
-mod checks;
-mod finding;
+mod findings;
 mod gather;
 mod member_certificates;
 mod report;
@@ -22,7 +21,7 @@ use tidemark_node::clock::SystemClock;
 /// Options of `tidemark doctor`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-Exits with 0 if it finds nothing, with 1 if it finds a problem, and with 2 if no member answers.
+Exits with 0 if it finds nothing or only notices, with 1 if it finds a problem, and with 2 if no member answers.
 
 Examples:
   tidemark doctor
@@ -48,21 +47,24 @@ pub(crate) async fn run(options: &DoctorOptions) -> anyhow::Result<()> {
     let at = &options.coordinator.at;
     let dial = options.node.connection.dial([to, at])?;
     let observed = gather::gather(to, at, &dial, options.watch_for, &SystemClock).await;
-    if !observed.has_replies() {
-        return Err(UsageError::new(format!(
-            "no member answers: neither a node at {} ({}) nor a coordinator at {} ({}); give their addresses with --node and --at",
-            to,
-            observed.node.as_ref().err().map_or("", String::as_str),
-            at,
-            observed.coordinators.iter().find_map(|seen| seen.report.as_ref().err()).map_or("", String::as_str),
-        ))
-        .into());
+    if let (Err(node), Err(coordinator)) = (&observed.node, &observed.coordinators[0].report) {
+        let message = match [node, coordinator].into_iter().find(|failure| failure.is_denied) {
+            Some(denied) => format!(
+                "the token is refused: {}; give one for all sites with the scopes admin and query",
+                denied.message
+            ),
+            None => format!(
+                "no member answers: neither a node at {to} ({}) nor a coordinator at {at} ({}); give their addresses with --node and --at",
+                node.message, coordinator.message
+            ),
+        };
+        return Err(UsageError::new(message).into());
     }
-    let findings = checks::all(&observed);
+    let findings = findings::all(&observed);
     let text =
         if options.json { report::json(&observed, &findings) } else { report::text(&observed, &findings) };
     output::print(&text)?;
-    match findings.len() {
+    match findings.iter().filter(|finding| report::is_problem(finding)).count() {
         0 => Ok(()),
         1 => anyhow::bail!("1 finding"),
         count => anyhow::bail!("{count} findings"),

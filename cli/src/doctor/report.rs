@@ -1,17 +1,45 @@
 //! Findings as text and as JSON.
 
-use super::finding::Finding;
 use super::gather::Observation;
 use serde_json::json;
+use tidemark_proto::v1::{Finding, Severity};
+
+/// Conditions that the released versions report as the check `way-of-events` of a stage. Programs rely on that in JSON.
+const WAY_OF_EVENTS: [&str; 11] = [
+    "no-nodes",
+    "events-refused",
+    "events-repeated",
+    "journal-slow",
+    "flush-failing",
+    "commits-behind",
+    "bucket-differs",
+    "not-verified",
+    "destination-failing",
+    "destination-behind",
+    "destination-refuses",
+];
+
+pub(super) fn is_problem(finding: &Finding) -> bool {
+    finding.severity() > Severity::Notice
+}
+
+pub(super) fn subject(finding: &Finding) -> &str {
+    if finding.member.is_empty() { "cluster" } else { &finding.member }
+}
 
 pub(super) fn text(observed: &Observation, findings: &[Finding]) -> String {
     let mut text = format!("{}\n", summary(observed));
-    if findings.is_empty() {
+    if !findings.iter().any(is_problem) {
         text.push_str("Healthy: no problems found.\n");
     }
-    for Finding { severity, check, subject, what, remedy } in findings {
-        let severity = severity.name().to_ascii_uppercase();
-        text.push_str(&format!("\n{severity} {check}: {subject}\n  {what}\n  To do: {remedy}\n"));
+    for finding in findings {
+        let Finding { condition, problem, remedy, .. } = finding;
+        let severity = finding.severity().name().to_ascii_uppercase();
+        let advice = if is_problem(finding) { "To do: " } else { "" };
+        text.push_str(&format!(
+            "\n{severity} {condition}: {}\n  {problem}\n  {advice}{remedy}\n",
+            subject(finding)
+        ));
     }
     text
 }
@@ -41,18 +69,20 @@ pub(super) fn json(observed: &Observation, findings: &[Finding]) -> String {
         .iter()
         .map(|member| json!({ "id": member.id, "role": member.role, "state": member.state, "version": member.version }))
         .collect();
-    let findings: Vec<_> = findings
-        .iter()
-        .map(|finding| {
-            json!({
-                "severity": finding.severity.name(),
-                "check": finding.check,
-                "subject": finding.subject,
-                "what": finding.what,
-                "remedy": finding.remedy,
-            })
+    let to_json = |finding: &Finding| {
+        let is_of_stage = WAY_OF_EVENTS.contains(&&*finding.condition);
+        json!({
+            "severity": finding.severity().name(),
+            "check": if is_of_stage { "way-of-events" } else { &finding.condition },
+            "subject": if is_of_stage { &finding.stage } else { subject(finding) },
+            "what": finding.problem,
+            "remedy": finding.remedy,
+            "condition": finding.condition,
+            "member": finding.member,
         })
-        .collect();
-    let report = json!({ "healthy": findings.is_empty(), "members": members, "findings": findings });
+    };
+    let problems: Vec<_> = findings.iter().filter(|finding| is_problem(finding)).map(to_json).collect();
+    let notices: Vec<_> = findings.iter().filter(|finding| !is_problem(finding)).map(to_json).collect();
+    let report = json!({ "healthy": problems.is_empty(), "members": members, "findings": problems, "notices": notices });
     format!("{report}\n")
 }

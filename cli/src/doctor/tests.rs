@@ -1,14 +1,14 @@
 //! Tests of each check: a change that it reports, and one that it does not.
 
-use super::checks;
-use super::finding::{Finding, Severity};
-use super::gather::{CoordinatorReport, NodeReport, Observation, names};
+use super::findings;
+use super::gather::{CoordinatorReport, Failure, NodeReport, Observation, names};
 use super::member_certificates::MemberCertificate;
 use super::report;
 use crate::serve::VERSION;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
-use tidemark_proto::v1;
+use tidemark_proto::v1::Severity::{self, Critical, Notice, Warning};
+use tidemark_proto::v1::{self, Finding};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const NOW_S: u32 = 1_700_000_000;
@@ -115,21 +115,22 @@ fn healthy() -> Observation {
 }
 
 /// Returns the findings after `change` to a healthy cluster.
-fn found(change: impl FnOnce(&mut Observation)) -> Vec<(Severity, &'static str, String)> {
+fn found(change: impl FnOnce(&mut Observation)) -> Vec<(Severity, String, String)> {
     let mut observed = healthy();
     change(&mut observed);
-    let findings = checks::all(&observed);
-    for Finding { what, remedy, .. } in &findings {
-        assert!(what.ends_with('.') && !remedy.is_empty(), "{what:?} {remedy:?}");
+    let findings = findings::all(&observed);
+    for Finding { problem, remedy, .. } in &findings {
+        assert!(problem.ends_with('.') && !remedy.is_empty(), "{problem:?} {remedy:?}");
     }
-    findings.into_iter().map(|finding| (finding.severity, finding.check, finding.subject)).collect()
+    findings
+        .iter()
+        .map(|finding| (finding.severity(), finding.condition.clone(), report::subject(finding).to_owned()))
+        .collect()
 }
 
 fn is_found(severity: Severity, check: &'static str, subject: &str, change: impl FnOnce(&mut Observation)) {
-    assert_eq!(found(change), [(severity, check, subject.to_owned())]);
+    assert_eq!(found(change), [(severity, check.to_owned(), subject.to_owned())]);
 }
-
-use Severity::{Critical, Warning};
 
 #[test]
 fn nothing_is_found_in_a_healthy_cluster() {
@@ -146,12 +147,11 @@ fn absent_members_are_found() {
     is_found(Warning, "node-missing", "c", |observed| {
         observed.node.as_mut().unwrap().after.missing = vec!["c".into()]
     });
-    // No other node has its events.
+    // Both owners of a shard may be away.
     let only_copy = found(|observed| {
-        observed.node.as_mut().unwrap().after.missing = vec!["c".into()];
-        facts(observed).complete = false;
+        observed.node.as_mut().unwrap().after.missing = vec!["c".into(), "d".into()];
     });
-    assert!(only_copy.contains(&(Critical, "node-missing", "c".to_owned())), "{only_copy:?}");
+    assert!(only_copy.contains(&(Critical, "node-missing".to_owned(), "c".to_owned())), "{only_copy:?}");
     is_found(Warning, "node-slow", "a", |observed| member(observed).status = None);
     is_found(Warning, "node-not-active", "a", |observed| member(observed).state = "joining".into());
     let silent = found(|observed| {
@@ -159,10 +159,10 @@ fn absent_members_are_found() {
         report_of(observed).members[0].doubtful = true;
         observed.views.clear();
     });
-    let checks: Vec<&str> = silent.iter().map(|(_, check, _)| *check).collect();
-    assert_eq!(checks, ["member-silent", "owners-too-few"]);
+    let checks: Vec<&str> = silent.iter().map(|(_, check, _)| check.as_str()).collect();
+    assert_eq!(checks, ["owners-too-few", "member-silent"]);
     let findings = found(|observed| observed.node = Err("connection refused".into()));
-    assert_eq!(findings, [(Critical, "node-unreachable", "http://a:7100".to_owned())]);
+    assert_eq!(findings, [(Critical, "node-unreachable".to_owned(), "http://a:7100".to_owned())]);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn disagreement_between_members_is_found() {
     is_found(Warning, "versions-differ", "cluster", |observed| member(observed).version = VERSION.into());
     is_found(Critical, "settings-differ", "cluster", |observed| health(observed).shard_count = 4);
     is_found(Critical, "settings-differ", "cluster", |observed| {
-        report_of(observed).placement.as_mut().unwrap().replication = 3;
+        observed.node.as_mut().unwrap().placement.shard_count = 4;
     });
     is_found(Warning, "views-differ", "b", |observed| _ = observed.views[0].1.remove("a"));
     is_found(Critical, "coordinator-sees-others", "front", |observed| report_of(observed).members.clear());
@@ -190,9 +190,9 @@ fn disagreement_between_members_is_found() {
     // Datagrams that were dropped before the observation are no finding.
     let part = vec![v1::StagePart { name: "seal".into(), count: 5 }];
     assert_eq!(
-        found(|of| {
-            health(of).gossip_dropped = part.clone();
-            let before = &mut of.node.as_mut().unwrap().before.members[0];
+        found(|observed| {
+            health(observed).gossip_dropped = part.clone();
+            let before = &mut observed.node.as_mut().unwrap().before.members[0];
             before.status.as_mut().unwrap().health.as_mut().unwrap().gossip_dropped = part;
         }),
         []
@@ -248,13 +248,14 @@ fn a_journal_that_is_full_or_not_trimmed_is_found() {
         status(observed).flow.as_mut().unwrap().journal_refuses = "the journal's disk is full".into();
     });
     is_found(Warning, "journal-near-limit", "a", |observed| health(observed).journal_bytes = 90);
-    let old = |observed: &mut Observation, age_s: u32| {
-        status(observed).oldest_uncommitted_s = NOW_S - age_s;
-        status(observed).flow.as_mut().unwrap().oldest_unflushed_s = NOW_S - age_s;
-        status(observed).journal_blocks = 7;
+    let due = |observed: &mut Observation, seconds: u32| {
+        // An import has old buckets, which says nothing about flushing.
+        status(observed).oldest_uncommitted_s = NOW_S - 86_400;
+        status(observed).flow.as_mut().unwrap().oldest_unflushed_s = NOW_S - seconds;
     };
-    is_found(Warning, "journal-not-trimmed", "a", |observed| old(observed, 3600));
-    assert_eq!(found(|of| old(of, 600)), []);
+    assert_eq!(found(|observed| due(observed, 120)), []);
+    is_found(Warning, "journal-not-trimmed", "a", |observed| due(observed, 121));
+    is_found(Critical, "journal-not-trimmed", "a", |observed| due(observed, 601));
 }
 
 #[test]
@@ -281,7 +282,7 @@ fn limits_are_found_when_they_are_near_and_only_then() {
 fn clocks_are_compared_within_the_uncertainty_of_the_request() {
     is_found(Warning, "clocks-apart", "a", |observed| health(observed).time_ms += 2011);
     is_found(Warning, "clocks-apart", "a", |observed| health(observed).time_ms -= 3_600_000);
-    assert_eq!(found(|of| health(of).time_ms += 2010), []);
+    assert_eq!(found(|observed| health(observed).time_ms += 2010), []);
 }
 
 #[test]
@@ -291,21 +292,53 @@ fn incomplete_answers_and_lost_events_are_found() {
         observed.answer = Some(Err("too many queries".into()))
     });
     is_found(Warning, "events-rejected", "cluster", |observed| facts(observed).rejected = 20);
-    is_found(Warning, "events-late", "cluster", |observed| facts(observed).late = 100);
+    is_found(Notice, "events-late", "cluster", |observed| facts(observed).late = 100);
     is_found(Warning, "names-ignored", "cluster", |observed| facts(observed).ignored = vec!["author".into()]);
-    for (condition, severity) in [(v1::Condition::Questionable, Warning), (v1::Condition::OnFire, Critical)] {
-        is_found(severity, "way-of-events", "counted", |observed| {
-            let stage = &mut report_of(observed).stages[0];
-            stage.set_condition(condition);
-            stage.explanation = "Something is slow.".into();
-        });
-    }
+}
+
+#[test]
+fn late_events_of_an_import_leave_the_cluster_healthy() {
+    let mut observed = healthy();
+    facts(&mut observed).late = 1_460;
+    let findings = findings::all(&observed);
+    let text = report::text(&observed, &findings);
+    assert!(text.contains("Healthy") && text.contains("NOTICE events-late") && !text.contains('%'), "{text}");
+    let json: serde_json::Value = serde_json::from_str(&report::json(&observed, &findings)).unwrap();
+    assert_eq!((&json["healthy"], &json["notices"][0]["check"]), (&true.into(), &"events-late".into()));
+}
+
+#[test]
+fn the_findings_of_a_coordinator_are_shown_as_they_are_and_keep_their_released_names_in_json() {
+    let mut observed = healthy();
+    health(&mut observed).shards_down = 1;
+    let slow = Finding {
+        condition: "journal-slow".into(),
+        severity: Warning.into(),
+        member: "b".into(),
+        stage: "journaled".into(),
+        ..Finding::default()
+    };
+    report_of(&mut observed).is_judged = true;
+    report_of(&mut observed).findings = vec![slow.clone()];
+    let findings = findings::all(&observed);
+    assert_eq!(findings, [slow]);
+    let json: serde_json::Value = serde_json::from_str(&report::json(&observed, &findings)).unwrap();
+    let shown = ["check", "subject", "condition", "member"].map(|field| &json["findings"][0][field]);
+    assert_eq!(shown, ["way-of-events", "journaled", "journal-slow", "b"]);
+}
+
+#[test]
+fn a_token_without_a_scope_is_not_an_unreachable_member() {
+    let denied = || Failure { message: "the token lacks the scope query".into(), is_denied: true };
+    is_found(Critical, "token-refused", "front", |observed| observed.coordinators[0].report = Err(denied()));
+    is_found(Critical, "token-refused", "front", |observed| observed.answer = Some(Err(denied())));
+    is_found(Critical, "token-refused", "http://a:7100", |observed| observed.node = Err(denied()));
 }
 
 #[test]
 fn a_few_events_of_a_first_try_are_no_finding() {
     let facts = v1::Facts { complete: true, late: 1, rejected: 1, ..v1::Facts::default() };
-    assert_eq!(found(|of| of.answer = Some(Ok((facts, 4)))), []);
+    assert_eq!(found(|observed| observed.answer = Some(Ok((facts, 4)))), []);
 }
 
 #[test]
@@ -315,7 +348,7 @@ fn certificates_are_found_two_weeks_before_their_end_and_after_it() {
     };
     is_found(Warning, "certificate-ends", "a", |observed| ends(observed, 13 * 86_400));
     is_found(Critical, "certificate-ended", "a", |observed| ends(observed, -1));
-    assert_eq!(found(|of| ends(of, 15 * 86_400)), []);
+    assert_eq!(found(|observed| ends(observed, 15 * 86_400)), []);
 }
 
 #[test]
@@ -323,7 +356,7 @@ fn the_most_severe_finding_comes_first_in_text_and_json() {
     let mut observed = healthy();
     health(&mut observed).memory_bytes = 100;
     health(&mut observed).shards_down = 1;
-    let findings = checks::all(&observed);
+    let findings = findings::all(&observed);
     let text = report::text(&observed, &findings);
     let critical = text.find("CRITICAL shards-down: a\n").unwrap();
     assert!(critical < text.find("WARNING memory-near-limit: a\n").unwrap(), "{text}");

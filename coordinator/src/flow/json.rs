@@ -12,9 +12,10 @@ pub(crate) struct FlowJson<'a>(pub(crate) &'a v1::Flow);
 impl Serialize for FlowJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(flow) = self;
-        let mut json = serializer.serialize_struct("Flow", 5)?;
+        let mut json = serializer.serialize_struct("Flow", 6)?;
         json.serialize_field("timeMs", &flow.time_ms)?;
         json.serialize_field("stages", &flow.stages.iter().map(StageJson::of).collect::<Vec<_>>())?;
+        json.serialize_field("findings", &flow.findings.iter().map(FindingJson::of).collect::<Vec<_>>())?;
         json.serialize_field("members", &flow.members.iter().map(MemberJson::of).collect::<Vec<_>>())?;
         json.serialize_field("missing", &flow.missing)?;
         json.serialize_field("placement", &flow.placement.as_ref().map(PlacementJson::of))?;
@@ -33,6 +34,23 @@ struct StageJson<'a> {
     condition: &'static str,
     explanation: &'a str,
     parts: Vec<PartJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct FindingJson<'a> {
+    condition: &'a str,
+    severity: String,
+    member: &'a str,
+    problem: &'a str,
+    remedy: &'a str,
+    stage: &'a str,
+}
+
+impl<'a> FindingJson<'a> {
+    fn of(finding: &'a v1::Finding) -> Self {
+        let v1::Finding { condition, member, problem, remedy, stage, .. } = finding;
+        Self { condition, severity: finding.severity().name(), member, problem, remedy, stage }
+    }
 }
 
 #[derive(Serialize)]

@@ -73,7 +73,7 @@ impl PartialCollector<'_> {
         if contested.is_empty() {
             return Ok(collected);
         }
-        self.metrics.census_round();
+        self.metrics.query_census_rounds.inc();
         let mut participants = readers_of(&collected.replies);
         let before = participants.len();
         let mut cutoffs = Vec::new();

@@ -3,7 +3,7 @@
 //! Owns: the reasons for which a query gets no answer.
 //! Does not own: their gRPC codes and HTTP statuses (`crate::error`).
 
-use crate::metrics::QueryOutcome;
+use crate::metrics::query_outcome;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 use tidemark_model::cluster::quota::OverQuota;
@@ -70,7 +70,7 @@ impl AnswerError {
         }
     }
 
-    pub(super) const fn outcome(&self) -> QueryOutcome {
+    pub(super) const fn outcome(&self) -> &'static str {
         match self {
             Self::Invalid(_)
             | Self::Forbidden(_)
@@ -78,8 +78,8 @@ impl AnswerError {
             | Self::OverQuota(_)
             | Self::TooManyRows(_)
             | Self::OverLimit { .. }
-            | Self::Refused { .. } => QueryOutcome::Refused,
-            Self::Failed => QueryOutcome::Failed,
+            | Self::Refused { .. } => query_outcome::REFUSED,
+            Self::Failed => query_outcome::FAILED,
         }
     }
 }

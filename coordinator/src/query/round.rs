@@ -145,9 +145,9 @@ where
     fn send(&mut self, request: &ShardRequest) {
         match request.reason {
             RequestReason::First => {}
-            RequestReason::Failover => self.metrics.asked_next(),
+            RequestReason::Failover => self.metrics.query_asked_next.inc(),
             RequestReason::Hedge(_) => {
-                self.metrics.hedged();
+                self.metrics.query_hedges.inc();
                 self.hedges.insert(request.id);
             }
         }
@@ -189,7 +189,7 @@ where
                 }
                 self.counted.insert(id, reply);
                 if self.hedges.contains(&id) {
-                    self.metrics.hedge_won();
+                    self.metrics.query_hedges_won.inc();
                 }
             }
             ReplyVerdict::Discarded => {

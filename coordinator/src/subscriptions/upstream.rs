@@ -169,7 +169,7 @@ impl UpstreamTask {
             let started = Instant::now();
             match self.answer().await {
                 Ok(Some(answer)) => self.publish(answer, started),
-                Ok(None) => self.context.metrics.subscription_answered(false),
+                Ok(None) => self.context.metrics.subscription_answers.with(["unchanged"]).inc(),
                 Err(error) if is_transient(&error) => {
                     sleep(BUSY_RETRY).await;
                     continue;
@@ -200,14 +200,14 @@ impl UpstreamTask {
             UpstreamState::Answered(version) => {
                 let change = diff(&version.answer, &answer);
                 if !is_relevant(&change, &version.answer) {
-                    self.context.metrics.subscription_answered(false);
+                    self.context.metrics.subscription_answers.with(["unchanged"]).inc();
                     return;
                 }
                 (version.number + 1, Some(change))
             }
             UpstreamState::Pending | UpstreamState::Ended(_) => (1, None),
         };
-        self.context.metrics.subscription_answered(true);
+        self.context.metrics.subscription_answers.with(["changed"]).inc();
         let resume_token = token(self.fingerprint, &answer);
         let change_event = OnceLock::new();
         let version = AnswerVersion { number, answer, answered_at, change, resume_token, change_event };

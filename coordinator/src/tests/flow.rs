@@ -116,7 +116,11 @@ async fn a_node_without_a_reply_is_a_member_without_status() {
 
     cluster.nodes[0].set_behavior(Behavior::HangsOn(NodeCall::Status));
     let report = until(&mut flow, |flow| flow.members.iter().all(|member| member.status.is_none())).await;
-    assert!(stage(&report, "received").explanation.starts_with("n0 and x did not report"), "{report:?}");
+    let explanation = &stage(&report, "received").explanation;
+    assert!(
+        explanation.starts_with("n0 did not report") && explanation.contains("also affects x."),
+        "{report:?}"
+    );
 }
 
 #[tokio::test]
@@ -176,4 +180,26 @@ async fn a_report_and_the_schema_are_available_as_json() {
     let described = cluster.analytics().await.describe(v1::DescribeRequest {}).await.unwrap().into_inner();
     assert_eq!(described.measures.last().unwrap().kind, "active");
     assert_eq!(description["measures"].as_array().unwrap().len(), described.measures.len());
+}
+
+#[tokio::test]
+async fn a_late_flush_is_the_same_finding_in_the_report_its_stage_and_the_metrics() {
+    let cluster = TestCluster::of(2).await;
+    set_counters(&cluster.nodes[1], 0, 0);
+    let oldest_unflushed_s = (now().as_unix_ms() / 1000) as u32 - 601;
+    let flow = Some(v1::NodeFlow { oldest_unflushed_s, ..v1::NodeFlow::default() });
+    cluster.nodes[0].set_status(v1::StatusReply { flow, ..v1::StatusReply::default() });
+    let report = cluster.get("/v1/flow").await.json();
+    let finding = &report["findings"][0];
+    assert_eq!(
+        [&finding["condition"], &finding["severity"], &finding["member"]],
+        ["journal-not-trimmed", "critical", "n0"]
+    );
+    assert_eq!([&report["stages"][5]["name"], &report["stages"][5]["condition"]], ["flushed", "on_fire"]);
+    let metrics = cluster.get("/metrics").await;
+    for (node, severity) in [("n0", 3), ("n1", 0)] {
+        let line =
+            format!("tidemark_condition{{condition=\"journal-not-trimmed\",node=\"{node}\"}} {severity}\n");
+        assert!(metrics.text().contains(&line), "{line} is not in {}", metrics.text());
+    }
 }

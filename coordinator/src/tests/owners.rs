@@ -77,10 +77,10 @@ async fn fast_replies_are_not_hedged() {
     let (answer, took) = query_totals(&cluster).await;
     assert_complete(&answer);
     assert_eq!(took, HEDGE - MS);
-    assert_eq!(cluster.metric("tidemark_query_hedges_total").await, 0);
     for node in &cluster.nodes {
         assert_eq!(node.take_calls(), [NodeCall::Partial]);
     }
+    assert_eq!(cluster.metric("tidemark_query_hedges_total").await, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,6 +9,7 @@ import type { Analytics, Flow } from "../gen/tidemark/v1/services_pb";
 import type { Connection } from "../live";
 import { Refusal } from "../parts/problems";
 import { conditionOf, worst } from "./condition";
+import { Findings } from "./findings";
 import "./flow.css";
 import { MemberHistory } from "./members";
 import { Coordinators, Nodes, ShardTable } from "./nodes";
@@ -60,6 +61,7 @@ function FlowContent({ flow }: { flow: Flow }) {
       <StageList stages={flow.stages} rates={rates.current} selected={selected?.name ?? ""} onSelect={setChosen}>
         {selected && <StageDetails stage={selected} />}
       </StageList>
+      <Findings findings={flow.findings} />
       <h2>Nodes and shards</h2>
       <section class="panel flow-cluster" aria-label="Nodes and shards">
         <Ring

@@ -1,6 +1,8 @@
 //! Tests each condition at its thresholds.
 
-use super::*;
+use crate::health::{self, CONDITIONS, CounterChange, OwnCounters, RecentChanges};
+use tidemark_proto::v1::Condition::{Fine, OnFire, Questionable};
+use tidemark_proto::v1::{self, Severity};
 
 const NOW_S: u32 = 1_800_000_000;
 
@@ -15,6 +17,10 @@ fn node(id: &str, change: impl FnOnce(&mut v1::StatusReply, &mut v1::NodeFlow)) 
 fn flow(members: Vec<v1::Member>) -> v1::Flow {
     let placement = Some(v1::PlacementReply { replication: 2, ..v1::PlacementReply::default() });
     v1::Flow { time_ms: i64::from(NOW_S) * 1000, members, placement, ..v1::Flow::default() }
+}
+
+fn stages(flow: &v1::Flow, recent: &RecentChanges) -> Vec<v1::Stage> {
+    super::stages::stages(&v1::Flow { findings: health::judge(flow, recent, recent), ..flow.clone() }, recent)
 }
 
 fn stage_with(flow: &v1::Flow, recent: &RecentChanges, name: &str) -> v1::Stage {
@@ -90,7 +96,7 @@ fn counts_are_sums_over_nodes_but_commits_are_the_same_on_all_nodes() {
 fn without_nodes_nothing_is_taken_in() {
     let no_nodes = stage(&flow(Vec::new()), "received");
     assert_eq!(no_nodes.condition(), OnFire);
-    assert!(no_nodes.explanation.contains("start nodes"), "{}", no_nodes.explanation);
+    assert!(no_nodes.explanation.contains("Start nodes"), "{}", no_nodes.explanation);
     assert_eq!(stage(&flow(Vec::new()), "journaled").lag_ms, None);
 }
 
@@ -112,7 +118,7 @@ fn refused_and_rejected_events_are_graded_by_their_share_of_recently_received_ev
     {
         let rejected = stage_with(&flow, &recent(1000, share, 0, 0), "rejected");
         assert_eq!(rejected.condition(), condition, "{share} of 1000 rejected");
-        assert!(rejected.explanation.contains("bad_url"), "{}", rejected.explanation);
+        assert_eq!(rejected.parts[0].name, "bad_url");
         let received = stage_with(&flow, &recent(1000, 0, 0, share), "received");
         assert_eq!(received.condition(), condition, "{share} of 1000 refused");
     }
@@ -139,7 +145,8 @@ fn as_many_nodes_missing_as_a_shard_has_owners_are_on_fire_and_fewer_questionabl
     // A suspect node counts as missing, and only once.
     assert_eq!(missing(&["n1"], true).condition(), OnFire);
     assert_eq!(missing(&["n3"], true).condition(), Questionable);
-    assert!(missing(&["n1", "n2"], false).explanation.contains("n1 and n2"));
+    let both = missing(&["n1", "n2"], false).explanation;
+    assert!(both.starts_with("n1 failed") && both.contains("also affects n2."), "{both}");
 }
 
 #[test]
@@ -184,10 +191,11 @@ fn a_bucket_that_is_due_for_two_minutes_is_questionable_and_for_ten_on_fire() {
 
 #[test]
 fn flushes_that_failed_recently_are_questionable() {
-    let recent = RecentChanges { flush_failures: changed(3), ..RecentChanges::default() };
+    let mut recent = RecentChanges::default();
+    recent.by_node.entry("n1".into()).or_default().flush_failures = changed(3);
     let stage = stage_with(&flow(vec![node("n1", |_, _| {})]), &recent, "flushed");
     assert_eq!(stage.condition(), Questionable);
-    assert!(stage.explanation.starts_with("3 flushes failed"), "{}", stage.explanation);
+    assert!(stage.explanation.starts_with("n1 has had 3 failed flushes"), "{}", stage.explanation);
 }
 
 #[test]
@@ -255,4 +263,94 @@ fn destinations_are_a_stage_that_names_the_one_in_trouble() {
     let both = |_: &mut _, flow: &mut v1::NodeFlow| flow.destinations = vec![delivery("", 0)];
     let stage = stage(&flow(vec![node("n1", both), node("n2", both)]), "delivered");
     assert_eq!((stage.count, stage.parts.len(), stage.lag_ms), (140, 1, Some(0)));
+}
+
+/// Returns the conditions and severities that hold for a single node.
+fn findings(
+    health: v1::NodeHealth,
+    differing_buckets: u64,
+    recent: &RecentChanges,
+) -> Vec<(String, Severity)> {
+    let member = node("n1", |status, flow| {
+        status.health = Some(v1::NodeHealth { time_ms: i64::from(NOW_S) * 1000, ..health });
+        flow.differing_buckets = differing_buckets;
+    });
+    let findings = health::judge(&flow(vec![member]), recent, recent);
+    findings.into_iter().map(|finding| (finding.condition.clone(), finding.severity())).collect()
+}
+
+#[test]
+fn faults_of_the_last_hour_are_findings_above_their_thresholds() {
+    let none = v1::NodeFaults::default();
+    let of_faults = |faults, differing_buckets| {
+        let health = v1::NodeHealth {
+            last_hour: Some(faults),
+            disk_free_bytes: Some(1_000),
+            disk_reserve_bytes: 100,
+            ..Default::default()
+        };
+        findings(health, differing_buckets, &RecentChanges::default())
+    };
+    assert_eq!(
+        of_faults(v1::NodeFaults { shard_restarts: 3, rejoins: 3, disk_loss_bytes: 225, ..none }, 0),
+        []
+    );
+    for (faults, differing_buckets, condition, severity) in [
+        (v1::NodeFaults { blocks_lost: 1, ..none }, 0, "blocks-lost", Severity::Critical),
+        (v1::NodeFaults { blocks_quarantined: 1, ..none }, 0, "block-quarantined", Severity::Critical),
+        (v1::NodeFaults { differing_buckets: 1, ..none }, 1, "bucket-differs", Severity::Critical),
+        (none, 1, "bucket-differs", Severity::Warning),
+        (v1::NodeFaults { shard_restarts: 4, ..none }, 0, "shards-restart", Severity::Warning),
+        (v1::NodeFaults { rejoins: 4, ..none }, 0, "node-flaps", Severity::Warning),
+        (v1::NodeFaults { disk_loss_bytes: 226, ..none }, 0, "disk-filling", Severity::Warning),
+    ] {
+        assert_eq!(of_faults(faults, differing_buckets), [(condition.to_owned(), severity)]);
+    }
+}
+
+#[test]
+fn failed_calls_and_the_coordinators_own_counters_are_findings_above_their_thresholds() {
+    let names = |recent: &RecentChanges| -> Vec<String> {
+        findings(v1::NodeHealth::default(), 0, recent).into_iter().map(|(name, _)| name).collect()
+    };
+    let of_own = |own| names(&RecentChanges { own, ..RecentChanges::default() });
+    let fine = OwnCounters {
+        posts: 100,
+        posts_unavailable: 1,
+        queries: 100,
+        queries_partial: 1,
+        queries_slow: 1,
+        ..Default::default()
+    };
+    assert_eq!(of_own(fine), [""; 0]);
+    assert_eq!(of_own(OwnCounters { posts_unavailable: 2, ..fine }), ["posts-unavailable"]);
+    assert_eq!(of_own(OwnCounters { queries_partial: 2, ..fine }), ["partial-answers"]);
+    assert_eq!(of_own(OwnCounters { queries_slow: 2, ..fine }), ["queries-slow"]);
+    assert_eq!(of_own(OwnCounters { queries_failed: 1, ..fine }), ["queries-failed"]);
+    assert_eq!(of_own(OwnCounters { subscriptions_refused: 1, ..fine }), ["watchers-refused"]);
+    let of_failures = |of_peers, of_store| {
+        let mut recent = RecentChanges::default();
+        let node = recent.by_node.entry("n1".into()).or_default();
+        node.peer_failures = changed(of_peers);
+        node.store_failures = changed(of_store);
+        names(&recent)
+    };
+    assert_eq!(of_failures(1, 0), [""; 0]);
+    assert_eq!(of_failures(2, 1), ["peers-fail", "store-failing"]);
+}
+
+#[test]
+fn each_condition_has_its_own_name_a_remedy_and_a_stage_that_exists() {
+    let with_destination = node("n1", |_, flow| flow.destinations = vec![v1::DestinationFlow::default()]);
+    let stages = stages(&flow(vec![with_destination]), &RecentChanges::default());
+    for condition in CONDITIONS {
+        assert_eq!(CONDITIONS.iter().filter(|other| other.name == condition.name).count(), 1);
+        assert!(condition.remedy.ends_with('.'), "{}", condition.name);
+        assert!(
+            condition.stage.is_empty() || stages.iter().any(|stage| stage.name == condition.stage),
+            "{}",
+            condition.name
+        );
+        assert!(condition.alert.is_none() || !condition.needs_visit(), "{} has no metric", condition.name);
+    }
 }

@@ -5,21 +5,28 @@ use std::time::Duration;
 const MAX_NAMES: usize = 3;
 
 /// Formats as `2.5 %`.
-pub(super) fn percent(share: f64) -> String {
+pub(crate) fn percent(share: f64) -> String {
     format!("{:.1} %", share * 100.0)
 }
 
-/// Formats as `45 s`, `12 min` or `3 h`.
-pub(super) fn duration(time: Duration) -> String {
+/// Returns the time since a moment of the wire: seconds since the Unix epoch, or 0 if there is none.
+pub(crate) fn since(now_ms: i64, seconds: u32) -> Duration {
+    let elapsed_ms = if seconds == 0 { 0 } else { now_ms - i64::from(seconds) * 1000 };
+    Duration::from_millis(u64::try_from(elapsed_ms).unwrap_or(0))
+}
+
+/// Formats as `45 s`, `12 min`, `3 h` or `5 days`.
+pub(crate) fn duration(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
+        seconds @ 7200..259_200 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
     }
 }
 
 /// Formats as `n1`, `n1 and n2`, or `n1, n2, n3 and 4 more`.
-pub(super) fn names(names: &[&str]) -> String {
+pub(crate) fn names(names: &[&str]) -> String {
     match names {
         [] => String::new(),
         [one] => (*one).to_owned(),
