@@ -16,6 +16,7 @@ use crate::replacement::ReplacementRecord;
 use crate::retry::{RetryError, RetryPolicy, retry};
 use crate::store::{ObjectInfo, Store, StoreError};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -78,14 +79,17 @@ impl<'a> RefreshPass<'a> {
     }
 
     /// Lists and reads until no listed object is gone.
-    pub(super) async fn run(&self, scope: RefreshScope<'_>) -> Result<Changes, CatalogError> {
-        for _ in 1..MAX_PASSES {
-            let changes = self.once(scope).await?;
-            if !changes.lost_any {
-                return Ok(changes);
+    pub(super) fn run<'b>(&'b self, scope: RefreshScope<'b>) -> BoxFuture<'b, Result<Changes, CatalogError>> {
+        // Each caller would otherwise compile a copy of the pass.
+        Box::pin(async move {
+            for _ in 1..MAX_PASSES {
+                let changes = self.once(scope).await?;
+                if !changes.lost_any {
+                    return Ok(changes);
+                }
             }
-        }
-        self.once(scope).await
+            self.once(scope).await
+        })
     }
 
     async fn once(&self, scope: RefreshScope<'_>) -> Result<Changes, CatalogError> {
