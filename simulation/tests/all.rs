@@ -5,5 +5,4 @@ mod common;
 mod calls;
 mod datagrams;
 mod disk;
-mod planted;
 mod worlds;
