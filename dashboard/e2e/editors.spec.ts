@@ -311,6 +311,11 @@ test("a schema without views shows its own numbers, and titles of pages", async 
     await expect(dashboard.viewsOf("/cart")).toHaveText("2");
     await expect(dashboard.entry("red")).toBeVisible();
     await expect(dashboard.rows()).toContainText("Your cart");
+    await page.getByRole("searchbox").fill("your CART");
+    await expect(page).toHaveURL(/search=your/);
+    // The view without a title counts too.
+    await expect(dashboard.viewsOf("/cart")).toHaveText("2");
+    await expect(dashboard.rows()).toContainText("Your cart");
     await page.getByRole("button", { name: "Paid" }).click();
     await expect(page.getByTestId("total-paid")).toHaveText("1,500");
     await expect(page.getByTestId("error")).toHaveCount(0);

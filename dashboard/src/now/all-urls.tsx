@@ -2,12 +2,13 @@
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Answer } from "../live";
-import { entries, number, text } from "../parts/answer";
+import { number } from "../parts/answer";
 import { exact } from "../parts/format";
 import type { Address } from "../state/address";
-import { type Scope, isFound } from "./queries";
+import type { Scope } from "./queries";
+import type { SearchResult } from "./search";
 import { type Page, UrlName } from "./url-name";
-import { NumberCells, NumberHeads, keyOf, pageOf, shownColumns, titlesByPage } from "./url-table";
+import { NumberCells, NumberHeads, keyOf, pageOf, shownColumns } from "./url-table";
 
 /** Number of rows rendered above and below the visible ones. */
 const MARGIN_ROWS = 12;
@@ -16,20 +17,18 @@ const ROW_HEIGHT = 30;
 
 interface Props {
   answer: Answer | undefined;
-  titles: Answer | undefined;
+  result: SearchResult;
   address: Address;
   scope: Scope;
   onOpen: (page: Page) => void;
   onFilter: (url: string) => void;
 }
 
-export function AllUrls({ answer, titles: titlesAnswer, address, scope, onOpen, onFilter }: Props) {
+export function AllUrls({ answer, result: { rows, titles, isPending }, address, scope, onOpen, onFilter }: Props) {
   const box = useRef<HTMLDivElement>(null);
   const [sight, setSight] = useState({ from: 0, to: 40, height: ROW_HEIGHT });
   const { search } = address;
-  const rows = useMemo(() => entries(answer).filter((row) => isFound(text(row, "url"), search)), [answer, search]);
-  const titles = useMemo(() => titlesByPage(titlesAnswer), [titlesAnswer]);
-  const columns = useMemo(() => shownColumns(scope, answer), [scope, answer]);
+  const columns = useMemo(() => shownColumns(scope, rows), [scope, rows]);
   useEffect(() => {
     const element = box.current;
     if (!element) return;
@@ -48,7 +47,7 @@ export function AllUrls({ answer, titles: titlesAnswer, address, scope, onOpen, 
       resized.disconnect();
     };
   }, [rows.length > 0]);
-  if (answer && rows.length === 0) {
+  if (!isPending && rows.length === 0) {
     return (
       <p class="nothing">
         {search === "" ? "No pages were read" : `No page with “${search}” was read`} in this time range.

@@ -3,7 +3,7 @@
 // Owns: the open queries, and the effects of clicks. Does not own: the look of numbers and charts (parts).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { useLive } from "../live";
+import { type Queries, useLive } from "../live";
 import { type Entry, text } from "../parts/answer";
 import { Breakdown, panelAnswers, panelFilters } from "../parts/breakdown";
 import { AnswerFacts } from "../parts/facts";
@@ -13,13 +13,14 @@ import { Problems, type ViewProps, useConnectionReport } from "../parts/problems
 import { NARROW, useMedia } from "../state/hooks";
 import { panelsOf } from "./panels";
 import { orderedPages, pageQueries } from "./page-orders";
-import { TOP_URLS, allUrlQueries, overviewQueries, scopeOfUrls } from "./queries";
+import { type Scope, TOP_URLS, allUrlQueries, overviewQueries, scopeOfUrls } from "./queries";
 import { useScope } from "./scope";
+import { HEADLINE_ANSWERS, MAX_HEADLINE_PAGES, exactHeadlinesQuery, headlinePagesQuery, headlineUrls, matchingHeadlines, searchesHeadlines, topHeadlinesQuery } from "./search";
 import { UrlPanel } from "./url-panel";
 import { VisitPages, visitPagesOf, visitPagesQueries } from "./visit-pages";
 
 /** Names of the answers for the table of URLs, and for the details of each URL. */
-const LISTS = ["urls", "now", "rising", "longest", "allUrls"] as const;
+const LISTS = ["urls", "now", "rising", "longest", "allUrls", ...HEADLINE_ANSWERS] as const;
 const URL_DETAILS = ["urlNumbers", "urlActive", "urlSteps", "urlEnded", "urlTitles"] as const;
 
 /** Number of panels beside the table of URLs, which is about as high, with that of visits. */
@@ -36,7 +37,14 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
   const whole = useMemo(() => ({ ...overviewQueries(scope, opened), ...visitPagesQueries(scope, opened) }), [scope, opened]);
   const ofUrls = useMemo(() => scopeOfUrls(scope), [scope]);
   const listed = useMemo(() => (all ? allUrlQueries(ofUrls, search) : pageQueries(ofUrls, shown)), [ofUrls, all, search, shown]);
-  const known = useLive({ ...whole, ...listed }, address.every || undefined);
+  const [matchingUrls, setMatchingUrls] = useState<string[]>([]);
+  const headlines = useHeadlineQueries(ofUrls, all ? search : "", matchingUrls);
+  const known = useLive({ ...whole, ...listed, ...headlines }, address.every || undefined);
+  const { topHeadlines, exactHeadlines } = known.answers;
+  useEffect(() => {
+    const urls = headlineUrls(matchingHeadlines(known.answers, ofUrls, search), search).slice(0, MAX_HEADLINE_PAGES).sort();
+    setMatchingUrls((before) => (before.join("\n") === urls.join("\n") ? before : urls));
+  }, [topHeadlines, exactHeadlines, search]);
   useConnectionReport(known.connection, onConnection);
   const listing = ["urls", "now", "rising", "longest"].map((name) => known.answers[name]);
   useEffect(() => setShown((before) => withNew(before, orderedPages(ofUrls, known.answers))), listing);
@@ -107,6 +115,14 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
       <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
     </div>
   );
+}
+
+/** Returns the queries of a search by headline. Each stays the same object until its own inputs change, so typing does not repeat the largest. */
+function useHeadlineQueries(scope: Scope, search: string, urls: string[]): Queries {
+  const topHeadlines = useMemo(() => topHeadlinesQuery(scope), [scope]);
+  const exactHeadlines = useMemo(() => exactHeadlinesQuery(scope, search), [scope, search]);
+  const headlinePages = useMemo(() => headlinePagesQuery(scope, urls), [scope, urls]);
+  return searchesHeadlines(scope, search) ? { topHeadlines, exactHeadlines, ...(urls.length > 0 && { headlinePages }) } : {};
 }
 
 /** Returns the URLs to query details for. URLs that left the table stay for a while, because each change of the set is a new query. */

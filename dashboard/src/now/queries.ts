@@ -186,7 +186,7 @@ export function titleQuery(scope: Scope): Queries {
 }
 
 /** Returns the query for the titles of the pages of another query. */
-function titlesOf(query: Query, scope: Scope): Query {
+export function titlesOf(query: Query, scope: Scope): Query {
   return { ...query, granularity: "all", measures: [countOf(scope)], orderBy: "", groupBy: [...pageColumns(scope), "title"] } as Query;
 }
 

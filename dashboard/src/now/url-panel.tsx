@@ -1,8 +1,7 @@
 // Panel of pages: the top ones, or all of them with a search.
 
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Answer } from "../live";
-import { entries, text } from "../parts/answer";
 import { Export, SaveAll, moreRows } from "../parts/export";
 import { exact } from "../parts/format";
 import { linkOf } from "../parts/names";
@@ -10,7 +9,8 @@ import { type Address, toggleFilter } from "../state/address";
 import { NARROW, type Navigate, useMedia } from "../state/hooks";
 import { AllUrls } from "./all-urls";
 import { ORDER_TITLES, PANEL, type PageOrder, orderOf, orderedPages, ordersOf } from "./page-orders";
-import { type Scope, allUrlsQuery, isFound } from "./queries";
+import { type Scope, allUrlsQuery } from "./queries";
+import { MAX_HEADLINE_PAGES, searchResult } from "./search";
 import type { Page } from "./url-name";
 import { UrlTable, pageOf } from "./url-table";
 
@@ -27,7 +27,8 @@ interface Props {
 
 export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const { all, search, where } = address;
-  const found = all ? entries(answers["allUrls"]).filter((row) => isFound(text(row, "url"), search)) : [];
+  const result = useMemo(() => searchResult(all ? answers : {}, scope, search), [all, answers, scope, search]);
+  const found = result.rows;
   const order = orderOf(scope);
   const orders = ordersOf(scope);
   const rows = () => (all ? found : orderedPages(scope, answers));
@@ -80,8 +81,9 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
           <SaveAll name="Pages" scope={scope} all={more}>save all as CSV</SaveAll>
         </p>
       )}
+      {result.isCut && <p class="nothing">More than {exact(MAX_HEADLINE_PAGES)} headlines match. Type another word to see the others.</p>}
       {all ? (
-        <AllUrls key={search} answer={answers["allUrls"]} titles={answers["urlTitles"]} address={address} scope={scope} onOpen={open} onFilter={filter} />
+        <AllUrls key={search} answer={answers["allUrls"]} result={result} address={address} scope={scope} onOpen={open} onFilter={filter} />
       ) : (
         <UrlTable answers={answers} address={address} scope={scope} onOpen={open} onFilter={filter} />
       )}
@@ -124,7 +126,7 @@ function Search({ text, onText, onEnter }: SearchProps) {
       id="search"
       value={typed}
       placeholder={isNarrow ? "Find a page, or paste a link" : "Find a page, or paste a link  ( / )"}
-      aria-label="Find a page by any part of its address, or by a pasted link"
+      aria-label="Find a page by its headline, any part of its address, or a pasted link"
       autocomplete="off"
       spellcheck={false}
       onInput={(event) => type(event.currentTarget.value)}

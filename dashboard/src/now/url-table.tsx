@@ -38,7 +38,7 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
   const titles = useMemo(() => titlesByPage(urlTitles), [urlTitles]);
   const lines = useMemo(() => seriesBy(pageColumns(scope), urlSteps, measure, range), [urlSteps, measure, range]);
   const numbers = useMemo(() => byPage(measured), [measured]);
-  const columns = shownColumns(scope, measured);
+  const columns = shownColumns(scope, entries(measured));
   // On a phone, the number that the pages are ordered by takes this place.
   const nowClass = leadingMeasure(scope) === countOf(scope) ? "" : "wide-only";
   const pages = orderedPages(scope, answers);
@@ -113,8 +113,8 @@ function Gain({ row, count }: { row: Entry; count: string }) {
 }
 
 /** Returns the measures with a column. Without any load time, its column would only take space from the names of the pages. */
-export function shownColumns(scope: Scope, answer: Answer | undefined): string[] {
-  const isKnown = (name: string) => entries(answer).some((row) => number(row[name]) !== null);
+export function shownColumns(scope: Scope, rows: Entry[]): string[] {
+  const isKnown = (name: string) => rows.some((row) => number(row[name]) !== null);
   return columnsOf(scope).filter((name) => name === scope.measure || !name.startsWith("load_ms.") || isKnown(name));
 }
 
