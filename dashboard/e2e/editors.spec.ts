@@ -291,8 +291,11 @@ test("all sites are side by side, and lead to their numbers", async ({ page }) =
 });
 
 test("the board shows what is read now, and Escape leaves it", async ({ page }) => {
-  await Dashboard.open(page, cluster, "", "board");
+  const dashboard = await Dashboard.open(page, cluster, "&where.source=Google", "board");
   const board = page.getByTestId("board");
+  await expect(board.getByTestId("board-filters")).toContainText("OnlySource Google");
+  await expect(board.getByTestId("active")).toHaveText("5");
+  await dashboard.chip("Google").click();
   await expect(board).toContainText(PAGE);
   await expect(board.getByTestId("active")).toHaveText("8");
   await page.keyboard.press("Escape");

@@ -7,6 +7,7 @@ import { useScope } from "../now/scope";
 import { keyOf, titlesByPage } from "../now/url-table";
 import { entries, figure, number, text } from "../parts/answer";
 import { Chart } from "../parts/chart";
+import { FilterChips } from "../parts/filter-chips";
 import { clock, exact, fine, short } from "../parts/format";
 import { currentAnswers, useLastAnswers } from "../parts/last-answers";
 import { measureTitle } from "../parts/measures";
@@ -15,7 +16,7 @@ import { isQuiet, perMinute, useNow } from "../parts/overview";
 import { Problems, type ViewProps, useConnectionReport } from "../parts/problems";
 import { seriesOf } from "../parts/series";
 import { Trend } from "../parts/trend";
-import type { Address } from "../state/address";
+import { type Address, toggleFilter } from "../state/address";
 import { STEP_SECONDS } from "../state/ranges";
 
 const PAGES = 8;
@@ -50,7 +51,7 @@ function queriesOf(scope: Scope): Record<string, Query> {
 }
 
 export function BoardView({ address, schema, navigate, onConnection }: ViewProps) {
-  const { site } = address;
+  const { site, where } = address;
   const settings = useMemo((): Address => ({ ...address, range: "today", audience: "people", measure: "" }), [address]);
   const scope = useScope(settings, schema);
   const queries = useMemo(() => queriesOf(scope), [scope]);
@@ -72,6 +73,12 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
     <div class="board" data-testid="board">
       <header class="board-head">
         <h1>{site === "*" ? "All sites" : site}</h1>
+        {Object.keys(where).length > 0 && (
+          <div class="board-filters" data-testid="board-filters">
+            Only
+            <FilterChips where={where} onToggle={(dimension, value) => navigate({ where: toggleFilter(where, dimension, value) })} onClear={() => navigate({ where: {} })} />
+          </div>
+        )}
         <time>{clock(now)}</time>
         <button type="button" class="quiet-button" onClick={() => navigate({ view: "now" })}>
           Leave the board
