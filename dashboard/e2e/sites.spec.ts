@@ -1,7 +1,7 @@
 // Sites without events, invalid sites, and refusals of the coordinator.
 
 import { expect, test } from "@playwright/test";
-import { Dashboard } from "./dashboard";
+import { Dashboard, useAssets } from "./dashboard";
 import { SITE, TestCluster } from "./cluster";
 
 let cluster: TestCluster;
@@ -20,6 +20,12 @@ test("a site without events shows how to send the first one, and goes live", asy
   await cluster.send([{ site: "other.example", url: "/first", visitor: "a" }]);
   await expect(dashboard.viewsOf("/first")).toHaveText("1");
   await dashboard.expectMarked();
+});
+
+test("an address without a site gets the name of the site that it shows", async ({ page }) => {
+  await useAssets(page);
+  await page.goto(cluster.url("/?range=today"));
+  await expect(page).toHaveURL(cluster.url(`/?site=${SITE}&range=today`));
 });
 
 test("a mistyped site leads to the similar one", async ({ page }) => {

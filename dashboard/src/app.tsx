@@ -47,6 +47,10 @@ export function App() {
   const isMissing = isSite(site) && sites?.includes(site) === false && zone !== undefined && zone.refusal === undefined;
   const isEmpty = sites !== undefined && isComplete && (sites.length === 0 || isMissing);
   useKeys(navigate, toggleTheme, setHelping);
+  // The first site of the list changes when another site sends its first event, so a link without a site would change its meaning.
+  useEffect(() => {
+    if (address.site === "" && site !== "") navigate({ site }, "replace");
+  }, [address.site, site]);
   useEffect(() => setConnection(CONNECTING), [address.view]);
   // The list of sites may have changed during an outage.
   useEffect(() => {
