@@ -251,6 +251,9 @@ test("a click on the chart shows that hour, and buttons lead to the hours beside
   await expect(dashboard.viewsOf("/later")).toHaveText("1");
   await page.getByTestId("before").click();
   await expect(dashboard.viewsOf("/peak")).toHaveText("3");
+  await expect(page.getByTestId("active")).toHaveCount(0);
+  await expect(page.getByTestId("active-of")).toHaveCount(0);
+  await page.getByRole("link", { name: "Now", exact: true }).click();
   await page.getByRole("button", { name: "Show last 30 minutes" }).click();
   await expect(page.getByTestId("now-view")).toHaveAttribute("data-range", "30m");
   await expect(dashboard.total()).toHaveText("0");

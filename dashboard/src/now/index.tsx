@@ -87,7 +87,7 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
   const sidePanels = visitPagesOf(answers["visits.pages"], read).length > 0 ? SIDE_PANELS - 1 : SIDE_PANELS;
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="now-view" data-range={read.range.name}>
-      <h1 class="hidden">{site === "*" ? "All sites" : site} right now</h1>
+      <h1 class="hidden">{site === "*" ? "All sites" : site}, {read.range.words}</h1>
       <Problems known={known} answers={current} />
       <Figures active={answers["active"]} recent={answers["recent"]} totals={answers["totals"]} ended={answers["ended"]} scope={read} navigate={navigate} />
       {isNarrow ? (

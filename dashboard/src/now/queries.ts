@@ -102,9 +102,9 @@ export function overviewQueries(scope: Scope, opened = ""): Queries {
   return { ...queries, ...panelQueries(scope, opened) };
 }
 
-/** Returns true if the visitors of the last five minutes are known. */
-export function hasActive({ schema, audience }: Pick<Scope, "schema" | "audience">): boolean {
-  return audience === "people" && schema.measures.has("active");
+/** Returns true if the visitors of the last five minutes are known, and belong to the range. */
+export function hasActive({ schema, audience, range }: Pick<Scope, "schema" | "audience" | "range">): boolean {
+  return range.end === undefined && audience === "people" && schema.measures.has("active");
 }
 
 /** Returns a query for each panel, named `panel.` and the panel, and those for its fallback and for pages of the site itself. */

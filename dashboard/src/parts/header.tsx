@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import type { Connection } from "../live";
-import { type Address, type ViewName, formatAddress, VIEWS } from "../state/address";
+import { type Address, DEFAULT_RANGE, type ViewName, formatAddress, VIEWS } from "../state/address";
 import type { Navigate, Theme } from "../state/hooks";
 import { COMMON_RANGES, RANGE_NAMES, rangeOf, todayOf } from "../state/ranges";
 import { DatesDialog } from "./dates";
@@ -38,19 +38,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
         </span>
         <nav class="tabs" aria-label="Views">
           {tabs.map((view) => (
-            <a
-              key={view}
-              href={location.pathname + formatAddress({ ...address, view })}
-              aria-current={view === address.view ? "page" : undefined}
-              aria-keyshortcuts={String(VIEWS.indexOf(view) + 1)}
-              onClick={(event) => {
-                if (event.metaKey || event.ctrlKey || event.shiftKey) return;
-                event.preventDefault();
-                navigate({ view });
-              }}
-            >
-              {TITLES[view]}
-            </a>
+            <ViewLink key={view} view={view} address={address} navigate={navigate} />
           ))}
         </nav>
         {!isFlow && address.view !== "sites" && <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />}
@@ -79,6 +67,25 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
         </div>
       </div>
     </header>
+  );
+}
+
+function ViewLink({ view, address, navigate }: { view: ViewName } & Pick<Props, "address" | "navigate">) {
+  const leavesPast = view === "now" && rangeOf(address.range, todayOf(Date.now() / 1_000)).end !== undefined;
+  const change = leavesPast ? { view, range: DEFAULT_RANGE } : { view };
+  return (
+    <a
+      href={location.pathname + formatAddress({ ...address, ...change })}
+      aria-current={view === address.view ? "page" : undefined}
+      aria-keyshortcuts={String(VIEWS.indexOf(view) + 1)}
+      onClick={(event) => {
+        if (event.metaKey || event.ctrlKey || event.shiftKey) return;
+        event.preventDefault();
+        navigate(change);
+      }}
+    >
+      {TITLES[view]}
+    </a>
   );
 }
 

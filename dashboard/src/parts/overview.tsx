@@ -53,6 +53,7 @@ export const Figures = memo(({ active, recent, totals, ended, scope, navigate }:
   const rate = minute ? fine(minute.rate) : NONE;
   const rateTitle = `${scope.audience === "bots" ? "Requests" : measureTitle(count)} per minute`;
   const rateSince = minute ? `average since ${clock(minute.since)}` : "";
+  const hasEnded = scope.range.end !== undefined;
   return (
     <dl class="panel figures" aria-label="Figures">
       {hasActive(scope) ? (
@@ -78,7 +79,7 @@ export const Figures = memo(({ active, recent, totals, ended, scope, navigate }:
             <dd class="figure-more">{rateSince}</dd>
           </div>
         </>
-      ) : (
+      ) : hasEnded ? null : (
         <div class="figure big">
           <dt>{rateTitle}</dt>
           <dd class="figure-value" data-testid="rate">{rate}</dd>
@@ -88,11 +89,15 @@ export const Figures = memo(({ active, recent, totals, ended, scope, navigate }:
       {figuresOf(scope).map((measure) => {
         const of = (answer: Answer | undefined, side = "") => figureOf(answer, measure, count, side);
         const error = errorOf(totals?.facts, measure);
+        const isLeading = hasEnded && measure === count;
         // Without visits, their numbers would be empty.
         if (measure !== scope.measure && !isAdditive(measure) && totals && of(totals) === null) return null;
         return (
-          <div class="figure" key={measure}>
-            <dt>{isPerCount(measure) ? `Time per ${countName(count)}` : titleFor(measure, scope)}</dt>
+          <div class={isLeading ? "figure big period" : "figure"} key={measure}>
+            <dt>
+              {isPerCount(measure) ? `Time per ${countName(count)}` : titleFor(measure, scope)}
+              {isLeading && `, ${words}`}
+            </dt>
             <dd class="figure-value" data-testid={`total-${measure}`} title={error}>
               {totals && error && <Estimated />}
               {totals ? measureFormat(measure)(of(totals) ?? (isAdditive(measure) && !isPerCount(measure) ? 0 : null)) : NONE}

@@ -35,7 +35,7 @@ export interface Address {
   every: number;
 }
 
-const DEFAULT_RANGE = "24h";
+export const DEFAULT_RANGE = "24h";
 const WHERE = "where.";
 const PANEL = "panel.";
 
