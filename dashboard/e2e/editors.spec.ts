@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { type Page, expect, test } from "@playwright/test";
 import { type Event, TestCluster } from "./cluster";
-import { Dashboard } from "./dashboard";
+import { Dashboard, useAssets } from "./dashboard";
 
 const PAGE = "/politics/storm-vote";
 /** More pages than the table shows. */
@@ -271,6 +271,22 @@ test("a chart of few views has steps of an hour, and a busy one of five minutes"
   await expect(plot).toHaveAccessibleName(/highest 4,/);
   await cluster.send(read(150, past + 42 * minute));
   await expect(plot).toHaveAccessibleName(/highest 150,/);
+});
+
+test("two days stand side by side", async ({ page }) => {
+  const site = "days.example";
+  const date = (daysAgo: number) => new Date(Date.now() - daysAgo * 86_400_000).toISOString().slice(0, 10);
+  const read = (count: number, daysAgo: number): Event[] => Array.from({ length: count }, (_, n) => ({ site, url: "/quiz", visitor: `${n}`, time: `${date(daysAgo)}T00:00:00Z` }));
+  await cluster.send([...read(4, 1), ...read(3, 0)]);
+  await useAssets(page);
+  await page.goto(cluster.url(`/?site=${site}`));
+  await page.getByRole("link", { name: "Compare" }).click();
+  await page.getByLabel("Beside").fill(date(1));
+  await expect(page).toHaveURL(new RegExp(`view=days&versus=${date(1)}`));
+  const cells = page.getByRole("region", { name: "Top pages" }).locator("tbody td");
+  await expect(cells).toHaveText(["3", "4", /25%$/]);
+  await page.getByLabel("Beside").fill(date(0));
+  await expect(page.getByTestId("days-view")).toContainText("Choose two different days");
 });
 
 test("a note stays on the chart after a reload", async ({ page }) => {

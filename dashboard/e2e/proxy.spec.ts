@@ -53,9 +53,11 @@ for (const keepsPath of [false, true]) {
       await page.getByTestId("url-link").first().click();
       await expect(page.getByTestId("url-view")).toBeVisible();
       expect(page.url()).toContain(`${home}?`);
+      await page.getByTestId("tools").click();
       await page.getByRole("link", { name: "Events" }).click();
       await expect(page.getByTestId("event").first()).toBeVisible();
-      await page.getByRole("link", { name: "Compare" }).click();
+      await page.getByTestId("tools").click();
+      await page.getByRole("link", { name: "Other product" }).click();
       await page.getByLabel("Export", { exact: true }).setInputFiles({ name: "a.csv", mimeType: "text/csv", buffer: Buffer.from("a,b\n1,2\n") });
       await page.getByRole("button", { name: "Compare" }).click();
       await expect(page.getByTestId("error")).toContainText("date,page,views");

@@ -98,6 +98,7 @@ test("a token for events shows events, and says why there are no numbers", async
   await page.goto(home);
   await signIn(page, make(SITE, "events"));
   await expect(page.getByTestId("error")).toContainText("lacks the scope query");
+  await page.getByTestId("tools").click();
   await page.getByRole("link", { name: "Events" }).click();
   await expect(page.getByTestId("event")).toHaveAttribute("data-url", "/a");
 });

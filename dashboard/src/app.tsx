@@ -1,7 +1,7 @@
 // Frame around the views: header, filters, connection state and keyboard shortcuts.
 //
 // Owns: the choice of the view, the shortcuts, and the state of the connection.
-// Does not own: the content of the views (now, url, events, flow, compare), the address (state/address.ts).
+// Does not own: the content of the views (now, url, events, flow, compare, days), the address (state/address.ts).
 
 import { useEffect, useState } from "preact/hooks";
 import { EventsView } from "./events";
@@ -27,6 +27,7 @@ import { ChooseUrl, UrlView } from "./url";
 
 /** Few people need it, and only while they change from another product. */
 const CompareView = lazy(async () => (await import("./compare")).CompareView);
+const DaysView = lazy(async () => (await import("./days")).DaysView);
 
 const NO_SITES: string[] = [];
 const CONNECTING: Connection = { state: "connecting" };
@@ -142,13 +143,14 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   if (address.view === "sites") return <SitesView {...options} />;
   if (address.view === "board") return <BoardView {...options} />;
   if (address.view === "now") return <NowView {...options} />;
+  if (address.view === "days") return <DaysView {...options} />;
   if (address.view === "compare") return <CompareView site={address.site} />;
   if (address.view === "events") return <EventsView {...options} />;
   if (address.url === "") return <ChooseUrl {...options} />;
   return <UrlView {...options} />;
 }
 
-const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Compare" } as const;
+const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Other product", days: "Compare" } as const;
 
 function titleOf({ view, url }: Address): string {
   return view === "url" ? readableUrl(url) || "Page" : TITLES[view];

@@ -31,8 +31,8 @@ export function CompareView({ site }: { site: string }) {
   return (
     <div class="view" data-testid="compare-view">
       <div class="url-head">
-        <h1>Compare</h1>
-        <span class="muted">with the numbers of another product</span>
+        <h1>Other product</h1>
+        <span class="muted">its numbers beside those of Tidemark</span>
       </div>
       {site === "*" ? (
         <p role="status">Choose one site above. Its numbers are compared with an export of the other product.</p>

@@ -6,9 +6,13 @@ import { type Address, DEFAULT_RANGE, type ViewName, formatAddress, VIEWS } from
 import type { Navigate, Theme } from "../state/hooks";
 import { COMMON_RANGES, RANGE_NAMES, rangeOf, todayOf } from "../state/ranges";
 import { DatesDialog } from "./dates";
+import { Menu } from "./menu";
 import { More } from "./more";
 
-const TITLES: Partial<Record<ViewName, string>> = { now: "Now", sites: "Sites", url: "Page", events: "Events", flow: "System", compare: "Compare" };
+const TITLES: Partial<Record<ViewName, string>> = { now: "Now", sites: "Sites", url: "Page", days: "Compare", events: "Events", flow: "System", compare: "Other product" };
+const TABS: ViewName[] = ["now", "sites", "url", "days"];
+/** Views for engineers. */
+const TOOLS: ViewName[] = ["events", "flow", "compare"];
 const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", refused: "No answer" } as const;
 
 interface Props {
@@ -28,8 +32,9 @@ interface Props {
 
 export function Header({ address, site, sites, hasAll, navigate, theme, onTheme, onHelp, connection, hasBots }: Props) {
   const isFlow = address.view === "flow";
-  const hasRange = !isFlow && address.view !== "events" && address.view !== "compare";
-  const tabs = (Object.keys(TITLES) as ViewName[]).filter((view) => view !== "sites" || address.view === view || (hasAll && (sites?.length ?? 0) > 1));
+  const isTool = TOOLS.includes(address.view);
+  const hasRange = !isTool && address.view !== "days";
+  const tabs = TABS.filter((view) => view !== "sites" || address.view === view || (hasAll && (sites?.length ?? 0) > 1));
   return (
     <header class="bar">
       <div class="bar-inner">
@@ -40,10 +45,15 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
           {tabs.map((view) => (
             <ViewLink key={view} view={view} address={address} navigate={navigate} />
           ))}
+          <Menu id="tools" summary="Tools" isCurrent={isTool}>
+            {TOOLS.map((view) => (
+              <ViewLink key={view} view={view} address={address} navigate={navigate} />
+            ))}
+          </Menu>
         </nav>
         {!isFlow && address.view !== "sites" && <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />}
         {hasRange && <Ranges range={address.range} navigate={navigate} />}
-        {hasRange && hasBots && <AudienceSwitch audience={address.audience} navigate={navigate} />}
+        {!isTool && hasBots && <AudienceSwitch audience={address.audience} navigate={navigate} />}
         <div class="bar-end">
           <span class="state" data-state={connection.state} data-testid="connection">
             {STATES[connection.state]}

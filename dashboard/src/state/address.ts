@@ -5,7 +5,7 @@
 
 import { isRange } from "./ranges";
 
-export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare"] as const;
+export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days"] as const;
 export type ViewName = (typeof VIEWS)[number];
 
 /** Selected values by dimension. An event matches if it has one of the values in each dimension. */
@@ -31,6 +31,9 @@ export interface Address {
   /** True to list all URLs that contain `search`. */
   all: boolean;
   search: string;
+  /** Dates of the Days view. Empty for the defaults. */
+  day: string;
+  versus: string;
   /** Milliseconds between updates; 0 for the default. */
   every: number;
 }
@@ -61,8 +64,14 @@ export function parseAddress(query: string): Address {
     panels,
     all: parameters.has("all"),
     search: parameters.get("search") ?? "",
+    day: validDate(parameters.get("day")),
+    versus: validDate(parameters.get("versus")),
     every: Math.max(0, Number.parseInt(parameters.get("every") ?? "0", 10) || 0),
   };
+}
+
+function validDate(text: string | null): string {
+  return text !== null && /^\d{4}-\d\d-\d\d$/.test(text) && !Number.isNaN(Date.parse(text)) ? text : "";
 }
 
 /** Returns the shortest query string for an address. */
@@ -72,6 +81,10 @@ export function formatAddress(address: Address): string {
   put("site", address.site);
   put("view", address.view, "now");
   if (address.view === "url") put("url", address.url);
+  if (address.view === "days") {
+    put("day", address.day);
+    put("versus", address.versus);
+  }
   put("range", address.range, DEFAULT_RANGE);
   put("measure", address.measure);
   put("audience", address.audience, "people");

@@ -227,6 +227,13 @@ export function neighbourOf(range: Range, way: "before" | "after", today: Today)
   return `${from}..${dateAfter(from, days - 1)}`;
 }
 
+/** Returns the two dates of a comparison in order. The defaults are today, and the same weekday a week before. */
+export function comparedDates({ day, versus }: { day: string; versus: string }, today: Today): { later: string; earlier: string } {
+  const first = day || today.date;
+  const second = versus || dateAfter(first, -PERIODS.week.days);
+  return first < second ? { later: second, earlier: first } : { later: first, earlier: second };
+}
+
 /** Returns the first day of the month of a date. */
 function monthOf(date: string): string {
   return `${date.slice(0, 7)}-01`;
