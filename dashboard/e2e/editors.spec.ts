@@ -289,6 +289,20 @@ test("two days stand side by side", async ({ page }) => {
   await expect(page.getByTestId("days-view")).toContainText("Choose two different days");
 });
 
+test("a link to this moment has fixed times", async ({ page, context }) => {
+  await context.grantPermissions(["clipboard-read", "clipboard-write"]);
+  const dashboard = await Dashboard.open(page, cluster, "&where.source=Google");
+  await expect(dashboard.total()).toHaveText("5");
+  const copied = () => page.evaluate(() => navigator.clipboard.readText());
+  await page.getByTestId("share").click();
+  await page.getByRole("button", { name: "Copy link", exact: true }).click();
+  await expect.poll(copied).toBe(cluster.url("/?site=example.com&where.source=Google"));
+  await page.getByRole("button", { name: "Copy link to this moment" }).click();
+  await expect.poll(copied).toMatch(/site=example\.com&range=\d{4}-.+\.\.\d{4}-/);
+  await page.goto(await copied());
+  await expect(dashboard.total()).toHaveText("5");
+});
+
 test("a note stays on the chart after a reload", async ({ page }) => {
   await Dashboard.open(page, cluster);
   await page.getByRole("button", { name: "Add note" }).click();

@@ -3,7 +3,7 @@
 import { expect, test } from "@playwright/test";
 import type { Answer } from "../src/live";
 import { paceOf, seriesOf } from "../src/parts/series";
-import { isRange, neighbourOf, rangeOf, spanName, stepsOf, todayOf } from "../src/state/ranges";
+import { fixedRange, isRange, neighbourOf, rangeOf, spanName, stepsOf, todayOf } from "../src/state/ranges";
 import { momentOf, setSiteZone, stepsUntil } from "../src/state/zone";
 
 /** A Thursday afternoon in New York, five hours behind UTC. */
@@ -108,4 +108,15 @@ test("each range leads to the periods before and after it", () => {
   expect(before("2026-12-24T15:00..2026-12-24T16:00")).toBe("2026-12-24T14:00..2026-12-24T15:00");
   expect(after("2026-12-23T23:00..2026-12-24T00:00")).toBe("2026-12-24T00:00..2026-12-24T01:00");
   expect(after("2026-12-22..2026-12-24")).toBeUndefined();
+});
+
+test("each range has a name with fixed times", () => {
+  const fixed = (name: string) => fixedRange(name, todayOf(NOW));
+  expect(fixed("1h")).toBe("2026-12-24T14:30..2026-12-24T15:35");
+  expect(fixed("today")).toBe("2026-12-24T00:00..2026-12-24T15:35");
+  expect(fixed("yesterday")).toBe("2026-12-23..2026-12-23");
+  expect(fixed("30d")).toBe("2026-11-25..2026-12-24");
+  expect(fixed("2026-12-23T18:00..2026-12-23T20:00")).toBe("2026-12-23T18:00..2026-12-23T20:00");
+  // An old link that ends at midnight does not gain a day.
+  expect(range("2026-12-01T23:00..2026-12-02T00:00")).toMatchObject({ from: at(1), to: at(2) });
 });

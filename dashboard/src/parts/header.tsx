@@ -8,6 +8,7 @@ import { COMMON_RANGES, RANGE_NAMES, rangeOf, todayOf } from "../state/ranges";
 import { DatesDialog } from "./dates";
 import { Menu } from "./menu";
 import { More } from "./more";
+import { Share } from "./share";
 
 const TITLES: Partial<Record<ViewName, string>> = { now: "Now", sites: "Sites", url: "Page", days: "Compare", events: "Events", flow: "System", compare: "Other product" };
 const TABS: ViewName[] = ["now", "sites", "url", "days"];
@@ -58,6 +59,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
           <span class="state" data-state={connection.state} data-testid="connection">
             {STATES[connection.state]}
           </span>
+          <Share address={{ ...address, site }} hasTimes={!isTool} />
           {!isFlow && (
             <button type="button" class="icon-button" aria-label="Full-screen board" title="Full-screen board" onClick={() => openBoard(navigate)}>
               <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" stroke-width="1.6" stroke-linecap="round" aria-hidden="true">

@@ -139,7 +139,7 @@ function chosen(name: string, [first, from]: Moment, [last, to]: Moment, today: 
   const label = format.formatRange(start * 1_000, (hasTime ? end : startOfDay(last)) * 1_000);
   const named = { name, label, words: label };
   // Old days have no times.
-  const [opened, closed] = isCoarse(start, end, today) ? [startOfDay(first), startOfDay(dateAfter(last, 1))] : [start, end];
+  const [opened, closed] = isCoarse(start, end, today) ? [startOfDay(first), startOfDay(dateAfter(dateOf(end - 1), 1))] : [start, end];
   return between(named, opened, closed > today.now ? undefined : closed, today);
 }
 
@@ -225,6 +225,16 @@ export function neighbourOf(range: Range, way: "before" | "after", today: Today)
   if (days === 1 && from === today.date) return "today";
   if (days === 1 && from === dateAfter(today.date, -1)) return "yesterday";
   return `${from}..${dateAfter(from, days - 1)}`;
+}
+
+/** Returns the name of a range with fixed times. A range until now ends with the running step: five minutes, or a day if it is shown in days. */
+export function fixedRange(name: string, today: Today): string {
+  const { start, end, seconds, granularity } = rangeOf(name, today);
+  if (end !== undefined && CHOSEN.test(name)) return name;
+  const step = STEP_SECONDS["5m"];
+  const from = start ?? stepStart(today.now - seconds, step);
+  if (end !== undefined || granularity === "1d") return `${dateOf(from)}..${end === undefined ? today.date : dateOf(end - 1)}`;
+  return `${inputOf(from)}..${inputOf(stepStart(today.now, step) + step)}`;
 }
 
 /** Returns the two dates of a comparison in order. The defaults are today, and the same weekday a week before. */
