@@ -50,7 +50,9 @@ test("entry and exit pages are there with their rates, also on a phone", async (
     { site: "visits.example", url: "/story", visitor: "d", values: { visit_view: 1, visit_ms: 80_000 } },
   ]);
   await Dashboard.open(page, cluster);
-  await expect(page.getByTestId("visit-pages")).toHaveCount(0);
+  await expect(page.getByTestId("visit-pages")).toContainText("No visits were counted in the last 24 hours");
+  await expect(page.getByTestId("load")).toContainText("No load times");
+  await expect(page.getByText("nothing a week before")).toHaveCount(1);
   await expect(page.getByTestId("total-bounce_rate")).toHaveCount(0);
   for (const width of [1280, 390]) {
     await page.setViewportSize({ width, height: 844 });

@@ -13,6 +13,7 @@ test("a partial answer says which node is missing", async ({ page }) => {
     await expect(dashboard.partial()).toBeHidden();
     await cluster.kill("n1");
     await expect(dashboard.partial()).toContainText("n1");
+    await expect(page.getByTestId("table-url").getByTestId("gap")).toContainText("missing");
     // The share is known only until n2 takes over the shards of n1.
     await expect(page.getByTestId("facts")).toContainText(/data (is|may be) missing/);
     await cluster.start("n1");

@@ -17,7 +17,7 @@ import { type Scope, TOP_URLS, allUrlQueries, overviewQueries, scopeOfUrls } fro
 import { useScope } from "./scope";
 import { HEADLINE_ANSWERS, MAX_HEADLINE_PAGES, exactHeadlinesQuery, headlinePagesQuery, headlineUrls, matchingHeadlines, searchesHeadlines, topHeadlinesQuery } from "./search";
 import { UrlPanel } from "./url-panel";
-import { VisitPages, visitPagesOf, visitPagesQueries } from "./visit-pages";
+import { VisitPages, hasVisitPages, visitPagesQueries } from "./visit-pages";
 
 /** Names of the answers for the table of URLs, and for the details of each URL. */
 const LISTS = ["urls", "now", "rising", "longest", "allUrls", ...HEADLINE_ANSWERS] as const;
@@ -84,7 +84,7 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
     />
   );
   const load = <Load key="load" totals={answers["totals"]} series={answers["series"]} scope={read} />;
-  const sidePanels = visitPagesOf(answers["visits.pages"], read).length > 0 ? SIDE_PANELS - 1 : SIDE_PANELS;
+  const sidePanels = hasVisitPages(read) ? SIDE_PANELS - 1 : SIDE_PANELS;
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="now-view" data-range={read.range.name}>
       <h1 class="hidden">{site === "*" ? "All sites" : site}, {read.range.words}</h1>

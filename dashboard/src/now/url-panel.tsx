@@ -3,6 +3,7 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Answer } from "../live";
 import { Export, SaveAll, moreRows } from "../parts/export";
+import { Gap } from "../parts/facts";
 import { exact } from "../parts/format";
 import { linkOf } from "../parts/names";
 import { type Address, toggleFilter } from "../state/address";
@@ -75,6 +76,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
         </button>
         <Export name={all && search !== "" ? "Found pages" : all || order === "top" ? "Pages" : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`} scope={scope} rows={rows} all={more} />
       </div>
+      <Gap answer={answers[all ? "allUrls" : order === "top" ? "urls" : order]} />
       {all && more && (
         <p class="nothing" data-testid="cut">
           These are the first {exact(found.length)} pages. There are more: search for them, or{" "}

@@ -12,7 +12,7 @@ import { type Series, atPace, seriesOf } from "../parts/series";
 import { Sparkline } from "../parts/sparkline";
 import { Trend } from "../parts/trend";
 import type { Address } from "../state/address";
-import { STEP_SECONDS } from "../state/ranges";
+import { STEP_SECONDS, during } from "../state/ranges";
 import { isAdditive } from "../state/schema";
 import { ORDER_TITLES, type PageOrder, gainOf, leadingMeasure, orderOf, orderedPages, sizeOf } from "./page-orders";
 import { type Scope, columnsOf, countOf, hasActive, pageColumns } from "./queries";
@@ -44,7 +44,7 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
   const pages = orderedPages(scope, answers);
   // The bar shows what the pages are ordered by.
   const most = Math.max(...pages.map((row) => sizeOf(scope, row)), 0) || 1;
-  if (listed && pages.length === 0) return <p class="nothing">{emptyText(order, range.words)}</p>;
+  if (listed && pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
   return (
     <div class="table-scroll">
       <table class="data">
@@ -93,11 +93,11 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
   );
 }
 
-function emptyText(order: PageOrder, words: string): string {
+function emptyText(order: PageOrder, period: string): string {
   if (order === "now") return "Nobody read a page in the last five minutes.";
   if (order === "rising") return "No page is gaining readers: the last 30 minutes were like the 30 minutes before.";
   if (order === "longest") return "No page has enough views with a known reading time. Tidemark’s tracker measures it.";
-  return `No pages were read ${words.startsWith("the") ? `in ${words}` : words}.`;
+  return `No pages were read ${period}.`;
 }
 
 /** Cell with the growth of a page. */

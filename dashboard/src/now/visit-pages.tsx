@@ -5,11 +5,13 @@
 import type { Answer, Query } from "../live";
 import { type Entry, entries, number, text } from "../parts/answer";
 import { Export, moreRows } from "../parts/export";
+import { Gap } from "../parts/facts";
 import { exact } from "../parts/format";
 import { measureFormat } from "../parts/measures";
 import { memo } from "../parts/memo";
 import { type Address, toggleFilter } from "../state/address";
 import type { Navigate } from "../state/hooks";
+import { during } from "../state/ranges";
 import { MORE_VALUES, type Scope, TOP_VALUES, filtersOf, hasTitles, pageColumns } from "./queries";
 import { type Page, UrlName } from "./url-name";
 import { keyOf, pageOf, titlesByPage } from "./url-table";
@@ -54,6 +56,10 @@ function tableOf({ schema, audience, panels, where }: Scope): VisitTable | undef
   return TABLES.find(({ name }) => name === panels[PANEL]) ?? TABLES[0];
 }
 
+export function hasVisitPages(scope: Scope): boolean {
+  return tableOf(scope) !== undefined;
+}
+
 /** Returns the queries of the panel. */
 export function visitPagesQueries(scope: Scope, opened: string): Record<string, Query> {
   const table = tableOf(scope);
@@ -70,7 +76,7 @@ function pagesQuery(scope: Scope, { count, rate }: VisitTable, limit: number): Q
 }
 
 /** Returns the pages of the chosen table. Events without visits have pages as well. */
-export function visitPagesOf(answer: Answer | undefined, scope: Scope): Entry[] {
+function visitPagesOf(answer: Answer | undefined, scope: Scope): Entry[] {
   const table = tableOf(scope);
   return table ? entries(answer).filter((row) => number(row[table.count])) : [];
 }
@@ -85,11 +91,10 @@ interface Props {
   navigate: Navigate;
 }
 
-/** Shows nothing until there are visits. */
 export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpened, navigate }: Props) => {
   const table = tableOf(scope);
   const rows = visitPagesOf(pages, scope);
-  if (!table || rows.length === 0) return null;
+  if (!table) return null;
   const { count, rate, title, heads, hint } = table;
   const names = titlesByPage(titles);
   const most = number(rows[0]?.[count]) || 1;
@@ -106,7 +111,9 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
           ))}
         </h2>
       </div>
-      <div class={isOpened ? "entries opened" : "entries"} {...(isOpened && { tabIndex: 0, role: "group", "aria-label": title })}>
+      <Gap answer={pages} />
+      {pages?.facts?.complete && rows.length === 0 && <p class="nothing">No visits were counted {during(scope.range)}.</p>}
+      <div class={isOpened ? "entries opened" : "entries"} hidden={rows.length === 0} {...(isOpened && { tabIndex: 0, role: "group", "aria-label": title })}>
         <table class="data">
           <thead>
             <tr>
@@ -134,7 +141,7 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
             {isOpened ? "Show less" : "Show all"}
           </button>
         )}
-        <Export name={title} scope={scope} rows={() => rows} all={moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />
+        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} all={moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
       </div>
     </section>
   );

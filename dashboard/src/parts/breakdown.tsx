@@ -6,9 +6,11 @@ import type { PanelChoice } from "../now/panels";
 import { type Scope, TOP_VALUES, valuesQuery } from "../now/queries";
 import type { Navigate } from "../state/hooks";
 import { type Filters, toggleFilter } from "../state/address";
+import { during } from "../state/ranges";
 import { isAdditive } from "../state/schema";
 import { entries, figure, number, text } from "./answer";
 import { Export, SaveAll, moreRows } from "./export";
+import { Gap } from "./facts";
 import { exact, share } from "./format";
 import { measureFormat } from "./measures";
 import { memo } from "./memo";
@@ -73,7 +75,7 @@ export const Breakdown = memo((props: Props) => {
   const rows = entries(answer).filter((row) => number(row[measure]) !== 0);
   const isEmpty = rows.every((row) => text(row, dimension) === "");
   // With a filter, other values may exist.
-  const missing = scope.audience === "people" && !isFiltered ? MISSING[dimension] : undefined;
+  const missing = scope.audience === "people" && !isFiltered ? (MISSING[dimension] ?? `No values for “${dimensionTitle(dimension)}” ${during(scope.range)}.`) : undefined;
   const shown = isOpened ? rows : rows.slice(0, TOP_VALUES);
   const internal = figure(props.internal, measure);
   const all = moreRows(answer, () => valuesQuery(scope, dimension));
@@ -85,7 +87,10 @@ export const Breakdown = memo((props: Props) => {
       <div class="panel-head">
         <Choice panel={panel} dimension={dimension} scope={scope} onChoose={(dimension) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }))} />
       </div>
-      {answer && isEmpty && (missing || rows.length === 0) && <p class="nothing">{missing ?? "Nothing yet."}</p>}
+      <Gap answer={answer} />
+      {answer && answer.facts?.complete !== false && isEmpty && (missing || rows.length === 0) && (
+        <p class="nothing">{(rows.length > 0 || internal ? missing : undefined) ?? `Nothing was counted ${during(scope.range)}.`}</p>
+      )}
       <ul class={isOpened ? "entries opened" : "entries"} {...(isOpened && { tabIndex: 0, "aria-label": title })}>
         {(isEmpty && missing ? [] : shown).map((entry) => {
           const value = text(entry, dimension);

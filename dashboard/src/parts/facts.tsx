@@ -28,6 +28,12 @@ export function PartialBanner({ answers }: { answers: LiveState["answers"] }) {
   );
 }
 
+/** Line in a panel whose own answer is incomplete. The banner has the reasons, but may be scrolled out of sight. */
+export function Gap({ answer }: { answer: Answer | undefined }) {
+  const { isComplete, text } = completenessOf({ answer });
+  return isComplete ? null : <p class="gap" data-testid="gap">{text}.</p>;
+}
+
 interface FactsProps {
   /** Facts of the totals. */
   facts: Facts | undefined;

@@ -7,12 +7,12 @@ import type { Answer } from "../live";
 import { type Scope, countOf, figuresOf, hasActive, loadOf } from "../now/queries";
 import type { Navigate } from "../state/hooks";
 import { useNotes } from "../state/notes";
-import { STEP_SECONDS, neighbourOf, rangeOf, spanName, todayOf } from "../state/ranges";
+import { STEP_SECONDS, during, neighbourOf, rangeOf, spanName, todayOf } from "../state/ranges";
 import { isAdditive, measuresOf } from "../state/schema";
 import { entries, figure, number, seconds } from "./answer";
 import { Chart } from "./chart";
 import { Export } from "./export";
-import { errorOf } from "./facts";
+import { Gap, errorOf } from "./facts";
 import { NONE, clock, duration, exact, fine, stepLabel } from "./format";
 import { axisFormat, distributionTitle, measureFormat, measureTitle } from "./measures";
 import { memo } from "./memo";
@@ -53,6 +53,8 @@ export const Figures = memo(({ active, recent, totals, ended, scope, navigate }:
   const rate = minute ? fine(minute.rate) : NONE;
   const rateTitle = `${scope.audience === "bots" ? "Requests" : measureTitle(count)} per minute`;
   const rateSince = minute ? `average since ${clock(minute.since)}` : "";
+  // Without earlier events, only the count says so.
+  const hasEarlier = Boolean(figure(ended, `versus.${count}`));
   const hasEnded = scope.range.end !== undefined;
   return (
     <dl class="panel figures" aria-label="Figures">
@@ -103,7 +105,7 @@ export const Figures = memo(({ active, recent, totals, ended, scope, navigate }:
               {totals ? measureFormat(measure)(of(totals) ?? (isAdditive(measure) && !isPerCount(measure) ? 0 : null)) : NONE}
             </dd>
             <dd class="figure-more">
-              {ended ? <Trend now={of(ended)} then={of(ended, "versus.")} versusLabel={versusLabel} measure={measure} isLong /> : NONE}
+              {ended && (hasEarlier || measure === count) && <Trend now={of(ended)} then={of(ended, "versus.")} versusLabel={versusLabel} measure={measure} isLong />}
               <span class="hidden"> in {words}</span>
             </dd>
           </div>
@@ -195,6 +197,8 @@ export const Lines = memo(({ series: steps, hours, earlier, scope, navigate }: P
         </button>
         <Export name={`${title} over time`} scope={scope} rows={() => (steps ? everyStep(steps, { range, step: STEP_SECONDS[range.granularity], nowSeconds }) : [])} />
       </div>
+      <Gap answer={answer} />
+      {series?.now.every((value) => !value) && answer?.facts?.complete && <p class="nothing">Nothing was counted {during(range)}.</p>}
       {!series && <div style={{ height: `${CHART_HEIGHT}px` }} />}
       {series && (
         <Chart
@@ -289,7 +293,18 @@ export const Load = memo(({ totals, series: answer, scope }: Props<"totals" | "s
   const [at, setAt] = useState<number | null>(null);
   const time = at === null ? undefined : first?.times[at];
   const values = columns.map((column) => figure(totals, column));
-  if (columns.length === 0 || (totals && values.every((value) => value === null))) return null;
+  if (columns.length === 0) return null;
+  if (totals && values.every((value) => value === null)) {
+    return (
+      <section class="panel" aria-label="Load time" data-testid="load">
+        <div class="panel-head">
+          <h2>Load time</h2>
+        </div>
+        <Gap answer={totals} />
+        <p class="nothing">No load times {during(range)}. Tidemark’s tracker measures them.</p>
+      </section>
+    );
+  }
   const inWords = columns.map((column, of) => `${distributionTitle(column)} ${duration(values[of])}`).join(", ");
   return (
     <section class="panel" aria-label="Load time" data-testid="load">
@@ -297,6 +312,7 @@ export const Load = memo(({ totals, series: answer, scope }: Props<"totals" | "s
         <h2>Load time{time !== undefined && <span class="muted">, {stepLabel(time, step)}</span>}</h2>
         <Export name="Load time" scope={scope} rows={() => (answer ? everyStep(answer, { range, step, nowSeconds }).map((row) => only(row, ["time", ...columns])) : [])} />
       </div>
+      <Gap answer={totals} />
       <dl class="percentiles">
         {columns.map((column, of) => (
           <div key={column}>

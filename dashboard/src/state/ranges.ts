@@ -244,6 +244,12 @@ export function comparedDates({ day, versus }: { day: string; versus: string }, 
   return first < second ? { later: second, earlier: first } : { later: first, earlier: second };
 }
 
+/** Returns the range as the end of a sentence: "today", "in the last hour". */
+export function during({ name, words }: Range): string {
+  if (CHOSEN.test(name)) return "in this time range";
+  return words.startsWith("the") ? `in ${words}` : words;
+}
+
 /** Returns the first day of the month of a date. */
 function monthOf(date: string): string {
   return `${date.slice(0, 7)}-01`;
