@@ -286,7 +286,7 @@ test("two days stand side by side", async ({ page }) => {
   await page.getByLabel("Beside").fill(date(1));
   await expect(page).toHaveURL(new RegExp(`view=days&versus=${date(1)}`));
   const cells = page.getByRole("region", { name: "Top pages" }).locator("tbody td");
-  await expect(cells).toHaveText(["3", "4", /25%$/]);
+  await expect(cells).toHaveText(["3", "4", "▼ down 25%"]);
   await page.getByLabel("Beside").fill(date(0));
   await expect(page.getByTestId("days-view")).toContainText("Choose two different days");
 });

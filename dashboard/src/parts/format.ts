@@ -5,7 +5,7 @@ import { siteFormat } from "../state/zone";
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const TENTH = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
-const PERCENT = new Intl.NumberFormat("en", { style: "percent", maximumFractionDigits: 0, signDisplay: "exceptZero" });
+const PERCENT = new Intl.NumberFormat("en", { style: "percent", maximumFractionDigits: 0, signDisplay: "never" });
 const SHARE = new Intl.NumberFormat("en", { style: "percent", maximumFractionDigits: 1 });
 
 /** Text for a missing number. */
@@ -19,6 +19,18 @@ export function exact(number: number | null | undefined): string {
 /** Formats with one decimal below 10. */
 export function fine(number: number | null | undefined): string {
   return number === null || number === undefined ? NONE : (number < 10 ? TENTH : WHOLE).format(number);
+}
+
+const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share)s\b/;
+
+/** Returns the words that follow a formatted number: "view" after "1". Names from the configuration have no known singular. */
+export function wordsAfter(shown: string, plural: string): string {
+  return shown === "1" ? plural.replace(PLURAL, "$1") : plural;
+}
+
+/** Formats a count with its noun: "1 view", "2 views". */
+export function counted(count: number, plural: string): string {
+  return `${exact(count)} ${wordsAfter(exact(count), plural)}`;
 }
 
 /** Formats for axes: 12K. */
@@ -48,7 +60,7 @@ export function bytes(count: number | null | undefined): string {
   return `${TENTH.format(count / 1_000 ** power)} ${UNITS[power]}`;
 }
 
-/** Formats a change as a percentage with a sign, or as a factor if it is large. */
+/** Formats a change as a percentage, or as a factor if it is large. It has no sign, because an arrow stands before it. */
 export function percent(ratio: number): string {
   if (ratio >= 10) return `× ${exact(Math.round(ratio + 1))}`;
   return PERCENT.format(ratio);

@@ -40,6 +40,7 @@ export function Trend({ now, then, versusLabel, measure, isLong = false }: Props
     <>
       <span class={LOWER_IS_BETTER.test(measure) ? "trend lower" : "trend"} data-way={way} title={`${format(now)}, and ${format(then)} ${versusLabel}`}>
         <span aria-hidden="true">{way === "up" ? "▲ " : way === "down" ? "▼ " : ""}</span>
+        {way !== "level" && <span class="hidden">{way} </span>}
         {percent(change)}
       </span>
       {isLong && <span class="versus"> vs {versusLabel}</span>}
