@@ -320,7 +320,8 @@ test("a note stays on the chart after a reload", async ({ page }) => {
 test("all sites are side by side, and lead to their numbers", async ({ page }) => {
   await Dashboard.open(page, cluster, "", "sites");
   const card = page.locator('[data-site="other.example"]');
-  await expect(card).toContainText("1 view");
+  await expect(card).toContainText("1 visitor right now");
+  await expect(card.locator(".site-total > span").first()).toHaveText("1 view");
   await card.click();
   await expect(page.getByTestId("total-views")).toHaveText("1");
 });

@@ -3,7 +3,7 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Answer } from "../live";
 import { number } from "../parts/answer";
-import { exact } from "../parts/format";
+import { counted } from "../parts/format";
 import type { Address } from "../state/address";
 import type { Scope } from "./queries";
 import type { SearchResult } from "./search";
@@ -60,7 +60,7 @@ export function AllUrls({ answer, result: { rows, titles, isPending }, address, 
   return (
     <div class="table-scroll long" ref={box} role="region" aria-label="All pages" tabIndex={0}>
       <table class="data" aria-rowcount={rows.length + 1}>
-        <caption class="hidden">{exact(rows.length)} pages</caption>
+        <caption class="hidden">{counted(rows.length, "pages")}</caption>
         <thead>
           <tr>
             <th scope="col" class="name">Page</th>

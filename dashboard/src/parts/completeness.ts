@@ -3,7 +3,7 @@
 // Owns: the only decision whether data is missing, and its words. Does not own: how it looks (facts.tsx).
 
 import type { Answer } from "../live";
-import { exact, share } from "./format";
+import { counted, share } from "./format";
 
 type Facts = NonNullable<Answer["facts"]>;
 
@@ -31,7 +31,7 @@ export function completenessOf(answers: Record<string, Answer | undefined>): Com
   return {
     isComplete: false,
     text: missingInWords(Math.max(...partial.map(missingShare)), partial.length === facts.length),
-    reasons: more > 0 ? [...reasons.slice(0, MAX_REASONS), `${exact(more)} more reasons`] : reasons,
+    reasons: more > 0 ? [...reasons.slice(0, MAX_REASONS), counted(more, "more reasons")] : reasons,
     isTemporary: missing.some(({ shards }) => shards > 0),
   };
 }

@@ -4,7 +4,7 @@ import type { Answer, LiveState } from "../live";
 import { zoneTitle } from "../state/zone";
 import { completenessOf } from "./completeness";
 import { dimensionTitle } from "./names";
-import { duration, exact, share } from "./format";
+import { counted, duration, share } from "./format";
 
 type Facts = NonNullable<Answer["facts"]>;
 
@@ -49,8 +49,8 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
     <p class="facts" data-testid="facts">
       <span>{completenessOf(answers).text}</span>
       {facts.freshnessMs !== undefined && <span>Latest event {duration(Number(facts.freshnessMs))} before this answer</span>}
-      {Number(facts.late) > 0 && <span>{exact(Number(facts.late))} events arrived late, and are counted</span>}
-      {Number(facts.rejected) > 0 && <span>{exact(Number(facts.rejected))} events were rejected, and are not counted</span>}
+      {Number(facts.late) > 0 && <span>{counted(Number(facts.late), "events")} counted after a late arrival</span>}
+      {Number(facts.rejected) > 0 && <span>{counted(Number(facts.rejected), "events")} rejected, and not counted</span>}
       <span title="Set by the time zone of the site in the configuration">Days and times are in {zoneTitle()}</span>
       {facts.otherDays.map(({ timezone, until }) => (
         <span key={timezone} title="These days were stored before the site had its present time zone">

@@ -8,7 +8,7 @@ import { keyOf, titlesByPage } from "../now/url-table";
 import { entries, figure, number, text } from "../parts/answer";
 import { Chart } from "../parts/chart";
 import { FilterChips } from "../parts/filter-chips";
-import { clock, exact, fine, short } from "../parts/format";
+import { clock, exact, fine, short, wordsAfter } from "../parts/format";
 import { currentAnswers, useLastAnswers } from "../parts/last-answers";
 import { measureTitle } from "../parts/measures";
 import { valueName } from "../parts/names";
@@ -68,7 +68,9 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
   const [answer, step] = isQuiet(hours, count) ? [hours, STEP_SECONDS["1h"]] : [steps, STEP_SECONDS[range.granularity]];
   const series = useMemo(() => answer && seriesOf(answer, { column: count, range, step, absent: 0, nowSeconds: now }), [answer, step, range, now]);
   const current = hasActive(scope) ? "active" : count;
-  const rate = perMinute(recent, count, now)?.rate;
+  const rate = fine(perMinute(recent, count, now)?.rate);
+  const visitors = active ? exact(figure(active, "active") ?? 0) : "–";
+  const total = exact(figure(totals, count));
   return (
     <div class="board" data-testid="board">
       <header class="board-head">
@@ -88,14 +90,14 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
       <section class="board-now" aria-label="Now">
         {hasActive(scope) && (
           <p class="board-big">
-            <b data-testid="active">{active ? exact(figure(active, "active") ?? 0) : "–"}</b> visitors right now
+            <b data-testid="active">{visitors}</b> {wordsAfter(visitors, "visitors")} right now
           </p>
         )}
         <p class="board-small">
-          <b>{fine(rate)}</b> {title.toLowerCase()} per minute
+          <b>{rate}</b> {wordsAfter(rate, title.toLowerCase())} per minute
         </p>
         <p class="board-small">
-          <b>{exact(figure(totals, count))}</b> {title.toLowerCase()} today
+          <b>{total}</b> {wordsAfter(total, title.toLowerCase())} today
           <span>
             {ended && <Trend now={figure(ended, count)} then={figure(ended, `versus.${count}`)} versusLabel={range.versusLabel} measure={count} isLong />}
           </span>

@@ -7,7 +7,7 @@ import { useScope } from "../now/scope";
 import { seriesBy, sparkLabel } from "../now/url-table";
 import { type Entry, entries, number, text } from "../parts/answer";
 import { AnswerFacts } from "../parts/facts";
-import { NONE, exact } from "../parts/format";
+import { NONE, exact, wordsAfter } from "../parts/format";
 import { currentAnswers, useConsistentAnswers } from "../parts/last-answers";
 import { measureTitle } from "../parts/measures";
 import { Problems, type ViewProps, useConnectionReport } from "../parts/problems";
@@ -59,6 +59,8 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
           names.map((site) => {
             const line = lines.get(site);
             const compared = endedOf.get(site);
+            const visitors = active ? exact(number(activeOf.get(site)?.["active"]) ?? 0) : NONE;
+            const total = exact(number(totalOf.get(site)?.[count]) ?? 0);
             const change = { site, where: {}, view: "now", all: false, search: "" } as const;
             return (
               <li key={site}>
@@ -76,13 +78,13 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
                   <h2>{site}</h2>
                   {hasActive(read) && (
                     <p class="site-now">
-                      <b>{active ? exact(number(activeOf.get(site)?.["active"]) ?? 0) : NONE}</b> visitors right now
+                      <b>{visitors}</b> {wordsAfter(visitors, "visitors")} right now
                     </p>
                   )}
                   {line ? <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, count)} /> : <span class="spark" />}
                   <p class="site-total">
                     <span>
-                      <b>{exact(number(totalOf.get(site)?.[count]) ?? 0)}</b> {read.audience === "bots" ? "requests of bots" : measureTitle(count).toLowerCase()}
+                      <b>{total}</b> {wordsAfter(total, read.audience === "bots" ? "requests of bots" : measureTitle(count).toLowerCase())}
                     </span>
                     <Trend now={number(compared?.[count])} then={number(compared?.[`versus.${count}`])} versusLabel={versusLabel} measure={count} />
                   </p>
