@@ -324,6 +324,8 @@ test("all sites are side by side, and lead to their numbers", async ({ page }) =
   await expect(card.locator(".site-total > span").first()).toHaveText("1 view");
   await card.click();
   await expect(page.getByTestId("total-views")).toHaveText("1");
+  expect((await page.getByRole("banner").boundingBox())?.height, "the header has one line").toBeLessThan(60);
+  expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(1440);
 });
 
 test("the board shows what is read now, and Escape leaves it", async ({ page }) => {
