@@ -85,6 +85,22 @@ test.describe("with some events", () => {
     }
   });
 
+  test("the cards of site and page views leave no holes", async ({ page }) => {
+    for (const view of ["now", "url"] as const) {
+      const dashboard = await Dashboard.open(page, cluster, "", view);
+      await dashboard.settled();
+      const holes = await page.evaluate(() => {
+        const cards = [...document.querySelectorAll(".view .panel")].map((card) => card.getBoundingClientRect());
+        const right = Math.max(...cards.map((card) => card.right));
+        const bottom = Math.max(...cards.map((card) => card.bottom));
+        const isCovered = (x: number, y: number) => x > right || y > bottom || cards.some((card) => card.left <= x && x <= card.right && card.top <= y && y <= card.bottom);
+        // The points are just beyond the gap to the right of a card, and below it.
+        return cards.filter((card) => !isCovered(card.right + 16, card.top + 2) || !isCovered(card.left + 2, card.bottom + 16)).length;
+      });
+      expect(holes, view).toBe(0);
+    }
+  });
+
   test("a row is reached by Tab, and Enter filters by it", async ({ page }) => {
     const dashboard = await Dashboard.open(page, cluster);
     await expect(dashboard.entry("news.example")).toBeVisible();
