@@ -101,7 +101,7 @@ test("a table can be saved, and its file names the site, the day and the filter"
   await page.getByRole("button", { name: "Sections as CSV" }).click();
   const file = await saving;
   expect(file.suggestedFilename()).toBe(`example.com-Sections-${new Date().toISOString().slice(0, 10)}-politics-storm-vote.csv`);
-  expect(readFileSync(await file.path(), "utf8")).toBe("\ufeffsection,views\r\npolitics,5\r\n");
+  expect(readFileSync(await file.path(), "utf8")).toBe("\ufeffSection,Views\r\npolitics,5\r\n");
 });
 
 test("a saved series has a row for each step, also for those without views", async ({ page }) => {
@@ -110,11 +110,11 @@ test("a saved series has a row for each step, also for those without views", asy
   const saving = page.waitForEvent("download");
   await page.getByRole("button", { name: "Views over time as CSV" }).click();
   const [head, ...rows] = readFileSync(await (await saving).path(), "utf8").trim().split("\r\n");
-  const views = rows.map((row) => row.split(",")[(head ?? "").split(",").indexOf("views")]);
+  const views = rows.map((row) => row.split(",")[(head ?? "").split(",").indexOf("Views")]);
   expect([12, 13]).toContain(rows.length);
   expect(views).toContain("0");
   expect(views.reduce((sum, count) => sum + Number(count), 0)).toBe(8);
-  const times = rows.map((row) => Date.parse(row.split(",")[0] ?? ""));
+  const times = rows.map((row) => Date.parse(`${row.split(",")[0]}Z`));
   expect(times.slice(1).every((time, at) => time - (times[at] ?? 0) === 300_000)).toBe(true);
 });
 
@@ -126,6 +126,7 @@ test("a table with more rows says so, and its file has all of them", async ({ pa
   await page.getByRole("button", { name: "Pages as CSV, all rows" }).click();
   const file = readFileSync(await (await saving).path(), "utf8");
   expect(file.trim().split("\r\n")).toHaveLength(1 + MANY);
+  expect(file).toContain('Page,Views,Visitors,Time per view (minutes),Slow loads (seconds)\r\n"/story,0",1,1,,\r\n');
   await page.getByRole("button", { name: /These are the first 18/ }).click();
   await expect(dashboard.rows()).toHaveCount(MANY);
 });
@@ -352,6 +353,11 @@ test("a schema without views shows its own numbers, and titles of pages", async 
     await expect(dashboard.viewsOf("/cart")).toHaveText("2");
     await expect(dashboard.entry("red")).toBeVisible();
     await expect(dashboard.rows()).toContainText("Your cart");
+    await shop.send(Array.from({ length: MANY }, (_, n) => ({ url: `/item/${n}`, kind: "order", dimensions: n === 0 ? {} : { title: `=Item, "${n}"` } })));
+    const saving = page.waitForEvent("download");
+    await page.getByRole("button", { name: "Pages as CSV, all rows" }).click();
+    const lines = readFileSync(await (await saving).path(), "utf8").trim().split("\r\n");
+    expect(lines.slice(0, 4)).toEqual(["Headline,Page,Orders", "Your cart,/cart,2", ",/item/0,1", `"'=Item, ""1""",/item/1,1`]);
     await page.getByRole("searchbox").fill("your CART");
     await expect(page).toHaveURL(/search=your/);
     // The view without a title counts too.

@@ -1,9 +1,10 @@
 // Names and content of saved files, without a browser.
 
 import { expect, test } from "@playwright/test";
-import { exportPath } from "../src/parts/all-rows";
+import { exportPath, parseExport } from "../src/parts/all-rows";
 import { csvOf, fileName } from "../src/parts/saved-file";
 import { everyStep } from "../src/parts/series";
+import { sheetOf } from "../src/parts/spreadsheet";
 import { rangeOf, todayOf } from "../src/state/ranges";
 import { setSiteZone } from "../src/state/zone";
 
@@ -45,5 +46,21 @@ test("a series has a row for each day, in the time of the site", () => {
     ["2026-10-24T00:00:00+02:00", 0, null],
     ["2026-10-25T00:00:00+02:00", 7, 80],
     ["2026-10-26T00:00:00+01:00", 0, null],
+  ]);
+});
+
+test("a file has the words of the screen, and times in minutes", () => {
+  const scope = { audience: "people", range: rangeOf("today", todayOf(NOW)), schema: { dimensions: ["country"], measures: new Map([["views", "count"]]) } } as const;
+  expect(sheetOf([{ url: "/caf%C3%A9", views: 4, engaged_ms: 360_000, bounce_rate: 0.256 }], scope, { titles: new Map([["/caf%C3%A9", "Coffee"]]) })).toEqual([
+    { Headline: "Coffee", Page: "/café", Views: 4, "Time per view (minutes)": 1.5, "Bounce rate (%)": 25.6 },
+  ]);
+  expect(sheetOf([{ country: "DE", engaged_ms: 360_000 }], scope)).toEqual([{ Country: "Germany", "Time spent (minutes)": 6 }]);
+  expect(sheetOf([{ time: "2026-12-23T10:05:00Z", "versus.views": 2 }], scope)).toEqual([{ "Time (UTC)": "2026-12-23 10:05", "Views, a week before": 2 }]);
+});
+
+test("texts of an export are read back unchanged", () => {
+  expect(parseExport(`title,views\r\n"'=a,\n""b""",1\r\n007,\r\n`, ["title"])).toEqual([
+    { title: '=a,\n"b"', views: 1 },
+    { title: "007", views: null },
   ]);
 });

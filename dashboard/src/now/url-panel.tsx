@@ -2,21 +2,25 @@
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Answer } from "../live";
+import { text } from "../parts/answer";
 import { Export, SaveAll, moreRows } from "../parts/export";
 import { Gap } from "../parts/facts";
 import { exact } from "../parts/format";
+import { measureTitle } from "../parts/measures";
 import { linkOf } from "../parts/names";
 import { type Address, toggleFilter } from "../state/address";
 import { NARROW, type Navigate, useMedia } from "../state/hooks";
 import { AllUrls } from "./all-urls";
 import { ORDER_TITLES, PANEL, type PageOrder, orderOf, orderedPages, ordersOf } from "./page-orders";
-import { type Scope, allUrlsQuery } from "./queries";
+import { type Scope, allUrlsQuery, countOf, isFound } from "./queries";
 import { MAX_HEADLINE_PAGES, searchResult } from "./search";
 import type { Page } from "./url-name";
-import { UrlTable, pageOf } from "./url-table";
+import { UrlTable, pageOf, titlesByPage } from "./url-table";
 
 /** Pause after the last key before a search starts. */
 const TYPING_MS = 180;
+/** Letters of a search in the name of a file, which needs room for its dates. */
+const NAME_LETTERS = 16;
 
 interface Props {
   answers: Record<string, Answer | undefined>;
@@ -35,6 +39,9 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const rows = () => (all ? found : orderedPages(scope, answers));
   const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
   const more = moreRows(answers[all ? "allUrls" : order === "top" ? "urls" : ""], () => allUrlsQuery(scope, all ? search : ""));
+  const titles = all ? result.titles : titlesByPage(answers["urlTitles"]);
+  const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), search));
+  const name = all && search !== "" ? `Pages with ${[...search].slice(0, NAME_LETTERS).join("")}` : all || order === "top" ? "Pages" : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`;
   const filter = (url: string) => navigate({ where: toggleFilter(where, "url", url), all: false, search: "" });
   const choose = (order: PageOrder) =>
     navigate(({ panels: { [PANEL]: _, ...panels } }) => ({ panels: order === "top" ? panels : { ...panels, [PANEL]: order } }));
@@ -74,13 +81,13 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
         <button type="button" class="small-button" aria-pressed={all} onClick={() => navigate({ all: !all, search: "" })}>
           All pages
         </button>
-        <Export name={all && search !== "" ? "Found pages" : all || order === "top" ? "Pages" : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`} scope={scope} rows={rows} all={more} />
+        <Export name={name} scope={scope} rows={rows} all={more} extra={byHeadline} titles={titles} headings={all ? undefined : recentHeadings(order, scope)} />
       </div>
       <Gap answer={answers[all ? "allUrls" : order === "top" ? "urls" : order]} />
       {all && more && (
         <p class="nothing" data-testid="cut">
           These are the first {exact(found.length)} pages. There are more: search for them, or{" "}
-          <SaveAll name="Pages" scope={scope} all={more}>save all as CSV</SaveAll>
+          <SaveAll name={name} scope={scope} all={more} extra={byHeadline} titles={titles}>save all as CSV</SaveAll>
         </p>
       )}
       {result.isCut && <p class="nothing">More than {exact(MAX_HEADLINE_PAGES)} headlines match. Type another word to see the others.</p>}
@@ -98,6 +105,13 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
       )}
     </section>
   );
+}
+
+/** Returns the headings of the numbers that cover recent minutes instead of the range. */
+function recentHeadings(order: PageOrder, scope: Scope): Record<string, string> {
+  if (order !== "rising") return { active: "Visitors right now" };
+  const count = countOf(scope);
+  return { [count]: `${measureTitle(count)}, last 30 minutes`, [`versus.${count}`]: `${measureTitle(count)}, the 30 minutes before` };
 }
 
 interface SearchProps {

@@ -141,7 +141,7 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
             {isOpened ? "Show less" : "Show all"}
           </button>
         )}
-        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} all={moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
+        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} titles={names} all={moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
       </div>
     </section>
   );

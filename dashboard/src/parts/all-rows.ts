@@ -1,7 +1,8 @@
-// Export of all rows of a query as CSV, however many there are. The coordinator writes it.
+// All rows of a query, however many there are. The coordinator sends that many only as CSV.
 
 import type { Query } from "../live";
 import { authorization } from "../live/token";
+import { type Entry, number } from "./answer";
 
 type Filters = NonNullable<Query["filters"]>;
 
@@ -23,9 +24,36 @@ function listed(value: string): string {
   return /[,"]|^\s/.test(value) ? `"${value.replaceAll('"', '""')}"` : value;
 }
 
-/** Returns the file, or throws if a part of it is missing. */
-export async function exportAll(path: string): Promise<Blob> {
-  const response = await fetch(path, { headers: authorization() });
+/** Returns the rows with the largest first, or throws if a part of them is missing. */
+export async function allRows(query: Query): Promise<Entry[]> {
+  const response = await fetch(exportPath(query), { headers: authorization() });
   if (!response.ok || response.headers.get("x-tidemark-complete") === "false") throw new Error("the export is not complete");
-  return response.blob();
+  const order = query.orderBy || (query.measures?.[0] ?? "");
+  // Large exports have no order.
+  return parseExport(await response.text(), query.groupBy ?? []).sort((a, b) => (number(b[order]) ?? 0) - (number(a[order]) ?? 0));
+}
+
+/** Parses CSV of the coordinator. Columns other than `groups` are numbers. Texts lose the apostrophe that protects them. */
+export function parseExport(csv: string, groups: readonly string[]): Entry[] {
+  const rows: Entry[] = [];
+  let columns: string[] | undefined;
+  let cells: string[] = [];
+  for (const [, quoted, plain = "", end] of csv.matchAll(/(?:"([^"]*(?:""[^"]*)*)"|([^",\r\n]*))(,|\r?\n)/gy)) {
+    cells.push((quoted?.replaceAll('""', '"') ?? plain).replace(/^'/, ""));
+    if (end === ",") continue;
+    if (columns) rows.push(entryOf(columns, cells, groups));
+    else columns = cells;
+    cells = [];
+  }
+  return rows;
+}
+
+function entryOf(columns: string[], cells: string[], groups: readonly string[]): Entry {
+  return Object.fromEntries(
+    columns.map((column, at) => {
+      const cell = cells[at] ?? "";
+      if (groups.includes(column)) return [column, cell];
+      return [column, cell === "" ? null : Number(cell)];
+    }),
+  );
 }

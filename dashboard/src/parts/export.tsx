@@ -2,13 +2,14 @@
 
 import { useState } from "preact/hooks";
 import type { Answer, Query } from "../live";
-import type { Scope } from "../now/queries";
-import { exportAll, exportPath } from "./all-rows";
-import type { Entry } from "./answer";
-import { valueName } from "./names";
+import { type Scope, hasTitles, titlesOf } from "../now/queries";
+import { allRows } from "./all-rows";
+import { type Entry, text } from "./answer";
+import { OTHER, valueName } from "./names";
 import { csvOf, fileName } from "./saved-file";
+import { type SheetOptions, sheetOf } from "./spreadsheet";
 
-interface Props {
+interface Props extends SheetOptions {
   /** Name of the table. */
   name: string;
   /** Site, range and filters, which are part of the file's name. */
@@ -16,18 +17,20 @@ interface Props {
   rows: () => Entry[];
   /** Query for all rows, if `rows` are only the first ones. */
   all?: Query | undefined;
+  /** Rows that `all` does not find. */
+  extra?: Entry[] | undefined;
 }
 
-export function Export({ name, scope, rows, all }: Props) {
+export function Export({ name, scope, rows, all, extra, ...options }: Props) {
   const isPart = all !== undefined;
   return (
     <span class="export" role="group" aria-label={`Export ${name}`}>
       {isPart ? (
-        <SaveAll name={name} scope={scope} all={all}>
+        <SaveAll name={name} scope={scope} all={all} extra={extra} titles={options.titles}>
           CSV
         </SaveAll>
       ) : (
-        <button type="button" class="small-button" aria-label={`${name} as CSV`} onClick={() => save(name, scope, "csv", blob("text/csv", csvOf(rows().map(named))))}>
+        <button type="button" class="small-button" aria-label={`${name} as CSV`} onClick={() => save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows(), scope, options))))}>
           CSV
         </button>
       )}
@@ -44,7 +47,7 @@ export function Export({ name, scope, rows, all }: Props) {
   );
 }
 
-interface SaveAllProps extends Pick<Props, "name" | "scope"> {
+interface SaveAllProps extends Pick<Props, "name" | "scope" | "extra" | "titles"> {
   all: Query;
   children: string;
 }
@@ -52,12 +55,14 @@ interface SaveAllProps extends Pick<Props, "name" | "scope"> {
 const FAILED_MS = 6_000;
 
 /** Button that saves all rows of a query. */
-export function SaveAll({ name, scope, all, children }: SaveAllProps) {
+export function SaveAll({ name, scope, all, extra = [], titles, children }: SaveAllProps) {
   const [state, setState] = useState<"" | "Saving …" | "Failed, try again">("");
   const start = async () => {
     setState("Saving …");
     try {
-      save(name, scope, "csv", await exportAll(exportPath(all)));
+      const rows = [...(await allRows(all)), ...extra];
+      const headlines = new Map([...(titles ?? []), ...(await allTitles(all, scope))]);
+      save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows, scope, { titles: headlines }))));
       setState("");
     } catch {
       setState("Failed, try again");
@@ -76,9 +81,18 @@ export function moreRows(answer: Answer | undefined, all: () => Query): Query | 
   return answer?.facts?.truncated ? all() : undefined;
 }
 
-/** Names missing values as the page does. */
-function named(row: Entry): Entry {
-  return Object.fromEntries(Object.entries(row).map(([column, cell]) => [column, cell === "" ? valueName(column, "") : cell]));
+/** Returns the most frequent headline of each page of a query. */
+async function allTitles(query: Query, scope: Scope): Promise<Map<string, string>> {
+  const titles = new Map<string, string>();
+  if (!query.groupBy?.includes("url") || !hasTitles(scope.schema)) return titles;
+  // The export names a missing title.
+  const placeholders = ["", OTHER, valueName("title", "")];
+  for (const row of await allRows(titlesOf(query, scope))) {
+    const key = text(row, "site") + text(row, "url");
+    const title = text(row, "title");
+    if (!placeholders.includes(title) && !titles.has(key)) titles.set(key, title);
+  }
+  return titles;
 }
 
 function blob(type: string, content: string): Blob {

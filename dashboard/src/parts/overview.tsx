@@ -195,7 +195,7 @@ export const Lines = memo(({ series: steps, hours, earlier, scope, navigate }: P
         <button type="button" class="small-button" aria-expanded={isAdding} onClick={() => setAdding(!isAdding)}>
           Add note
         </button>
-        <Export name={`${title} over time`} scope={scope} rows={() => (steps ? everyStep(steps, { range, step: STEP_SECONDS[range.granularity], nowSeconds }) : [])} />
+        <Export name={`${title} over time`} scope={scope} columns={["time", measure, `versus.${measure}`]} rows={() => (steps ? everyStep(steps, { range, step: STEP_SECONDS[range.granularity], nowSeconds }) : [])} />
       </div>
       <Gap answer={answer} />
       {series?.now.every((value) => !value) && answer?.facts?.complete && <p class="nothing">Nothing was counted {during(range)}.</p>}

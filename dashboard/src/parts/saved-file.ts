@@ -1,6 +1,6 @@
 // Files that the page saves: their names, and tables as CSV.
 //
-// Does not own: the buttons (export.tsx), files that the coordinator writes (all-rows.ts).
+// Does not own: the buttons (export.tsx), headings and units (spreadsheet.ts).
 
 import type { Scope } from "../now/queries";
 import { datesOf } from "../state/ranges";
