@@ -277,6 +277,7 @@ test("a chart of few views has steps of an hour, and a busy one of five minutes"
 });
 
 test("two days stand side by side", async ({ page }) => {
+  test.skip(Date.now() % 86_400_000 < 360_000, "the first step of yesterday counts only in part until that of today has ended");
   const site = "days.example";
   const date = (daysAgo: number) => new Date(Date.now() - daysAgo * 86_400_000).toISOString().slice(0, 10);
   const read = (count: number, daysAgo: number): Event[] => Array.from({ length: count }, (_, n) => ({ site, url: "/quiz", visitor: `${n}`, time: `${date(daysAgo)}T00:00:00Z` }));
