@@ -1,7 +1,7 @@
 //! HTTP interface.
 //!
 //! Owns: the routes, and the endpoints for metrics, health and readiness.
-//! Does not own: answering queries (`query`), forwarding events (`event_forwarder`), the form of errors (`error`).
+//! Does not own: answering queries (`query`), forwarding events (`event_forwarder`), the form of errors (`tidemark_server::http_error`).
 //!
 //! | route | content |
 //! | --- | --- |
