@@ -4,7 +4,6 @@
 //! Does not own: the implementation of the steps.
 
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;

@@ -31,7 +31,7 @@ fuzz_target!(|input: &[u8]| {
         }
         None => EDGE.body(input),
     };
-    for event in made {
-        check(event);
+    if let Some(events) = made {
+        check(events);
     }
 });
