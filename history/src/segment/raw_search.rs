@@ -469,7 +469,8 @@ mod tests {
             let wanted_shards = [true, true, false, true];
             let flushes = BTreeMap::from([((bucket, 7), 1)]);
             let raw_search = RawSearch { search: &search, flushes: &flushes, shards, wanted_shards: &wanted_shards };
-            let (mut expected, mut actual) = (NewestEvents::new(search.limit), NewestEvents::new(search.limit));
+            let mut expected = NewestEvents::new(search.limit);
+            let mut actual = NewestEvents::new(search.limit);
             raw_search.search_blocks(&blocks, &mut expected).unwrap();
             let encoded = write_raw(&blocks, shards).unwrap();
             search_raw(&encoded.to_segment("raw/x"), &encoded.bytes, raw_search, &mut actual).unwrap();

@@ -213,7 +213,8 @@ proptest! {
         order in prop::collection::vec(any::<prop::sample::Index>(), 72),
         process in prop::collection::vec(0..3_usize, 72),
     ) {
-        let (mut expected, mut actual) = (BTreeMap::<(&str, String), i64>::new(), BTreeMap::<(&str, String), i64>::new());
+        let mut expected = BTreeMap::<(&str, String), i64>::new();
+        let mut actual = BTreeMap::<(&str, String), i64>::new();
         let mut views = Vec::new();
         for (visitor, visit) in (1..).zip(&visits) {
             let url = |at: usize| format!("/{}", visit[at].0);
