@@ -354,3 +354,15 @@ fn each_condition_has_its_own_name_a_remedy_and_a_stage_that_exists() {
         assert!(condition.alert.is_none() || !condition.needs_visit(), "{} has no metric", condition.name);
     }
 }
+
+#[test]
+fn a_clock_is_apart_beyond_four_seconds_in_either_direction() {
+    let is_apart = |ahead_ms: i64| {
+        let health =
+            v1::NodeHealth { time_ms: i64::from(NOW_S) * 1000 + ahead_ms, ..v1::NodeHealth::default() };
+        let report = flow(vec![node("n1", |status, _| status.health = Some(health))]);
+        let recent = RecentChanges::default();
+        health::judge(&report, &recent, &recent).iter().any(|finding| finding.condition == "clocks-apart")
+    };
+    assert_eq!([-4_001, -4_000, 4_000, 4_001].map(is_apart), [true, false, false, true]);
+}

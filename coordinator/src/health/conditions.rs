@@ -129,7 +129,7 @@ pub const CONDITIONS: &[Condition] = &[
             let failures = node.last_minute.peer_failures;
             node.when(failures.per_second > 0.1, Notice, format_args!("has had {} failed calls to other nodes", failures.count))
         }),
-    Condition::new("clocks-apart", "The clock of a node is over two seconds from that of the coordinator, or of `doctor`")
+    Condition::new("clocks-apart", "The clock of a node is over 4 s from that of the coordinator, or over 2 s from that of `doctor`")
         .remedy("Synchronise both clocks (NTP): events with times in the future are rejected, and so are old ones.")
         // A status is up to a second older than the report, and more on a busy machine.
         .of_nodes(|node| clock(node.id, node.status.health.as_ref()?.time_ms - node.now_ms, 2 * SECOND, "the coordinator"))
