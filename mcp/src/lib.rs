@@ -1,0 +1,1 @@
+//! Queries for assistants, over the Model Context Protocol.

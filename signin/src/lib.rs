@@ -1,0 +1,1 @@
+//! Sessions of people: by token, OpenID Connect, or the header of a proxy.
