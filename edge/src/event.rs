@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::data::canonical::{self, KeepParams};
 use tidemark_model::data::enrich::{self, AgentCache, ClientHints, LinkTags, UserAgent};
 use tidemark_model::data::event::{MAX_KIND_BYTES, MAX_VALUE, OTHER_REQUEST, TimeRules};
+use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::data::sender_clock::time_by_receiver;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{self, DevicePlace};
@@ -27,7 +28,7 @@ use tidemark_proto::v1::Reason;
 use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
 
 /// Largest number of dimensions that an event gets here.
-const DIMENSIONS: usize = 10;
+const DIMENSIONS: usize = 11;
 
 /// Properties of a request besides its body.
 #[derive(Clone, Copy, Debug)]
@@ -106,6 +107,11 @@ impl EventBuilder {
         set("source", origin.source.map(text));
         set("referrer", origin.referrer.map(text));
         set("referrer_url", origin.referrer_url.map(|url| text(url.into())));
+        if let Ok(page) = &url {
+            let previous =
+                enrich::previous_url(posted.referrer.as_bytes(), &page.url, context.site, &self.keep_params);
+            set(PREVIOUS_URL, previous.map(Bytes::from));
+        }
         if let Some(first) = posted.visit.as_ref().and_then(|visit| visit.url.as_deref()) {
             // The device remembers where its visit came from, so this edge need not have seen the first view.
             let referrer =
@@ -293,6 +299,13 @@ mod tests {
         assert_eq!(channel(""), "direct");
         assert_eq!(channel("https://www.google.com/"), "search");
         assert_eq!(channel("https://www.a.example/b"), "internal");
+    }
+
+    #[test]
+    fn a_reader_inside_the_site_keeps_the_previous_page() {
+        let posted = PostedEvent { referrer: "https://www.a.example/?utm_source=x".into(), ..posted("/a") };
+        let made = builder().event(posted, &context()).unwrap();
+        assert_eq!(dimensions(&made.event)[PREVIOUS_URL], "/");
     }
 
     #[test]

@@ -521,7 +521,7 @@ mod tests {
 
     #[test]
     fn a_reply_names_what_the_schema_lacks() {
-        let names = ["author", " Über ", "section", "device"].map(|name| (name.to_owned(), "x".to_owned()));
+        let names = ["desk", " Über ", "section", "device"].map(|name| (name.to_owned(), "x".to_owned()));
         let values = [("price".to_owned(), 1), ("load_ms".to_owned(), 5)].into();
         let event = PostedEvent { dimensions: names.into(), values, ..PostedEvent::default() };
         let mut result = PostResult::default();
@@ -531,6 +531,6 @@ mod tests {
         };
         assert_eq!(header(&result), None);
         result.add_ignored(&event, &Schema::default());
-        assert_eq!(header(&result).as_deref(), Some("\\u{dc}ber, author, price"));
+        assert_eq!(header(&result).as_deref(), Some("\\u{dc}ber, desk, price"));
     }
 }

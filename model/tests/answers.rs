@@ -228,6 +228,34 @@ fn a_value_beyond_the_limit_counts_under_other_and_the_facts_say_so() {
 }
 
 #[test]
+fn links_of_the_homepage_stay_exact_among_any_number_of_previous_pages() {
+    let event = |target: u32, previous_url: String| TestEvent {
+        site: "site0.com".into(),
+        url: format!("/{target}"),
+        time_ms: NOW_MS - 1000,
+        kind: "view".into(),
+        visitor: None,
+        dimensions: BTreeMap::from([("previous_url", previous_url)]),
+        values: BTreeMap::new(),
+    };
+    let from_articles = (0..500).map(|n| event(n, format!("/news/article-{n}")));
+    let events: Vec<TestEvent> = from_articles.chain((0..200).map(|n| event(n, "/".into()))).collect();
+    let query = v1::Query {
+        site: "site0.com".into(),
+        measures: vec!["views".into()],
+        group_by: vec!["previous_url".into()],
+        ..Default::default()
+    };
+    for (nodes, shards, merges_buckets) in [(1, 1, false), (3, 64, false), (3, 64, true)] {
+        let mut cluster = Cluster::new(nodes, shards, 10);
+        cluster.merges_buckets = merges_buckets;
+        fill(&mut cluster, &events, 7, &[]);
+        let answer = cluster.answer(&parse(&query), false);
+        assert_eq!(rows(&answer)[..2], [["\"(other)\"", "491"], ["\"/\"", "200"]]);
+    }
+}
+
+#[test]
 fn values_beyond_the_limit_take_no_memory() {
     let event = |n: u32| TestEvent {
         site: "site0.com".into(),

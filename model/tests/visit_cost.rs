@@ -121,7 +121,9 @@ fn an_event_with_its_visit_costs_less_cpu_than_three_without() {
     let without =
         Schema::new(DEFAULT_DIMENSIONS[..13].iter().map(|&name| name.to_owned()).collect(), measures);
     let without = Arc::new(without.unwrap());
-    let with = Arc::new(Schema::default());
+    let measures = DEFAULT_MEASURES[..12].iter().map(|line| line.parse().unwrap()).collect();
+    let with = Schema::new(DEFAULT_DIMENSIONS[..15].iter().map(|&name| name.to_owned()).collect(), measures);
+    let with = Arc::new(with.unwrap());
     // All take turns, and the fastest of each counts, so that other load on the machine, which shares the CPU caches, hardly matters.
     let [mut decoding, mut before, mut unused, mut after] = [Duration::MAX; 4];
     for _ in 0..ROUNDS {

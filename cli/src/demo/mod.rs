@@ -21,7 +21,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
-use tidemark_loadgen::traffic::newspaper::{MORE_DIMENSIONS, Newspaper};
+use tidemark_loadgen::traffic::newspaper::Newspaper;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
@@ -125,7 +125,7 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
     let folder = tempfile::Builder::new().prefix("tidemark-demo-").tempdir();
     let folder = folder.context("cannot create a folder for the demo")?;
     let now = SystemClock.now();
-    let schema = Arc::new(schema()?);
+    let schema = Arc::new(Schema::default());
     let range = DemoRange::new(now, settings.days, settings.rate);
     let mut newspaper = Newspaper::new(settings.seed, SITE, range.from.time(), now, settings.rate);
     if range.has_history() {
@@ -163,14 +163,6 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
     shutdown.cancel();
     cluster.stopped().await;
     Ok(())
-}
-
-/// Returns the default schema, with the dimensions of a newspaper.
-fn schema() -> anyhow::Result<Schema> {
-    let schema = Schema::default();
-    let more = MORE_DIMENSIONS.into_iter().filter(|name| schema.dimension_index(name).is_none());
-    let dimensions = schema.dimensions().iter().cloned().chain(more.map(str::to_owned)).collect();
-    Ok(Schema::new(dimensions, schema.measures().to_vec())?)
 }
 
 #[cfg(test)]

@@ -34,6 +34,11 @@ const REMARKS: &[(&str, &str)] = &[
     ("os", "operating system"),
     ("request", "page, or the kind of another request: file, error, feed, the class of a bot, ..."),
     ("visit_source", "source of the visit's first view, also at later events"),
+    ("title", "headline of the page"),
+    ("author", "its authors"),
+    ("published_at", "time of its publication"),
+    ("previous_url", "page of the same site whose link the reader followed"),
+    ("link_place", "position of a clicked link on its page"),
     ("views", "events of the kind \"view\""),
     ("visitors", "distinct visitors: small numbers exactly, large ones with a standard error of 0.81 %"),
     ("engaged_ms", "attention, in milliseconds"),
@@ -46,6 +51,7 @@ const REMARKS: &[(&str, &str)] = &[
     ("visit_ms", "time between the events of visits"),
     ("continued_visits", "visits with a second view"),
     ("continued_views", "views that were not the last of their visit"),
+    ("link_clicks", "clicks on links to other pages of the site"),
 ];
 
 /// Setting with the values that a file shows: its default, or else its example.

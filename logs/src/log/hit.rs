@@ -11,7 +11,9 @@ use super::web;
 use super::{LogEvent, ParseOptions};
 use memchr::memchr;
 use std::borrow::Cow;
+use tidemark_model::data::canonical::{self, KeepParams};
 use tidemark_model::data::enrich::{self, LinkTags, LoggedRequest};
+use tidemark_model::data::schema::PREVIOUS_URL;
 
 const STATUS_CLASSES: [&[u8]; 10] =
     [b"0xx", b"1xx", b"2xx", b"3xx", b"4xx", b"5xx", b"6xx", b"7xx", b"8xx", b"9xx"];
@@ -86,6 +88,7 @@ impl<'a> Hit<'a> {
         } else {
             request.purpose(&agent)
         };
+        let previous_url = (purpose == enrich::PAGE).then(|| previous_url(&self.referrer, page, options));
         let kept = if options.keep_query { target.len() } else { page.len() };
         let client = Client::of(&self.client);
         let visitor = cache.visitor(client, &self.agent, options);
@@ -103,6 +106,9 @@ impl<'a> Hit<'a> {
         event.kind = enrich::kind_of(purpose);
         event.private_client = private_client;
         origin.set(&mut event);
+        if let Some(url) = previous_url.flatten() {
+            event.set(PREVIOUS_URL, url.into_bytes());
+        }
         web::set_agent(&mut event, &agent);
         if self.status != 0 {
             event.set("status", status_class(self.status));
@@ -112,6 +118,13 @@ impl<'a> Hit<'a> {
         event.values.extend(self.load_ms.map(|load_ms| ("load_ms", load_ms)));
         event
     }
+}
+
+/// Returns the page of the site whose link led to `page`, without its query.
+fn previous_url(referrer: &[u8], page: &[u8], options: &ParseOptions) -> Option<String> {
+    let no_parameters = KeepParams::default();
+    let page = canonical::url(&options.site, std::str::from_utf8(page).ok()?, &no_parameters).ok()?;
+    enrich::previous_url(referrer, &page.url, &options.site, &no_parameters)
 }
 
 /// Returns the status of a request from the field of a log. Requests without an answer have that of nginx.

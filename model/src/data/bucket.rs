@@ -14,7 +14,7 @@ mod merge;
 mod site_rows;
 
 use crate::data::block::ProducerId;
-use crate::data::cardinality::{OTHER, OTHER_ID, UNSET_ID, ValueSet};
+use crate::data::cardinality::{KeepOrder, OTHER, OTHER_ID, UNSET_ID, ValueSet};
 use crate::data::checksum::EventsChecksum;
 use crate::data::column::RowSet;
 use crate::data::coverage::Coverage;
@@ -252,10 +252,15 @@ impl Bucket {
             }
             self.limit_values(dimension);
             let dictionary = &self.dictionaries[dimension];
+            let order = self.keep_order(dimension);
             for site in Arc::make_mut(&mut self.sites) {
-                site.values[dimension].apply_limit(limit, |id| dictionary.hash_of(id));
+                site.values[dimension].apply_limit(limit, |id| order.rank_of(dictionary, id));
             }
         }
+    }
+
+    pub(crate) fn keep_order(&self, dimension: usize) -> KeepOrder {
+        KeepOrder::of(&self.schema.dimensions()[dimension])
     }
 
     /// Returns the cutoff that all shards agreed on for a dimension of this bucket.

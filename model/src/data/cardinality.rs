@@ -7,8 +7,12 @@
 //! of values alone, so it does not depend on the order of events. Shards that see different parts of the set can agree on it, because the smallest
 //! hashes of a union are among the smallest of its parts. (Bottom-k sampling; Cohen and Kaplan, 2007.)
 //!
+//! Addresses of previous pages are ordered by their length first: see `KeepOrder`.
+//!
 //! Invariant: a value that was beyond the limit once stays beyond it.
 
+use crate::data::dictionary::Dictionary;
+use crate::data::schema::PREVIOUS_URL;
 use std::collections::{BTreeSet, BinaryHeap};
 
 /// Default limit.
@@ -22,6 +26,31 @@ pub(crate) const OTHER_ID: u32 = 1;
 
 /// Bits of both in a bitmap by id.
 const SPECIAL_BITS: u64 = 1 << UNSET_ID | 1 << OTHER_ID;
+
+/// Order in which the values of a dimension keep their names. The rest of this module calls a value's rank its hash.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum KeepOrder {
+    ByHash,
+    /// The homepage and the fronts of sections have the shortest addresses, so their links stay countable on a site of any size.
+    ShortestFirst,
+}
+
+impl KeepOrder {
+    pub(crate) fn of(dimension: &str) -> Self {
+        if dimension == PREVIOUS_URL { Self::ShortestFirst } else { Self::ByHash }
+    }
+
+    pub(crate) fn rank(self, value: &str, hash: u64) -> u64 {
+        match self {
+            Self::ByHash => hash,
+            Self::ShortestFirst => (value.len().min(255) as u64) << 56 | hash >> 8,
+        }
+    }
+
+    pub(crate) fn rank_of(self, dictionary: &Dictionary, id: u32) -> u64 {
+        self.rank(dictionary.get(id), dictionary.hash_of(id))
+    }
+}
 
 /// Values of one dimension, for one site in one bucket of one shard.
 #[derive(Clone, Debug, Default)]

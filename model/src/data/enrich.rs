@@ -18,6 +18,6 @@ mod tables;
 pub use agent::{AgentCache, ClientHints, UserAgent, agent};
 pub use channel::{TrafficSource, channel, origin};
 pub use link::LinkTags;
-pub use referrer::{NO_HOST, referrer_host};
+pub use referrer::{NO_HOST, previous_url, referrer_host};
 pub use request::{LoggedRequest, PAGE, kind_of};
 pub use source::{Source, Sources, SourcesError, source};

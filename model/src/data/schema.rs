@@ -13,7 +13,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema.
-pub const DEFAULT_DIMENSIONS: [&str; 15] = [
+pub const DEFAULT_DIMENSIONS: [&str; 20] = [
     "referrer",
     "channel",
     "campaign",
@@ -29,10 +29,18 @@ pub const DEFAULT_DIMENSIONS: [&str; 15] = [
     "request",
     "visit_source",
     "visit_campaign",
+    "title",
+    "desk",
+    "published_at",
+    PREVIOUS_URL,
+    "link_place",
 ];
 
+/// Dimension with the page of the same site whose link a reader followed.
+pub const PREVIOUS_URL: &str = "previous_url";
+
 /// Measures of the default schema.
-pub const DEFAULT_MEASURES: [&str; 12] = [
+pub const DEFAULT_MEASURES: [&str; 13] = [
     "views=count(view)",
     "visitors=unique(visitor)",
     "engaged_ms=sum(engaged_ms)",
@@ -45,6 +53,7 @@ pub const DEFAULT_MEASURES: [&str; 12] = [
     "visit_ms=sum(visit_ms)",
     "continued_visits=count(visit_continued)",
     "continued_views=count(visit_continued|view_continued)",
+    "link_clicks=count(link_click)",
 ];
 
 /// Values that edges, trackers and log imports add by themselves.
@@ -310,9 +319,9 @@ mod tests {
     fn a_schema_misses_only_names_that_nobody_adds_by_default() {
         assert_eq!(Schema::default().values(), AUTOMATIC_VALUES);
         let measures = vec!["views=count(view)".parse().unwrap()];
-        let schema = Schema::new(vec!["author".to_owned()], measures).unwrap();
+        let schema = Schema::new(vec!["desk".to_owned()], measures).unwrap();
         assert_eq!(
-            ["author", "device", "colour"].map(|name| schema.misses_dimension(name)),
+            ["desk", "device", "colour"].map(|name| schema.misses_dimension(name)),
             [false, false, true]
         );
         assert_eq!(["load_ms", "price"].map(|name| schema.misses_value(name)), [false, true]);

@@ -171,7 +171,8 @@ pub fn take_census(buckets: &[Arc<Bucket>], dimensions: &[DimensionOfBucket]) ->
         let site = bucket.rows_of(&key.site)?;
         let dimension = bucket.schema.dimension_index(&key.dimension)?;
         let dictionary = &bucket.dictionaries[dimension];
-        Some(site.value_set(dimension).sketch(|id| dictionary.hash_of(id)))
+        let order = bucket.keep_order(dimension);
+        Some(site.value_set(dimension).sketch(|id| order.rank_of(dictionary, id)))
     };
     dimensions
         .iter()

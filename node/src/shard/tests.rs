@@ -115,8 +115,8 @@ async fn each_bad_event_has_its_reason_and_leaves_its_neighbours_counted() {
 #[tokio::test]
 async fn a_dimension_that_the_schema_lacks_is_reported_once_for_rows_and_for_blocks() {
     let cluster = TestCluster::of(&["a", "b"], |_| {}).await;
-    let author = DimensionsEntry { key: "author".into(), value: "Ann".into() };
-    let sent = |seq| batch(seq, vec![v1::Event { dimensions: vec![author.clone()], ..event("/") }]);
+    let desk = DimensionsEntry { key: "desk".into(), value: "Ann".into() };
+    let sent = |seq| batch(seq, vec![v1::Event { dimensions: vec![desk.clone()], ..event("/") }]);
     let rules = SplitRules {
         schema: None,
         keep_params: &KeepParams::default(),
@@ -127,7 +127,7 @@ async fn a_dimension_that_the_schema_lacks_is_reported_once_for_rows_and_for_blo
     let of_rows = cluster.rows(0, vec![sent(1)]).await.remove(0).ignored;
     let of_blocks = cluster.blocks(0, blocks).await.remove(0).ignored;
     let why = v1::IgnoredWhy::UnknownDimension.into();
-    assert_eq!(of_rows, [v1::Ignored { name: "author".to_owned(), why, events: 1 }]);
+    assert_eq!(of_rows, [v1::Ignored { name: "desk".to_owned(), why, events: 1 }]);
     assert_eq!(of_blocks, of_rows);
     let ignored =
         |node| format!("tidemark_fields_ignored_total{{node=\"{node}\",reason=\"unknown_dimension\"}}");

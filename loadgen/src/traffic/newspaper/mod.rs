@@ -27,6 +27,7 @@ use std::sync::Arc;
 use stories::{Page, Stories};
 use tidemark_model::data::enrich::{self, LinkTags, UserAgent};
 use tidemark_model::data::event::OTHER_REQUEST;
+use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{
     VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_MS, VISIT_SOURCE, VISIT_START, VISIT_VIEW,
@@ -36,9 +37,6 @@ use tidemark_proto::v1::{self, event::DimensionsEntry};
 const MAX_PAGES: u32 = 30;
 /// Position of the site's own pages among the links of the audience.
 const INTERNAL_LINK: u16 = LINKS.len() as u16;
-
-/// Dimensions of the events beside those of the default schema.
-pub const MORE_DIMENSIONS: [&str; 2] = ["title", "author"];
 
 /// Generator of a newspaper's traffic.
 pub struct Newspaper {
@@ -247,7 +245,9 @@ impl Newspaper {
         let link = if step.previous_page.is_none() { step.reader.link } else { INTERNAL_LINK };
         let mut dimensions = self.audience.dimensions(&Reader { link, ..step.reader });
         dimensions.extend([page.title.clone(), dimension("request", "page"), dimension("status", "2xx")]);
-        dimensions.extend(page.section.iter().chain(&page.author).cloned());
+        dimensions.extend(page.section.iter().chain(&page.author).chain(&page.published_at).cloned());
+        let previous_page = step.previous_page.as_ref().filter(|previous| previous.url != page.url);
+        dimensions.extend(previous_page.map(|previous| dimension(PREVIOUS_URL, previous.url.clone())));
         for entry in self.audience.dimensions_of(Attribute::Link(step.reader.link)) {
             match &entry.key[..] {
                 b"source" => dimensions.push(dimension(VISIT_SOURCE, entry.value.clone())),

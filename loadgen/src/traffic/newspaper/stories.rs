@@ -30,6 +30,7 @@ pub(in crate::traffic) struct Page {
     pub(super) section: Option<DimensionsEntry>,
     /// Present for articles.
     pub(super) author: Option<DimensionsEntry>,
+    pub(super) published_at: Option<DimensionsEntry>,
 }
 
 impl Page {
@@ -41,6 +42,7 @@ impl Page {
             title: dimension("title", title.to_owned()),
             section: section.map(|section| dimension("section", section)),
             author: None,
+            published_at: None,
         }
     }
 
@@ -50,13 +52,18 @@ impl Page {
     }
 
     fn article(title: &str, section: &'static str, published_ms: i64, random: &mut Random) -> Self {
-        let day = Timestamp::from_millisecond(published_ms).unwrap_or_default().strftime("%Y/%m/%d");
+        let published = Timestamp::from_millisecond(published_ms).unwrap_or_default();
+        let day = published.strftime("%Y/%m/%d");
         let words = title.to_lowercase().replace(['\'', ','], "");
         let slug = words.replace(' ', "-");
         Self {
             median_bytes: random.random_range(35_000.0..160_000.0),
             median_engaged_ms: random.random_range(22_000.0..75_000.0),
             author: Some(dimension("author", pick(random, &AUTHORS))),
+            published_at: Some(dimension(
+                "published_at",
+                published.strftime("%Y-%m-%dT%H:%M:00Z").to_string(),
+            )),
             ..Self::plain(&format!("/{section}/{day}/{slug}"), title, Some(section))
         }
     }

@@ -58,6 +58,8 @@ fn events_have_what_a_dashboard_shows() {
         ("campaign", 4),
         ("title", 30),
         ("author", 9),
+        ("published_at", 20),
+        ("previous_url", 20),
         ("request", 5),
     ] {
         assert!(values(name).len() >= least, "{name}: {:?}", values(name));

@@ -176,6 +176,7 @@ impl Bucket {
         scratch: &mut CountScratch,
     ) {
         let &BlockDimension { block, dimension, events } = source;
+        let order = self.keep_order(index);
         let dictionary = &mut self.dictionaries[index];
         let sites = Arc::make_mut(&mut self.sites);
         let mut resolve = |&event: &u32| {
@@ -188,10 +189,14 @@ impl Bucket {
             let id = match dictionary.find_hashed(value, hash) {
                 Some(existing) => existing,
                 None if value.len() > MAX_DIMENSION_BYTES => UNSET_ID,
-                None if !values.has_room_for(hash, limit, |id| dictionary.hash_of(id)) => OTHER_ID,
+                None if !values
+                    .has_room_for(order.rank(value, hash), limit, |id| order.rank_of(dictionary, id)) =>
+                {
+                    OTHER_ID
+                }
                 None => Arc::make_mut(dictionary).intern_hashed(value, hash),
             };
-            if values.admit(id, limit, |id| dictionary.hash_of(id)) { id } else { OTHER_ID }
+            if values.admit(id, limit, |id| order.rank_of(dictionary, id)) { id } else { OTHER_ID }
         };
         scratch.dimensions[index].extend(events.iter().map(&mut resolve));
     }

@@ -4,6 +4,8 @@
 //! Does not own: the table of sources (`source`), the channel (`channel`).
 
 use super::tables::constant_pattern;
+use crate::data::canonical::{self, KeepParams};
+use crate::data::event::MAX_DIMENSION_BYTES;
 use regex::bytes::Regex;
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -90,6 +92,20 @@ pub fn referrer_host(referrer: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
+/// Returns the canonical URL of a referrer, if it is another page of the site or of the host of `page`. `page` must be canonical.
+pub fn previous_url(referrer: &[u8], page: &str, site: &str, keep: &KeepParams) -> Option<String> {
+    let is_own = |host: &[u8]| {
+        canonical::is_host_of(&String::from_utf8_lossy(host), site) || *host == *host_of(page.as_bytes())
+    };
+    let address = match Referrer::of(referrer) {
+        Referrer::OwnPage if referrer.starts_with(b"/") => Cow::Borrowed(referrer),
+        Referrer::Address(address) if is_own(&host_of(&address)) => address,
+        _ => return None,
+    };
+    let url = canonical::url(site, std::str::from_utf8(&address).ok()?, keep).ok()?.url;
+    (url != page && url.len() <= MAX_DIMENSION_BYTES).then(|| url.into_owned())
+}
+
 /// Returns the host of a complete address in lower case.
 pub(super) fn host_of(address: &[u8]) -> Cow<'_, [u8]> {
     let host = ADDRESS.captures(address).and_then(|captures| captures.get(1));
@@ -112,6 +128,26 @@ fn lower_case(text: &[u8]) -> Cow<'_, [u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_another_page_of_the_site_is_a_previous_url() {
+        let long = format!("/{}", "x".repeat(MAX_DIMENSION_BYTES));
+        for (referrer, page, expected) in [
+            ("https://www.a.example/?utm_source=x#top", "/b", Some("/")),
+            ("http://a.example/R%26D", "/b", Some("/R&D")),
+            ("/sport/", "/b", Some("/sport/")),
+            ("https://shop.example/", "https://shop.example/cart", Some("https://shop.example/")),
+            ("https://a.example/b", "/b", None),
+            ("https://other.example/", "/b", None),
+            ("newsletter", "/b", None),
+            ("#top", "/b", None),
+            ("-", "/b", None),
+            (&long, "/b", None),
+        ] {
+            let previous = previous_url(referrer.as_bytes(), page, "a.example", &KeepParams::default());
+            assert_eq!(previous.as_deref(), expected, "{referrer}");
+        }
+    }
 
     #[test]
     fn a_referrer_host_is_lower_case_without_port_and_user() {

@@ -51,7 +51,7 @@ fn names_that_the_schema_lacks_are_reported_and_remembered_by_site() {
         ..v1::Event::default()
     };
     let names = (10..40).map(|number| ("b.example", format!("n{number}")));
-    let first_names = [("a.example", "author".to_owned()), ("a.example", "device".to_owned())];
+    let first_names = [("a.example", "desk".to_owned()), ("a.example", "device".to_owned())];
     let batch = v1::EventBatch {
         producer: vec![1; 16].into(),
         seq: 1,
@@ -62,11 +62,11 @@ fn names_that_the_schema_lacks_are_reported_and_remembered_by_site() {
     let blocks = split(&batch, &rules, EventTime::from_unix_ms(START_MS)).unwrap().blocks;
     let applied = shard.apply(&blocks[0]).unwrap();
     assert_eq!(applied.ignored.len(), 31);
-    assert_eq!(applied.ignored[&(IgnoredWhy::UnknownDimension, "author".to_owned())], 1);
+    assert_eq!(applied.ignored[&(IgnoredWhy::UnknownDimension, "desk".to_owned())], 1);
     assert!(shard.apply(&blocks[0]).unwrap().ignored.is_empty(), "a repeated block");
     let bucket = shard.buckets().next().unwrap();
     let missed =
         |site: &str| bucket.rows_of(site).unwrap().missed_names().iter().cloned().collect::<Vec<_>>();
-    assert_eq!(missed("a.example"), ["author"]);
+    assert_eq!(missed("a.example"), ["desk"]);
     assert_eq!((missed("b.example").len(), missed("b.example")[15].as_str()), (MAX_MISSED_NAMES, "n25"));
 }

@@ -86,12 +86,10 @@ impl<'a> SiteScan<'a> {
 
     /// Returns the id under which a value counts: its own, or that of `(other)`.
     fn folded(&self, dimension: usize, id: u32) -> u32 {
+        let bucket = &self.site.bucket;
+        let rank = || bucket.keep_order(dimension).rank_of(&bucket.dictionaries[dimension], id);
         match self.max_kept[dimension] {
-            Some(max_kept)
-                if id > OTHER_ID && self.site.bucket.dictionaries[dimension].hash_of(id) > max_kept =>
-            {
-                OTHER_ID
-            }
+            Some(max_kept) if id > OTHER_ID && rank() > max_kept => OTHER_ID,
             _ => id,
         }
     }
