@@ -15,7 +15,7 @@ const CODEC: &str = "crate::codec::FastCodec";
 /// Folder of the generated servers, in the build's output folder.
 const SERVERS: &str = "servers";
 const QUERY_TYPES: [&str; 2] = ["Query", "Filter"];
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "events.proto",
     "query.proto",
     "partial.proto",
@@ -25,6 +25,7 @@ const FILES: [&str; 9] = [
     "stored_events.proto",
     "services.proto",
     "refused.proto",
+    "notes.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 const PACKAGE: &str = ".tidemark.v1.";
-/// Service that clients do not use.
-const MEMBERS_ONLY: &str = "Cluster";
+/// Services that clients do not use.
+const MEMBERS_ONLY: [&str; 2] = ["Cluster", "NoteStore"];
 const INTRODUCTION: &str = "\
 # API
 
@@ -134,7 +134,7 @@ impl<'a> Page<'a> {
     }
 
     fn client_services(&self) -> impl Iterator<Item = &Service<'a>> {
-        self.services.iter().filter(|of| of.service.name() != MEMBERS_ONLY)
+        self.services.iter().filter(|of| !MEMBERS_ONLY.contains(&of.service.name()))
     }
 
     fn reach(&mut self) {
