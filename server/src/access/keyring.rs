@@ -65,13 +65,35 @@ impl Keyring {
     /// If the token is rejected. The reason may be revealed: [`TokenRejection::Revoked`] and [`TokenRejection::Expired`] need the
     /// correct secret.
     pub fn check(&self, text: &str, now: EventTime) -> Result<Arc<Grant>, TokenRejection> {
+        self.look_up(text, Token::hash, now)
+    }
+
+    /// Returns the permissions of a token that was made for this question.
+    ///
+    /// # Errors
+    /// Like [`check`](Self::check). With another question, the token is unknown.
+    pub fn check_for(
+        &self,
+        text: &str,
+        question: &str,
+        now: EventTime,
+    ) -> Result<Arc<Grant>, TokenRejection> {
+        self.look_up(text, |token| token.hash_with(question), now)
+    }
+
+    fn look_up(
+        &self,
+        text: &str,
+        hash: impl Fn(&Token) -> TokenHash,
+        now: EventTime,
+    ) -> Result<Arc<Grant>, TokenRejection> {
         if text.is_empty() || text.len() > MAX_TOKEN_BYTES {
             return Err(TokenRejection::Missing);
         }
         let token = Token::parse(text).ok_or(TokenRejection::Unknown)?;
         let key = self.keys.read().unwrap_or_else(PoisonError::into_inner).get(token.id()).cloned();
         // The hash is compared even if the id is unknown, so that the time reveals nothing.
-        let is_it = key.as_ref().map_or(TokenHash::NONE, |key| key.hash).is(&token.hash());
+        let is_it = key.as_ref().map_or(TokenHash::NONE, |key| key.hash).is(&hash(&token));
         match key.filter(|_| is_it) {
             None => Err(TokenRejection::Unknown),
             Some(key) if key.revoked => Err(TokenRejection::Revoked),

@@ -59,6 +59,19 @@ impl Access {
         router.layer(from_fn_with_state(self.clone(), guard))
     }
 
+    /// Returns the caller that shows a token for one question, on a path that is open.
+    ///
+    /// # Errors
+    /// If the process has tokens, and this one is not valid for the question.
+    pub fn caller_for(&self, token: &str, question: &str) -> Result<Caller, TokenRejection> {
+        let Some(guard) = &self.0 else { return Ok(Caller::Anyone) };
+        let grant = guard.keyring.check_for(token, question, guard.clock.now());
+        if let Err(rejection) = &grant {
+            guard.metrics.access_refused.with([rejection.label()]).inc();
+        }
+        grant.map(Caller::Token)
+    }
+
     /// Counts a request that a handler refused.
     pub fn refused(&self, forbidden: Forbidden) {
         if let Some(guard) = &self.0 {

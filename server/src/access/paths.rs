@@ -44,6 +44,10 @@ pub fn requirement_of(path: &str) -> Requirement {
         // The flow of events of all sites.
         "/v1/flow" | "/tidemark.v1.Analytics/WatchFlow" => return Requirement::AllSites(Query),
         "/v1/events" => return Requirement::SomeSite(&[Ingest]),
+        "/v1/notes" => return Requirement::SomeSite(&[Query]),
+        // The handler checks the token in the address.
+        "/v1/most-read" => return Requirement::Open,
+        "/v1/alerts/test" => return Requirement::AllSites(Admin),
         // Personal data.
         "/v1/events/follow"
         | "/v1/events/refused"
@@ -70,7 +74,7 @@ pub fn requirement_of(path: &str) -> Requirement {
         Some("tidemark.v1.Ingest") => Requirement::SomeSite(&[Ingest]),
         Some("tidemark.v1.Analytics") => Requirement::SomeSite(&[Query]),
         Some("tidemark.v1.Admin") => Requirement::AllSites(Admin),
-        Some("tidemark.v1.Cluster") => Requirement::Member,
+        Some("tidemark.v1.Cluster" | "tidemark.v1.NoteStore") => Requirement::Member,
         _ => Requirement::AnyToken,
     }
 }

@@ -189,6 +189,12 @@ impl Token {
     pub fn hash(&self) -> TokenHash {
         TokenHash::of(&self.text)
     }
+
+    /// Hash to store for a token that is valid for one question only. No version accepts such a token as a bearer token, because the hash
+    /// of its text alone is another one.
+    pub fn hash_with(&self, question: &str) -> TokenHash {
+        TokenHash::of(&format!("{} {question}", self.text))
+    }
 }
 
 #[cfg(test)]
