@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "package.json",
     "package-lock.json",
     "tsconfig.json",
@@ -20,6 +20,7 @@ const SOURCES: [&str; 8] = [
     "index.html",
     "src",
     "../proto/proto",
+    "../edge/tracker/overlay.js",
 ];
 /// Folder of generated code, which is not an input.
 const GENERATED: &str = "src/gen";

@@ -15,6 +15,8 @@ export default defineConfig({
     modulePreload: { polyfill: false },
   },
   server: {
+    // The bookmarklet contains the overlay.
+    fs: { allow: [".", "../edge/tracker"] },
     // For `npm run dev` next to a running demo.
     proxy: { "/tidemark.v1": "http://127.0.0.1:8100", "/v1": "http://127.0.0.1:8100" },
   },

@@ -153,6 +153,16 @@ export class TestCluster {
     this.running.set(member, started);
   }
 
+  /** Starts an edge in front of a single node, behind one proxy. Returns its address. */
+  async startEdge(): Promise<string> {
+    const ready = "the edge is listening";
+    const to = ["--to", `http://${this.running.get("single")?.address(NODE_READY)}`, "--sites", SITE, "--trusted-proxies", "1"];
+    const edge = await Process.start(["edge", "--listen", "127.0.0.1:0", "--spool", join(this.folder, "edge"), ...to], ready);
+    this.running.set("edge", edge);
+    await until("the edge is ready", async () => (await fetch(`http://${edge.address(ready)}/readyz`)).ok);
+    return edge.address(ready);
+  }
+
   /** Kills a member without a shutdown. */
   async kill(member: string): Promise<void> {
     await this.running.get(member)?.kill();

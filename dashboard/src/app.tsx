@@ -27,6 +27,7 @@ import { ChooseUrl, UrlView } from "./url";
 
 /** Few people need it, and only while they change from another product. */
 const CompareView = lazy(async () => (await import("./compare")).CompareView);
+const LinksView = lazy(async () => (await import("./links")).LinksView);
 const DaysView = lazy(async () => (await import("./days")).DaysView);
 
 const NO_SITES: string[] = [];
@@ -88,7 +89,7 @@ export function App() {
       )}
       <main class={isBoard ? "page board-page" : "page"} id="main" tabIndex={-1}>
         <ConnectionBanner connection={connection} />
-        {address.view !== "flow" && address.view !== "compare" && !isBoard && <FilterChips where={applicable(address)} onToggle={toggle} onClear={() => navigate({ where: {} })} />}
+        {address.view !== "flow" && address.view !== "compare" && address.view !== "links" && !isBoard && <FilterChips where={applicable(address)} onToggle={toggle} onClear={() => navigate({ where: {} })} />}
         <View key={siteZone()} hasZone={zone !== undefined} refusal={refusal} address={{ ...address, site }} schema={schema} sites={sites} isEmpty={isEmpty} navigate={navigate} onConnection={setConnection} />
       </main>
       <SignIn />
@@ -143,6 +144,7 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   if (address.view === "sites") return <SitesView {...options} />;
   if (address.view === "board") return <BoardView {...options} />;
   if (address.view === "now") return <NowView {...options} />;
+  if (address.view === "links") return <LinksView {...options} />;
   if (address.view === "days") return <DaysView {...options} />;
   if (address.view === "compare") return <CompareView site={address.site} />;
   if (address.view === "events") return <EventsView {...options} />;
@@ -150,7 +152,7 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   return <UrlView {...options} />;
 }
 
-const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Other product", days: "Compare" } as const;
+const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Other product", days: "Compare", links: "Homepage" } as const;
 
 function titleOf({ view, url }: Address): string {
   return view === "url" ? readableUrl(url) || "Page" : TITLES[view];

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { chromium } from "playwright-core";
-import { PATIENCE_MS, World, until } from "./world.mjs";
+import { PATIENCE_MS, SITE, World, until } from "./world.mjs";
 
 /** Headless Chromium names itself in its user agent, and would count as a bot. Posts from closing pages do not use a context's user agent. */
 const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
@@ -358,5 +358,65 @@ test("a page can send its own events, also before the tracker has loaded", async
     const rows = await world.rows("/calls/own", ["shares", "bytes"], ["channel"]);
     const shares = rows.filter((row) => row[1] > 0).sort();
     assert.deepEqual(shares, [["chat", 1, 7], ["letter", 1, 0]]);
+  });
+});
+
+const STORY = ["title", "author", "section", "published_at"];
+const linkedData = (data) => `<script type="application/ld+json">${JSON.stringify(data)}</script>`;
+const property = (name, content) => `<meta property="${name}" content="${content}">`;
+
+/** Name, markup, attributes of the tracker, and the expected dimensions. */
+const MARKUP = [
+  [
+    "graph",
+    `<script type="application/ld+json">{broken</script>${property("og:title", "Storm | The Post")}${linkedData({
+      "@graph": [
+        { "@type": "WebPage", "@id": "#page", name: "Storm - The Post" },
+        { "@type": ["NewsArticle"], headline: "Ann&#8217;s\n storm &amp; flood", author: [{ "@id": "#ann" }, "Bo"], articleSection: ["Weather", "News"], datePublished: "2026-03-01T08:30:12+01:00" },
+        { "@type": "Person", "@id": "#ann", name: "Ann Lee" },
+      ],
+    })}`,
+    "",
+    ["Ann’s storm & flood", "Ann Lee, Bo", "Weather", "2026-03-01T07:30:00Z"],
+  ],
+  [
+    "open-graph",
+    property("og:title", "Storm") + property("article:author", "https://social.example/ann") + property("article:section", "News") + property("article:published_time", "2026-03-01 08:30:00"),
+    "",
+    ["Storm", "", "News", "2026-03-01T08:30:00Z"],
+  ],
+  ["list", linkedData({ "@type": "ItemList", itemListElement: [{ "@type": "NewsArticle", headline: "Another", datePublished: "2026-03-01" }] }), "", ["Plain", "", "", ""]],
+  ["attributes", property("og:title", "Inbox of Ann") + property("article:published_time", "soon"), 'data-title="" data-author="Desk" data-dim-section="Mail"', ["", "Desk", "Mail", ""]],
+  ["long", property("og:title", `${"x".repeat(199)}😀 and more`), "", [`${"x".repeat(199)}\ufffd`, "", "", ""]],
+];
+
+test("events have the headline, author, section and time of publication of their page's markup", async () => {
+  await visiting(async (page) => {
+    for (const [name, markup, attributes, expected] of MARKUP) {
+      const path = `/markup/${name}`;
+      world.ownPages.set(path, `<!doctype html><script async src="${world.edgeUrl("/tidemark.js")}" data-site="${SITE}" ${attributes}></script><title>Plain</title>${markup}`);
+      await page.goto(world.origin + path);
+      await page.waitForFunction(() => window.tidemark);
+      await page.evaluate(() => tidemark("share"));
+      await until(`the share of ${path}`, async () => (await world.sum(path, "shares")) === 1);
+      assert.deepEqual(await world.rows(path, ["views", "shares"], STORY), [[...expected, 1, 1]], name);
+    }
+  });
+});
+
+test("a single-page app that keeps its first markup has the titles of its later pages", async () => {
+  await visiting(async (page) => {
+    world.ownPages.set("/stale/a", world.page("/stale/a") + property("og:title", "First") + property("article:author", "Ann"));
+    await page.goto(`${world.origin}/stale/a`);
+    await counted("/stale", 1);
+    await page.evaluate(() => {
+      history.pushState({}, "", "/stale/b");
+      document.title = "Second";
+    });
+    await counted("/stale", 2);
+    await page.goBack();
+    await counted("/stale", 3);
+    const rows = await world.rows("/stale", ["views"], ["title", "author", "previous_url"]);
+    assert.deepEqual(rows, [["First", "Ann", "", 2], ["Second", "", `${world.origin}/stale/a`, 1]]);
   });
 });

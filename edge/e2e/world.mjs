@@ -45,6 +45,9 @@ async function start(args, ready) {
 }
 
 export class World {
+  /** HTML of pages that a test has written, by path. */
+  ownPages = new Map();
+
   /** Starts the node, the edge and the pages. */
   static async start() {
     const world = new this();
@@ -87,7 +90,7 @@ export class World {
   serve(request, reply) {
     if (request.url.startsWith("/stats/")) return this.pass(request, reply);
     reply.setHeader("content-type", "text/html; charset=utf-8");
-    reply.end(this.page(request.url));
+    reply.end(this.ownPages.get(request.url) ?? this.page(request.url));
   }
 
   /** Passes a request below `/stats/` on to the edge. */

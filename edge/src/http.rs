@@ -9,6 +9,7 @@
 //! | `GET /t.gif?site=...&url=...` | one event; a transparent pixel when it is accepted |
 //! | `GET /tidemark.js` | the tracker |
 //! | `GET /s.js`, `POST /e` | the tracker and `POST /v1/collect` under names that filter lists do not block |
+//! | `GET /overlay.js` | the overlay, which the tracker loads for editors |
 //! | see `trackers` | events as other products' trackers send them |
 //! | `GET /metrics` | Prometheus, OpenMetrics text |
 //! | `GET /healthz` | 200 while the process runs |
@@ -26,7 +27,7 @@ use crate::refused_events::{RefusedElement, RefusedEvents};
 use crate::retries::{Earlier, OutcomeSender, PostKey, Retries};
 use crate::setting_warnings::SettingWarnings;
 use crate::sites::{Sites, origin_of};
-use crate::tracker::TrackerScript;
+use crate::tracker::PageScript;
 use crate::trackers;
 use crate::visits::Visits;
 use axum::extract::{RawQuery, State};
@@ -95,7 +96,8 @@ pub(crate) struct AppState {
     pub(crate) refused: RefusedEvents,
     pub(crate) reading: Semaphore,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) tracker: TrackerScript,
+    pub(crate) tracker: PageScript,
+    pub(crate) overlay: PageScript,
     pub(crate) warnings: SettingWarnings,
     pub(crate) metrics: EdgeMetrics,
     pub(crate) registry: Arc<Mutex<Registry>>,
@@ -107,8 +109,9 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
     Router::new()
         .route("/v1/collect", post(collect).options(preflight))
         .route("/t.gif", get(pixel))
-        .route("/tidemark.js", get(script))
-        .route("/s.js", get(script))
+        .route("/tidemark.js", get(tracker))
+        .route("/s.js", get(tracker))
+        .route("/overlay.js", get(overlay))
         .route("/e", post(collect).options(preflight))
         .merge(trackers::routes())
         .route("/healthz", get(|| async { "ok" }))
@@ -251,8 +254,15 @@ pub(crate) fn pixel_reply() -> Response {
     ([(CONTENT_TYPE, "image/gif")], GIF).into_response()
 }
 
-async fn script(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
-    let mut reply = app.tracker.reply(&headers);
+async fn tracker(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
+    for_any_origin(app.tracker.reply(&headers))
+}
+
+async fn overlay(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
+    for_any_origin(app.overlay.reply(&headers))
+}
+
+fn for_any_origin(mut reply: Response) -> Response {
     reply.headers_mut().insert(RESOURCE_POLICY, HeaderValue::from_static("cross-origin"));
     reply
 }

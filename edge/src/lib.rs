@@ -47,7 +47,7 @@ use crate::forwarding::Forwarder;
 use crate::http::AppState;
 use crate::intake::{Intake, IntakeParts};
 use crate::refused_events::RefusedEvents;
-use crate::tracker::TrackerScript;
+use crate::tracker::PageScript;
 use crate::visitor::Visitors;
 use crate::visits::Visits;
 use futures::future::BoxFuture;
@@ -206,7 +206,8 @@ impl Edge {
             refused,
             reading: Semaphore::new(http::MAX_BODIES),
             clock: parts.clock,
-            tracker: TrackerScript::new(config.ignore_do_not_track),
+            tracker: PageScript::tracker(config.ignore_do_not_track),
+overlay: PageScript::overlay(),
             warnings: setting_warnings::SettingWarnings::default(),
             metrics: parts.metrics,
             registry: parts.registry,

@@ -1,7 +1,7 @@
-//! The tracker script that pages load.
+//! Scripts that pages load: the tracker, and the overlay for editors.
 //!
-//! Owns: serving it without comments, compressed, and with cache headers.
-//! Does not own: the script (`tracker/tidemark.js`).
+//! Owns: serving them without comments, compressed, and with cache headers.
+//! Does not own: the scripts (`tracker/`).
 
 use axum::body::Body;
 use axum::http::header::{
@@ -15,15 +15,16 @@ use std::io::Write as _;
 use xxhash_rust::xxh3::xxh3_64;
 
 const SOURCE: &str = include_str!("../tracker/tidemark.js");
-/// Line of the script that decides if requests not to be tracked are respected.
+const OVERLAY: &str = include_str!("../tracker/overlay.js");
+/// Line of the tracker that decides if requests not to be tracked are respected.
 const HONORS_REQUESTS: &str = "var honorsRequests = ";
 /// Browsers may cache the script for an hour, and use it for a day more while they fetch a newer one.
 const CACHE: &str = "public, max-age=3600, stale-while-revalidate=86400";
 const TYPE: &str = "text/javascript; charset=utf-8";
 
-/// The script, ready to serve.
+/// Script, ready to serve.
 #[derive(Debug)]
-pub(crate) struct TrackerScript {
+pub(crate) struct PageScript {
     plain: Bytes,
     /// Empty if compression failed.
     gzip: Bytes,
@@ -31,12 +32,20 @@ pub(crate) struct TrackerScript {
     tag: String,
 }
 
-impl TrackerScript {
-    /// Prepares the script. With `ignore_do_not_track`, it also counts visitors who ask not to be tracked.
-    pub(crate) fn new(ignore_do_not_track: bool) -> Self {
+impl PageScript {
+        /// Prepares the tracker. With `ignore_do_not_track`, it also counts visitors who ask not to be tracked.
+    pub(crate) fn tracker(ignore_do_not_track: bool) -> Self {
         let honored = format!("{HONORS_REQUESTS}{}", !ignore_do_not_track);
-        let plain = Bytes::from(lean(SOURCE).replace(&format!("{HONORS_REQUESTS}true"), &honored));
-        let tag = format!("{:016x}", xxh3_64(&plain));
+        Self::new(&SOURCE.replace(&format!("{HONORS_REQUESTS}true"), &honored))
+    }
+
+    pub(crate) fn overlay() -> Self {
+        Self::new(OVERLAY)
+    }
+
+    fn new(source: &str) -> Self {
+        let plain = Bytes::from(lean(source));
+let tag = format!("{:016x}", xxh3_64(&plain));
         Self { gzip: compressed(&plain).unwrap_or_default(), plain, tag }
     }
 
@@ -71,9 +80,10 @@ impl TrackerScript {
     }
 }
 
-/// Removes comment lines and indentation. The script has no text that spans several lines.
+/// Removes comment lines and indentation. The scripts have no text that spans several lines.
 fn lean(source: &str) -> String {
-    let lines = source.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//"));
+    let is_comment = |line: &str| line.starts_with("//") || (line.starts_with("/**") && line.ends_with("*/"));
+    let lines = source.lines().map(str::trim).filter(|line| !line.is_empty() && !is_comment(line));
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
@@ -102,20 +112,20 @@ mod tests {
     }
 
     #[test]
-    fn the_script_has_under_three_kilobytes_compressed() {
-        let tracker = TrackerScript::new(false);
-        assert!(!tracker.gzip.is_empty() && tracker.gzip.len() < 3_072, "{} bytes", tracker.gzip.len());
+    fn the_tracker_has_under_four_kilobytes_compressed() {
+        let tracker = PageScript::tracker(false);
+        assert!(!tracker.gzip.is_empty() && tracker.gzip.len() < 4_096, "{} bytes", tracker.gzip.len());
     }
 
     #[test]
     fn the_script_respects_do_not_track_as_configured() {
-        let has = |ignore, text| String::from_utf8_lossy(&TrackerScript::new(ignore).plain).contains(text);
+        let has = |ignore, text| String::from_utf8_lossy(&PageScript::tracker(ignore).plain).contains(text);
         assert!(has(false, "var honorsRequests = true;") && has(true, "var honorsRequests = false;"));
     }
 
     #[test]
     fn a_browser_gets_a_supported_encoding_and_caches_it_by_its_tag() {
-        let tracker = TrackerScript::new(false);
+        let tracker = PageScript::tracker(false);
         let zipped = tracker.reply(&headers(&[(ACCEPT_ENCODING, "br, gzip;q=0.8")]));
         assert_eq!(zipped.headers()[CONTENT_ENCODING], "gzip");
         let plain = tracker.reply(&headers(&[(ACCEPT_ENCODING, "gzip;q=0, br")]));
@@ -134,7 +144,7 @@ mod tests {
     #[test]
     fn comments_and_indentation_are_removed() {
         assert_eq!(
-            lean("// why\n(function () {\n  a(); // stays\n\n})();\n"),
+            lean("// why\n/** @type {any} */\n(function () {\n  a(); // stays\n\n})();\n"),
             "(function () {\na(); // stays\n})();\n"
         );
     }

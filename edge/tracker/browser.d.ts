@@ -3,6 +3,8 @@ interface Window {
   // The tracker's function, or the queue that a page defines before the tracker has loaded.
   tidemark?: ((...call: never[]) => unknown) & { q?: never[][]; site?: string };
   doNotTrack?: string;
+  // The dashboard that the overlay asks. The tracker or the bookmarklet sets it.
+  tidemarkDashboard?: { window: Window | null; address: string };
 }
 interface Navigator {
   globalPrivacyControl?: boolean;

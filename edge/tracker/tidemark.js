@@ -1,4 +1,4 @@
-// Tidemark's tracker: sends views, engaged time and load times of a page to an edge, without cookies. docs/edge.md describes its use.
+// Tidemark's tracker: sends views, engaged time, load times and clicked links of a page to an edge, without cookies. docs/edge.md describes its use.
 //
 // The edge serves it without comment lines and indentation, so no text may span several lines.
 (function () {
@@ -13,7 +13,14 @@
   // A page that includes the script twice is counted once.
   if (before && before.site) return;
 
-  if (honorsRequests && ([navigator.doNotTrack, window.doNotTrack].indexOf("1") >= 0 || navigator.globalPrivacyControl)) {
+  // The dashboard has opened this tab for an editor, who gets the overlay and is not counted.
+  var overlay = settings.dashboard && window.name == "tidemark-overlay";
+  if (overlay) {
+    window.tidemarkDashboard = { window: window.opener, address: settings.dashboard };
+    document.head.append(Object.assign(document.createElement("script"), { nonce: script.nonce, src: new URL("overlay.js", script.src) }));
+  }
+
+  if (overlay || honorsRequests && ([navigator.doNotTrack, window.doNotTrack].indexOf("1") >= 0 || navigator.globalPrivacyControl)) {
     window.tidemark = function () {};
     return;
   }
@@ -24,6 +31,8 @@
   var page = "", here = "", search = "", url = "", referrer = "", latest, common = {};
   // Canonical link, and the one of the previous page.
   var canonical = "", stale = "";
+  // Dimensions of the page's events, the latest markup, and the page on which that markup appeared.
+  var about = {}, markup = "", markupPage = "";
   // Unsent engaged time, the time of its last measurement, and the end of the visitor's current activity.
   var engaged = 0, looked = 0, activeUntil = 0, visible = false;
   // First view, largest paint so far, and a load time that came too late for the view.
@@ -96,11 +105,16 @@
   }
 
   function flush() {
-    var now = Date.now(), posts = stored(), due;
+    var now = Date.now(), posts = stored(), due, isNew = waiting.indexOf(latest) >= 0;
     clearTimeout(flushing);
     flushing = 0;
-    // Single-page apps change the canonical link a moment after the address.
-    if (waiting.indexOf(latest) >= 0) rename();
+    // Single-page apps change their markup a moment after the address, and this script may run before the markup is loaded.
+    if (isNew) describe();
+    waiting.forEach(function (event) {
+      event.dimensions = Object.assign({}, event.about, event.dimensions);
+      delete event.about;
+    });
+    if (isNew) rename();
     if (waiting.length) pack(posts, waiting);
     waiting = [];
     // A post that was sent a moment ago is in progress, perhaps from another tab. The edge recognises a retry by its id.
@@ -141,7 +155,7 @@
     more = more || {};
     var visit = visiting(kind == "view");
     var event = {
-      kind: kind, url: more.url || url || location.href, referrer: referrer, time: Date.now(),
+      kind: kind, url: more.url || url || location.href, referrer: referrer, time: Date.now(), about: more.url ? {} : about,
       dimensions: Object.assign(visit ? { visitor_type: visit.type } : {}, common, more.dimensions),
       values: Object.assign({}, more.values), properties: more.properties, visit: visit && visit.told
     };
@@ -202,7 +216,74 @@
     } catch (e) {}
   }
 
-  function view() {
+    function meta(name) {
+    var tag = document.querySelector(`meta[property="${name}"],meta[name="${name}"]`);
+    return tag && tag["content"];
+  }
+
+  // Reads headline, authors, section and time of publication: from attributes, schema.org, Open Graph, or plain HTML.
+  function describe() {
+    var story, names = {}, values, time;
+    // Articles in lists belong to other pages, and are not visited.
+    function visit(things) {
+      [].concat(things || []).forEach(function (thing) {
+        if (thing["@id"] && thing.name) names[thing["@id"]] = thing.name;
+        if (!story && /Article|BlogPosting/.test(thing["@type"])) story = thing;
+        visit(thing["@graph"]);
+      });
+    }
+    // A value is a text, a thing with a name, a reference to one, or a list of these. Links to profiles are no names.
+    function texts(value) {
+      return [].concat(value).map(function (thing) {
+        return thing && (thing.name || names[thing["@id"]] || thing);
+      }).filter(function (text) {
+        return text && text.trim && !/^https?:/.test(text);
+      });
+    }
+    document.querySelectorAll('script[type="application/ld+json"]').forEach(function (tag) {
+      try {
+        visit(JSON.parse(tag.textContent));
+      } catch (e) {}
+    });
+    story = story || {};
+    values = {
+      title: texts(story.headline)[0] || meta("og:title"),
+      author: texts(story.author).join(", ") || texts([meta("author"), meta("article:author")])[0],
+      section: texts(story.articleSection)[0] || meta("article:section"),
+      published: story.datePublished || meta("article:published_time")
+    };
+    // Single-page apps often keep the markup of their first page.
+    if (markup != JSON.stringify(values)) markup = JSON.stringify(values), markupPage = page;
+    for (var name in values) {
+      var text = name in settings ? settings[name] : markupPage == page && values[name] || name == "title" && document.title || "";
+      // Content systems escape JSON as if it were HTML.
+      about[name] = (text + "").replace(/&amp;/g, "&").replace(/&#(\d+);/g, function (all, code) {
+        return String.fromCharCode(code);
+      }).replace(/\s+/g, " ").trim().slice(0, 200);
+    }
+    // A time without a zone would differ between readers.
+    time = new Date(about.published.replace(/[T ]([\d:.]+)$/, "T$1Z")).toJSON();
+    about.published_at = time ? time.slice(0, 17) + "00Z" : "";
+    delete about.published;
+  }
+
+// Sends the place of a link to another page of the site. overlay.js numbers the links in the same way.
+  function clicked(event) {
+    var link = event.target.closest && event.target.closest("a");
+    var place = [].slice.call(document.links, 0, 1e3).filter(function (other) {
+      return other.host == location.host;
+    }).indexOf(link) + 1;
+    if (place && event.button < 2 && link.href.split("#")[0] != location.href.split("#")[0]) {
+      add("link_click", { dimensions: { link_place: "" + place } });
+    }
+  }
+
+  /** @returns {any} */
+  function timing() {
+    return performance.getEntriesByType("navigation")[0] || {};
+  }
+
+  function view(event) {
     var query = new URLSearchParams(location.search), path = pathname();
     // Only the parameters in data-params distinguish pages. Some routers drop or add the last slash of a page that has loaded.
     var next = [path.replace(/\/$/, "")].concat((settings.params || "").split(",").map(function (name) {
@@ -216,12 +297,16 @@
     look();
     if (page) tell();
     late = 0;
+    // After a reload or Back the referrer stays, but no link was followed.
+    var cause = first ? event && (event.navigationType || ("hash" in settings ? "" : event.type)) : timing().type;
+    about = /reload|back|traverse|popstate/.test(cause) ? { previous_url: "" } : {};
     referrer = url || document.referrer;
     page = next;
     here = path;
     search = location.search;
     stale = canonical;
     url = address();
+    describe();
     alive();
     latest = add("view");
     return latest;
@@ -230,9 +315,7 @@
   function onLoad() {
     // The browser completes its timings after this event, and the largest paint may come a moment later.
     setTimeout(function () {
-      /** @type {any} */
-      var timing = performance.getEntriesByType("navigation")[0] || {};
-      var ms = Math.round((paint || timing.loadEventEnd || 0) - (timing.activationStart || 0));
+      var ms = Math.round((paint || timing().loadEventEnd || 0) - (timing().activationStart || 0));
       loaded = true;
       if (ms > 0 && waiting.indexOf(first) >= 0) first.values.load_ms = ms;
       else if (ms > 0 && url == first.url) late = ms;
@@ -260,6 +343,8 @@
     ["pointermove", "pointerdown", "keydown", "scroll", "touchstart"].forEach(function (name) {
       on(window, name, alive);
     });
+    on(document, "click", clicked);
+    on(document, "auxclick", clicked);
     // Media that plays with sound counts as activity.
     on(document, "timeupdate", function (event) {
       if (!event.target.muted) alive();

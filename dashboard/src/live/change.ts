@@ -3,7 +3,7 @@
 // Owns: the new rows that follow from a change.
 // Does not own: receiving changes (stream.ts).
 
-import type { Facts, Row, Value } from "../gen/tidemark/v1/query_pb";
+import type { Answer as WireAnswer, Facts, Row, Value } from "../gen/tidemark/v1/query_pb";
 import type { Change, PlacedRow } from "../gen/tidemark/v1/live_pb";
 
 /** Text, number, or null for a missing number. */
@@ -32,6 +32,10 @@ export function cellOf(value: Value): Cell {
 
 export function cellsOf(row: Row | undefined): Cell[] {
   return (row?.values ?? []).map(cellOf);
+}
+
+export function answerOf({ columns, rows, facts }: WireAnswer): Answer {
+  return { columns, rows: rows.map(cellsOf), facts };
 }
 
 /** Returns the new answer, or undefined if the change does not fit the answer. */

@@ -13,7 +13,7 @@ import type { Client } from "@connectrpc/connect";
 import { QuerySchema } from "../gen/tidemark/v1/query_pb";
 import type { Update } from "../gen/tidemark/v1/live_pb";
 import type { Analytics } from "../gen/tidemark/v1/services_pb";
-import { applyChange, cellsOf } from "./change";
+import { answerOf, applyChange } from "./change";
 import type { Answer } from "./change";
 import { refusalOf } from "./refusal";
 
@@ -172,8 +172,7 @@ export class LiveQueries {
     if (key === undefined) return true;
     const { kind, resume } = update;
     if (kind.case === "answer") {
-      const { columns, rows, facts } = kind.value;
-      this.cache.set(key, { answer: { columns, rows: rows.map(cellsOf), facts }, resume });
+      this.cache.set(key, { answer: answerOf(kind.value), resume });
     } else if (kind.case === "change") {
       const before = this.cache.get(key)?.answer;
       const answer = before && applyChange(before, kind.value);

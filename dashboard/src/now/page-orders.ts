@@ -96,7 +96,7 @@ export function gainOf(row: Entry | undefined, count: string): number | null {
 }
 
 /** Returns true if the growth is more than two standard deviations of the difference between two random counts. */
-function isRising(row: Entry, count: string): boolean {
+export function isRising(row: Entry, count: string): boolean {
   const [now, before] = [number(row[count]) ?? 0, number(row[`versus.${count}`]) ?? 0];
   return now - before > 2 * Math.sqrt(now + before);
 }

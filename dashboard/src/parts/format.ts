@@ -21,7 +21,7 @@ export function fine(number: number | null | undefined): string {
   return number === null || number === undefined ? NONE : (number < 10 ? TENTH : WHOLE).format(number);
 }
 
-const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share)s\b/;
+const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share|click)s\b/;
 
 /** Returns the words that follow a formatted number: "view" after "1". Names from the configuration have no known singular. */
 export function wordsAfter(shown: string, plural: string): string {

@@ -10,8 +10,8 @@ import { Menu } from "./menu";
 import { More } from "./more";
 import { Share } from "./share";
 
-const TITLES: Partial<Record<ViewName, string>> = { now: "Now", sites: "Sites", url: "Page", days: "Compare", events: "Events", flow: "System", compare: "Other product" };
-const TABS: ViewName[] = ["now", "sites", "url", "days"];
+const TITLES: Partial<Record<ViewName, string>> = { now: "Now", links: "Homepage", sites: "Sites", url: "Page", days: "Compare", events: "Events", flow: "System", compare: "Other product" };
+const TABS: ViewName[] = ["now", "links", "sites", "url", "days"];
 /** Views for engineers. */
 const TOOLS: ViewName[] = ["events", "flow", "compare"];
 const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", refused: "No answer" } as const;
@@ -34,7 +34,7 @@ interface Props {
 export function Header({ address, site, sites, hasAll, navigate, theme, onTheme, onHelp, connection, hasBots }: Props) {
   const isFlow = address.view === "flow";
   const isTool = TOOLS.includes(address.view);
-  const hasRange = !isTool && address.view !== "days";
+  const hasRange = !isTool && address.view !== "days" && address.view !== "links";
   const tabs = TABS.filter((view) => view !== "sites" || address.view === view || (hasAll && (sites?.length ?? 0) > 1));
   return (
     <header class="bar">
@@ -54,7 +54,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
         </nav>
         {!isFlow && address.view !== "sites" && <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />}
         {hasRange && <Ranges range={address.range} navigate={navigate} />}
-        {!isTool && hasBots && <AudienceSwitch audience={address.audience} navigate={navigate} />}
+        {!isTool && address.view !== "links" && hasBots && <AudienceSwitch audience={address.audience} navigate={navigate} />}
         <div class="bar-end">
           <span class="state" data-state={connection.state} data-testid="connection">
             {STATES[connection.state]}

@@ -5,7 +5,7 @@
 
 import { isRange } from "./ranges";
 
-export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days"] as const;
+export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links"] as const;
 export type ViewName = (typeof VIEWS)[number];
 
 /** Selected values by dimension. An event matches if it has one of the values in each dimension. */
@@ -20,6 +20,8 @@ export interface Address {
   site: string;
   /** URL of the URL view. */
   url: string;
+  /** Page whose links the Homepage view shows. Empty for the homepage. */
+  linksOf: string;
   /** Name of a range, or two dates. */
   range: string;
   /** Measure of the chart and the tables. Empty for the main one. */
@@ -57,6 +59,7 @@ export function parseAddress(query: string): Address {
     view: VIEWS.find((view) => view === parameters.get("view")) ?? "now",
     site: (parameters.get("site") ?? "").toLowerCase(),
     url: parameters.get("url") ?? "",
+    linksOf: parameters.get("of") ?? "",
     range: isRange(range) ? range : DEFAULT_RANGE,
     measure: parameters.get("measure") ?? "",
     audience: parameters.get("audience") === "bots" ? "bots" : "people",
@@ -81,6 +84,7 @@ export function formatAddress(address: Address): string {
   put("site", address.site);
   put("view", address.view, "now");
   if (address.view === "url") put("url", address.url);
+  if (address.view === "links") put("of", address.linksOf);
   if (address.view === "days") {
     put("day", address.day);
     put("versus", address.versus);

@@ -1,9 +1,11 @@
 // URL view: the numbers of a single URL.
 
 import { useMemo, useState } from "preact/hooks";
+import { LinksPanel } from "../links/panel";
+import { hasLinks, linkQueries } from "../links/queries";
 import { useLive } from "../live";
 import { panelsOf } from "../now/panels";
-import { overviewQueries, titleQuery } from "../now/queries";
+import { TOP_VALUES, overviewQueries, titleQuery } from "../now/queries";
 import { useScope } from "../now/scope";
 import { entries, text } from "../parts/answer";
 import { Breakdown, panelAnswers, panelFilters } from "../parts/breakdown";
@@ -13,13 +15,16 @@ import { linkOf, pageOf, readableUrl, typedUrl } from "../parts/names";
 import { Figures, Lines, Load } from "../parts/overview";
 import { Problems, type ViewProps, useConnectionReport } from "../parts/problems";
 import { formatAddress } from "../state/address";
+import { during } from "../state/ranges";
 
 export function UrlView({ address, schema, navigate, onConnection }: ViewProps) {
   const { site, url, where } = address;
   const filters = useMemo(() => ({ ...where, url: [url] }), [where, url]);
   const scope = useScope(address, schema, filters);
   const [opened, setOpened] = useState("");
-  const queries = useMemo(() => ({ ...overviewQueries(scope, opened), ...titleQuery(scope) }), [scope, opened]);
+  const showsLinks = hasLinks(schema, site) && address.audience === "people";
+  const links = useMemo(() => (showsLinks ? linkQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES) : {}), [scope]);
+  const queries = useMemo(() => ({ ...overviewQueries(scope, opened), ...titleQuery(scope), ...links }), [scope, opened]);
   const known = useLive(queries, address.every || undefined);
   useConnectionReport(known.connection, onConnection);
   const { answers, settings: read, isOld } = useConsistentAnswers(known, Object.keys(queries), scope, `${site} ${url}`);
@@ -73,6 +78,13 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
         {first}
       </div>
       <div class="thirds">
+        {showsLinks && (
+          <LinksPanel title="Where readers go next" during={during(read.range)} queries={links} answers={answers} address={address} scope={read} navigate={navigate}>
+            <button type="button" class="small-button" onClick={() => navigate({ view: "links", linksOf: url })}>
+              Right now
+            </button>
+          </LinksPanel>
+        )}
         {others}
         <Load totals={answers["totals"]} series={answers["series"]} scope={read} />
       </div>

@@ -1,0 +1,148 @@
+// Clicks from a page: their count, the Homepage view, and the overlay.
+
+import { type Browser, type Page, chromium, expect, test } from "@playwright/test";
+import { judge } from "../src/links/places";
+import { type Event, SITE, TestCluster } from "./cluster";
+import { Dashboard } from "./dashboard";
+import { FOREIGN, HOME, NewsSite } from "./news-site";
+import { CHROMIUM_FLAGS } from "./playwright.config";
+
+const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
+const MINUTE_MS = 60_000;
+
+test("a link is marked if its clicks differ from those of its place by more than chance", () => {
+  const earlier = new Map([[1, 500], [2, 300], [3, 150], [4, 50]]);
+  const marks = (...clicks: number[]) => judge(clicks.map((clicks, index) => ({ places: [index + 1], clicks })), earlier)?.map(({ mark }) => mark);
+  expect(marks(100, 60, 30, 10)).toEqual(["", "", "", ""]);
+  expect(marks(100, 15, 30, 10)).toEqual(["", "less", "", ""]);
+  expect(marks(100, 60, 30, 900), "a hit does not make the others weak").toEqual(["", "", "", "more"]);
+  expect(marks(0, 1, 0, 3), "too few clicks").toEqual(["", "", "", ""]);
+  expect(marks(0, 0, 0, 0)).toEqual(["", "", "", ""]);
+  expect(judge([{ places: [1], clicks: 50 }], new Map([[1, 199]]))).toBeUndefined();
+});
+
+test.describe("a news site", () => {
+  test.describe.configure({ mode: "serial" });
+  let cluster: TestCluster;
+  let site: NewsSite;
+  let browser: Browser;
+  test.beforeAll(async () => {
+    cluster = await TestCluster.single("--shards", "8");
+    site = await NewsSite.start(await cluster.startEdge(), cluster.url("/"));
+    const args = [...CHROMIUM_FLAGS, ...site.browserFlags(), `--user-agent=${AGENT}`];
+    browser = await chromium.launch({ executablePath: process.env["CHROMIUM"] ?? "/usr/bin/chromium", args });
+  });
+  test.afterAll(async () => {
+    await browser?.close();
+    site?.end();
+    await cluster?.end();
+  });
+
+  const rows = async (query: string) => ((await (await fetch(cluster.url(`/v1/query?site=${SITE}&${query}`))).json()) as { rows: [string, number][] }).rows;
+  const views = async () => (await rows("groupBy=site"))[0]?.[1];
+  const label = (page: Page, story: number) => page.locator(`#tidemark-overlay [data-href$="/story/${story}${story > 12 ? "" : "?from=home"}"]`);
+  const openLinks = async (width = 1440) => {
+    const page = await (await browser.newContext({ viewport: { width, height: 800 } })).newPage();
+    await Dashboard.open(page, cluster, "", "links");
+    return page;
+  };
+
+  test("clicks are those that the site's own server has counted, without reloads and Back", async () => {
+    const page = await browser.newPage();
+    let viewed = 0;
+    const step = async (act: Promise<unknown>) => {
+      await act;
+      await expect.poll(views).toBe(++viewed);
+    };
+    await step(page.goto(HOME));
+    for (const story of [1, 2, 1]) {
+      await step(page.getByText(`Story ${story} has`).click());
+      if (story === 2) await step(page.reload());
+      await step(story === 2 ? page.getByRole("link", { name: "The Post" }).click() : page.goBack());
+    }
+    await page.close();
+    expect([...site.followed]).toEqual([["/story/1", 2], ["/story/2", 1]]);
+    expect(await rows("groupBy=url&filter=previous_url=/")).toEqual([...site.followed]);
+    expect(await rows("groupBy=link_place&measures=link_clicks&filter=url=/&filter=link_place!=")).toEqual([["2", 2], ["3", 1]]);
+  });
+
+  test("the dashboard shows clicks, shares of readers, and stories that rise elsewhere", async () => {
+    const times = (count: number, event: (n: number) => Event) => Array.from({ length: count }, (_, n) => event(n));
+    const clicks = (story: number, count: number) => times(count, (n) => ({ url: `/story/${story}`, visitor: `r${n}`, dimensions: { previous_url: "/", title: `Story ${story}` } }));
+    const earlier = (story: number, count: number) => times(count, () => ({ url: "/", kind: "link_click", time: Date.now() - 90 * MINUTE_MS, dimensions: { link_place: String(story + 1) } }));
+    await cluster.send([
+      ...times(199, (n) => ({ url: "/", visitor: `r${n}` })),
+      ...[earlier(1, 200), earlier(2, 120), earlier(3, 80), earlier(4, 20), earlier(14, 4)].flat(),
+      ...[clicks(1, 98), clicks(2, 9), clicks(3, 40), clicks(4, 50), clicks(14, 2)].flat(),
+      ...times(60, (n) => ({ url: "/whale", visitor: `w${n}`, dimensions: { title: "A <b>whale</b> in the harbour" } })),
+    ]);
+    const page = await openLinks();
+    const first = page.getByTestId("link").first();
+    await expect(first.getByRole("cell")).toHaveText(["100", "49.5%"]);
+    await expect(page.getByTestId("rising").getByRole("link")).toHaveText([/A <b>whale<\/b> in the harbour/]);
+    await cluster.send(clicks(1, 1));
+    await expect(first.getByRole("cell").first()).toHaveText("101");
+    await page.goto(cluster.url(`/?site=${SITE}&view=url&url=/story/2`));
+    await expect(page.getByRole("region", { name: "Where readers go next" }).getByTestId("link")).toHaveText([/The Post/]);
+    await page.context().close();
+  });
+
+  for (const width of [1440, 390]) {
+    test(`one click opens the overlay, which follows lazy lists and hides under a sticky header, ${width} px wide`, async () => {
+      const before = await views();
+      const dashboard = await openLinks(width);
+      const [page] = await Promise.all([dashboard.waitForEvent("popup"), dashboard.getByRole("button", { name: "Open overlay" }).click()]);
+      await expect(label(page, 1)).toHaveText("101 · 49.5%");
+      await expect(label(page, 2)).toHaveText("▼ 10 · 5%");
+      await expect(label(page, 4)).toHaveText("▲ 50 · 25%");
+      await expect(page.locator("#tidemark-overlay a")).toHaveText(["A <b>whale</b> in the harbour"]);
+      await expect(label(page, 1)).toBeInViewport({ ratio: 1 });
+      await page.screenshot({ path: test.info().outputPath("overlay.png") });
+      await page.evaluate(() => scrollTo(0, 100));
+      await expect(label(page, 1)).toBeHidden();
+      await expect(label(page, 2)).toBeVisible();
+      await page.getByText("End", { exact: true }).scrollIntoViewIfNeeded();
+      await page.getByRole("link", { name: "Story 14" }).evaluate((link) => link.scrollIntoView({ block: "center" }));
+      await expect(label(page, 14)).toBeVisible();
+      const distance = async () => Math.abs(((await label(page, 14).boundingBox())?.y ?? 0) - ((await page.getByRole("link", { name: "Story 14" }).boundingBox())?.y ?? 99));
+      await expect.poll(distance).toBeLessThan(15);
+      expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(width);
+      await page.getByRole("button", { name: "Close the overlay" }).click();
+      await expect(page.locator("#tidemark-overlay")).toHaveCount(0);
+      expect(await views(), "the editor is not counted").toBe(before);
+      await page.context().close();
+    });
+  }
+
+  test("the bookmarklet works on a page that lets no script load another one", async () => {
+    site.isStrictest = true;
+    const page = await openLinks();
+    const bookmark = (await page.getByTestId("bookmarklet").getAttribute("href")) ?? "";
+    await page.goto(HOME);
+    // Browsers exempt a bookmark from the page's policy, as they do this call.
+    await page.evaluate(decodeURIComponent(bookmark.replace("javascript:", "")));
+    await expect(label(page, 4)).toHaveText("▲ 50 · 25%");
+    site.isStrictest = false;
+    await page.context().close();
+  });
+
+  test("another site gets neither the numbers of the dashboard nor the links of a page", async () => {
+    const page = await browser.newPage();
+    await page.goto(FOREIGN);
+    const heard: string[] = [];
+    await page.exposeFunction("hear", (origin: string) => heard.push(origin));
+    await page.evaluate("addEventListener('message', ({ origin }) => hear(origin))");
+    const opened = async (address: string, name: string) => (await Promise.all([page.waitForEvent("popup"), page.evaluate(`void (window.opened = open("${address}", "${name}"))`)]))[0];
+    const home = await opened(HOME, "tidemark-overlay");
+    await expect(home.getByText("Waiting for the dashboard")).toBeVisible();
+    const dashboard = await opened(cluster.url(`/?site=${SITE}&view=links`), "dashboard");
+    await expect(dashboard.getByTestId("link").first()).toBeVisible();
+    const queries: string[] = [];
+    dashboard.on("request", (request) => request.url().endsWith("/Query") && queries.push(request.postData() ?? ""));
+    await dashboard.evaluate("addEventListener('message', () => opener.postMessage('received', '*'))");
+    await page.evaluate(`opened.postMessage({ tidemark: "links", page: "${HOME}asked", links: [] }, "*")`);
+    await expect.poll(() => heard).toEqual([cluster.url("")]);
+    expect(queries.filter((query) => query.includes("/asked"))).toEqual([]);
+    await page.context().close();
+  });
+});
