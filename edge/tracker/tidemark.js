@@ -223,12 +223,14 @@
 
   // Reads headline, authors, section and time of publication: from attributes, schema.org, Open Graph, or plain HTML.
   function describe() {
-    var story, names = {}, values, time;
+    /** @type {any} */
+    var story = {};
+    var names = {}, values, text, time;
     // Articles in lists belong to other pages, and are not visited.
     function visit(things) {
       [].concat(things || []).forEach(function (thing) {
         if (thing["@id"] && thing.name) names[thing["@id"]] = thing.name;
-        if (!story && /Article|BlogPosting/.test(thing["@type"])) story = thing;
+        if (!story.headline && /Article|BlogPosting/.test(thing["@type"])) story = thing;
         visit(thing["@graph"]);
       });
     }
@@ -245,7 +247,6 @@
         visit(JSON.parse(tag.textContent));
       } catch (e) {}
     });
-    story = story || {};
     values = {
       title: texts(story.headline)[0] || meta("og:title"),
       author: texts(story.author).join(", ") || texts([meta("author"), meta("article:author")])[0],
@@ -255,9 +256,9 @@
     // Single-page apps often keep the markup of their first page.
     if (markup != JSON.stringify(values)) markup = JSON.stringify(values), markupPage = page;
     for (var name in values) {
-      var text = name in settings ? settings[name] : markupPage == page && values[name] || name == "title" && document.title || "";
+      text = name in settings ? settings[name] : markupPage == page && values[name] || name == "title" && document.title || "";
       // Content systems escape JSON as if it were HTML.
-      about[name] = (text + "").replace(/&amp;/g, "&").replace(/&#(\d+);/g, function (all, code) {
+      about[name] = (text + "").replace(/&amp;/g, "&").replace(/&#(\d+);/g, function (_, code) {
         return String.fromCharCode(code);
       }).replace(/\s+/g, " ").trim().slice(0, 200);
     }

@@ -84,7 +84,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
 
 function ViewLink({ view, address, navigate }: { view: ViewName } & Pick<Props, "address" | "navigate">) {
   const leavesPast = view === "now" && rangeOf(address.range, todayOf(Date.now() / 1_000)).end !== undefined;
-  const change = leavesPast ? { view, range: DEFAULT_RANGE } : { view };
+  const change = leavesPast ? { view, range: DEFAULT_RANGE } : { view, linksOf: "" };
   return (
     <a
       href={location.pathname + formatAddress({ ...address, ...change })}

@@ -43,6 +43,19 @@ fn a_complete_line_sets_all_fields() {
 }
 
 #[test]
+fn only_a_view_from_another_page_of_the_site_has_a_previous_url() {
+    for (request, referrer, expected) in [
+        ("GET /a HTTP/1.1", "https://www.example.com/?page=2", Some("/")),
+        ("GET /a?page=2 HTTP/1.1", "https://example.com/a", None),
+        ("GET /a.png HTTP/1.1", "https://example.com/", None),
+        ("GET /a HTTP/1.1", "https://other.example/", None),
+    ] {
+        let line = line(request, referrer, "");
+        assert_eq!(dimension(&read(&line), "previous_url"), expected, "{line}");
+    }
+}
+
+#[test]
 fn a_common_line_has_neither_referrer_nor_agent() {
     let event = read(r#"2001:db8::1 - - [12/Mar/2024:10:00:01 +0000] "GET / HTTP/1.0" 304 -"#);
     assert_eq!(dimension(&event, "referrer"), None);
