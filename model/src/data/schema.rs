@@ -30,7 +30,7 @@ pub const DEFAULT_DIMENSIONS: [&str; 20] = [
     "visit_source",
     "visit_campaign",
     "title",
-    "desk",
+    "author",
     "published_at",
     PREVIOUS_URL,
     "link_place",
