@@ -19,6 +19,7 @@ use time::{Duration, OffsetDateTime};
 const CA_KEY_FILE: &str = "ca.key";
 /// Validity of a CA in days.
 const CA_DAYS: i64 = 3_650;
+const DEFAULT_DAYS: u32 = 365;
 
 /// Options of `tidemark certs`.
 #[derive(Clone, Debug, Args)]
@@ -47,12 +48,23 @@ pub(crate) struct CertsOptions {
     no_member: bool,
 
     /// Validity in days
-    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650), default_value_t = 365)]
+    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650), default_value_t = DEFAULT_DAYS)]
     days: u32,
 }
 
-/// Creates the missing CA, a key and a certificate.
+impl CertsOptions {
+    /// Returns the options for a member's certificate with the default validity.
+    pub(crate) fn for_member(out: PathBuf, ca: PathBuf, names: Vec<String>) -> Self {
+        Self { out, ca: Some(ca), name: names, no_member: false, days: DEFAULT_DAYS }
+    }
+}
+
 pub(crate) fn run(options: &CertsOptions) -> anyhow::Result<()> {
+    Ok(output::print(&format!("{}\n", create(options)?))?)
+}
+
+/// Creates the missing CA, a key and a certificate, and returns a line that reports it.
+pub(crate) fn create(options: &CertsOptions) -> anyhow::Result<String> {
     let ca_folder = options.ca.as_ref().unwrap_or(&options.out);
     let now = OffsetDateTime::now_utc();
     std::fs::create_dir_all(&options.out)
@@ -78,11 +90,11 @@ pub(crate) fn run(options: &CertsOptions) -> anyhow::Result<()> {
     write(&options.out.join(CERTIFICATE_FILE), &signed.pem(), false)?;
     write(&options.out.join(KEY_FILE), &key.serialize_pem(), true)?;
     let ca_made = if made { " and the CA" } else { "" };
-    Ok(output::print(&format!(
-        "created a certificate{ca_made} in {}, valid for {} days\n",
+    Ok(format!(
+        "created a certificate{ca_made} in {}, valid for {} days",
         options.out.display(),
         options.days
-    ))?)
+    ))
 }
 
 /// Returns the CA, its certificate in PEM, and if it was created now.
@@ -119,7 +131,7 @@ fn named(name: &str) -> DistinguishedName {
 }
 
 /// Replaces a file atomically, so that concurrent readers see the old or the new content.
-fn write(file: &Path, text: &str, is_secret: bool) -> anyhow::Result<()> {
+pub(crate) fn write(file: &Path, text: &str, is_secret: bool) -> anyhow::Result<()> {
     use std::io::Write as _;
     let beside = file.with_extension("new");
     let mut options = std::fs::OpenOptions::new();

@@ -20,8 +20,11 @@ use crate::history::verify::VerifyOptions;
 use crate::loadgen::LoadgenOptions;
 use crate::logs::import::ImportCommand;
 use crate::logs::replay::ReplayCommand;
+use crate::manual::shell::{CompletionsOptions, ManOptions};
+use crate::manual::{self, DocsOptions};
 use crate::members::MembersOptions;
 use crate::query::QueryOptions;
+use crate::secrets::SecretsOptions;
 use crate::settings::LogFormat;
 use crate::settings::coordinator::CoordinatorSettings;
 use crate::settings::edge::EdgeSettings;
@@ -47,10 +50,13 @@ DURATION is a number and a unit: 500ms, 2s, 90min, 48h, 20years. SIZE is a whole
 (powers of 1024), or KB, MB, GB or TB (powers of 1000). Separate the values of a list by commas, or repeat the flag; \
 in the file they are an array. A list replaces the default list.";
 
-/// Sources of settings, printed at the end of the program's help.
-const SETTING_SOURCES: &str = "\
+/// Sources of settings and of further help, printed at the end of the program's help.
+const CLOSING_HELP: &str = "\
 Every setting of demo, node, coordinator and edge is a flag, an environment variable and a key of the --config file: \
---accept-late, TIDEMARK_ACCEPT_LATE, accept_late. A flag overrides the environment, which overrides the file.";
+--accept-late, TIDEMARK_ACCEPT_LATE, accept_late. A flag overrides the environment, which overrides the file.
+
+\
+`tidemark docs` shows the manual. Names like docs/edge.md in messages are its pages: `tidemark docs docs/edge.md`.";
 
 /// Real-time web analytics in memory: what is happening on every URL, right now
 #[derive(Debug, Parser)]
@@ -60,7 +66,7 @@ Every setting of demo, node, coordinator and edge is a flag, an environment vari
     arg_required_else_help = true,
     subcommand_required = true,
     max_term_width = 110,
-    after_help = SETTING_SOURCES
+    after_help = CLOSING_HELP
 )]
 pub(crate) struct CommandLine {
     #[command(subcommand)]
@@ -83,6 +89,8 @@ pub(crate) enum Command {
     /// Create, list and revoke tokens
     #[command(subcommand)]
     Token(TokenCommand),
+    /// Create all secrets of a cluster: certificates, tokens and the gossip key
+    MakeSecrets(SecretsOptions),
     /// Query a coordinator and print the answer
     Query(QueryOptions),
     /// Compare the numbers with those of another product or cluster, and explain the differences
@@ -121,6 +129,12 @@ pub(crate) enum Command {
     Segments(SegmentsOptions),
     /// Write tables of history for other engines, in the format of Delta Lake (nodes with `tables` do so by themselves)
     Tables(TablesOptions),
+    /// Print a page of the manual, or list the pages
+    Docs(DocsOptions),
+    /// Print the script with which a shell completes commands and flags
+    Completions(CompletionsOptions),
+    /// Write the man pages of all commands to a folder
+    Man(ManOptions),
 }
 
 impl Command {
@@ -164,7 +178,7 @@ pub(crate) fn command() -> clap::Command {
         arg.env(variable)
     };
     let is_server = |command: &clap::Command| SERVER_COMMANDS.contains(&command.get_name());
-    let command = CommandLine::command().mut_subcommands(|command| {
+    let command = CommandLine::command().mut_subcommands(manual::with_hints).mut_subcommands(|command| {
         if is_server(&command) {
             command.after_long_help(VALUE_SYNTAX).mut_args(with_variable)
         } else {

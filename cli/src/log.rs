@@ -3,6 +3,7 @@
 //! Owns: the log's format. In JSON each line is an object, also that of a failure or panic.
 //! Does not own: the messages, the filter (a setting).
 
+use crate::manual;
 use crate::settings::LogFormat;
 use opentelemetry_sdk::trace::SdkTracer;
 use std::io::IsTerminal as _;
@@ -56,7 +57,13 @@ pub(crate) fn export_spans(tracer: SdkTracer) {
 /// Reports why a command failed, with all causes in one line.
 pub(crate) fn failed(format: LogFormat, error: &anyhow::Error) {
     match format {
-        LogFormat::Text => eprintln!("error: {error:#}"),
+        LogFormat::Text => {
+            let message = format!("{error:#}");
+            eprintln!("error: {message}");
+            if let Some(hint) = manual::hint(&message) {
+                eprintln!("{hint}");
+            }
+        }
         LogFormat::Json => tracing::error!(error = format!("{error:#}"), "the command failed"),
     }
 }

@@ -19,11 +19,13 @@ mod listen;
 mod loadgen;
 mod log;
 mod logs;
+mod manual;
 mod members;
 mod output;
 mod query;
 mod random;
 mod runtime;
+mod secrets;
 mod serve;
 mod settings;
 /// Test of `docs/settings.md`.
@@ -79,6 +81,10 @@ async fn run(line: CommandLine) -> anyhow::Result<()> {
         }
         Command::Certs(options) => certs::run(&options),
         Command::Token(command) => token::run(&command),
+        Command::MakeSecrets(options) => secrets::run(&options),
+        Command::Docs(options) => manual::run(&options),
+        Command::Completions(options) => manual::shell::completions(&options),
+        Command::Man(options) => manual::shell::man_pages(&options),
         Command::Query(options) => query::run(&options).await,
         Command::Compare(options) => compare::run(&options).await,
         Command::Events(options) => events::run(&options).await,

@@ -10,7 +10,7 @@ use crate::settings::values;
 use crate::show::grid::{Align, Grid};
 use clap::{Args, Subcommand};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
@@ -83,6 +83,24 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
 }
 
 fn make(options: &MakeTokenOptions) -> anyhow::Result<()> {
+    let token = create(options)?;
+    output::note("This token is shown only once. Everyone who has it has its rights.");
+    Ok(output::print(&format!("{}\n", token.text()))?)
+}
+
+/// Adds a token for all sites that does not expire to a file of tokens.
+pub(crate) fn make_for_all_sites(tokens: &Path, scopes: &[Scope], name: String) -> anyhow::Result<Token> {
+    let file = TokenFileOptions { tokens: tokens.to_owned() };
+    create(&MakeTokenOptions {
+        file,
+        site: vec!["*".to_owned()],
+        scope: scopes.to_vec(),
+        name,
+        expires: None,
+    })
+}
+
+fn create(options: &MakeTokenOptions) -> anyhow::Result<Token> {
     check_scopes(&options.site, &options.scope)?;
     let token = Token::of(&random::bytes::<RANDOM_BYTES>()?);
     let now = SystemClock.now();
@@ -100,8 +118,7 @@ fn make(options: &MakeTokenOptions) -> anyhow::Result<()> {
         file.tokens.push(entry);
         Ok(())
     })?;
-    output::note("This token is shown only once. Everyone who has it has its rights.");
-    Ok(output::print(&format!("{}\n", token.text()))?)
+    Ok(token)
 }
 
 /// Refuses a token that could do nothing: the scope `admin` is a right on the whole cluster.

@@ -5,5 +5,6 @@ mod support;
 mod compare;
 mod demo;
 mod logs;
+mod manual;
 mod program;
 mod settings;

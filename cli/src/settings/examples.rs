@@ -144,7 +144,7 @@ fn comment(arg: &Arg, entries: &[Entry]) -> String {
 fn example_file(name: &str, file_name: &str, introduction: &str, own_lines: &[&str]) -> String {
     let introduction = format!(
         "{introduction} Each key is also a flag (--max-connections) and an environment variable (TIDEMARK_MAX_CONNECTIONS). Flags take \
-         precedence over the environment, and the environment over this file."
+         precedence over the environment, and the environment over this file. `tidemark docs PAGE` prints the pages that comments name."
     );
     let mut text = format!(
         "# Settings of a Tidemark {name}:   tidemark {name} --config {file_name}\n#\n{}\n",
