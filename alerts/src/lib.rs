@@ -1,6 +1,6 @@
 //! Alerts and summaries: messages about the views of a site, to Slack, webhooks and mailboxes.
 //!
-//! Owns: the decision that views are unusual ([`detection`], without I/O), messages, and their delivery.
+//! Owns: the decision that views are unusual ([`detection`], without I/O), messages, their delivery, and the route `/v1/alerts`.
 //! Does not own: answers (`tidemark-coordinator`).
 //!
 //! ```text
@@ -17,6 +17,8 @@ pub mod detection;
 mod email;
 mod message;
 mod metrics;
+mod route;
+mod status;
 mod summary;
 mod task;
 #[cfg(test)]
@@ -61,9 +63,10 @@ impl Extension for Alerts {
             }
             tasks.push(AlertTask::new(alert, api.calendar(&alert.site), api.clone(), queues));
         }
+        let statuses = tasks.iter().map(AlertTask::status).collect();
         for task in tasks {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(task.run(self.interval)));
         }
-        Ok(Router::new())
+        Ok(route::router(api, statuses))
     }
 }

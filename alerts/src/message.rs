@@ -87,7 +87,7 @@ pub(crate) fn of_incidents(
     AlertMessage::new((report.id().to_string(), "incidents"), now, alert, (title, lines), details)
 }
 
-fn incident_json(incident: &Incident) -> Value {
+pub(crate) fn incident_json(incident: &Incident) -> Value {
     json!({
         "id": incident.id.to_string(),
         "dimension": incident.dimension,

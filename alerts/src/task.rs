@@ -9,6 +9,7 @@ use crate::detection::detector::Detector;
 use crate::detection::outbox::Outbox;
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::message::{self, AlertMessage};
+use crate::status::SharedStatus;
 use crate::summary::Summary;
 use crate::views::{ReadError, ViewsReader};
 use std::sync::Arc;
@@ -32,6 +33,7 @@ pub(crate) struct AlertTask {
     calendar: Calendar,
     queries: CoordinatorApi,
     watched: Vec<WatchedDimension>,
+    status: SharedStatus,
     outbox: Outbox,
     summary: Option<SummarySchedule>,
     queues: Vec<DeliveryQueue>,
@@ -77,6 +79,7 @@ impl AlertTask {
         });
         Self {
             watched: alert.watch.iter().map(watch).collect(),
+            status: SharedStatus::new(alert, queries.now()),
             outbox: Outbox::new(alert.quiet, calendar.clone()),
             alert: alert.clone(),
             calendar,
@@ -86,6 +89,10 @@ impl AlertTask {
         }
     }
 
+    pub(crate) fn status(&self) -> SharedStatus {
+        self.status.clone()
+    }
+
     /// Reads views at this interval and sends messages, without end.
     pub(crate) async fn run(mut self, read_interval: Duration) {
         let mut ticks = interval(read_interval);
@@ -93,10 +100,13 @@ impl AlertTask {
         loop {
             ticks.tick().await;
             let now = self.queries.now();
-            for watched in &mut self.watched {
+            for (at, watched) in self.watched.iter_mut().enumerate() {
                 let outcome = watched.read(now).await;
                 watched.log(&self.alert.name, outcome.err());
+                self.status.lock().watched[at].1 =
+                    (!watched.is_failing).then(|| watched.detector.readiness());
                 for incident in watched.detector.judge() {
+                    self.status.lock().record(incident.clone());
                     self.outbox.push(incident);
                 }
             }

@@ -228,6 +228,7 @@ async fn every_call_is_refused_without_a_token_that_is_for_it() {
             (reqwest::Method::GET, "/v1/events/follow?site=ours.example"),
             (reqwest::Method::GET, "/v1/flow"),
             (reqwest::Method::GET, "/v1/describe"),
+            (reqwest::Method::GET, "/v1/alerts"),
             (reqwest::Method::POST, "/v1/compare?site=ours.example"),
             (reqwest::Method::GET, "/metrics"),
         ] {

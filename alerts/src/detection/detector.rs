@@ -53,6 +53,17 @@ pub struct Detector {
     stalled_at: Option<EventTime>,
 }
 
+/// Ability of a detector to judge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// It has not observed five minutes yet.
+    Starting,
+    /// Usual views are unknown.
+    NoHistory,
+    /// It judges.
+    Ready,
+}
+
 #[derive(Debug)]
 struct Ongoing {
     incident: Incident,
@@ -116,10 +127,21 @@ impl Detector {
         subjects
     }
 
+    /// Returns the ability to judge. Unless the detector is ready, the lack of incidents means nothing.
+    pub fn readiness(&self) -> Readiness {
+        if self.samples.window(LONG_WINDOW).is_none() {
+            Readiness::Starting
+        } else if self.usual.has_past() {
+            Readiness::Ready
+        } else {
+            Readiness::NoHistory
+        }
+    }
+
     /// Returns the incidents that have begun or ended since the last call.
     pub fn judge(&mut self) -> Vec<Incident> {
         let Some(now) = self.samples.latest().map(|sample| sample.at) else { return Vec::new() };
-        if !self.usual.has_past() || self.samples.window(LONG_WINDOW).is_none() {
+        if self.readiness() != Readiness::Ready {
             return Vec::new();
         }
         let mut unusual = self.find_more();

@@ -1,0 +1,152 @@
+//! `GET /v1/alerts?site=...`: the alerts of this coordinator, and their recent incidents.
+//!
+//! Owns: the part that a caller may see, the order, the limit, and the JSON.
+//! Does not own: the records (`status`).
+
+use crate::detection::detector::Readiness;
+use crate::detection::incident::Incident;
+use crate::message::incident_json;
+use crate::status::{AlertStatus, SharedStatus};
+use axum::extract::State;
+use axum::http::Uri;
+use axum::{Extension, Json, Router, routing};
+use serde_json::{Value, json};
+use std::cmp::Reverse;
+use std::sync::Arc;
+use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs, set_once};
+use tidemark_model::data::calendar::ALL_SITES;
+use tidemark_model::data::canonical;
+use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
+
+const MAX_INCIDENTS: usize = 100;
+
+pub(crate) fn router(api: &CoordinatorApi, statuses: Vec<SharedStatus>) -> Router {
+    Router::new().route("/v1/alerts", routing::get(get)).with_state((api.clone(), Arc::new(statuses)))
+}
+
+async fn get(
+    State((api, statuses)): State<(CoordinatorApi, Arc<Vec<SharedStatus>>)>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Result<Json<Value>, ApiError> {
+    caller.may_for_some_site(Scope::Query)?;
+    let mut site = parse_site(Pairs::of(&uri)?)?;
+    if let Some(site) = &mut site {
+        api.normalize_site(site, &caller).await;
+        caller.may(Scope::Query, site)?;
+    }
+    let is_shown = |other: &str| {
+        site.as_ref().is_none_or(|site| site == other) && caller.may(Scope::Query, other).is_ok()
+    };
+    // Each task locks only its own record, so holding all locks cannot deadlock.
+    let locked: Vec<_> = statuses.iter().map(SharedStatus::lock).collect();
+    Ok(Json(list(locked.iter().map(|status| &**status), is_shown)))
+}
+
+/// Returns the site that the parameters name; `None` for all sites.
+fn parse_site(pairs: Pairs) -> Result<Option<String>, ApiError> {
+    let mut site = String::new();
+    for (name, value) in pairs {
+        if name != "site" {
+            return Err(ApiError::invalid_field(name, "is not a parameter: give site, or none"));
+        }
+        set_once(&mut site, name, value)?;
+    }
+    if site.is_empty() || site == ALL_SITES {
+        return Ok(None);
+    }
+    let invalid = |_| ApiError::invalid_field("site", "is not a site: give a host name, or none for all");
+    Ok(Some(canonical::site(&site).map_err(invalid)?.into_owned()))
+}
+
+fn list<'a>(statuses: impl Iterator<Item = &'a AlertStatus>, is_shown: impl Fn(&str) -> bool) -> Value {
+    let mut alerts = Vec::new();
+    let mut incidents: Vec<(&str, &str, &Incident)> = Vec::new();
+    for status in statuses.filter(|status| status.site == ALL_SITES || is_shown(&status.site)) {
+        alerts.push(alert_json(status));
+        for incident in status.incidents() {
+            // An alert about all sites watches only the dimension `site`.
+            let site = if status.site == ALL_SITES { &incident.subject } else { &status.site };
+            if is_shown(site) {
+                incidents.push((&status.name, site, incident));
+            }
+        }
+    }
+    incidents.sort_by_key(|(_, _, incident)| (incident.until.map(Reverse), Reverse(incident.views)));
+    let left_out = incidents.len().saturating_sub(MAX_INCIDENTS);
+    let listed = incidents.into_iter().take(MAX_INCIDENTS).map(|(alert, site, incident)| {
+        let mut json = incident_json(incident);
+        json["alert"] = alert.into();
+        json["site"] = site.into();
+        json
+    });
+    json!({ "alerts": alerts, "incidents": listed.collect::<Vec<_>>(), "leftOut": left_out })
+}
+
+fn alert_json(status: &AlertStatus) -> Value {
+    let watch = status.watched.iter().map(|(dimension, readiness)| {
+        let state = match readiness {
+            Some(Readiness::Ready) => "watching",
+            Some(Readiness::Starting) => "starting",
+            Some(Readiness::NoHistory) => "no_history",
+            None => "failing",
+        };
+        json!({ "dimension": dimension, "state": state })
+    });
+    json!({
+        "name": status.name, "site": status.site, "since": status.since.to_string(), "watch": watch.collect::<Vec<_>>(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::detection::incident::{Direction, IncidentId};
+    use std::time::Duration;
+    use tidemark_model::data::time::EventTime;
+
+    fn incident(id: u64, subject: &str, until_s: Option<i64>) -> Incident {
+        Incident {
+            id: IncidentId(id),
+            dimension: "site".to_owned(),
+            subject: subject.to_owned(),
+            direction: Direction::More,
+            views: 100,
+            usual: 1.0,
+            length: Duration::from_secs(20),
+            since: EventTime::EPOCH,
+            until: until_s.map(|seconds| EventTime::from_unix_ms(seconds * 1_000)),
+        }
+    }
+
+    fn status(site: &str, incidents: impl IntoIterator<Item = Incident>) -> AlertStatus {
+        let mut status = AlertStatus::new(site, site, &["site".to_owned()], EventTime::EPOCH);
+        for incident in incidents {
+            status.record(incident);
+        }
+        status
+    }
+
+    #[test]
+    fn a_caller_sees_nothing_of_other_sites() {
+        let ours = incident(1, "ours.example", None);
+        let theirs = || (2..200).map(|id| incident(id, "theirs.example", None));
+        let statuses = [status("theirs.example", theirs()), status(ALL_SITES, theirs().chain([ours]))];
+        let reply = list(statuses.iter(), |site| site == "ours.example");
+        assert!(!reply.to_string().contains("theirs"), "{reply}");
+        assert_eq!(reply["incidents"][0]["site"], "ours.example");
+        assert_eq!(reply["leftOut"], 0);
+    }
+
+    #[test]
+    fn an_end_replaces_its_begin_and_the_oldest_ends_are_evicted() {
+        let ended = (1..=300).flat_map(|id| [incident(id, "a", None), incident(id, "a", Some(id as i64))]);
+        let statuses = [status("a", [incident(0, "a", None)].into_iter().chain(ended))];
+        let reply = list(statuses.iter(), |_| true);
+        assert_eq!(reply["incidents"][0]["until"], Value::Null);
+        assert_eq!(reply["incidents"][1]["until"], "1970-01-01T00:05:00Z");
+        assert_eq!(reply["leftOut"], 101);
+        assert_eq!(reply["alerts"][0]["since"], "1970-01-01T00:01:40Z");
+    }
+}
