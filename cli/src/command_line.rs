@@ -22,6 +22,7 @@ use crate::logs::import::ImportCommand;
 use crate::logs::replay::ReplayCommand;
 use crate::manual::shell::{CompletionsOptions, ManOptions};
 use crate::manual::{self, DocsOptions};
+use crate::mcp::McpOptions;
 use crate::members::MembersOptions;
 use crate::query::QueryOptions;
 use crate::secrets::SecretsOptions;
@@ -99,6 +100,8 @@ pub(crate) enum Command {
     Events(EventsOptions),
     /// Show the answer to a query as a live table
     Watch(WatchOptions),
+    /// Offer numbers and alerts to AI assistants, over the Model Context Protocol
+    Mcp(McpOptions),
     /// Import access logs: events keep their times, and each line counts once
     Import(ImportCommand),
     /// Consume a Kafka topic: each message counts once

@@ -20,6 +20,7 @@ mod loadgen;
 mod log;
 mod logs;
 mod manual;
+mod mcp;
 mod members;
 mod output;
 mod query;
@@ -89,6 +90,7 @@ async fn run(line: CommandLine) -> anyhow::Result<()> {
         Command::Compare(options) => compare::run(&options).await,
         Command::Events(options) => events::run(&options).await,
         Command::Watch(options) => watch::run(&options).await,
+        Command::Mcp(options) => mcp::run(&options).await,
         Command::Import(options) => logs::import::run(&options).await,
         Command::Consume(options) => consume::run(&options).await,
         Command::Replay(options) => logs::replay::run(&options).await,

@@ -207,7 +207,7 @@ impl Edge {
             reading: Semaphore::new(http::MAX_BODIES),
             clock: parts.clock,
             tracker: PageScript::tracker(config.ignore_do_not_track),
-overlay: PageScript::overlay(),
+            overlay: PageScript::overlay(),
             warnings: setting_warnings::SettingWarnings::default(),
             metrics: parts.metrics,
             registry: parts.registry,

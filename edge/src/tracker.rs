@@ -33,7 +33,7 @@ pub(crate) struct PageScript {
 }
 
 impl PageScript {
-        /// Prepares the tracker. With `ignore_do_not_track`, it also counts visitors who ask not to be tracked.
+    /// Prepares the tracker. With `ignore_do_not_track`, it also counts visitors who ask not to be tracked.
     pub(crate) fn tracker(ignore_do_not_track: bool) -> Self {
         let honored = format!("{HONORS_REQUESTS}{}", !ignore_do_not_track);
         Self::new(&SOURCE.replace(&format!("{HONORS_REQUESTS}true"), &honored))
@@ -45,7 +45,7 @@ impl PageScript {
 
     fn new(source: &str) -> Self {
         let plain = Bytes::from(lean(source));
-let tag = format!("{:016x}", xxh3_64(&plain));
+        let tag = format!("{:016x}", xxh3_64(&plain));
         Self { gzip: compressed(&plain).unwrap_or_default(), plain, tag }
     }
 

@@ -1,6 +1,7 @@
 //! Alerts of a whole cluster: real events cause a real message.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
+use crate::mcp::McpProcess;
 use axum::Router;
 use axum::routing::post;
 use serde_json::{Value, json};
@@ -46,7 +47,7 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
         name: "editors".to_owned(),
         site: SITE.to_owned(),
         watch: vec!["url".to_owned()],
-        destinations: vec![Destination::Webhook(Secret(url))],
+        destinations: vec![Destination::Webhook(Secret(url.clone()))],
         quiet: None,
         summary: None,
     };
@@ -88,4 +89,9 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
         incident["views"].as_u64().unwrap() >= 100 && incident["usual"].as_f64().unwrap() < 20.0,
         "{message}"
     );
+    let mcp = McpProcess::start(&cluster.http_address, &[]).await;
+    let result = mcp.call(&[], "alerts", json!({ "site": SITE })).await;
+    assert_eq!(result["structuredContent"]["incidents"][0]["id"], incident["id"], "{result}");
+    assert!(result["content"][0]["text"].as_str().unwrap().contains("UNUSUAL VIEWS"), "{result}");
+    assert!(!result.to_string().contains(&url), "the webhook is a secret: {result}");
 }

@@ -19,6 +19,7 @@ mod large_values;
 mod left_out;
 mod load;
 mod log_lines;
+mod mcp;
 mod metrics;
 mod months;
 mod one_process;

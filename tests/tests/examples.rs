@@ -34,6 +34,16 @@ fn the_node_example_sends_asks_and_subscribes() {
     }
 }
 
+#[test]
+#[ignore = "needs pip: `tests/long` runs it"]
+fn the_official_mcp_client_uses_all_tools_on_both_transports() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/mcp");
+    match python(&folder) {
+        Ok(python) => test(Command::new(python).arg("test_client.py").current_dir(folder)),
+        Err(why) => skipped("the official MCP client", &why),
+    }
+}
+
 #[tokio::test]
 async fn the_rust_example_sends_asks_and_subscribes() {
     let folder = tempfile::tempdir().unwrap();
@@ -88,11 +98,12 @@ fn skipped(what: &str, why: &str) {
 /// If Python, pip, openssl or the network is missing.
 fn python(folder: &Path) -> Result<PathBuf, String> {
     run(Command::new("openssl").arg("version"))?;
-    let venv = cache().join("examples-venv");
+    let name = folder.file_name().unwrap().to_string_lossy();
+    let venv = cache().join(format!("examples-{name}-venv"));
     let wanted = fs::read_to_string(folder.join("requirements.txt")).map_err(|why| why.to_string())?;
     let python = venv.join("bin/python");
     let installed = venv.join("installed");
-    let _lock = lock("examples-venv.lock")?;
+    let _lock = lock(&format!("examples-{name}-venv.lock"))?;
     if !fs::read_to_string(&installed).is_ok_and(|what| what == wanted) || !python.exists() {
         run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
         run(Command::new(&python).args(PIP).arg("-r").arg(folder.join("requirements.txt")))?;

@@ -1,0 +1,68 @@
+//! List of the tools.
+//!
+//! Owns: their names, and the way from a call to its tool.
+//! Does not own: their descriptions (`definitions`), their results (a module each).
+
+mod alerts;
+mod definitions;
+mod facts;
+mod query;
+mod schema;
+mod sites;
+
+use crate::coordinator::CoordinatorClient;
+use crate::error::ToolError;
+use crate::report::Report;
+use rmcp::model::JsonObject;
+use serde_json::Value;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ToolKind {
+    Sites,
+    Schema,
+    Query,
+    Compare,
+    Alerts,
+}
+
+impl ToolKind {
+    pub(crate) const ALL: [Self; 5] = [Self::Sites, Self::Schema, Self::Query, Self::Compare, Self::Alerts];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Sites => "sites",
+            Self::Schema => "schema",
+            Self::Query => "query",
+            Self::Compare => "compare",
+            Self::Alerts => "alerts",
+        }
+    }
+
+    pub(crate) async fn call(
+        self,
+        coordinator: &CoordinatorClient,
+        mut arguments: JsonObject,
+    ) -> Result<Report, ToolError> {
+        // Some models write null for each argument that they do not use.
+        arguments.retain(|_, value| !value.is_null());
+        match self {
+            Self::Sites => sites::call(coordinator, only_argument(&arguments, "contains")?).await,
+            Self::Schema => schema::call(coordinator).await,
+            Self::Query => query::call(coordinator, arguments).await,
+            Self::Compare => query::compare(coordinator, arguments).await,
+            Self::Alerts => alerts::call(coordinator, only_argument(&arguments, "site")?).await,
+        }
+    }
+}
+
+/// Returns the argument of a tool that takes one optional text.
+fn only_argument<'a>(arguments: &'a JsonObject, name: &str) -> Result<Option<&'a str>, ToolError> {
+    if let Some(unknown) = arguments.keys().find(|key| *key != name) {
+        return Err(ToolError::invalid(unknown, format!("is not an argument: give {name}, or none")));
+    }
+    match arguments.get(name) {
+        None => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text)),
+        Some(_) => Err(ToolError::invalid(name, "is not a text: give one, or leave it out")),
+    }
+}
