@@ -13,6 +13,8 @@ export default defineConfig({
     cssCodeSplit: false,
     assetsInlineLimit: 0,
     modulePreload: { polyfill: false },
+    // One script for the first paint. Otherwise each part that a lazy view shares with it becomes a request of its own.
+    rolldownOptions: { output: { codeSplitting: { groups: [{ name: "shell", tags: ["$initial"] }] } } },
   },
   server: {
     // The bookmarklet contains the overlay.

@@ -4,8 +4,6 @@
 // Does not own: the content of the views (now, url, events, flow, compare, days), the address (state/address.ts).
 
 import { useEffect, useState } from "preact/hooks";
-import { EventsView } from "./events";
-import { FlowView } from "./flow";
 import { type Connection, client } from "./live";
 import { NowView } from "./now";
 import { lazy } from "./parts/lazy";
@@ -17,7 +15,7 @@ import { Help } from "./parts/help";
 import { readableUrl } from "./parts/names";
 import { Refusal } from "./parts/problems";
 import { SignIn } from "./parts/sign-in";
-import { VIEWS, type Address, type Filters, isSite, toggleFilter } from "./state/address";
+import { VIEWS, type Address, type Filters, isSite, toggleFilter, viewKey } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteZone, useSites, useTheme } from "./state/hooks";
 import { type Schema, hasBots } from "./state/schema";
 import { siteZone } from "./state/zone";
@@ -29,6 +27,9 @@ import { ChooseUrl, UrlView } from "./url";
 const CompareView = lazy(async () => (await import("./compare")).CompareView);
 const LinksView = lazy(async () => (await import("./links")).LinksView);
 const DaysView = lazy(async () => (await import("./days")).DaysView);
+const AuthorsView = lazy(async () => (await import("./authors")).AuthorsView);
+const EventsView = lazy(async () => (await import("./events")).EventsView);
+const FlowView = lazy(async () => (await import("./flow")).FlowView);
 
 const NO_SITES: string[] = [];
 const CONNECTING: Connection = { state: "connecting" };
@@ -145,6 +146,7 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   if (address.view === "board") return <BoardView {...options} />;
   if (address.view === "now") return <NowView {...options} />;
   if (address.view === "links") return <LinksView {...options} />;
+  if (address.view === "authors") return <AuthorsView {...options} />;
   if (address.view === "days") return <DaysView {...options} />;
   if (address.view === "compare") return <CompareView site={address.site} />;
   if (address.view === "events") return <EventsView {...options} />;
@@ -152,7 +154,7 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   return <UrlView {...options} />;
 }
 
-const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Other product", days: "Compare", links: "Homepage" } as const;
+const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Other product", days: "Compare", links: "Homepage", authors: "Authors" } as const;
 
 function titleOf({ view, url }: Address): string {
   return view === "url" ? readableUrl(url) || "Page" : TITLES[view];
@@ -179,7 +181,7 @@ function useKeys(navigate: Navigate, onTheme: () => void, onHelp: (isOpen: boole
         if (key === "Escape") target.blur();
         return;
       }
-      const view = VIEWS[Number.parseInt(key, 10) - 1];
+      const view = VIEWS.find((view) => viewKey(view) === key);
       if (view) navigate({ view });
       else if (key === "t") onTheme();
       else if (key === "?") onHelp(true);

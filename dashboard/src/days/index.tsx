@@ -25,6 +25,7 @@ import { useToday } from "../state/hooks";
 import { STEP_SECONDS, comparedDates, rangeOf } from "../state/ranges";
 import { isAdditive } from "../state/schema";
 import { siteFormat, startOfDay } from "../state/zone";
+import { DayPanel } from "../usual";
 
 const ROWS = 12;
 const CHART_HEIGHT = 220;
@@ -151,6 +152,7 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
         </section>
         <Table title="Totals" days={shown} rows={totals && figuresOf(scope).map((measure) => comparedRow(figureName(measure), total, measure, count)).filter((row) => (row.later ?? row.earlier) !== null)} />
       </div>
+      <DayPanel scope={scope} date={shown.later} />
       <div class="charts days">
         <Table title="Top pages" days={shown} rows={pages && countRows(pages, pageName)} />
         {sources && <Table title="Sources" days={shown} rows={countRows(sources, (row) => <bdi>{valueName("source", text(row, "source"))}</bdi>)} />}

@@ -8,9 +8,11 @@ import { type Entry, text } from "../parts/answer";
 import { Breakdown, panelAnswers, panelFilters } from "../parts/breakdown";
 import { AnswerFacts } from "../parts/facts";
 import { currentAnswers, useConsistentAnswers, useLastAnswers } from "../parts/last-answers";
+import { lazy } from "../parts/lazy";
 import { Figures, Lines, Load } from "../parts/overview";
 import { Problems, type ViewProps, useConnectionReport } from "../parts/problems";
-import { NARROW, useMedia } from "../state/hooks";
+import { NARROW, useMedia, useToday } from "../state/hooks";
+import { singleDayOf } from "../state/ranges";
 import { panelsOf } from "./panels";
 import { orderedPages, pageQueries } from "./page-orders";
 import { type Scope, TOP_URLS, allUrlQueries, overviewQueries, scopeOfUrls } from "./queries";
@@ -18,6 +20,8 @@ import { useScope } from "./scope";
 import { HEADLINE_ANSWERS, MAX_HEADLINE_PAGES, exactHeadlinesQuery, headlinePagesQuery, headlineUrls, matchingHeadlines, searchesHeadlines, topHeadlinesQuery } from "./search";
 import { UrlPanel } from "./url-panel";
 import { VisitPages, hasVisitPages, visitPagesQueries } from "./visit-pages";
+
+const DayPanel = lazy(async () => (await import("../usual")).DayPanel);
 
 /** Names of the answers for the table of URLs, and for the details of each URL. */
 const LISTS = ["urls", "now", "rising", "longest", "allUrls", ...HEADLINE_ANSWERS] as const;
@@ -83,7 +87,9 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
       navigate={navigate}
     />
   );
-  const load = <Load key="load" totals={answers["totals"]} series={answers["series"]} scope={read} />;
+  const load = <Load key="load" totals={answers["totals"]} series={answers["series"]} hours={answers["hours"]} scope={read} />;
+  const date = singleDayOf(read.range, useToday());
+  const usual = date !== undefined && <DayPanel key="usual" scope={read} date={date} />;
   const sidePanels = hasVisitPages(read) ? SIDE_PANELS - 1 : SIDE_PANELS;
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="now-view" data-range={read.range.name}>
@@ -92,13 +98,14 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
       <Figures active={answers["active"]} recent={answers["recent"]} totals={answers["totals"]} ended={answers["ended"]} scope={read} navigate={navigate} />
       {isNarrow ? (
         // On a phone, what is read now comes before the chart.
-        [pages, first, chart, visitPages, ...others, load]
+        [pages, usual, first, chart, visitPages, ...others, load]
       ) : (
         <>
           <div class="charts">
             {chart}
             {first}
           </div>
+          {usual}
           <div class="tables">
             {pages}
             <div class="side">

@@ -1,9 +1,9 @@
 // Panels of dimensions: each shows one of several related dimensions.
 //
-// Owns: the assignment of dimensions to panels. Each dimension of the schema has a place. Does not own: the queries (queries.ts).
+// Owns: the assignment of dimensions to panels. Each dimension of the schema has a place, except the `UNLISTED` ones. Does not own: the queries (queries.ts).
 
-import type { Address } from "../state/address";
 import type { Schema } from "../state/schema";
+import type { Scope } from "./queries";
 
 export interface PanelChoice {
   name: string;
@@ -22,16 +22,22 @@ const PLACES = ["country", "region", "city", "language"];
 const DEVICES = ["device", "browser", "os"];
 /** Dimensions of requests and visitors. All others describe the content. */
 const OTHERS = ["visitor_type", "request", "status"];
+/** Dimensions of the content in the order of their tabs, before those of the configuration. */
+const BYLINE = ["section", "author"];
+/** Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list. */
+export const UNLISTED = ["published_at", "previous_url", "link_place"];
 /** Dimensions that are the same for all events of a visit. */
 const OF_VISIT = [...VISIT_SOURCES, ...PLACES, ...DEVICES, "visitor_type"];
 /** Measures of whole visits. Pages and sources have only a part of a visit's time and views. */
 const PER_VISIT = ["visit_duration_ms", "views_per_visit"];
 
 /** Returns the panels of a view, those with sources first. */
-export function panelsOf(schema: Schema, { site, audience, panels, measure }: Pick<Address, "site" | "audience" | "panels" | "measure">): PanelChoice[] {
+export function panelsOf(schema: Schema, { site, audience, panels, measure, isPage }: Pick<Scope, "site" | "audience" | "panels" | "measure" | "isPage">): PanelChoice[] {
   const known = schema.dimensions.filter((name) => canDivide(measure, name));
   const has = (names: string[]) => names.filter((name) => known.includes(name));
-  const content = known.filter((name) => ![SOURCES, VISIT_SOURCES, PLACES, DEVICES, OTHERS].flat().includes(name));
+  const configured = known.filter((name) => ![SOURCES, VISIT_SOURCES, PLACES, DEVICES, OTHERS, BYLINE, UNLISTED, "title"].flat().includes(name));
+  // A page has its section and its author under its headline.
+  const content = [...(isPage ? [] : has(BYLINE)), ...configured, ...has(["title"])];
   const groups: [name: string, dimensions: string[]][] =
     audience === "bots"
       ? [

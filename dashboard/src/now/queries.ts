@@ -27,6 +27,8 @@ export interface Scope extends Pick<Address, "site" | "where" | "audience" | "pa
   schema: Schema;
   /** Measure of the chart and the tables. */
   measure: string;
+  /** True in the view of a single page. */
+  isPage?: boolean;
 }
 
 type QueryFilters = { dimension: string; in?: string[]; notIn?: string[]; contains?: string }[];
@@ -92,7 +94,7 @@ export function overviewQueries(scope: Scope, opened = ""): Queries {
   };
   // A chart of few views is read in hours.
   if (granularity === "5m" && range.seconds > MOST_FINE_SECONDS) {
-    queries["hours"] = { ...whole, granularity: "1h", measures: unique(measure, countOf(scope)), ...(range.comparesSteps && { versus }) };
+    queries["hours"] = { ...whole, granularity: "1h", measures: unique(measure, countOf(scope), ...load), ...(range.comparesSteps && { versus }) };
   }
   if (hasActive(scope)) queries["active"] = { ...of, ...RECENT, granularity: "all", measures: ["active"] };
   if (compared) {

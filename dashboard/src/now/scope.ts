@@ -10,9 +10,10 @@ import { type Scope, measureOf } from "./queries";
 /** Returns the same object until a setting changes. */
 export function useScope(address: Address, schema: Schema, filters: Filters = address.where): Scope {
   const { site, range, audience, panels, measure } = address;
+  const isPage = address.view === "url";
   const today = useToday();
   return useMemo(
-    () => ({ site, where: filters, audience, panels, schema, measure: measureOf(schema, { measure, audience, where: filters }), range: rangeOf(range, today) }),
-    [site, range, audience, panels, measure, filters, schema, today],
+    () => ({ site, where: filters, audience, panels, schema, isPage, measure: measureOf(schema, { measure, audience, where: filters }), range: rangeOf(range, today) }),
+    [site, range, audience, panels, measure, filters, schema, isPage, today],
   );
 }

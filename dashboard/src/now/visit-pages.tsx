@@ -9,6 +9,7 @@ import { Gap } from "../parts/facts";
 import { exact } from "../parts/format";
 import { measureFormat } from "../parts/measures";
 import { memo } from "../parts/memo";
+import { SortHead } from "../parts/sort";
 import { type Address, toggleFilter } from "../state/address";
 import type { Navigate } from "../state/hooks";
 import { during } from "../state/ranges";
@@ -18,6 +19,10 @@ import { keyOf, pageOf, titlesByPage } from "./url-table";
 
 /** Name of the panel in the address, and of its queries. */
 const PANEL = "visits";
+/** Name of the order in the address. */
+const ORDER = "visits.order";
+/** Number of visits or views from which a rate is that of a page, and not of a few readers. */
+const ENOUGH = 10;
 
 interface VisitTable {
   name: "entry" | "exit";
@@ -25,6 +30,9 @@ interface VisitTable {
   /** Number of visits, and the ratio beside it. */
   count: "visits" | "exits";
   rate: "bounce_rate" | "exit_rate";
+  /** Denominator of the ratio, and its name. */
+  base: "visits" | "visit_views";
+  baseName: string;
   heads: [count: string, rate: string];
   /** Explains the ratio. */
   hint: string;
@@ -36,6 +44,8 @@ const TABLES: VisitTable[] = [
     title: "Entry pages",
     count: "visits",
     rate: "bounce_rate",
+    base: "visits",
+    baseName: "visits",
     heads: ["Visits", "Bounce rate"],
     hint: "Share of the visits that began on this page and ended without a second page",
   },
@@ -44,6 +54,8 @@ const TABLES: VisitTable[] = [
     title: "Exit pages",
     count: "exits",
     rate: "exit_rate",
+    base: "visit_views",
+    baseName: "views",
     heads: ["Exits", "Exit rate"],
     hint: "Share of the views of this page after which the visit ended",
   },
@@ -56,6 +68,10 @@ function tableOf({ schema, audience, panels, where }: Scope): VisitTable | undef
   return TABLES.find(({ name }) => name === panels[PANEL]) ?? TABLES[0];
 }
 
+function isByRate({ panels }: Scope): boolean {
+  return panels[ORDER] === "rate";
+}
+
 export function hasVisitPages(scope: Scope): boolean {
   return tableOf(scope) !== undefined;
 }
@@ -64,21 +80,28 @@ export function hasVisitPages(scope: Scope): boolean {
 export function visitPagesQueries(scope: Scope, opened: string): Record<string, Query> {
   const table = tableOf(scope);
   if (!table) return {};
-  const query = pagesQuery(scope, table, opened === PANEL ? MORE_VALUES : TOP_VALUES + 1);
-  const titles = { ...query, measures: [table.count], groupBy: [...pageColumns(scope), "title"], limit: MORE_VALUES } as Query;
+  const query = pagesQuery(scope, table, opened === PANEL || isByRate(scope) ? MORE_VALUES : TOP_VALUES + 1);
+  const titles = { ...query, measures: [query.orderBy], groupBy: [...pageColumns(scope), "title"], limit: MORE_VALUES } as Query;
   return { "visits.pages": query, ...(hasTitles(scope.schema) && { "visits.titles": titles }) };
 }
 
-function pagesQuery(scope: Scope, { count, rate }: VisitTable, limit: number): Query {
+function pagesQuery(scope: Scope, { count, rate, base }: VisitTable, limit: number): Query {
   const { site, range, where, audience } = scope;
   const whole = { site, from: range.from, to: range.to, granularity: "all", filters: filtersOf(where, audience) };
-  return { ...whole, measures: [count, rate], groupBy: pageColumns(scope), orderBy: count, limit };
+  // The highest rates are those of pages with a single reader, so the browser sorts the most read pages by their rate.
+  const orderBy = isByRate(scope) ? base : count;
+  return { ...whole, measures: [...new Set([count, rate, orderBy])], groupBy: pageColumns(scope), orderBy, limit };
 }
 
 /** Returns the pages of the chosen table. Events without visits have pages as well. */
 function visitPagesOf(answer: Answer | undefined, scope: Scope): Entry[] {
   const table = tableOf(scope);
-  return table ? entries(answer).filter((row) => number(row[table.count])) : [];
+  if (!table) return [];
+  if (!isByRate(scope)) return entries(answer).filter((row) => number(row[table.count]));
+  const rateOf = (row: Entry) => number(row[table.rate]) ?? 0;
+  return entries(answer)
+    .filter((row) => (number(row[table.base]) ?? 0) >= ENOUGH)
+    .sort((a, b) => rateOf(b) - rateOf(a));
 }
 
 interface Props {
@@ -95,9 +118,13 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
   const table = tableOf(scope);
   const rows = visitPagesOf(pages, scope);
   if (!table) return null;
-  const { count, rate, title, heads, hint } = table;
+  const { count, rate, title, heads, hint, baseName } = table;
+  const isRanked = isByRate(scope);
+  const sort = (order: Record<string, string>) => navigate(({ panels: { [ORDER]: _, ...panels } }) => ({ panels: { ...panels, ...order } }), "replace");
   const names = titlesByPage(titles);
-  const most = number(rows[0]?.[count]) || 1;
+  const sortedBy = isRanked ? rate : count;
+  const most = number(rows[0]?.[sortedBy]) || 1;
+  const hasVisits = entries(pages).some((row) => number(row[count]));
   const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
   const filter = (url: string) => navigate(({ where }) => ({ where: toggleFilter(where, "url", url) }));
   return (
@@ -112,21 +139,21 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
         </h2>
       </div>
       <Gap answer={pages} />
-      {pages?.facts?.complete && rows.length === 0 && <p class="nothing">No visits were counted {during(scope.range)}.</p>}
-      <div class={isOpened ? "entries opened" : "entries"} hidden={rows.length === 0} {...(isOpened && { tabIndex: 0, role: "group", "aria-label": title })}>
+      {pages?.facts?.complete && !hasVisits && <p class="nothing">No visits were counted {during(scope.range)}.</p>}
+      <div class={isOpened ? "entries opened" : "entries"} hidden={!hasVisits} {...(isOpened && { tabIndex: 0, role: "group", "aria-label": title })}>
         <table class="data">
           <thead>
             <tr>
               <th scope="col" class="name">Page</th>
-              <th scope="col">{heads[0]}</th>
-              <th scope="col" title={hint}>{heads[1]}</th>
+              <SortHead title={heads[0]} direction={isRanked ? undefined : "descending"} onSort={() => sort({})} />
+              <SortHead title={heads[1]} hint={hint} direction={isRanked ? "descending" : undefined} onSort={() => sort({ [ORDER]: "rate" })} />
             </tr>
           </thead>
           <tbody>
             {(isOpened ? rows : rows.slice(0, TOP_VALUES)).map((row) => (
               <tr key={keyOf(row)} data-testid="visit-page" data-url={text(row, "url")}>
                 <th scope="row" class="name">
-                  <UrlName page={pageOf(row)} title={names.get(keyOf(row))} share={(number(row[count]) ?? 0) / most} address={address} onOpen={open} onFilter={filter} />
+                  <UrlName page={pageOf(row)} title={names.get(keyOf(row))} share={(number(row[sortedBy]) ?? 0) / most} address={address} onOpen={open} onFilter={filter} />
                 </th>
                 <td class="number">{exact(number(row[count]))}</td>
                 <td>{measureFormat(rate)(number(row[rate]))}</td>
@@ -135,13 +162,20 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
           </tbody>
         </table>
       </div>
+      {isRanked && hasVisits && (
+        <p class="facts">
+          Pages with at least {ENOUGH} {baseName}
+          {pages?.facts?.truncated && `, of the ${MORE_VALUES} with the most`}
+          {rows.length === 0 && ": none yet"}
+        </p>
+      )}
       <div class="panel-foot">
         {(rows.length > TOP_VALUES || isOpened) && (
           <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => onOpened(isOpened ? "" : PANEL)}>
             {isOpened ? "Show less" : "Show all"}
           </button>
         )}
-        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} titles={names} all={moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
+        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} titles={names} all={isRanked ? undefined : moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
       </div>
     </section>
   );

@@ -19,9 +19,11 @@ import { OTHER, dimensionTitle, valueName } from "./names";
 
 /** Number of dimensions with a button. With more of them, there is a list. */
 const MAX_TABS = 4;
+/** Number of letters of all buttons that fit into one line of a card. */
+const TAB_LETTERS = 30;
 
 /** Explanations for dimensions without values. */
-const MISSING: Record<string, ComponentChildren> = {
+export const MISSING: Record<string, ComponentChildren> = {
   country: (
     <>
       No countries yet. They come from a GeoIP file, such as GeoLite2 Country: start the edge with <code>--geo FILE</code>. The page “Edge” of the
@@ -35,9 +37,15 @@ const MISSING: Record<string, ComponentChildren> = {
   ),
   section: (
     <>
-      No sections yet. The tracker sends them with <code>data-dim-section</code>.
+      No sections yet. The tracker finds them in a page’s markup, such as <code>{'<meta property="article:section" content="Sport">'}</code>.
     </>
   ),
+  author: (
+    <>
+      No authors yet. The tracker finds them in a page’s markup, such as <code>{'<meta name="author" content="Ann Lee">'}</code>.
+    </>
+  ),
+  title: "No headlines yet. The tracker sends the title of each page; access logs have none.",
   visitor_type: (
     <>
       Not known. The tracker tells new readers from returning ones if its element has <code>data-storage</code>.
@@ -201,7 +209,8 @@ interface ChoiceProps {
 /** Title of the panel, which is also the choice of its dimension. */
 function Choice({ panel: { dimensions }, dimension, scope, onChoose }: ChoiceProps) {
   if (dimensions.length === 1) return <h2>{titleOf(dimension, scope)}</h2>;
-  const tabs = dimensions.slice(0, dimensions.length > MAX_TABS ? MAX_TABS - 1 : MAX_TABS);
+  const fits = (at: number) => dimensions.slice(0, at + 1).map((name) => titleOf(name, scope)).join("").length <= TAB_LETTERS;
+  const tabs = dimensions.slice(0, dimensions.length > MAX_TABS ? MAX_TABS - 1 : MAX_TABS).filter((_, at) => at === 0 || fits(at));
   const others = dimensions.slice(tabs.length);
   return (
     <h2 class="panel-tabs">

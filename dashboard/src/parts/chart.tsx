@@ -13,6 +13,9 @@ import { clock, short, stepLabel } from "./format";
 /** Distances between lines of the grid. All counts are whole numbers. */
 const WHOLE_STEPS = Array.from({ length: 13 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();
 
+/** Distances between the texts of an axis of elapsed time. */
+const ELAPSED_STEPS = [5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440].map((minutes) => minutes * 60);
+
 /** Shortest distance that marks several steps. Shorter ones are clicks. */
 const DRAG_PIXELS = 8;
 
@@ -41,7 +44,18 @@ export interface Line {
   filled?: boolean;
   /** True for a thin line, used for comparisons. */
   faint?: boolean;
+  /** True to mark the last number. */
+  hasEndPoint?: boolean;
 }
+
+/** Area between two lines, drawn behind all others. */
+export interface Band extends Pick<Line, "label" | "colour"> {
+  low: number[];
+  high: number[];
+}
+
+/** Texts for a chart whose times are seconds since a start: on the axis, and in the legend. */
+export type Elapsed = Record<"tick" | "point", (seconds: number) => string>;
 
 interface Props {
   /** Description for screen readers. */
@@ -51,6 +65,8 @@ interface Props {
   /** Index of the first step that is still running. */
   running: number;
   lines: Line[];
+  band?: Band | undefined;
+  elapsed?: Elapsed;
   height: number;
   format: (value: number | null) => string;
   axis?: (value: number) => string;
@@ -77,7 +93,7 @@ export function Chart(props: Props) {
   drawnNotes.current = notes;
   const onSpan = useRef(props.onSpan);
   onSpan.current = props.onSpan;
-  const look = [theme, height, stepSeconds, props.textPixels, ...lines.map(({ label, colour }) => label + colour)].join();
+  const look = [theme, height, stepSeconds, props.textPixels, props.band?.label, ...lines.map(({ label, colour }) => label + colour)].join();
   // The look determines the formats, so they are not a dependency.
   useEffect(() => {
     const element = place.current;
@@ -100,7 +116,7 @@ export function Chart(props: Props) {
   }, [look]);
   const drawnContent = useRef<string>("");
   useEffect(() => {
-    const content = JSON.stringify([look, props.times[0], props.running, lines.map(({ values, pace }) => [values, pace]), notes]);
+    const content = JSON.stringify([look, props.times[0], props.running, lines.map(({ values, pace }) => [values, pace]), props.band, notes]);
     if (content === drawnContent.current) return;
     drawnContent.current = content;
     plot.current?.setData(dataOf(props));
@@ -125,10 +141,17 @@ function useThemeName(): string | undefined {
 }
 
 /** Shows the names of the lines, and their numbers under the pointer. */
-function Legend({ lines, times, stepSeconds, running, format, at, onSpan }: Props & { at: number | null }) {
+function Legend({ lines, band, elapsed, times, stepSeconds, running, format, at, onSpan }: Props & { at: number | null }) {
   const time = at === null ? undefined : times[at];
   return (
     <figcaption class="chart-legend">
+      {band && (
+        <span class="legend-entry">
+          <span class="legend-line area" style={{ background: `var(${band.colour})` }} aria-hidden="true" />
+          {band.label}
+          {time !== undefined && at !== null && <b>{format(band.low[at] ?? null)} to {format(band.high[at] ?? null)}</b>}
+        </span>
+      )}
       {lines.map(({ label, colour, values, faint }) => (
         <span key={label} class="legend-entry">
           <span class={faint ? "legend-line faint" : "legend-line"} style={{ background: `var(${colour})` }} aria-hidden="true" />
@@ -138,7 +161,7 @@ function Legend({ lines, times, stepSeconds, running, format, at, onSpan }: Prop
       ))}
       {time !== undefined && at !== null && (
         <span class="legend-time">
-          {stepLabel(time, stepSeconds)}
+          {elapsed ? elapsed.point(time) : stepLabel(time, stepSeconds)}
           {at >= running ? ", so far" : ""}
           {onSpan && CAN_HOVER && <span class="muted"> · click or drag to look closer</span>}
           {onSpan && !CAN_HOVER && (
@@ -152,16 +175,16 @@ function Legend({ lines, times, stepSeconds, running, format, at, onSpan }: Prop
   );
 }
 
-/** Returns two series per line: the completed steps, and the running one with the point before it. */
-function dataOf({ times, lines, running }: Props): uPlot.AlignedData {
+/** Returns two series per line: the completed steps, and the running one with the point before it. The edges of a band come first. */
+function dataOf({ times, lines, band, running }: Props): uPlot.AlignedData {
   const columns = lines.flatMap(({ values, pace }) => [
     values.map((value, at) => (at < running ? value : null)),
     values.map((value, at) => (at < running - 1 || running >= times.length ? null : at === running ? (pace ?? value) : value)),
   ]);
-  return [times, ...columns];
+  return [times, ...(band ? [band.high, band.low] : []), ...columns];
 }
 
-function options({ times, lines, height, stepSeconds, axis = short, emptyTop = 5, textPixels = TEXT_PIXELS }: Props, width: number, onPoint: (at: number | null) => void, onDraw: (plot: uPlot) => void, onSpan: { current: Props["onSpan"] }): uPlot.Options {
+function options({ times, lines, band, elapsed, height, stepSeconds, axis = short, emptyTop = 5, textPixels = TEXT_PIXELS }: Props, width: number, onPoint: (at: number | null) => void, onDraw: (plot: uPlot) => void, onSpan: { current: Props["onSpan"] }): uPlot.Options {
   const style = getComputedStyle(document.documentElement);
   const isDense = times.length > DENSE;
   const colour = (name: string) => style.getPropertyValue(name).trim();
@@ -170,8 +193,12 @@ function options({ times, lines, height, stepSeconds, axis = short, emptyTop = 5
   const font = `${textPixels}px ${style.getPropertyValue("--font").trim()}`;
   const axes = { stroke: colour("--muted"), font, ticks: { show: false } };
   const timeAxis: uPlot.Axis = { ...axes, grid: { show: false }, size: 28 * scale, gap: 8, space: 72 * scale };
-  if (stepSeconds < 86_400) timeAxis.values = (_, splits) => splits.map((time) => timeLabel(time, (splits[1] ?? 0) - (splits[0] ?? 0)));
+  if (elapsed) {
+    timeAxis.incrs = ELAPSED_STEPS;
+    timeAxis.values = (_, splits) => splits.map(elapsed.tick);
+  } else if (stepSeconds < 86_400) timeAxis.values = (_, splits) => splits.map((time) => timeLabel(time, (splits[1] ?? 0) - (splits[0] ?? 0)));
   else timeAxis.values = [[86_400, "{D} {MMM}", null, null, null, null, null, null, 1]];
+  const edge: uPlot.Series = { stroke: "transparent", points: { show: false } };
   return {
     tzDate: (time) => uPlot.tzDate(new Date(time * 1_000), siteZone()),
     width: Math.max(width, 50),
@@ -179,9 +206,10 @@ function options({ times, lines, height, stepSeconds, axis = short, emptyTop = 5
     padding: [8, 22, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: onSpan.current !== undefined, y: false, setScale: false, dist: DRAG_PIXELS, click: () => undefined }, points: { size: 7 } },
-    scales: { y: { range: (_, __, max) => [0, niceTop(max, emptyTop)] } },
+    scales: { x: { time: !elapsed }, y: { range: (_, __, max) => [0, niceTop(max, emptyTop)] } },
     axes: [timeAxis, { ...axes, grid, size: 44 * scale, gap: 4, space: 36 * scale, incrs: WHOLE_STEPS, values: (_, splits) => splits.map((value) => axis(value)) }],
-    series: [{}, ...lines.flatMap((line) => strokes(line, colour(line.colour), colour("--panel"), isDense))],
+    bands: band ? [{ series: [1, 2], fill: `color-mix(in srgb, ${colour(band.colour)} 22%, transparent)` }] : [],
+    series: [{}, ...(band ? [edge, edge] : []), ...lines.flatMap((line) => strokes(line, colour(line.colour), colour("--panel"), isDense))],
     hooks: {
       setCursor: [(plot) => onPoint(plot.cursor.idx ?? null)],
       draw: [onDraw],
@@ -234,9 +262,13 @@ function drawNotes(plot: uPlot, notes: readonly Note[]): void {
   ctx.restore();
 }
 
-function strokes({ label, filled, faint }: Line, stroke: string, ground: string, isDense: boolean): uPlot.Series[] {
+function strokes({ label, filled, faint, hasEndPoint }: Line, stroke: string, ground: string, isDense: boolean): uPlot.Series[] {
   const width = faint ? 1.25 : isDense ? 1.5 : 2;
   const ended: uPlot.Series = { label, stroke, width, points: { show: false, size: 4, fill: stroke, filter: isolated } };
+  if (hasEndPoint) {
+    ended.width = 2.5;
+    ended.points = { show: false, size: 8, fill: stroke, filter: lastNumber };
+  }
   if (filled) ended.fill = `color-mix(in srgb, ${stroke} 12%, transparent)`;
   const size = faint ? 5 : 8;
   const running: uPlot.Series = {
@@ -255,6 +287,11 @@ const isolated: uPlot.Series.Points.Filter = (plot, series) => {
   const is = (at: number) => values[at] !== null && values[at] !== undefined;
   const alone = [...values.keys()].filter((at) => is(at) && !is(at - 1) && !is(at + 1));
   return alone.length > 0 ? alone : null;
+};
+
+const lastNumber: uPlot.Series.Points.Filter = (plot, series) => {
+  const last = Array.from(plot.data[series] ?? []).findLastIndex((value) => value !== null);
+  return last < 0 ? null : [last];
 };
 
 /** Draws the hollow point at the end of a running line. */

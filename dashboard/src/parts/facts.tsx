@@ -1,6 +1,7 @@
 // Completeness, freshness and precision of answers, as the page shows them.
 
 import type { Answer, LiveState } from "../live";
+import { UNLISTED } from "../now/panels";
 import { zoneTitle } from "../state/zone";
 import { completenessOf } from "./completeness";
 import { dimensionTitle } from "./names";
@@ -44,7 +45,7 @@ interface FactsProps {
 /** Line with the facts of a view: the completeness of all answers, and the events of the totals. */
 export function AnswerFacts({ facts, answers }: FactsProps) {
   if (!facts) return null;
-  const capped = facts.capped.map((dimension) => dimensionTitle(dimension, true).toLowerCase());
+  const capped = facts.capped.filter((dimension) => !UNLISTED.includes(dimension)).map((dimension) => dimensionTitle(dimension, true).toLowerCase());
   return (
     <p class="facts" data-testid="facts">
       <span>{completenessOf(answers).text}</span>

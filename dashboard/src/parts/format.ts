@@ -41,14 +41,27 @@ export function short(number: number): string {
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 
-/** Formats milliseconds in a suitable unit. */
+/** Formats milliseconds in a suitable unit, up to days. */
 export function duration(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return NONE;
   if (ms < 1_000) return `${WHOLE.format(ms)} ms`;
   if (ms < 10_000) return `${TENTH.format(ms / 1_000)} s`;
   if (ms < 100_000) return `${WHOLE.format(ms / 1_000)} s`;
-  if (ms < 100 * MINUTE_MS) return `${WHOLE.format(ms / MINUTE_MS)} min`;
-  return ms < 48 * HOUR_MS ? `${WHOLE.format(ms / HOUR_MS)} h` : `${WHOLE.format(ms / (24 * HOUR_MS))} d`;
+  if (ms < 100 * MINUTE_MS) return `${fine(ms / MINUTE_MS)} min`;
+  return ms < 48 * HOUR_MS ? `${fine(ms / HOUR_MS)} h` : `${WHOLE.format(ms / (24 * HOUR_MS))} d`;
+}
+
+/** Formats the time of many readers together, which has no days: "2 d" would stand above "47 h". */
+export function timeSpent(ms: number | null | undefined): string {
+  return typeof ms === "number" && ms >= 48 * HOUR_MS ? `${WHOLE.format(ms / HOUR_MS)} h` : duration(ms);
+}
+
+/** Formats an age, given in seconds: "45 min", "1 h 5 min". */
+export function timeSpan(seconds: number): string {
+  const minutes = Math.floor(seconds / 60);
+  const hours = Math.floor(minutes / 60);
+  if (hours === 0) return `${minutes} min`;
+  return minutes % 60 === 0 ? `${hours} h` : `${hours} h ${minutes % 60} min`;
 }
 
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;
@@ -77,6 +90,11 @@ const DAY = { weekday: "short", day: "numeric", month: "short" } as const;
 /** Formats the time of day at the site. */
 export function clock(seconds: number): string {
   return siteFormat(TIME).format(seconds * 1_000);
+}
+
+/** Formats a moment with its year. */
+export function dateAndTime(seconds: number): string {
+  return siteFormat({ day: "numeric", month: "short", year: "numeric", ...TIME }).format(seconds * 1_000);
 }
 
 /** Formats the start of a step. */

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import type { Connection } from "../live";
-import { type Address, DEFAULT_RANGE, type ViewName, formatAddress, VIEWS } from "../state/address";
+import { type Address, DEFAULT_RANGE, type ViewName, formatAddress, viewKey } from "../state/address";
 import type { Navigate, Theme } from "../state/hooks";
 import { COMMON_RANGES, RANGE_NAMES, rangeOf, todayOf } from "../state/ranges";
 import { DatesDialog } from "./dates";
@@ -10,8 +10,9 @@ import { Menu } from "./menu";
 import { More } from "./more";
 import { Share } from "./share";
 
-const TITLES: Partial<Record<ViewName, string>> = { now: "Now", links: "Homepage", sites: "Sites", url: "Page", days: "Compare", events: "Events", flow: "System", compare: "Other product" };
-const TABS: ViewName[] = ["now", "links", "sites", "url", "days"];
+const TITLES: Partial<Record<ViewName, string>> = { now: "Now", links: "Homepage", sites: "Sites", authors: "Authors", days: "Compare", events: "Events", flow: "System", compare: "Other product" };
+/** A page has no tab: it is reached from a table or the search. */
+const TABS: ViewName[] = ["now", "links", "authors", "days", "sites"];
 /** Views for engineers. */
 const TOOLS: ViewName[] = ["events", "flow", "compare"];
 const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", refused: "No answer" } as const;
@@ -89,7 +90,7 @@ function ViewLink({ view, address, navigate }: { view: ViewName } & Pick<Props, 
     <a
       href={location.pathname + formatAddress({ ...address, ...change })}
       aria-current={view === address.view ? "page" : undefined}
-      aria-keyshortcuts={String(VIEWS.indexOf(view) + 1)}
+      aria-keyshortcuts={viewKey(view)}
       onClick={(event) => {
         if (event.metaKey || event.ctrlKey || event.shiftKey) return;
         event.preventDefault();

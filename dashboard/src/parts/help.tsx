@@ -11,6 +11,8 @@ const KEYS = [
   ["6", "Events: single events as they arrive"],
   ["7", "Other product: its numbers beside these"],
   ["8", "Compare: two days side by side"],
+  ["9", "Homepage: the links that readers follow"],
+  ["0", "Authors: authors and sections in one table"],
   ["/", "Find a page, or paste its link"],
   ["t", "Dark or light colours"],
   ["?", "This help"],

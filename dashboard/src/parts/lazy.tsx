@@ -1,4 +1,4 @@
-// Views whose scripts are loaded when they are first opened.
+// Views and panels whose scripts are loaded when they are first opened.
 
 import type { ComponentType } from "preact";
 import { useEffect, useState } from "preact/hooks";

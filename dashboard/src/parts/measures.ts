@@ -1,6 +1,6 @@
 // Titles and formats of measures.
 
-import { NONE, bytes, duration, exact, fine, share, short } from "./format";
+import { NONE, bytes, exact, fine, share, short, timeSpent } from "./format";
 
 const TITLES: Record<string, string> = {
   views: "Views",
@@ -14,6 +14,7 @@ const TITLES: Record<string, string> = {
   visit_views: "Views of visits",
   visit_ms: "Time of visits",
   visit_duration_ms: "Time per visit",
+  link_clicks: "Clicks on links",
 };
 
 /** Words for the numbers of a distribution. */
@@ -41,7 +42,7 @@ export function distributionTitle(measure: string): string {
 
 /** Returns the format of a measure's numbers. */
 export function measureFormat(measure: string): (value: number | null | undefined) => string {
-  if (isTime(measure)) return duration;
+  if (isTime(measure)) return timeSpent;
   if (/(^|_)bytes$/.test(measure.split(".")[0] ?? "")) return bytes;
   if (/_rate$/.test(measure)) return (rate) => (typeof rate === "number" ? share(rate) : NONE);
   return measure.includes(".") || measure.includes("_per_") ? fine : exact;

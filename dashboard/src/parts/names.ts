@@ -1,5 +1,6 @@
 // Names of dimensions and their values.
 
+import { dateAndTime } from "./format";
 import { inWords } from "./measures";
 
 const TITLES: Record<string, [one: string, many: string]> = {
@@ -11,8 +12,11 @@ const TITLES: Record<string, [one: string, many: string]> = {
   referrer_url: ["Linking page", "Linking pages"],
   campaign: ["Campaign", "Campaigns"],
   section: ["Section", "Sections"],
-  title: ["Title", "Titles"],
+  title: ["Headline", "Headlines"],
   author: ["Author", "Authors"],
+  published_at: ["Published", "Times of publication"],
+  previous_url: ["Previous page", "Previous pages"],
+  link_place: ["Place of the link", "Places of links"],
   country: ["Country", "Countries"],
   region: ["Region", "Regions"],
   city: ["City", "Cities"],
@@ -43,6 +47,9 @@ const EMPTY: Record<string, string> = {
   source: "Direct or unknown",
   campaign: "No campaign",
   section: "No section",
+  author: "No author",
+  published_at: "No date",
+  previous_url: "None on this site",
   visit_source: "Direct or unknown",
   visit_campaign: "No campaign",
 };
@@ -65,7 +72,11 @@ export function valueName(dimension: string, value: string): string {
   if (dimension === "url") return readableUrl(value) || "(none)";
   if (value === "") return EMPTY[dimension] ?? "Unknown";
   if (value === OTHER) return "All others";
-  if (dimension === "referrer_url") return readableUrl(value);
+  if (dimension === "referrer_url" || dimension === "previous_url") return readableUrl(value);
+  if (dimension === "published_at") {
+    const published = publicationOf(value);
+    return published === undefined ? value : dateAndTime(published);
+  }
   if (dimension === "country" && /^[A-Z]{2}$/.test(value)) {
     try {
       return regions?.of(value) ?? value;
@@ -75,6 +86,12 @@ export function valueName(dimension: string, value: string): string {
   }
   if (!WORDS.has(dimension)) return value;
   return VALUES[dimension]?.[value] ?? inWords(value);
+}
+
+/** Converts a value of `published_at` to Unix seconds. Only RFC 3339 counts, because browsers guess a time for almost any text. */
+export function publicationOf(value: string): number | undefined {
+  const time = /^[1-9]\d{3}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(value) ? Date.parse(value) : Number.NaN;
+  return Number.isNaN(time) ? undefined : time / 1_000;
 }
 
 /** Decodes a URL. Invisible characters and those that change the direction of text stay encoded. */

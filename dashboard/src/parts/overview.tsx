@@ -8,7 +8,7 @@ import { type Scope, countOf, figuresOf, hasActive, loadOf } from "../now/querie
 import type { Navigate } from "../state/hooks";
 import { useNotes } from "../state/notes";
 import { STEP_SECONDS, during, neighbourOf, rangeOf, spanName, todayOf } from "../state/ranges";
-import { isAdditive, measuresOf } from "../state/schema";
+import { isAdditive, offeredMeasuresOf } from "../state/schema";
 import { entries, figure, number, seconds } from "./answer";
 import { Chart } from "./chart";
 import { Export } from "./export";
@@ -248,7 +248,7 @@ const capital = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 function Measures({ scope, navigate }: { scope: Scope; navigate: Navigate }) {
   const { schema, measure, audience } = scope;
   const count = countOf(scope);
-  const all = measuresOf(schema);
+  const all = [...new Set([...offeredMeasuresOf(schema), measure])];
   if (audience === "bots" || all.length < 2) return null;
   const preferred = [count, "visitors", "engaged_ms"].filter((name) => all.includes(name));
   const buttons = [...new Set([...preferred, ...all])].slice(0, MEASURE_BUTTONS);
@@ -280,11 +280,13 @@ function describe(title: string, series: Series, step: number, versusLabel: stri
 }
 
 /** Load time: percentiles, and their development. */
-export const Load = memo(({ totals, series: answer, scope }: Props<"totals" | "series">) => {
+export const Load = memo(({ totals, series: steps, hours, scope }: Props<"totals" | "series" | "hours">) => {
   const { range } = scope;
   const nowSeconds = useNow();
   const columns = loadOf(scope);
-  const step = STEP_SECONDS[range.granularity];
+  const isHourly = isQuiet(hours, countOf(scope));
+  const answer = isHourly ? hours : steps;
+  const step = STEP_SECONDS[isHourly ? "1h" : range.granularity];
   const series = useMemo(
     () => (answer ? columns.map((column) => seriesOf(answer, { column, range, step, absent: null, nowSeconds })) : []),
     [answer, range, nowSeconds, columns.join()],
@@ -310,7 +312,7 @@ export const Load = memo(({ totals, series: answer, scope }: Props<"totals" | "s
     <section class="panel" aria-label="Load time" data-testid="load">
       <div class="panel-head">
         <h2>Load time{time !== undefined && <span class="muted">, {stepLabel(time, step)}</span>}</h2>
-        <Export name="Load time" scope={scope} rows={() => (answer ? everyStep(answer, { range, step, nowSeconds }).map((row) => only(row, ["time", ...columns])) : [])} />
+        <Export name="Load time" scope={scope} rows={() => (steps ? everyStep(steps, { range, step: STEP_SECONDS[range.granularity], nowSeconds }).map((row) => only(row, ["time", ...columns])) : [])} />
       </div>
       <Gap answer={totals} />
       <dl class="percentiles">

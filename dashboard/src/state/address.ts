@@ -5,8 +5,13 @@
 
 import { isRange } from "./ranges";
 
-export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links"] as const;
+export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors"] as const;
 export type ViewName = (typeof VIEWS)[number];
+
+/** Returns the key that opens a view. The first ten have one. */
+export function viewKey(view: ViewName): string | undefined {
+  return "1234567890"[VIEWS.indexOf(view)];
+}
 
 /** Selected values by dimension. An event matches if it has one of the values in each dimension. */
 export type Filters = Readonly<Record<string, readonly string[]>>;

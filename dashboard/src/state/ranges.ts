@@ -244,6 +244,14 @@ export function comparedDates({ day, versus }: { day: string; versus: string }, 
   return first < second ? { later: second, earlier: first } : { later: first, earlier: second };
 }
 
+/** Returns the date of a range that is one whole day, also while that day runs. */
+export function singleDayOf({ start, end }: Range, today: Today): string | undefined {
+  if (start === undefined || start > today.start) return undefined;
+  const date = dateOf(start);
+  const isWhole = end === undefined ? date === today.date : end === startOfDay(dateAfter(date, 1));
+  return start === startOfDay(date) && isWhole ? date : undefined;
+}
+
 /** Returns the range as the end of a sentence: "today", "in the last hour". */
 export function during({ name, words }: Range): string {
   if (CHOSEN.test(name)) return "in this time range";
@@ -280,6 +288,6 @@ function endOf(date: string, time: string | undefined): number {
   return time === undefined ? startOfDay(dateAfter(date, 1)) : momentOf(date, timeOf(time));
 }
 
-function isoTime(seconds: number): string {
+export function isoTime(seconds: number): string {
   return new Date(seconds * 1_000).toISOString();
 }

@@ -24,6 +24,19 @@ export function measuresOf({ measures }: Schema): string[] {
   });
 }
 
+/** Measures that other numbers are computed from, and that say little by themselves. */
+const INGREDIENTS = ["visit_views", "visit_ms", "continued_visits", "continued_views", "link_clicks"];
+
+/** Returns the measures that a chart offers. An address can name the others, too. */
+export function offeredMeasuresOf(schema: Schema): string[] {
+  return measuresOf(schema).filter((name) => !INGREDIENTS.includes(name));
+}
+
+/** Returns the dimensions of the Authors view that the schema has. */
+export function desksOf({ dimensions }: Schema): string[] {
+  return ["author", "section"].filter((name) => dimensions.includes(name));
+}
+
 /** Returns the measure that is shown first: views, or else the first count. */
 export function mainMeasure(schema: Schema): string {
   if (schema.measures.has("views")) return "views";

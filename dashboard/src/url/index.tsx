@@ -5,17 +5,22 @@ import { LinksPanel } from "../links/panel";
 import { hasLinks, linkQueries } from "../links/queries";
 import { useLive } from "../live";
 import { panelsOf } from "../now/panels";
-import { TOP_VALUES, overviewQueries, titleQuery } from "../now/queries";
+import { TOP_VALUES, countOf, overviewQueries, titleQuery } from "../now/queries";
 import { useScope } from "../now/scope";
 import { entries, text } from "../parts/answer";
 import { Breakdown, panelAnswers, panelFilters } from "../parts/breakdown";
 import { AnswerFacts } from "../parts/facts";
+import { dateAndTime } from "../parts/format";
 import { currentAnswers, useConsistentAnswers } from "../parts/last-answers";
+import { lazy } from "../parts/lazy";
 import { linkOf, pageOf, readableUrl, typedUrl } from "../parts/names";
 import { Figures, Lines, Load } from "../parts/overview";
 import { Problems, type ViewProps, useConnectionReport } from "../parts/problems";
 import { formatAddress } from "../state/address";
 import { during } from "../state/ranges";
+import { type Byline, bylineOf, bylineQuery } from "./byline";
+
+const StoryPanel = lazy(async () => (await import("../usual")).StoryPanel);
 
 export function UrlView({ address, schema, navigate, onConnection }: ViewProps) {
   const { site, url, where } = address;
@@ -24,13 +29,18 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
   const [opened, setOpened] = useState("");
   const showsLinks = hasLinks(schema, site) && address.audience === "people";
   const links = useMemo(() => (showsLinks ? linkQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES) : {}), [scope]);
-  const queries = useMemo(() => ({ ...overviewQueries(scope, opened), ...titleQuery(scope), ...links }), [scope, opened]);
+  const queries = useMemo(() => ({ ...overviewQueries(scope, opened), ...titleQuery(scope), ...bylineQuery(scope, url), ...links }), [scope, opened]);
   const known = useLive(queries, address.every || undefined);
   useConnectionReport(known.connection, onConnection);
   const { answers, settings: read, isOld } = useConsistentAnswers(known, Object.keys(queries), scope, `${site} ${url}`);
   const current = currentAnswers(known, answers);
   const panels = useMemo(() => panelsOf(schema, read), [schema, read]);
-  const [first, ...others] = panels.map((panel) => (
+  const titles = entries(answers["title"])
+    .map((row) => text(row, "title"))
+    .filter((title) => title !== "");
+  // A single headline is at the top already.
+  const useful = panels.filter(({ dimensions }) => dimensions.join() !== "title" || titles.length > 1);
+  const [first, ...others] = useful.map((panel) => (
     <Breakdown
       key={panel.name}
       panel={panel}
@@ -43,16 +53,17 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
     />
   ));
   const page = pageOf(site, url);
-  const title = entries(answers["title"])
-    .map((row) => text(row, "title"))
-    .find((title) => title !== "");
+  const [title] = titles;
+  const byline = bylineOf(answers["byline"], countOf(read));
+  const { published, section } = byline;
   const back = formatAddress({ ...address, view: "now" });
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="url-view" data-url={url}>
-      <div class="url-head">
+      <div class="url-head story-head">
         <h1>
           <bdi>{title ?? readableUrl(url)}</bdi>
         </h1>
+        <BylineLinks byline={byline} address={address} navigate={navigate} />
         {title !== undefined && <bdi class="page-url">{readableUrl(url)}</bdi>}
         <a
           class="muted"
@@ -73,6 +84,9 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
       </div>
       <Problems known={known} answers={current} />
       <Figures active={answers["active"]} recent={answers["recent"]} totals={answers["totals"]} ended={answers["ended"]} scope={read} navigate={navigate} />
+      {published !== undefined && site !== "*" && read.audience === "people" && (
+        <StoryPanel story={{ url, published, section }} scope={read} isFiltered={Object.keys(read.where).length > 1} />
+      )}
       <div class="charts">
         <Lines series={answers["series"]} hours={answers["hours"]} earlier={answers["earlier"]} scope={read} navigate={navigate} />
         {first}
@@ -86,10 +100,34 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
           </LinksPanel>
         )}
         {others}
-        <Load totals={answers["totals"]} series={answers["series"]} scope={read} />
+        <Load totals={answers["totals"]} series={answers["series"]} hours={answers["hours"]} scope={read} />
       </div>
       <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
     </div>
+  );
+}
+
+/** Author and section, each a link to its pages, and the time of publication. */
+function BylineLinks({ byline, address, navigate }: { byline: Byline } & Pick<ViewProps, "address" | "navigate">) {
+  const link = (dimension: "author" | "section") => {
+    const change = { view: "now", where: { [dimension]: [byline[dimension]] } } as const;
+    const open = (event: MouseEvent) => {
+      if (event.metaKey || event.ctrlKey || event.shiftKey) return;
+      event.preventDefault();
+      navigate(change);
+    };
+    return (
+      <a class="byline" href={location.pathname + formatAddress({ ...address, ...change })} title={`All pages of this ${dimension}`} onClick={open}>
+        <bdi>{byline[dimension]}</bdi>
+      </a>
+    );
+  };
+  return (
+    <>
+      {byline.author !== "" && link("author")}
+      {byline.section !== "" && link("section")}
+      {byline.published !== undefined && <span data-testid="published">Published {dateAndTime(byline.published)}</span>}
+    </>
   );
 }
 

@@ -1,0 +1,22 @@
+// Single queries whose answers must be complete: a comparison with a part of the data would look like a verdict.
+//
+// Does not own: the client, and the repetition of queries (polled.ts).
+
+import type { Answer, Query } from "../live";
+import { type Entry, entries } from "../parts/answer";
+import { type Completeness, completenessOf } from "../parts/completeness";
+
+export type Ask = (query: Query) => Promise<Answer>;
+
+export class IncompleteError extends Error {
+  constructor(readonly completeness: Completeness) {
+    super(completeness.text);
+  }
+}
+
+/** Returns the rows of an answer. Throws if data is missing. */
+export function completeRows(answer: Answer): Entry[] {
+  const completeness = completenessOf({ answer });
+  if (!completeness.isComplete) throw new IncompleteError(completeness);
+  return entries(answer);
+}
