@@ -338,6 +338,7 @@ test("the board shows what is read now, and Escape leaves it", async ({ page }) 
   await dashboard.chip("Google").click();
   await expect(board).toContainText(PAGE);
   await expect(board.getByTestId("active")).toHaveText("8");
+  await expect(board).not.toContainText("/robots");
   await page.keyboard.press("Escape");
   await expect(page.getByTestId("now-view")).toBeVisible();
 });

@@ -107,6 +107,12 @@ test("a young site is told what a comparison still needs", async ({ page }) => {
   await expect(page.getByTestId("authors-view")).toContainText("No authors yet. The tracker finds them");
 });
 
+test("a card without an answer says so", async ({ page }) => {
+  await page.route(/Analytics\/Subscribe/, () => undefined);
+  await open(page, "");
+  await expect(page.getByTestId("table-country").getByText("Waiting for the numbers")).toBeVisible();
+});
+
 test("times of publication and clicks on links are neither cards nor charts, and have names as filters", async ({ page }) => {
   await open(page, "where.published_at=2026-12-24T18:05:00Z&where.previous_url=/caf%25C3%25A9");
   await expect(page.getByTestId("chip")).toContainText(["Published 24 Dec 2026, 18:05", "Previous page /café"]);

@@ -6,6 +6,7 @@ import type { Answer, Cell, Query } from "../src/live";
 import { publicationOf } from "../src/parts/names";
 import { rangeOf, singleDayOf, todayOf } from "../src/state/ranges";
 import { setSiteZone } from "../src/state/zone";
+import { withRetries } from "../src/usual/asking";
 import { curveOf, middleHalf, positionsOf, standingOf, usualAt, viewsUntil } from "../src/usual/curves";
 import { loadDay, loadEarlierDays, standingOfDay, weekdaysBefore } from "../src/usual/day";
 import { horizonOf, loadUsualStories, sampleOf } from "../src/usual/story";
@@ -45,6 +46,15 @@ test("the verdict follows from the numbers as they are shown", () => {
 test("only RFC 3339 is a time of publication", () => {
   expect(publicationOf("2026-12-26T13:00:00+01:00")).toBe(NOW);
   for (const value of ["", "(other)", "1", "Story 12", "2026-13-40T00:00:00Z"]) expect(publicationOf(value), value).toBeUndefined();
+});
+
+test("a query that a node did not answer is sent up to three times", async () => {
+  const attempts = async (...replies: object[]) => {
+    let sent = 0;
+    await withRetries(async () => answer([], [], replies[sent++] ?? NODE_FAILED))({});
+    return sent;
+  };
+  expect([await attempts({}), await attempts(NO_HOURS), await attempts(NODE_FAILED, {}), await attempts()]).toEqual([1, 1, 2, 3]);
 });
 
 test.describe("the sample of stories", () => {
@@ -148,6 +158,8 @@ test("an author's stories count once each, and rows without a number sort last",
   const ended = answer(["author", "views", "versus.views"], [["Bo", 30, 20], ["Al", 10, 0]]);
   const rows = rowsOf({ totals, pages, ended }, "author", "views", NOW - DAY, NOW);
   expect(rows[0]).toMatchObject({ author: "Bo", stories: 2, new_stories: 1, time_per_view_ms: 2_000, change_rate: 0.5 });
+  const partial = answer(ended.columns, ended.rows, NODE_FAILED);
+  expect(rowsOf({ totals, pages, ended: partial }, "author", "views", NOW - DAY, NOW)[0]).toMatchObject({ change_rate: null });
   const names = (column: string, direction: "ascending" | "descending") => sorted(rows, { column, direction }, "author").map((row) => row["author"]).join();
   expect([names("time_per_view_ms", "descending"), names("time_per_view_ms", "ascending"), names("author", "ascending")]).toEqual(["Cy,Bo,Al", "Bo,Cy,Al", "Al,Bo,Cy"]);
 });

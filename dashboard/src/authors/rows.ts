@@ -5,6 +5,7 @@
 import type { Answer, Query } from "../live";
 import { type Scope, ALL_URLS, countOf, filtersOf, pageColumns } from "../now/queries";
 import { type Entry, entries, number, text, trend } from "../parts/answer";
+import { ifComplete } from "../parts/completeness";
 import { publicationOf, valueName } from "../parts/names";
 import type { Direction } from "../parts/sort";
 
@@ -49,7 +50,7 @@ export function rowsOf({ totals, pages, ended }: Record<string, Answer | undefin
     urls.all.add(url);
     if (published !== undefined && from <= published && published < to) urls.published.add(url);
   }
-  const compared = new Map(entries(ended).map((row) => [text(row, dimension), row]));
+  const compared = new Map(entries(ifComplete(ended)).map((row) => [text(row, dimension), row]));
   return entries(totals)
     .filter((row) => text(row, dimension) !== "" && number(row[count]))
     .map((row) => {

@@ -11,6 +11,7 @@ import { UrlName } from "../now/url-name";
 import { keyOf, pageOf, titlesByPage } from "../now/url-table";
 import { type Entry, entries, number, text } from "../parts/answer";
 import { Chart } from "../parts/chart";
+import { ifComplete } from "../parts/completeness";
 import { AnswerFacts } from "../parts/facts";
 import { exact } from "../parts/format";
 import { currentAnswers, useConsistentAnswers } from "../parts/last-answers";
@@ -85,7 +86,7 @@ export function DaysView(props: ViewProps) {
         : undefined;
   return (
     <div class="view" data-testid="days-view">
-      <div class="url-head">
+      <div class="url-head days-head">
         <h1>Compare two days</h1>
         {field("day", "Day", address.day || later)}
         {field("versus", "Beside", address.versus || earlier)}
@@ -112,6 +113,7 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
   const series = hours && seriesOf(hours, { column: count, range: scope.range, step, absent: 0, nowSeconds });
   const titles = titlesByPage(answers["titles"]);
   const total = entries(totals)[0] ?? {};
+  const isAlone = ifComplete(totals) !== undefined && Boolean(total[count]) && !total[`versus.${count}`];
   const most = number(entries(pages)[0]?.[count]) || 1;
   const countRows = (answer: Answer | undefined, name: (row: Entry) => ComponentChildren) => entries(answer).map((row) => comparedRow(name(row), row, count, count));
   const pageName = (row: Entry) => (
@@ -128,7 +130,11 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
   return (
     <div class={isOld ? "view is-old" : "view"}>
       <Problems known={known} answers={current} />
-      {scope.range.end === undefined && <p class="facts">Today is not over, so both days count until the current time of day.</p>}
+      {isAlone ? (
+        <p class="gap">Nothing was counted on {dayName(shown.earlier)}{scope.range.end === undefined && " until this time of day"}, so there is no change to show.</p>
+      ) : (
+        scope.range.end === undefined && <p class="facts">Today is not over, so both days count until the current time of day.</p>
+      )}
       <div class="charts days">
         <section class="panel" aria-label={`${title} per hour`}>
           <div class="panel-head">
@@ -144,7 +150,7 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
               height={CHART_HEIGHT}
               format={exact}
               lines={[
-                { label: dayName(shown.earlier), colour: "--then", values: series.then, faint: true },
+                ...(isAlone ? [] : [{ label: dayName(shown.earlier), colour: "--then", values: series.then, faint: true }]),
                 { label: dayName(shown.later), colour: "--accent", values: series.now, pace: series.pace, filled: true },
               ]}
             />

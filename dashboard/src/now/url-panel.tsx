@@ -141,7 +141,7 @@ function Search({ text, onText, onEnter }: SearchProps) {
       class="search"
       id="search"
       value={typed}
-      placeholder={isNarrow ? "Find a page, or paste a link" : "Find a page, or paste a link  ( / )"}
+      placeholder={isNarrow ? "Find a page" : "Find a page, or paste a link  ( / )"}
       aria-label="Find a page by its headline, any part of its address, or a pasted link"
       autocomplete="off"
       spellcheck={false}

@@ -3,6 +3,7 @@
 import { useMemo } from "preact/hooks";
 import type { Answer } from "../live";
 import { type Entry, entries, number, text } from "../parts/answer";
+import { ifComplete } from "../parts/completeness";
 import { errorOf } from "../parts/facts";
 import { NONE, exact } from "../parts/format";
 import { measureFormat, measureTitle } from "../parts/measures";
@@ -28,7 +29,8 @@ interface Props {
 
 export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
   const { range, measure } = scope;
-  const { urlActive, urlSteps, urlEnded, urlTitles } = answers;
+  const { urlActive, urlSteps, urlTitles } = answers;
+  const urlEnded = ifComplete(answers["urlEnded"]);
   const order = orderOf(scope);
   const isRising = order === "rising";
   const listed = answers[order === "top" ? "urls" : order];
@@ -42,6 +44,8 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
   // On a phone, the number that the pages are ordered by takes this place.
   const nowClass = leadingMeasure(scope) === countOf(scope) ? "" : "wide-only";
   const pages = orderedPages(scope, answers);
+  // In the first week of a site, the column would have only dashes.
+  const hasChange = urlEnded ? [...ended.values()].some((row) => number(row[`versus.${measure}`])) : range.compared !== undefined;
   // The bar shows what the pages are ordered by.
   const most = Math.max(...pages.map((row) => sizeOf(scope, row)), 0) || 1;
   if (listed && pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
@@ -55,7 +59,7 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
             {isRising && <th scope="col" title="Views of the last 30 minutes beyond those of the 30 minutes before">Gained</th>}
             {hasActive(scope) && <th scope="col" class={nowClass} title="Visitors of the last five minutes">Now</th>}
             <NumberHeads scope={scope} columns={columns} />
-            <th scope="col" class="wide-only" title={`Compared with ${range.versusLabel}`}>Change</th>
+            {hasChange && <th scope="col" class="wide-only" title={`Compared with ${range.versusLabel}`}>Change</th>}
             <th scope="col" class="wide-only">{range.label}</th>
           </tr>
         </thead>
@@ -75,14 +79,11 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
                 {isRising && <Gain row={found} count={countOf(scope)} />}
                 {hasActive(scope) && <td class={nowClass} data-testid="active-of">{urlActive ? exact(number(active.get(key)?.["active"]) ?? 0) : NONE}</td>}
                 <NumberCells row={row} answer={measured} scope={scope} columns={columns} />
-                <td class="wide-only">
-                  <Trend
-                    now={number(compared?.[measure])}
-                    then={number(compared?.[`versus.${measure}`])}
-                    versusLabel={range.versusLabel}
-                    measure={measure}
-                  />
-                </td>
+                {hasChange && (
+                  <td class="wide-only">
+                    {urlEnded && <Trend now={number(compared?.[measure])} then={number(compared?.[`versus.${measure}`])} versusLabel={range.versusLabel} measure={measure} />}
+                  </td>
+                )}
                 <td class="wide-only">{line && <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />}</td>
               </tr>
             );

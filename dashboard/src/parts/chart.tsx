@@ -192,7 +192,7 @@ function options({ times, lines, band, elapsed, height, stepSeconds, axis = shor
   const scale = textPixels / TEXT_PIXELS;
   const font = `${textPixels}px ${style.getPropertyValue("--font").trim()}`;
   const axes = { stroke: colour("--muted"), font, ticks: { show: false } };
-  const timeAxis: uPlot.Axis = { ...axes, grid: { show: false }, size: 28 * scale, gap: 8, space: 72 * scale };
+  const timeAxis: uPlot.Axis = { ...axes, grid: { show: false }, size: 28 * scale, gap: 8, space: (elapsed ? 90 : 72) * scale };
   if (elapsed) {
     timeAxis.incrs = ELAPSED_STEPS;
     timeAxis.values = (_, splits) => splits.map(elapsed.tick);
@@ -207,7 +207,7 @@ function options({ times, lines, band, elapsed, height, stepSeconds, axis = shor
     legend: { show: false },
     cursor: { y: false, drag: { x: onSpan.current !== undefined, y: false, setScale: false, dist: DRAG_PIXELS, click: () => undefined }, points: { size: 7 } },
     scales: { x: { time: !elapsed }, y: { range: (_, __, max) => [0, niceTop(max, emptyTop)] } },
-    axes: [timeAxis, { ...axes, grid, size: 44 * scale, gap: 4, space: 36 * scale, incrs: WHOLE_STEPS, values: (_, splits) => splits.map((value) => axis(value)) }],
+    axes: [timeAxis, { ...axes, grid, size: 44 * scale, gap: 4, space: Math.min(36 * scale, height / 5), incrs: WHOLE_STEPS, values: (_, splits) => splits.map((value) => axis(value)) }],
     bands: band ? [{ series: [1, 2], fill: `color-mix(in srgb, ${colour(band.colour)} 22%, transparent)` }] : [],
     series: [{}, ...(band ? [edge, edge] : []), ...lines.flatMap((line) => strokes(line, colour(line.colour), colour("--panel"), isDense))],
     hooks: {

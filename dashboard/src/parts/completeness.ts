@@ -36,6 +36,11 @@ export function completenessOf(answers: Record<string, Answer | undefined>): Com
   };
 }
 
+/** Returns an answer only if it is complete. A change between parts of two periods can have any size, and the wrong sign. */
+export function ifComplete(answer: Answer | undefined): Answer | undefined {
+  return answer?.facts?.complete === false ? undefined : answer;
+}
+
 function missingInWords(part: number, isEverywhere: boolean): string {
   if (part >= 1) return isEverywhere ? "No numbers are available at the moment" : "Some numbers are missing at the moment";
   return part > 0 ? `About ${share(part)} of the data is missing` : "Some data may be missing";

@@ -29,8 +29,9 @@ export function PartialBanner({ answers }: { answers: LiveState["answers"] }) {
   );
 }
 
-/** Line in a panel whose own answer is incomplete. The banner has the reasons, but may be scrolled out of sight. */
+/** Line in a panel whose own answer is missing or incomplete. The banner has the reasons, but may be scrolled out of sight. */
 export function Gap({ answer }: { answer: Answer | undefined }) {
+  if (!answer) return <p class="pending" data-testid="pending">Waiting for the numbers …</p>;
   const { isComplete, text } = completenessOf({ answer });
   return isComplete ? null : <p class="gap" data-testid="gap">{text}.</p>;
 }

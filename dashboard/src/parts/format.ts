@@ -44,7 +44,7 @@ const HOUR_MS = 60 * MINUTE_MS;
 /** Formats milliseconds in a suitable unit, up to days. */
 export function duration(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return NONE;
-  if (ms < 1_000) return `${WHOLE.format(ms)} ms`;
+  if (ms > 0 && ms < 1_000) return `${WHOLE.format(ms)} ms`;
   if (ms < 10_000) return `${TENTH.format(ms / 1_000)} s`;
   if (ms < 100_000) return `${WHOLE.format(ms / 1_000)} s`;
   if (ms < 100 * MINUTE_MS) return `${fine(ms / MINUTE_MS)} min`;

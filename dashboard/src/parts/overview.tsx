@@ -11,6 +11,7 @@ import { STEP_SECONDS, during, neighbourOf, rangeOf, spanName, todayOf } from ".
 import { isAdditive, offeredMeasuresOf } from "../state/schema";
 import { entries, figure, number, seconds } from "./answer";
 import { Chart } from "./chart";
+import { ifComplete } from "./completeness";
 import { Export } from "./export";
 import { Gap, errorOf } from "./facts";
 import { NONE, clock, duration, exact, fine, stepLabel } from "./format";
@@ -105,7 +106,7 @@ export const Figures = memo(({ active, recent, totals, ended, scope, navigate }:
               {totals ? measureFormat(measure)(of(totals) ?? (isAdditive(measure) && !isPerCount(measure) ? 0 : null)) : NONE}
             </dd>
             <dd class="figure-more">
-              {ended && (hasEarlier || measure === count) && <Trend now={of(ended)} then={of(ended, "versus.")} versusLabel={versusLabel} measure={measure} isLong />}
+              {ifComplete(ended) && (hasEarlier || measure === count) && <Trend now={of(ended)} then={of(ended, "versus.")} versusLabel={versusLabel} measure={measure} isLong />}
               <span class="hidden"> in {words}</span>
             </dd>
           </div>

@@ -7,6 +7,7 @@ import { useScope } from "../now/scope";
 import { keyOf, titlesByPage } from "../now/url-table";
 import { entries, figure, number, text } from "../parts/answer";
 import { Chart } from "../parts/chart";
+import { ifComplete } from "../parts/completeness";
 import { FilterChips } from "../parts/filter-chips";
 import { clock, exact, fine, short, wordsAfter } from "../parts/format";
 import { currentAnswers, useLastAnswers } from "../parts/last-answers";
@@ -23,7 +24,7 @@ const PAGES = 8;
 const SOURCES = 4;
 const TITLES = 500;
 /** Height of the chart, and of its texts, in relation to the screen. */
-const CHART_SHARE = 0.27;
+const CHART_SHARE = 0.33;
 const TEXT_SHARE = 0.017;
 
 function queriesOf(scope: Scope): Record<string, Query> {
@@ -99,7 +100,7 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
         <p class="board-small">
           <b>{total}</b> {wordsAfter(total, title.toLowerCase())} today
           <span>
-            {ended && <Trend now={figure(ended, count)} then={figure(ended, `versus.${count}`)} versusLabel={range.versusLabel} measure={count} isLong />}
+            {ifComplete(ended) && <Trend now={figure(ended, count)} then={figure(ended, `versus.${count}`)} versusLabel={range.versusLabel} measure={count} isLong />}
           </span>
         </p>
       </section>
@@ -120,7 +121,7 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
             format={exact}
             axis={short}
             lines={[
-              { label: "A week before", colour: "--then", values: series.then, faint: true },
+              ...(series.then.some((value) => value !== null) ? [{ label: "A week before", colour: "--then", values: series.then, faint: true }] : []),
               { label: "Today", colour: "--accent", values: series.now, pace: series.pace, filled: true },
             ]}
           />
@@ -141,7 +142,9 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
   );
 }
 
-function Bars({ rows }: { rows: [name: string, value: number][] }) {
+function Bars({ rows: all }: { rows: [name: string, value: number][] }) {
+  // Pages whose readers have left, or that only bots requested, have rows too.
+  const rows = all.filter(([, value]) => value > 0);
   const most = Math.max(1, ...rows.map(([, value]) => value));
   if (rows.length === 0) return <p class="nothing">Nothing yet.</p>;
   return (

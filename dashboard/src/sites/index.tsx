@@ -6,6 +6,7 @@ import { type Scope, countOf, filtersOf, hasActive } from "../now/queries";
 import { useScope } from "../now/scope";
 import { seriesBy, sparkLabel } from "../now/url-table";
 import { type Entry, entries, number, text } from "../parts/answer";
+import { ifComplete } from "../parts/completeness";
 import { AnswerFacts } from "../parts/facts";
 import { NONE, exact, wordsAfter } from "../parts/format";
 import { currentAnswers, useConsistentAnswers } from "../parts/last-answers";
@@ -45,7 +46,7 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
   const count = countOf(read);
   const { words, versusLabel } = read.range;
   const lines = useMemo(() => seriesBy(["site"], steps, count, read.range), [steps, read]);
-  const [activeOf, endedOf, totalOf] = [active, ended, totals].map(bySite) as [Sites, Sites, Sites];
+  const [activeOf, endedOf, totalOf] = [active, ifComplete(ended), totals].map(bySite) as [Sites, Sites, Sites];
   const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="sites-view">
@@ -86,7 +87,7 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
                     <span>
                       <b>{total}</b> {wordsAfter(total, read.audience === "bots" ? "requests of bots" : measureTitle(count).toLowerCase())}
                     </span>
-                    <Trend now={number(compared?.[count])} then={number(compared?.[`versus.${count}`])} versusLabel={versusLabel} measure={count} />
+                    {compared && <Trend now={number(compared[count])} then={number(compared[`versus.${count}`])} versusLabel={versusLabel} measure={count} isLong />}
                   </p>
                 </a>
               </li>

@@ -4,7 +4,7 @@ import { ConnectError } from "@connectrpc/connect";
 import { useEffect, useState } from "preact/hooks";
 import { client, refusalOf } from "../live";
 import { cellsOf } from "../live/change";
-import { type Ask, IncompleteError } from "./asking";
+import { type Ask, IncompleteError, withRetries } from "./asking";
 
 const FIRST_RETRY_MS = 1_000;
 const LONGEST_RETRY_MS = 30_000;
@@ -24,10 +24,10 @@ export function usePolled<T>(load: (ask: Ask, now: number) => Promise<T>, key: s
     let timer: ReturnType<typeof setTimeout>;
     let retryMs = FIRST_RETRY_MS;
     const stop = new AbortController();
-    const ask: Ask = async (query) => {
+    const ask = withRetries(async (query) => {
       const { columns, rows, facts } = await client.query(query, { signal: stop.signal });
       return { columns, rows: rows.map(cellsOf), facts };
-    };
+    });
     const poll = async () => {
       let pause = document.hidden ? HIDDEN_MS : pauseMs;
       try {
@@ -55,7 +55,11 @@ function isTemporary(error: unknown): boolean {
 }
 
 function problemOf(error: unknown): string {
-  if (error instanceof IncompleteError && !error.completeness.isTemporary) return `${error.message} (${error.completeness.reasons[0] ?? "no reason is known"})`;
+  if (error instanceof IncompleteError && !error.completeness.isTemporary) {
+    const [reason] = error.completeness.reasons;
+    if (reason?.includes("whole days")) return "The hours of these days are no longer stored";
+    if (reason !== undefined) return `${error.message} (${reason})`;
+  }
   if (error instanceof ConnectError) return refusalOf(error) ?? "The server does not answer at the moment";
   return error instanceof Error ? error.message : String(error);
 }
