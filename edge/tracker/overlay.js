@@ -67,7 +67,7 @@
 
   /** @param {Report} report */
   function show(report) {
-    summary.textContent = report.summary;
+    summary.textContent = `Tidemark: ${report.summary}`;
     showDetails(report);
     const links = ownLinks().filter((link) => Object.hasOwn(report.labels, link.href) && link.getClientRects().length > 0);
     // A story often has a picture and a headline, and needs one label.
@@ -93,7 +93,7 @@
     for (const note of notes) add(body, "p", "margin:6px 0 0;color:#b4bec9", note);
     // Anyone can send events with addresses of other sites.
     const stories = missing.filter(({ href }) => new URL(href, location.href).origin === location.origin);
-    if (stories.length > 0) add(body, "p", "margin:10px 0 0;font-weight:600", "Rising elsewhere, missing here");
+    if (stories.length > 0) add(body, "p", "margin:10px 0 0;font-weight:600", "Rising or popular elsewhere, missing here");
     for (const { href, title, text } of stories) {
       const line = add(body, "p", "margin:4px 0 0;overflow-wrap:anywhere");
       Object.assign(add(line, "a", "color:#4db8e5", title), { href, target: "_blank", dir: "auto" });

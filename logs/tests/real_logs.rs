@@ -57,6 +57,7 @@ fn page_views_are_those_of_an_independent_count() {
         let options = ParseOptions::new(LogFormat::Combined, site);
         let mut visitors = HashSet::new();
         let mut pages = HashMap::new();
+        let mut clicks: HashMap<String, u64> = HashMap::new();
         let mut reader = LogReader::open(&log).unwrap();
         while let Some(line) = reader.next_line().unwrap() {
             let Ok(Some(event)) = line.and_then(|line| parse_line(line, &options)) else { continue };
@@ -64,12 +65,17 @@ fn page_views_are_those_of_an_independent_count() {
                 visitors.insert(event.visitor_hash);
                 let url =
                     canonical::url(site, &text(&event.url), &KeepParams::default()).unwrap().url.into_owned();
+                if event.dimension("previous_url") == Some(b"/") {
+                    *clicks.entry(url.clone()).or_default() += 1;
+                }
                 *pages.entry(url).or_default() += 1;
             }
         }
         assert_eq!(expected["views"], pages.values().sum::<u64>(), "{site}");
         assert_eq!(expected["visitors"], visitors.len(), "{site}");
         assert_eq!(listed(&expected["top"]), top(&pages, 10), "{site}");
+        assert!(!clicks.is_empty(), "{site}");
+        assert_eq!(expected["clicks"], serde_json::json!(clicks), "{site}");
     }
 }
 

@@ -5,7 +5,7 @@ It implements the rules of docs/numbers.md independently. Only the names of bots
 
     python3 page_views.py access.log[.gz] SITE
 
-prints the views, the distinct visitors and the ten most viewed pages as JSON.
+prints the views, the distinct visitors, the ten most viewed pages and the clicks from the homepage as JSON.
 """
 
 import gzip
@@ -110,6 +110,8 @@ def normal(path):
 def main(log, site):
     views, visitors, judged = 0, set(), {}
     pages: Counter[str] = Counter()
+    clicks: Counter[str] = Counter()
+    homepage = re.compile(rf"https?://(www\.)?{re.escape(site)}/?([?#].*)?", re.I)
     opened = gzip.open if log.endswith(".gz") else open
     with opened(log, "rt", encoding="utf-8", errors="replace") as lines:
         for line in lines:
@@ -126,8 +128,10 @@ def main(log, site):
                 views += 1
                 visitors.add((match["client"], agent))
                 pages[normal(path)] += 1
+                if path != "/" and homepage.fullmatch(referrer):
+                    clicks[normal(path)] += 1
     top = sorted(pages.items(), key=lambda page: (-page[1], page[0]))[:10]
-    print(json.dumps({"site": site, "views": views, "visitors": len(visitors), "top": top}))
+    print(json.dumps({"site": site, "views": views, "visitors": len(visitors), "top": top, "clicks": clicks}))
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ import { LinksPanel } from "./panel";
 import { type Answers, followedLinks, hasLinks, linkQueries, shareOfReaders } from "./queries";
 import { RECENT, risingQueries, risingStories, since } from "./recent";
 
-const MAX_LINKS = 50;
+const MAX_LINKS = 25;
 const NO_FILTERS = {};
 
 export function LinksView(props: ViewProps) {
@@ -95,7 +95,7 @@ function Overlay({ site, page }: { site: string; page: string }) {
       </div>
       <p class="nothing">Shows the clicks beside each link, and marks those that get more or fewer than their place usually gets. Only you see it. Keep this tab open.</p>
             <p class="nothing">
-        The button needs <code>data-dashboard="{location.origin}"</code> in the tracker's script element. Without it, drag{" "}
+        The button needs <code style={{ display: "inline-block" }}>data-dashboard="{location.origin}"</code> in the tracker's script element. Without it, drag{" "}
         <a href={bookmarklet(site)} style={{ textDecoration: "underline" }} data-testid="bookmarklet" onClick={(event) => event.preventDefault()}>
           Tidemark overlay
         </a>{" "}
@@ -109,13 +109,13 @@ function Rising({ answers, address }: { answers: Answers } & Pick<ViewProps, "ad
   const followed = new Set(followedLinks(answers).map(({ url }) => url));
   const stories = answers["links.each"] ? risingStories(answers, (url) => followed.has(url)) : [];
   return (
-    <section class="panel" aria-label="Rising elsewhere" data-testid="rising">
+    <section class="panel" aria-label="Rising or popular elsewhere" data-testid="rising">
       <div class="panel-head">
-        <h2>Rising elsewhere</h2>
+        <h2>Rising or popular elsewhere</h2>
       </div>
       <Gap answer={answers["rising"]} />
       <p class="nothing">
-        {stories.length > 0 ? "These pages gain readers, but not from here. Views of the last 30 minutes:" : "No page gains readers without being among these links."}
+        {stories.length > 0 ? "Not among these links. Views of the last 30 minutes:" : "No rising or popular page is missing among these links."}
       </p>
       <ul class="entries">
         {stories.map(({ url, title, views }) => (

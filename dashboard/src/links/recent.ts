@@ -1,7 +1,7 @@
 // The last minutes of a page: their range, and the stories that rise in them.
 
 import type { Query } from "../live";
-import { gainOf, isRising } from "../now/page-orders";
+import { isRising } from "../now/page-orders";
 import { hasTitles } from "../now/queries";
 import { titlesByPage } from "../now/url-table";
 import { entries, number, text } from "../parts/answer";
@@ -13,7 +13,10 @@ const RECENT_SECONDS = 15 * 60;
 const BUCKET_SECONDS = 5 * 60;
 /** Number of pages among which the rising ones are found. */
 const CANDIDATES = 200;
-const MAX_RISING = 5;
+const MAX_RISING = 8;
+/** A story that has stopped rising stays listed while it is among this many most viewed pages, with enough views. */
+const POPULAR = 5;
+const ENOUGH_VIEWS = 20;
 
 export const RECENT = { from: `-${RECENT_SECONDS}s`, to: "now" };
 
@@ -40,12 +43,12 @@ export function risingQueries(site: string, url: string, schema: Schema): Record
   };
 }
 
-/** Returns the pages that gain the most readers, of those that are not linked. */
+/** Returns the pages that gain readers or have the most, of those that are not linked. */
 export function risingStories(answers: Answers, isLinked: (url: string) => boolean): RisingStory[] {
   const titles = titlesByPage(answers["rising.titles"]);
   return entries(answers["rising"])
-    .filter((row) => isRising(row, "views") && text(row, "url") !== "/" && !isLinked(text(row, "url")))
-    .toSorted((a, b) => (gainOf(b, "views") ?? 0) - (gainOf(a, "views") ?? 0))
+    .filter((row, rank) => isRising(row, "views") || (rank < POPULAR && (number(row["views"]) ?? 0) >= ENOUGH_VIEWS))
+    .filter((row) => text(row, "url") !== "/" && !isLinked(text(row, "url")))
     .slice(0, MAX_RISING)
     .map((row) => ({ url: text(row, "url"), title: titles.get(text(row, "url")), views: number(row["views"]) ?? 0 }));
 }

@@ -54,10 +54,11 @@ export function reportOf(hrefs: string[], answers: Answers): Report {
     const verdict = verdictByUrl.get(url);
     if (followed.has(url) || verdict?.mark) labels[href] = labelOf(followed.get(url), verdict);
   }
-  const notes = ["Labels have the clicks, and the share of this page's readers. Links without a label had no clicks."];
+  const notes = ["Labels have the clicks, and the share of this page's readers."];
   if (isWhole) notes.push(verdicts ? "▲ more, ▼ fewer clicks than this place usually gets." : "Links are compared with their places once this page has had more clicks.");
   if (isCapped(answers)) notes.push(CAPPED);
   if (answers["links.each"]?.facts?.truncated) notes.push(`Only the ${exact(followed.size)} most followed links have a label.`);
+  else if (isWhole) notes.push("Links without a label had no clicks.");
   const clicks = counted(figure(answers["links.all"], "views") ?? 0, "clicks");
   return {
     summary: `${clicks} ${since()}${isComplete ? "" : `. ${gap}`}`,
