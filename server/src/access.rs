@@ -7,6 +7,7 @@
 //! ```text
 //! request -> layer -- permissions that the path requires (paths)
 //!              |  '-- caller: a member (TLS), or a token -> keyring <- token file
+//!              |              without a token: a cookie, or the header of a proxy (sessions)
 //!              v
 //!           handler -- permission of the caller for this site (caller)
 //! ```
@@ -17,6 +18,7 @@ pub mod keyring;
 pub mod layer;
 pub mod metrics;
 pub mod paths;
+pub mod sessions;
 pub mod token;
 pub mod token_file;
 

@@ -42,7 +42,7 @@ pub struct Grant {
     pub scopes: BTreeSet<Scope>,
     /// Permitted sites.
     pub sites: Sites,
-    /// Cancelled when the token is revoked or expires.
+    /// Cancelled when the token is revoked or expires, or the session ends.
     pub ended: CancellationToken,
 }
 
@@ -55,7 +55,7 @@ pub enum Caller {
     Anyone,
     /// Another member, or another part of this process.
     Member,
-    /// Caller with this token.
+    /// Caller with this token, or a person with a session.
     Token(Arc<Grant>),
     /// The request was not authenticated: nothing is permitted.
     Unauthenticated,

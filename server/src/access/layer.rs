@@ -3,10 +3,11 @@
 //! Owns: finding the caller, and refusing requests without permission, in the protocol of the caller.
 //! Does not own: the permissions that a path requires (`paths`), sites (handlers).
 
-use crate::access::caller::{Caller, Forbidden};
+use crate::access::caller::{Caller, Forbidden, Grant};
 use crate::access::keyring::{Keyring, TokenRejection};
 use crate::access::metrics::AccessMetrics;
 use crate::access::paths::{Requirement, requirement_of_request};
+use crate::access::sessions::{SessionRejection, Sessions};
 use crate::link::MEMBER_SECRET;
 use crate::maybe_tls_stream::PeerInfo;
 use axum::Router;
@@ -14,7 +15,8 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, COOKIE, WWW_AUTHENTICATE};
+use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use std::fmt;
 use std::sync::Arc;
@@ -26,12 +28,14 @@ use tonic::{Code, Status};
 #[derive(Clone)]
 pub struct Access(Option<Arc<Guard>>);
 
+#[derive(Clone)]
 struct Guard {
     keyring: Arc<Keyring>,
     clock: Arc<dyn Clock>,
     metrics: AccessMetrics,
     /// Secret that other parts of this process send, if there is no TLS by which members recognise each other.
     secret: Option<String>,
+    sessions: Option<Arc<dyn Sessions>>,
 }
 
 impl fmt::Debug for Access {
@@ -51,7 +55,34 @@ impl Access {
         metrics: AccessMetrics,
         secret: Option<String>,
     ) -> Self {
-        Self(Some(Arc::new(Guard { keyring, clock, metrics, secret })))
+        Self(Some(Arc::new(Guard { keyring, clock, metrics, secret, sessions: None })))
+    }
+
+    /// Also accepts the sessions of people, for requests without a token. Open access stays open.
+    #[must_use]
+    pub fn with_sessions(&self, sessions: Arc<dyn Sessions>) -> Self {
+        Self(self.0.as_deref().map(|guard| Arc::new(Guard { sessions: Some(sessions), ..guard.clone() })))
+    }
+
+    /// Returns the permissions of a token that is not in the header `authorization`.
+    ///
+    /// # Errors
+    /// If the token is rejected. Open access knows no token.
+    pub fn check_token(&self, token: &str) -> Result<Arc<Grant>, TokenRejection> {
+        let guard = self.0.as_ref().ok_or(TokenRejection::Unknown)?;
+        guard.keyring.check(token, guard.clock.now())
+    }
+
+    /// Counts a token that a handler rejected.
+    pub fn rejected(&self, rejection: TokenRejection) {
+        if let Some(guard) = &self.0 {
+            guard.metrics.access_refused.with([rejection.label()]).inc();
+        }
+    }
+
+    /// Returns true if every caller is permitted.
+    pub fn is_open(&self) -> bool {
+        self.0.is_none()
     }
 
     /// Checks the permission that the path requires before each request of `router`, and adds the [`Caller`] to its extensions.
@@ -81,18 +112,18 @@ impl Access {
 }
 
 impl Guard {
-    fn caller(&self, request: &Request) -> Result<Caller, TokenRejection> {
-        if request.extensions().get::<PeerInfo>().is_some_and(|other| other.is_member) {
+    fn caller(&self, request: &Parts) -> Result<Caller, TokenRejection> {
+        if request.extensions.get::<PeerInfo>().is_some_and(|other| other.is_member) {
             return Ok(Caller::Member);
         }
-        if let (Some(secret), Some(shown)) = (&self.secret, request.headers().get(MEMBER_SECRET)) {
+        if let (Some(secret), Some(shown)) = (&self.secret, request.headers.get(MEMBER_SECRET)) {
             return if secret.as_bytes().ct_eq(shown.as_bytes()).into() {
                 Ok(Caller::Member)
             } else {
                 Err(TokenRejection::Unknown)
             };
         }
-        let token = bearer(request.headers()).ok_or(TokenRejection::Missing)?;
+        let token = bearer(&request.headers).ok_or(TokenRejection::Missing)?;
         self.keyring.check(token, self.clock.now()).map(Caller::Token)
     }
 }
@@ -111,28 +142,59 @@ async fn guard(State(access): State<Access>, mut request: Request, next: Next) -
         request.extensions_mut().insert(Caller::Anyone);
         return next.run(request).await;
     };
-    let need = requirement_of_request(request.method(), request.uri().path());
-    let caller = guard.caller(&request);
+    let (mut head, body) = request.into_parts();
+    let need = requirement_of_request(&head.method, head.uri.path());
+    let mut has_session = false;
+    let caller = match (guard.caller(&head), &guard.sessions) {
+        (Err(TokenRejection::Missing), Some(sessions)) if need != Requirement::Open => {
+            has_session = true;
+            sessions.authenticate(&head, need).map(Caller::Token).map_err(Denial::from)
+        }
+        (caller, _) => caller.map_err(Denial::Unknown),
+    };
     let judged = match &caller {
         _ if need == Requirement::Open => Ok(()),
         Ok(caller) => need.check(caller).map_err(Denial::of),
-        Err(refused) => Err(Denial::Unknown(*refused)),
+        Err(denial) => Err(*denial),
     };
     if let Err(denial) = judged {
         guard.metrics.access_refused.with([denial.label()]).inc();
-        return denial.answer(request.headers());
+        return denial.answer(&head.headers);
     }
-    // Handlers must not see the credentials.
-    request.headers_mut().remove(AUTHORIZATION);
-    request.headers_mut().remove(MEMBER_SECRET);
-    request.extensions_mut().insert(caller.unwrap_or(Caller::Unauthenticated));
-    next.run(request).await
+    // Handlers must not see the credentials. The routes that sign people in are open, and read cookies.
+    head.headers.remove(AUTHORIZATION);
+    head.headers.remove(MEMBER_SECRET);
+    if need != Requirement::Open {
+        head.headers.remove(COOKIE);
+    }
+    head.extensions.insert(caller.unwrap_or(Caller::Unauthenticated));
+    let mut response = next.run(Request::from_parts(head, body)).await;
+    if has_session {
+        // Shared caches skip responses to requests with `authorization`, but not those with a cookie.
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+    response
 }
 
+#[derive(Clone, Copy)]
 enum Denial {
     Unknown(TokenRejection),
+    SessionEnded,
     Forbidden(Forbidden),
+    OtherOrigin,
+    NoGroup,
     NoMember,
+}
+
+impl From<SessionRejection> for Denial {
+    fn from(rejection: SessionRejection) -> Self {
+        match rejection {
+            SessionRejection::Token(rejection) => Self::Unknown(rejection),
+            SessionRejection::Ended => Self::SessionEnded,
+            SessionRejection::OtherOrigin => Self::OtherOrigin,
+            SessionRejection::NoGroup => Self::NoGroup,
+        }
+    }
 }
 
 impl Denial {
@@ -144,6 +206,9 @@ impl Denial {
         match self {
             Self::Unknown(refused) => refused.label(),
             Self::Forbidden(forbidden) => forbidden.label(),
+            Self::SessionEnded => "ended_session",
+            Self::OtherOrigin => "other_origin",
+            Self::NoGroup => "no_group",
             Self::NoMember => "no_member",
         }
     }
@@ -159,14 +224,19 @@ impl Denial {
             Self::Unknown(TokenRejection::Revoked) => "the token was revoked: ask for another one".to_owned(),
             Self::Unknown(TokenRejection::Expired) => "the token has expired: ask for another one".to_owned(),
             Self::Forbidden(forbidden) => forbidden.to_string(),
+            Self::SessionEnded => "the session has ended: sign in again".to_owned(),
+            Self::OtherOrigin => "pages of other origins cannot use the session: send a token".to_owned(),
+            Self::NoGroup => "none of your groups sees a site: ask for access".to_owned(),
             Self::NoMember => "only members of the cluster may call this".to_owned(),
         }
     }
 
     fn answer(&self, headers: &HeaderMap) -> Response {
         let (code, status, name) = match self {
-            Self::Unknown(_) => (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "unauthenticated"),
-            Self::Forbidden(_) | Self::NoMember => {
+            Self::Unknown(_) | Self::SessionEnded => {
+                (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "unauthenticated")
+            }
+            Self::Forbidden(_) | Self::OtherOrigin | Self::NoGroup | Self::NoMember => {
                 (Code::PermissionDenied, StatusCode::FORBIDDEN, "permission_denied")
             }
         };

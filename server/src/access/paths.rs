@@ -39,6 +39,8 @@ pub fn requirement_of(path: &str) -> Requirement {
     match path {
         // Health checks and static pages contain no numbers.
         "/healthz" | "/readyz" | "/" | "/start" => return Requirement::Open,
+        // People sign in here.
+        "/session" | "/sign-in" | "/signed-in" => return Requirement::Open,
         "/metrics" => return Requirement::AllSites(Admin),
         "/v1/query" | "/v1/watch" | "/v1/describe" | "/v1/compare" => return Requirement::SomeSite(&[Query]),
         // The flow of events of all sites.
