@@ -11,6 +11,7 @@ use crate::settings::access::AccessSettings;
 use crate::settings::coordinator::CoordinatorSettings;
 use crate::settings::gossip::GossipSettings;
 use crate::settings::node::NodeSettings;
+use crate::settings::sign_in::stored_key;
 use crate::shutdown::served;
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,6 +35,7 @@ use tidemark_server::port::Port;
 use tidemark_server::telemetry::Telemetry;
 use tidemark_server::telemetry::otlp::{Otlp, OtlpConfig};
 use tidemark_server::tls::MemberTls;
+use tidemark_signin::{SignIn, SignInConfig};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -180,17 +182,24 @@ impl ProcessContext {
 
     pub(crate) async fn start_coordinator(
         &self,
-        config: CoordinatorConfig,
+        mut config: CoordinatorConfig,
+        sign_in: SignInConfig,
         port: Port,
         view: watch::Receiver<Arc<View>>,
         secured: &SecurityContext,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<RunningCoordinator> {
+        if sign_in.key.is_none() && !secured.access.is_open() {
+            tracing::warn!(remedy = "give --session-key or --cluster-key", "sessions end with this process");
+        }
+        let sign_in = SignIn::new(sign_in, secured.access.clone(), Arc::clone(&self.clock))?;
+        let access = sign_in.access();
+        config.extensions.push(Arc::new(sign_in));
         let parts = tidemark_coordinator::CoordinatorParts {
             clock: Arc::clone(&self.clock),
             view,
             connect: Arc::clone(&secured.connect),
-            access: secured.access.clone(),
+            access,
             tls: secured.tls.clone(),
             port,
             producer: random::producer_id()?,
@@ -227,6 +236,7 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
         settings.access.check("--http", config.http)?;
     }
     settings.gossip.check(settings.listen)?;
+    let mut sign_in = settings.sign_in.config(&settings.access, &settings.gossip)?;
     let listener = listen(settings.listen, "--listen").await?;
     let address = listener.local_addr()?;
     let mut config = settings.node_config(address)?;
@@ -261,6 +271,7 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
     let gossip_stop = CancellationToken::new();
     let _stop = gossip_stop.clone().drop_guard();
     let membership = process.join(membership, &process.membership_metrics(), socket, &gossip_stop)?;
+    let data = config.data.clone();
     // The node outlives the coordinator, whose last requests need it.
     let node_stop = CancellationToken::new();
     let stop_node = node_stop.clone().drop_guard();
@@ -269,8 +280,11 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
         .await?;
     let coordinator = match coordinator_config {
         Some(config) => {
+            if sign_in.key.is_none() && !secured.access.is_open() {
+                sign_in.key = Some(stored_key(&data)?);
+            }
             let port = Port::Address(config.http);
-            Some(process.start_coordinator(config, port, node.view(), &secured, &shutdown).await?)
+            Some(process.start_coordinator(config, sign_in, port, node.view(), &secured, &shutdown).await?)
         }
         None => None,
     };
@@ -308,6 +322,7 @@ pub(crate) async fn run_coordinator(
     [config.max_connections] = open_files::fit([config.max_connections]);
     settings.access.check("--http", config.http)?;
     settings.gossip.check(config.http)?;
+    let sign_in = settings.sign_in.config(&settings.access, &settings.gossip)?;
     let listener = listen(config.http, "--http").await?;
     let address = listener.local_addr()?;
     let advertised = settings.gossip.advertised(address)?;
@@ -335,7 +350,7 @@ pub(crate) async fn run_coordinator(
     let membership = process.join(membership, &process.membership_metrics(), socket, &gossip_stop)?;
     membership.begin();
     let running = process
-        .start_coordinator(config, Port::Listener(listener), membership.view(), &secured, &shutdown)
+        .start_coordinator(config, sign_in, Port::Listener(listener), membership.view(), &secured, &shutdown)
         .await?;
     let failed = stop_if_refused(&membership, &shutdown);
     let (running, failed) = tokio::join!(served("the coordinator", running.stopped(), &shutdown), failed);

@@ -19,6 +19,7 @@ use tidemark_model::data::schema::Schema;
 use tidemark_node::{Node, NodeConfig};
 use tidemark_server::open_files;
 use tidemark_server::port::Port;
+use tidemark_signin::SignInConfig;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 const NAMES: [&str; 3] = ["node-1", "node-2", "node-3"];
@@ -113,8 +114,16 @@ impl DemoCluster {
             ..CoordinatorConfig::default()
         };
         let view = nodes[0].view();
-        let coordinator =
-            process.start_coordinator(config, Port::Address(http), view.clone(), &secured, shutdown).await?;
+        let coordinator = process
+            .start_coordinator(
+                config,
+                SignInConfig::default(),
+                Port::Address(http),
+                view.clone(),
+                &secured,
+                shutdown,
+            )
+            .await?;
         let all = |view: &Arc<View>| {
             view.nodes().filter(|node| node.state == MemberState::Active).count() == NAMES.len()
         };

@@ -6,6 +6,7 @@
 use super::access::AccessSettings;
 use super::alerts::AlertSettings;
 use super::gossip::GossipSettings;
+use super::sign_in::SignInSettings;
 use super::{ClusterSettings, ConfigFileOption, LogSettings, SiteMultiples, TraceSettings};
 use crate::failure::UsageError;
 use crate::serve::coordinator_extensions;
@@ -25,6 +26,7 @@ tidemark_server::settings! {
 
         pub(crate) gossip: GossipSettings => Flatten,
         pub(crate) access: AccessSettings => Flatten,
+        pub(crate) sign_in: SignInSettings => Flatten,
         pub(crate) cluster: ClusterSettings => Flatten,
         coordinator: CoordinatorConfig => Flatten,
         site_times: SiteMultiples => Flatten,

@@ -33,6 +33,15 @@ fn with_destination_list(table: &mut Table) {
     }
 }
 
+/// Replaces the tables of groups, `[groups.NAME]`, by the list that the command has.
+fn with_group_list(table: &mut Table) {
+    if let Some(Value::Table(groups)) = table.get("groups") {
+        let texts = groups.iter().map(|(name, settings)| Value::String(format!("{name}={settings}")));
+        let list = Value::Array(texts.collect());
+        table.insert("groups".to_owned(), list);
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigFileError {
     Syntax(String),
@@ -89,6 +98,7 @@ pub(crate) fn with_defaults_from(
         .map_err(|error: toml::de::Error| ConfigFileError::Syntax(error.to_string().trim_end().to_owned()))?;
     let mut table = without_alert_tables(without_site_tables(table, &command)?)?;
     with_destination_list(&mut table);
+    with_group_list(&mut table);
     for (key, value) in &table {
         if setting(&command, key).is_none() && others.contains(key) {
             continue;

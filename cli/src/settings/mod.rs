@@ -18,6 +18,7 @@ pub(crate) mod file;
 pub(crate) mod gossip;
 pub(crate) mod history;
 pub(crate) mod node;
+pub(crate) mod sign_in;
 pub(crate) mod sources;
 #[cfg(test)]
 mod tests;

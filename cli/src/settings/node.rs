@@ -7,6 +7,7 @@ use super::access::AccessSettings;
 use super::alerts::AlertSettings;
 use super::gossip::GossipSettings;
 use super::history::{RetentionSettings, StoreSettings};
+use super::sign_in::SignInSettings;
 use super::sources::SourceSettings;
 use super::{
     ClusterSettings, ConfigFileOption, DEFAULT_LISTEN, LogSettings, SiteMultiples, TraceSettings, values,
@@ -69,6 +70,8 @@ tidemark_server::settings! {
 
         pub(crate) gossip: GossipSettings => Flatten,
         pub(crate) access: AccessSettings => Flatten,
+        /// Used with `--single`.
+        pub(crate) sign_in: SignInSettings => Flatten,
         pub(crate) cluster: ClusterSettings => Flatten,
 
         /// Query parameters that stay in URLs, as site:parameter, separated by commas

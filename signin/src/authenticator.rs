@@ -1,0 +1,230 @@
+//! Authentication of requests without a token.
+//!
+//! Owns: the validity of a session, its beginning, renewal and end, and the order of credentials: a valid cookie, then the proxy's header.
+//! Does not own: the routes (`routes`), the calls to the provider (`provider`).
+
+use crate::config::{SessionKey, SignInConfig};
+use crate::cookies::{Attributes, CookieError, Cookies};
+use crate::groups::{GroupRights, GroupTable};
+use crate::open_sessions::OpenSessions;
+use crate::provider::Provider;
+use crate::proxy::{ProxyConfig, ProxyUser};
+use crate::session::{Credential, SESSION_COOKIE, Session, SessionId};
+use crate::{SignInError, digest, hex, origin, random_bytes};
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_server::access::Access;
+use tidemark_server::access::caller::{Grant, Sites};
+use tidemark_server::access::keyring::TokenRejection;
+use tidemark_server::access::paths::Requirement;
+use tidemark_server::access::sessions::{SessionRejection, Sessions};
+use tidemark_server::access::token::{Scope, TokenId};
+use tokio_util::sync::CancellationToken;
+
+/// Time that streams outlast the last request that the proxy has let through.
+const PROXY_STREAM_LIFETIME: Duration = Duration::from_secs(3600);
+
+const NO_SESSION: SessionRejection = SessionRejection::Token(TokenRejection::Missing);
+
+pub(crate) struct Authenticator {
+    /// Access control without sessions.
+    pub(crate) tokens: Access,
+    pub(crate) cookies: Cookies,
+    pub(crate) groups: GroupTable,
+    pub(crate) provider: Option<Provider>,
+    proxy: Option<ProxyConfig>,
+    lifetime: Duration,
+    clock: Arc<dyn Clock>,
+    open: Mutex<OpenSessions>,
+}
+
+/// Person with a valid session.
+pub(crate) struct Person {
+    /// `None` if the proxy names the person.
+    pub(crate) session: Option<Session>,
+    /// `None` for a token.
+    pub(crate) name: Option<String>,
+    rights: Rights,
+    ended: CancellationToken,
+}
+
+enum Rights {
+    Token(Arc<Grant>),
+    /// With a digest of the person's id.
+    Groups([u8; 16], GroupRights),
+}
+
+impl Person {
+    pub(crate) fn sees_all_sites(&self) -> bool {
+        match &self.rights {
+            Rights::Token(grant) => grant.sites == Sites::All && grant.scopes.contains(&Scope::Query),
+            Rights::Groups(_, rights) => rights.numbers == Sites::All,
+        }
+    }
+
+    fn into_grant(self, requirement: Requirement) -> Option<Grant> {
+        let ended = self.ended;
+        Some(match self.rights {
+            Rights::Token(grant) => Grant {
+                id: grant.id.clone(),
+                scopes: grant.scopes.clone(),
+                sites: grant.sites.clone(),
+                ended,
+            },
+            Rights::Groups(subject, rights) => {
+                let (scopes, sites) = rights.for_path(requirement);
+                Grant { id: TokenId::parse(&hex(&subject[..6]))?, scopes, sites, ended }
+            }
+        })
+    }
+}
+
+impl Sessions for Authenticator {
+    fn authenticate(
+        &self,
+        request: &Parts,
+        requirement: Requirement,
+    ) -> Result<Arc<Grant>, SessionRejection> {
+        let person = self.identify(request)?;
+        if !origin::is_trusted(request) {
+            return Err(SessionRejection::OtherOrigin);
+        }
+        person.into_grant(requirement).map(Arc::new).ok_or(NO_SESSION)
+    }
+}
+
+impl Authenticator {
+    pub(crate) fn new(
+        config: SignInConfig,
+        tokens: Access,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, SignInError> {
+        let key = config.key.map_or_else(|| random_bytes().map(SessionKey), Ok)?;
+        Ok(Self {
+            tokens,
+            cookies: Cookies::new(&key),
+            groups: GroupTable::new(config.groups),
+            provider: config.oidc.map(|oidc| Provider::new(oidc, Arc::clone(&clock))).transpose()?,
+            proxy: config.proxy,
+            lifetime: config.lifetime,
+            clock,
+            open: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn now(&self) -> EventTime {
+        self.clock.now()
+    }
+
+    /// Returns the person who sent a request. Does not check the page that made it.
+    pub(crate) fn identify(&self, request: &Parts) -> Result<Person, SessionRejection> {
+        let session = self.session_of(request).ok_or(NO_SESSION);
+        session.and_then(|session| self.check_session(session)).or_else(|rejection| {
+            let user = self.proxy.as_ref().and_then(|proxy| proxy.user_of(request));
+            self.check_proxy_user(&user.ok_or(rejection)?)
+        })
+    }
+
+    /// Returns the session in the cookie, also if it has ended.
+    pub(crate) fn session_of(&self, request: &Parts) -> Option<Session> {
+        self.cookies.get(&request.headers, SESSION_COOKIE)
+    }
+
+    fn check_session(&self, session: Session) -> Result<Person, SessionRejection> {
+        let now = self.now();
+        let expires =
+            self.expiry_of(&session).filter(|expires| now < *expires).ok_or(SessionRejection::Ended)?;
+        let (name, rights) = match &session.credential {
+            Credential::Token(token) => {
+                (None, Rights::Token(self.tokens.check_token(token).map_err(SessionRejection::Token)?))
+            }
+            Credential::Account(account) => {
+                let rights = self.groups.rights_of(&account.groups).ok_or(SessionRejection::NoGroup)?;
+                (Some(account.name.clone()), Rights::Groups(account.subject, rights))
+            }
+        };
+        let token_ended = match &rights {
+            Rights::Token(grant) => Some(&grant.ended),
+            Rights::Groups(..) => None,
+        };
+        let ended =
+            self.open().admit(session.id, expires, token_ended, now).ok_or(SessionRejection::Ended)?;
+        Ok(Person { session: Some(session), name, rights, ended })
+    }
+
+    /// Returns `None` for an account of a provider that is not configured.
+    fn expiry_of(&self, session: &Session) -> Option<EventTime> {
+        let lifetime = match &session.credential {
+            Credential::Token(_) => self.lifetime,
+            Credential::Account(account) => {
+                self.provider.as_ref().filter(|provider| provider.id == account.provider)?.config.lifetime
+            }
+        };
+        Some(EventTime::from_unix_ms(session.issued_ms).plus(lifetime))
+    }
+
+    fn check_proxy_user(&self, user: &ProxyUser<'_>) -> Result<Person, SessionRejection> {
+        let groups = self.groups.keys_of(user.groups.iter().copied());
+        let rights = self.groups.rights_of(&groups).ok_or(SessionRejection::NoGroup)?;
+        let subject = digest("proxy user", user.name);
+        // Streams that were opened with other groups must not live on by later requests.
+        let id = SessionId(digest("proxy session", format!("{}\n{groups:?}", user.name)));
+        let now = self.now();
+        let ended = self
+            .open()
+            .admit(id, now.plus(PROXY_STREAM_LIFETIME), None, now)
+            .ok_or(SessionRejection::Ended)?;
+        Ok(Person {
+            session: None,
+            name: Some(user.name.to_owned()),
+            rights: Rights::Groups(subject, rights),
+            ended,
+        })
+    }
+
+    /// Adds the cookie of a new session to a response.
+    pub(crate) fn begin(
+        &self,
+        response: &mut HeaderMap,
+        credential: Credential,
+        is_secure: bool,
+    ) -> Result<(), CookieError> {
+        let id = SessionId(random_bytes()?);
+        self.set_cookie(response, &Session { id, issued_ms: self.now().as_unix_ms(), is_secure, credential })
+    }
+
+    /// Extends the session of a token. Only the provider extends that of an account, because it knows the groups.
+    pub(crate) fn renew(&self, response: &mut HeaderMap, session: Session) -> Result<(), CookieError> {
+        if matches!(session.credential, Credential::Account(_)) {
+            return Ok(());
+        }
+        self.set_cookie(response, &Session { issued_ms: self.now().as_unix_ms(), ..session })
+    }
+
+    fn set_cookie(&self, response: &mut HeaderMap, session: &Session) -> Result<(), CookieError> {
+        // The cookie of an account outlasts its session, so that the dashboard knows that it can ask the provider again.
+        let attributes = Attributes { max_age: self.lifetime, is_secure: session.is_secure };
+        self.cookies.set(response, SESSION_COOKIE, session, attributes)
+    }
+
+    /// Ends the session of a request, if it has one.
+    pub(crate) fn sign_out(&self, request: &Parts, response: &mut HeaderMap) {
+        if let Some(session) = self.session_of(request)
+            && let Some(expires) = self.expiry_of(&session)
+        {
+            self.open().sign_out(session.id, expires, self.now());
+        }
+        self.cookies.remove(response, SESSION_COOKIE);
+    }
+
+    pub(crate) fn end_expired_sessions(&self) {
+        self.open().end_expired(self.now());
+    }
+
+    fn open(&self) -> MutexGuard<'_, OpenSessions> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

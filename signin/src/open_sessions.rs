@@ -1,0 +1,96 @@
+//! Sessions that have made requests to this coordinator.
+//!
+//! Owns: ending their streams when they expire or sign out, and refusing copies of a cookie after its sign-out.
+//! Does not own: the validity of a cookie (`authenticator`). A session that is missing here is valid.
+
+use crate::session::SessionId;
+use std::collections::HashMap;
+use tidemark_model::data::time::EventTime;
+use tokio_util::sync::CancellationToken;
+
+/// Beyond it, the least recently used session is evicted. Its streams end, and open again.
+const MAX_SESSIONS: usize = 20_000;
+
+#[derive(Default)]
+pub(crate) struct OpenSessions(HashMap<SessionId, OpenSession>);
+
+struct OpenSession {
+    ended: CancellationToken,
+    expires: EventTime,
+    used: EventTime,
+    is_signed_out: bool,
+}
+
+impl OpenSessions {
+    /// Returns the signal that ends the streams of a session, or `None` after its sign-out. `token_ended` ends them as well.
+    pub(crate) fn admit(
+        &mut self,
+        id: SessionId,
+        expires: EventTime,
+        token_ended: Option<&CancellationToken>,
+        now: EventTime,
+    ) -> Option<CancellationToken> {
+        let signal = || token_ended.map_or_else(CancellationToken::new, CancellationToken::child_token);
+        let session = self.entry(id, signal, now);
+        session.expires = session.expires.max(expires);
+        if session.is_signed_out {
+            return None;
+        }
+        // A token whose permissions were edited has ended its streams, and is still valid.
+        if session.ended.is_cancelled() {
+            session.ended = signal();
+        }
+        Some(session.ended.clone())
+    }
+
+    /// Ends the streams of a session, and refuses the session until `expires`.
+    pub(crate) fn sign_out(&mut self, id: SessionId, expires: EventTime, now: EventTime) {
+        let session = self.entry(id, CancellationToken::new, now);
+        session.expires = session.expires.max(expires);
+        session.is_signed_out = true;
+        session.ended.cancel();
+    }
+
+    pub(crate) fn end_expired(&mut self, now: EventTime) {
+        for (_, session) in self.0.extract_if(|_, session| session.expires <= now) {
+            session.ended.cancel();
+        }
+    }
+
+    fn entry(
+        &mut self,
+        id: SessionId,
+        signal: impl FnOnce() -> CancellationToken,
+        now: EventTime,
+    ) -> &mut OpenSession {
+        if self.0.len() >= MAX_SESSIONS && !self.0.contains_key(&id) {
+            let oldest = self.0.iter().min_by_key(|(_, session)| session.used).map(|(id, _)| *id);
+            if let Some(evicted) = oldest.and_then(|id| self.0.remove(&id)) {
+                evicted.ended.cancel();
+            }
+        }
+        let create = || OpenSession { ended: signal(), expires: now, used: now, is_signed_out: false };
+        let session = self.0.entry(id).or_insert_with(create);
+        session.used = now;
+        session
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_table_evicts_the_least_recently_used_session() {
+        let mut sessions = OpenSessions::default();
+        let mut admit = |number: usize, ms: usize| {
+            let id = SessionId((number as u128).to_le_bytes());
+            sessions.admit(id, EventTime::MAX, None, EventTime::from_unix_ms(ms as i64)).unwrap()
+        };
+        let signals: Vec<_> = (0..MAX_SESSIONS).map(|number| admit(number, number)).collect();
+        admit(0, MAX_SESSIONS);
+        admit(MAX_SESSIONS, MAX_SESSIONS);
+        let ended: Vec<_> = (0..MAX_SESSIONS).filter(|&number| signals[number].is_cancelled()).collect();
+        assert_eq!((ended, sessions.0.len()), (vec![1], MAX_SESSIONS));
+    }
+}

@@ -1,0 +1,72 @@
+//! HTTP client for calls to the provider.
+//!
+//! Owns: the limits of one call: time, size, no redirects, no plain HTTP beyond loopback.
+//! Does not own: the calls (`provider`).
+
+use crate::config::is_private;
+use futures::future::BoxFuture;
+use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
+use reqwest::StatusCode;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_BODY_BYTES: usize = 1 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("no answer")]
+    Unreachable(#[from] reqwest::Error),
+    #[error("{0} lacks https")]
+    Unencrypted(String),
+    #[error("the answer has more than {MAX_BODY_BYTES} bytes")]
+    TooLarge,
+}
+
+pub(super) struct ProviderClient(reqwest::Client);
+
+impl ProviderClient {
+    pub(super) fn new() -> Result<Self, reqwest::Error> {
+        // Global to the process: reqwest takes rustls' provider from it. An error means that a provider is set already, which is fine.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        // A redirect could lead the client's secret to another receiver.
+        reqwest::Client::builder()
+            .redirect(reqwest::redirect::Policy::none())
+            .timeout(TIMEOUT)
+            .build()
+            .map(Self)
+    }
+
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, RequestError> {
+        let request = reqwest::Request::try_from(request)?;
+        if !is_private(request.url()) {
+            return Err(RequestError::Unencrypted(request.url().to_string()));
+        }
+        let mut reply = self.0.execute(request).await?;
+        // A proxy before the provider answers for it while it is down.
+        if matches!(
+            reply.status(),
+            StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT
+        ) {
+            reply.error_for_status_ref()?;
+        }
+        let mut response = HttpResponse::new(Vec::new());
+        *response.status_mut() = reply.status();
+        *response.headers_mut() = reply.headers().clone();
+        while let Some(chunk) = reply.chunk().await? {
+            if response.body().len() + chunk.len() > MAX_BODY_BYTES {
+                return Err(RequestError::TooLarge);
+            }
+            response.body_mut().extend_from_slice(&chunk);
+        }
+        Ok(response)
+    }
+}
+
+impl<'c> AsyncHttpClient<'c> for ProviderClient {
+    type Error = RequestError;
+    type Future = BoxFuture<'c, Result<HttpResponse, RequestError>>;
+
+    fn call(&'c self, request: HttpRequest) -> Self::Future {
+        Box::pin(self.send(request))
+    }
+}

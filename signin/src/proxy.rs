@@ -1,0 +1,71 @@
+//! Headers of a proxy that signs people in.
+//!
+//! Owns: the peers that may send them, and their form.
+//! Does not own: the permissions of groups (`groups`).
+
+pub use axum::http::HeaderName;
+
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use ipnet::IpNet;
+use std::net::IpAddr;
+use std::str::FromStr;
+use tidemark_server::maybe_tls_stream::PeerInfo;
+
+/// Settings of a proxy that signs people in.
+#[derive(Clone, Debug)]
+pub struct ProxyConfig {
+    /// Addresses from which the proxy connects. The headers of other peers are ignored.
+    pub networks: Vec<ProxyNetwork>,
+    /// Header with the name of the person.
+    pub user_header: HeaderName,
+    /// Header with the groups of the person, separated by commas.
+    pub groups_header: Option<HeaderName>,
+}
+
+/// Address of a proxy, or a network of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProxyNetwork(IpNet);
+
+impl FromStr for ProxyNetwork {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let address = text.parse::<IpAddr>().map(|address| IpNet::from(address.to_canonical()));
+        match address.or_else(|_| text.parse::<IpNet>()) {
+            Ok(network) if network.prefix_len() > 0 => Ok(Self(network)),
+            Ok(_) => Err(format!("{text} lets everyone claim any name: give the address of the proxy")),
+            Err(_) => Err(format!(
+                "{text:?} is not an IP address or a network: give one like 10.0.0.5 or 10.0.1.0/24"
+            )),
+        }
+    }
+}
+
+pub(crate) struct ProxyUser<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) groups: Vec<&'a str>,
+}
+
+impl ProxyConfig {
+    /// Returns the person whom the proxy names, or `None` if the request is not from the proxy.
+    pub(crate) fn user_of<'a>(&self, request: &'a Parts) -> Option<ProxyUser<'a>> {
+        let peer = request.extensions.get::<PeerInfo>()?.address.ip().to_canonical();
+        if !self.networks.iter().any(|ProxyNetwork(network)| network.contains(&peer)) {
+            return None;
+        }
+        let name = only_value(&request.headers, &self.user_header)?;
+        let groups = self.groups_header.as_ref().and_then(|header| only_value(&request.headers, header));
+        Some(ProxyUser {
+            name,
+            groups: groups.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect(),
+        })
+    }
+}
+
+/// Returns `None` for a repeated header: the proxy may have added its own to one that the browser sent.
+fn only_value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+    let mut values = headers.get_all(name).iter();
+    let value = std::str::from_utf8(values.next()?.as_bytes()).ok()?.trim();
+    (values.next().is_none() && !value.is_empty()).then_some(value)
+}

@@ -1,0 +1,42 @@
+//! Content of a session's cookie.
+//!
+//! Owns: its fields. Their order is the format: a change signs everyone out.
+//! Does not own: its encryption (`cookies`), its validity (`authenticator`).
+
+use crate::groups::GroupKey;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+pub(crate) const SESSION_COOKIE: &str = "session";
+
+/// Identity of a session. A renewal keeps it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct SessionId(pub(crate) [u8; 16]);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub(crate) id: SessionId,
+    /// Unix time of the sign-in or the last renewal. The expiry follows from the settings, so a shorter lifetime applies to all sessions.
+    pub(crate) issued_ms: i64,
+    /// The browser reaches the dashboard over HTTPS.
+    pub(crate) is_secure: bool,
+    pub(crate) credential: Credential,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Credential {
+    /// The whole token, so that the key alone forges no such session.
+    Token(String),
+    Account(Account),
+}
+
+/// Person whom the provider has confirmed.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Account {
+    /// Digest of the issuer. The groups of another provider mean other people.
+    pub(crate) provider: [u8; 8],
+    /// Digest of the provider's id of the person.
+    pub(crate) subject: [u8; 16],
+    pub(crate) name: String,
+    pub(crate) groups: BTreeSet<GroupKey>,
+}
