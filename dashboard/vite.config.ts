@@ -20,6 +20,6 @@ export default defineConfig({
     // The bookmarklet contains the overlay.
     fs: { allow: [".", "../edge/tracker"] },
     // For `npm run dev` next to a running demo.
-    proxy: { "/tidemark.v1": "http://127.0.0.1:8100", "/v1": "http://127.0.0.1:8100" },
+    proxy: { "/tidemark.v1": "http://127.0.0.1:8100", "/v1": "http://127.0.0.1:8100", "/session": "http://127.0.0.1:8100" },
   },
 });

@@ -60,7 +60,7 @@ test("the dashboard asks for a token, shows its site with it, and asks again whe
   await expect(page.getByTestId("away")).toHaveCount(0);
   await page.getByRole("textbox", { name: "Token" }).fill("tmk_wrong");
   await page.getByRole("button", { name: "Sign in" }).click();
-  await expect(dialog).toContainText("unknown token");
+  await expect(dialog).toContainText("not known here");
   await signIn(page, ours);
   await expect(page.locator("body")).toContainText(SITE);
   await expect(page.locator("body")).toContainText("/a");
@@ -72,7 +72,7 @@ test("the dashboard asks for a token, shows its site with it, and asks again whe
   await expect(page.getByTestId("away")).toHaveCount(0);
 });
 
-test("what a token does not allow is shown as the server says it, and not offered", async ({ page }) => {
+test("what a token does not allow is explained, and not offered", async ({ page }) => {
   await useAssets(page);
   await page.goto(home);
   await signIn(page, make(SITE, "query"));
@@ -80,11 +80,11 @@ test("what a token does not allow is shown as the server says it, and not offere
   await expect(page.getByTestId("total-views")).toHaveText("1");
   await expect(page.getByTestId("site").getByRole("option")).toHaveText([SITE]);
   for (const [query, text] of [
-    ["?view=sites", "not valid for all sites"],
-    ["?site=*", "not valid for all sites"],
-    ["?view=flow", "not valid for all sites"],
-    [`?site=${OTHER}`, "not valid for this site"],
-    [`?site=${SITE}&view=events`, "lacks the scope events"],
+    ["?view=sites", "no access to all sites"],
+    ["?site=*", "no access to all sites"],
+    ["?view=flow", "no access to all sites"],
+    [`?site=${OTHER}`, "no access to this site"],
+    [`?site=${SITE}&view=events`, "no access to single events"],
   ]) {
     await page.goto(home + query);
     await expect(error, query).toContainText(text ?? "");
@@ -97,7 +97,7 @@ test("a token for events shows events, and says why there are no numbers", async
   await useAssets(page);
   await page.goto(home);
   await signIn(page, make(SITE, "events"));
-  await expect(page.getByTestId("error")).toContainText("lacks the scope query");
+  await expect(page.getByTestId("error")).toContainText("no access to the numbers");
   await page.getByTestId("tools").click();
   await page.getByRole("link", { name: "Events" }).click();
   await expect(page.getByTestId("event")).toHaveAttribute("data-url", "/a");

@@ -14,7 +14,6 @@ import { FirstEvent } from "./parts/first-event";
 import { Help } from "./parts/help";
 import { readableUrl } from "./parts/names";
 import { Refusal } from "./parts/problems";
-import { SignIn } from "./parts/sign-in";
 import { VIEWS, type Address, type Filters, isSite, toggleFilter, viewKey } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteZone, useSites, useTheme } from "./state/hooks";
 import { type Schema, hasBots } from "./state/schema";
@@ -44,7 +43,7 @@ export function App() {
   const [isHelping, setHelping] = useState(false);
   const site = address.site || sites?.[0] || "";
   const zone = useSiteZone(address.view === "sites" ? "*" : site, schema);
-  const hasAll = useAllSites(schema);
+  const hasAll = useAllSites();
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.
   const isMissing = isSite(site) && sites?.includes(site) === false && zone !== undefined && zone.refusal === undefined;
@@ -93,7 +92,6 @@ export function App() {
         {address.view !== "flow" && address.view !== "compare" && address.view !== "links" && !isBoard && <FilterChips where={applicable(address)} onToggle={toggle} onClear={() => navigate({ where: {} })} />}
         <View key={siteZone()} hasZone={zone !== undefined} refusal={refusal} address={{ ...address, site }} schema={schema} sites={sites} isEmpty={isEmpty} navigate={navigate} onConnection={setConnection} />
       </main>
-      <SignIn />
       <Help isOpen={isHelping} onClose={() => setHelping(false)} />
     </>
   );

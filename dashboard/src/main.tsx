@@ -2,9 +2,20 @@
 
 import { render } from "preact";
 import { App } from "./app";
+import { lazy } from "./parts/lazy";
+import { followSession, useSession } from "./state/session";
 import "./style/base.css";
 import "./style/shell.css";
 import "./style/views.css";
 
+const SignIn = lazy(async () => (await import("./parts/sign-in")).SignIn);
+
+/** The views do not wait for the state of the session, because most people are signed in. */
+function Page() {
+  const session = useSession();
+  return session?.state === "signed_out" ? <SignIn session={session} /> : <App />;
+}
+
+followSession();
 const root = document.getElementById("app");
-if (root) render(<App />, root);
+if (root) render(<Page />, root);

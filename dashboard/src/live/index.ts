@@ -9,7 +9,7 @@ import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Analytics } from "../gen/tidemark/v1/services_pb";
 import { LiveQueries } from "./stream";
 import type { LiveState, Queries } from "./stream";
-import { withToken } from "./token";
+import { withSession } from "./token";
 
 export type { Answer, Cell } from "./change";
 export { refusalOf } from "./refusal";
@@ -19,7 +19,7 @@ export type { Connection, LiveState, Query, Queries } from "./stream";
 export const SERVER = new URL(".", location.href).href;
 
 /** Client for that coordinator. */
-export const client = createClient(Analytics, createGrpcWebTransport({ baseUrl: SERVER, interceptors: [withToken] }));
+export const client = createClient(Analytics, createGrpcWebTransport({ baseUrl: SERVER, interceptors: [withSession] }));
 
 /**
  * Returns answers to these queries, and keeps them up to date. Call it once per page, because all queries share one stream. Answers to

@@ -5,6 +5,7 @@ import type { Connection } from "../live";
 import { type Address, DEFAULT_RANGE, type ViewName, formatAddress, viewKey } from "../state/address";
 import type { Navigate, Theme } from "../state/hooks";
 import { COMMON_RANGES, RANGE_NAMES, rangeOf, todayOf } from "../state/ranges";
+import { Account } from "./account";
 import { DatesDialog } from "./dates";
 import { Menu } from "./menu";
 import { More } from "./more";
@@ -77,6 +78,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
           <button type="button" class="icon-button" aria-label="Help and keyboard shortcuts" title="Help and keyboard shortcuts" onClick={onHelp}>
             ?
           </button>
+          <Account />
         </div>
       </div>
     </header>
@@ -182,7 +184,7 @@ function Ranges({ range, navigate }: Pick<Address, "range"> & Pick<Props, "navig
 const capital = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** Logo: waves, and the line that they reached. */
-function Logo() {
+export function Logo() {
   return (
     <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" stroke-width="2" stroke-linecap="round" aria-hidden="true">
       <path d="M2 5h16" />

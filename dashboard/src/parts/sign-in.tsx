@@ -1,35 +1,72 @@
-// Dialog for the access token, if the coordinator requires one.
+// Page for signing in, with a text for each problem.
 
-import { useEffect, useRef, useState } from "preact/hooks";
-import { onTokenRequired, setToken } from "../live/token";
+import { useEffect, useState } from "preact/hooks";
+import { useTheme } from "../state/hooks";
+import { type SignedOut, providerLink, signIn } from "../state/session";
+import { Logo } from "./header";
 
-export function SignIn() {
-  const [why, setWhy] = useState("");
-  const dialog = useRef<HTMLDialogElement>(null);
-  const field = useRef<HTMLInputElement>(null);
-  useEffect(
-    () =>
-      onTokenRequired((why) => {
-        setWhy(why);
-        if (!dialog.current?.open) dialog.current?.showModal();
-      }),
-    [],
-  );
-  const enter = (event: Event) => {
+const ASK = "the person who looks after Tidemark";
+
+const PROBLEMS = new Map([
+  ["signed_out", "You are signed out."],
+  ["ended_session", "Your session has ended. Sign in again to continue where you were."],
+  ["unknown_token", "This token is not known here. Check that you copied all of it: it begins with tmk_."],
+  ["revoked_token", `Your token was revoked. Ask ${ASK} for a new one.`],
+  ["expired_token", `Your token has expired. Ask ${ASK} for a new one.`],
+  ["token_without_numbers", `This token is meant for a program, and shows no numbers. Ask ${ASK} for one of your own.`],
+  ["no_group", `Your account has no access to any site yet. Ask ${ASK} to add you to a group that has.`],
+  ["expired_attempt", "Signing in took too long, or your browser blocks cookies for this site. Please try again."],
+  ["provider_refused", `Signing in was cancelled, or your company does not allow it for your account. Try again, or ask ${ASK}.`],
+  ["provider_unreachable", "Your company's sign-in does not answer at the moment. Try again in a minute."],
+  ["provider_error", `Signing in with your company account did not work. If it happens again, tell ${ASK}: its log has the reason.`],
+  ["no_cookie", "Your browser did not keep you signed in. Allow cookies for this site, and try again."],
+  ["unreachable", "Tidemark does not answer at the moment. Try again in a minute."],
+]);
+
+export function SignIn({ session }: { session: SignedOut }) {
+  const { signInUrl } = session;
+  const [problem, setProblem] = useState(session.problem);
+  const [token, setToken] = useState("");
+  useTheme();
+  useEffect(() => {
+    document.title = "Sign in · Tidemark";
+  }, []);
+  const enter = async (event: Event) => {
     event.preventDefault();
-    setToken(field.current?.value ?? "");
-    // Reloading restarts all streams with the token.
-    location.reload();
+    setProblem((await signIn(token)) ?? null);
   };
+  const form = (
+    <form onSubmit={enter}>
+      <label for="token">Token</label>
+      <input id="token" class="field" type="password" autocomplete="current-password" required value={token} onInput={(event) => setToken(event.currentTarget.value)} />
+      <p class="muted">A token is a long password that begins with tmk_. You get it from {ASK}. This browser then stays signed in until you sign out.</p>
+      <button type="submit" class="button">Sign in</button>
+    </form>
+  );
+  const isOtherAccount = problem === "no_group";
   return (
-    <dialog ref={dialog} aria-labelledby="sign-in-title" data-testid="sign-in">
-      <h2 id="sign-in-title">Sign in with a token</h2>
-      <p class="muted">{why}. Ask the person who runs this server for a token: <code>tidemark token make --scope query</code> creates one. This tab remembers it until you close it.</p>
-      <form class="sign-in" onSubmit={enter}>
-        <label for="token">Token</label>
-        <input id="token" ref={field} type="password" autocomplete="off" required />
-        <button type="submit" class="button">Sign in</button>
-      </form>
-    </dialog>
+    <main class="panel sign-in" data-testid="sign-in">
+      <h1 class="brand">
+        <Logo /> Sign in to Tidemark
+      </h1>
+      {problem !== null && (
+        <p class="band" data-kind={problem === "signed_out" ? "note" : "partial"} role="alert">
+          {PROBLEMS.get(problem) ?? "Signing in did not work. Please try again."}
+        </p>
+      )}
+      {signInUrl === null ? (
+        form
+      ) : (
+        <>
+          <a class="button" href={providerLink(signInUrl, isOtherAccount ? "login" : undefined)}>
+            {isOtherAccount ? "Sign in again, or with another account" : "Sign in with your company account"}
+          </a>
+          <details open={session.problem?.includes("token") === true}>
+            <summary class="muted">Use a token instead</summary>
+            {form}
+          </details>
+        </>
+      )}
+    </main>
   );
 }

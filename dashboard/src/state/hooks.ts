@@ -3,10 +3,10 @@
 import { useCallback, useEffect, useState } from "preact/hooks";
 import type { Facts } from "../gen/tidemark/v1/query_pb";
 import { client, refusalOf } from "../live";
-import { hasToken } from "../live/token";
 import { type Address, formatAddress, parseAddress } from "./address";
 import { type Today, todayOf } from "./ranges";
 import { type Schema, mainMeasure } from "./schema";
+import { useSession } from "./session";
 import { setSiteZone } from "./zone";
 
 /** Part of an address, or a function that returns it from the current address. */
@@ -133,20 +133,10 @@ export function useSchema(): Schema | undefined {
   return schema;
 }
 
-/** Returns true if all sites can be seen together. Some tokens are valid for single sites only. */
-export function useAllSites(schema: Schema | undefined): boolean {
-  const [isAllowed, setAllowed] = useState(() => !hasToken());
-  const measure = schema && mainMeasure(schema);
-  useEffect(() => {
-    if (isAllowed || measure === undefined) return undefined;
-    const stop = new AbortController();
-    client.query({ site: "*", measures: [measure], from: "-5m", limit: 1 }, { signal: stop.signal }).then(
-      () => setAllowed(true),
-      (error: unknown) => !stop.signal.aborted && setAllowed(refusalOf(error) === undefined),
-    );
-    return () => stop.abort();
-  }, [measure]);
-  return isAllowed;
+/** Returns true if all sites can be seen together. Some people see single sites only. */
+export function useAllSites(): boolean {
+  const session = useSession();
+  return session !== undefined && session.state !== "signed_out" && session.allSites;
 }
 
 const ZONE_RETRY_MS = 5_000;

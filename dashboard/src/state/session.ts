@@ -1,0 +1,148 @@
+// Session of the person: its state at the coordinator, its renewal, signing in and out.
+//
+// Owns: keeping all tabs of the browser in the same state.
+// Does not own: the cookie, which scripts cannot read; the page for signing in (parts/sign-in.tsx).
+
+import { useEffect, useState } from "preact/hooks";
+import { authorization, onUnauthenticated } from "../live/token";
+
+export interface SignedIn {
+  state: "signed_in";
+  method: "token" | "oidc" | "proxy";
+  name: string | null;
+  allSites: boolean;
+}
+
+export interface SignedOut {
+  state: "signed_out";
+  /** Name of the reason, if the person has tried to sign in or was signed in. */
+  problem: string | null;
+  /** Address that leads to the company's provider, if there is one. */
+  signInUrl: string | null;
+  /** True if the provider may continue the session without a question. */
+  canResume: boolean;
+}
+
+/** A coordinator without tokens is open to everyone. */
+export type Session = SignedIn | SignedOut | { state: "open"; allSites: true };
+
+const RENEW_MS = 5 * 60_000;
+const RETRY_MS = 2_000;
+/** Least time between two reloads, if coordinators disagree about a session. */
+const RELOAD_MS = 30_000;
+
+const tabs = new BroadcastChannel("tidemark.session");
+const listeners = new Set<(session: Session) => void>();
+const providerProblem = takeProviderProblem();
+let current: Session | undefined;
+let lastCheck = 0;
+let nextCheck: ReturnType<typeof setTimeout> | undefined;
+let hasRefusedCall = false;
+
+/** Returns the session, or undefined until the coordinator has replied. */
+export function useSession(): Session | undefined {
+  const [session, setSession] = useState(current);
+  useEffect(() => {
+    setSession(current);
+    listeners.add(setSession);
+    return () => void listeners.delete(setSession);
+  }, []);
+  return session;
+}
+
+/** Starts to follow the session. Call it once. */
+export function followSession(): void {
+  tabs.onmessage = () => void check();
+  onUnauthenticated(() => {
+    // All calls of a page are refused at once.
+    if (!hasRefusedCall) void check();
+    hasRefusedCall = true;
+  });
+  void check();
+}
+
+/** Removes the problem that the way back from the provider has added to the address, and returns it. */
+function takeProviderProblem(): string | null {
+  const url = new URL(location.href);
+  const problem = url.searchParams.get("sign_in");
+  if (problem === null) return null;
+  url.searchParams.delete("sign_in");
+  history.replaceState(null, "", url);
+  return problem;
+}
+
+async function fetchSession(): Promise<Session | undefined> {
+  try {
+    const response = await fetch("session", { headers: authorization() });
+    // A coordinator of another version, or a proxy that hides the route.
+    if (response.status === 404) return { state: "open", allSites: true };
+    return response.ok ? ((await response.json()) as Session) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function check(): Promise<void> {
+  const number = ++lastCheck;
+  const session = await fetchSession();
+  if (number !== lastCheck) return;
+  clearTimeout(nextCheck);
+  nextCheck = setTimeout(check, session ? RENEW_MS : RETRY_MS);
+  if (session?.state === "signed_out") showSignedOut(session);
+  else if (session) showSignedIn(session);
+}
+
+function showSignedOut(session: SignedOut): void {
+  if (session.canResume && session.signInUrl !== null && (providerProblem === null || current?.state === "signed_in")) {
+    location.replace(providerLink(session.signInUrl, "none"));
+    return;
+  }
+  if (current?.state === "signed_out") return;
+  const problem = current ? (session.problem ?? "signed_out") : (providerProblem ?? session.problem);
+  publish({ ...session, problem });
+}
+
+function showSignedIn(session: Session): void {
+  if (current === undefined) {
+    // Other tabs may still wait on the page for signing in.
+    if (session.state === "signed_in") tabs.postMessage(null);
+    publish(session);
+  } else if (JSON.stringify(session) !== JSON.stringify(current)) {
+    // Nothing that the page has loaded for another person may stay.
+    location.reload();
+  }
+  // A refused stream does not open again by itself.
+  if (hasRefusedCall) setTimeout(() => location.reload(), RELOAD_MS - performance.now());
+}
+
+function publish(session: Session): void {
+  current = session;
+  for (const listener of listeners) listener(session);
+}
+
+/** Returns the address that leads to the provider, and back to this view. */
+export function providerLink(signInUrl: string, prompt?: "none" | "login"): string {
+  return `${signInUrl}?${new URLSearchParams({ link: location.search + location.hash, ...(prompt && { prompt }) })}`;
+}
+
+/** Signs in and reloads the page, or returns the name of the problem. */
+export async function signIn(token: string): Promise<string | undefined> {
+  try {
+    const response = await fetch("session", { method: "POST", headers: authorization(), body: JSON.stringify({ token }) });
+    if (!response.ok) return ((await response.json()) as { code: string }).code;
+  } catch {
+    return "unreachable";
+  }
+  if ((await fetchSession())?.state === "signed_out") return "no_cookie";
+  location.reload();
+  return undefined;
+}
+
+/** Signs out in all tabs. Returns false if the coordinator has not confirmed it. */
+export async function signOut(): Promise<boolean> {
+  const response = await fetch("session", { method: "DELETE", headers: authorization() }).catch(() => undefined);
+  if (!response?.ok) return false;
+  tabs.postMessage(null);
+  await check();
+  return true;
+}
