@@ -52,6 +52,8 @@ pub fn requirement_of(path: &str) -> Requirement {
         "/v1/alerts/test" => return Requirement::AllSites(Admin),
         // Personal data.
         "/v1/events/follow"
+        | "/v1/check"
+        | "/v1/check/follow"
         | "/v1/events/refused"
         | "/v1/events/refused/resend"
         | "/tidemark.v1.Analytics/FindEvents"
