@@ -16,8 +16,8 @@ use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
-use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
+use tidemark_server::access::{Access, Caller};
 use tokio_util::sync::CancellationToken;
 
 /// Reason why an extension does not start. Its message names the setting to correct.
@@ -75,6 +75,16 @@ impl CoordinatorApi {
     /// Returns the dimensions and measures of the cluster.
     pub fn schema(&self) -> &Schema {
         &self.0.schema
+    }
+
+    /// Returns the access control, for routes that are open and check a token themselves.
+    pub fn access(&self) -> &Access {
+        &self.0.access
+    }
+
+    /// Returns the URL at which the coordinator listens; `None` if it listens on all addresses.
+    pub fn url(&self) -> Option<&str> {
+        self.0.url.as_deref()
     }
 
     /// Returns the calendar of a site.

@@ -12,6 +12,7 @@
 //! | `POST /v1/events` | events (`http::events`) |
 //! | `GET /v1/events/refused`, `POST /v1/events/refused/resend` | refused events (`http::refused`) |
 //! | `GET /v1/events?...`, `GET /v1/events/follow?...` | single events (`http::stored_events`) |
+//! | `GET`, `POST`, `DELETE /v1/notes?...` | notes of a site (`http::notes`) |
 //! | `GET /metrics` | metrics for Prometheus, as OpenMetrics text |
 //! | `GET /healthz` | 200 while the process runs |
 //! | `GET /readyz` | 200 if the reachable nodes have all shards and the coordinator is not stopping, otherwise 503; lists unreachable nodes |
@@ -25,6 +26,7 @@ mod events;
 mod export;
 mod fallback;
 mod flow;
+mod notes;
 mod pages;
 pub(crate) mod params;
 mod proxy_path;
@@ -69,6 +71,7 @@ pub(crate) fn router(app: Arc<AppState>, added: Router, grpc: Router, access: &A
         .route("/v1/events/follow", get(stored_events::follow))
         .route("/v1/events/refused", get(refused::get))
         .route("/v1/events/refused/resend", post(refused::resend))
+        .route("/v1/notes", get(notes::get).post(notes::post).delete(notes::delete))
         .route("/metrics", get(metrics))
         .route("/healthz", get(|| async { "ok" }))
         .route("/readyz", get(readyz))

@@ -51,6 +51,7 @@ mod flow;
 pub mod fuzzing;
 mod grpc;
 mod http;
+mod notes;
 mod peers;
 mod permit;
 mod plan;
@@ -236,6 +237,7 @@ impl Coordinator {
         let readiness = Arc::new(Readiness::new(Arc::clone(&peers), shutdown.clone()));
         let services = (service, RefusedEventsApi(Arc::clone(&refused)));
         let grpc = grpc::routes(services, Arc::clone(&readiness), &telemetry, &access)?;
+        let scheme = if parts.tls.is_some() { "https" } else { "http" };
         let app = Arc::new(AppState {
             site_names,
             queries,
@@ -247,7 +249,8 @@ impl Coordinator {
             refused,
             readiness,
             body_permits: Semaphore::new(http::MAX_QUERY_BODIES),
-
+            access: access.clone(),
+            url: (!address.ip().is_unspecified()).then(|| format!("{scheme}://{address}/")),
             metrics: parts.metrics,
             registry: parts.registry,
         });
@@ -261,7 +264,6 @@ impl Coordinator {
             router = path.add_to(router);
         }
         let router = telemetry.http(ServerKind::coordinator, router);
-        let scheme = if parts.tls.is_some() { "https" } else { "http" };
         tracing::info!(%address, dashboard = format!("{scheme}://{address}/"), "coordinator is listening");
         let closed = match port {
             BoundPort::Listening(listener) => Either::Left(async move {

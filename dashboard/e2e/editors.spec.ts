@@ -307,12 +307,24 @@ test("a link to this moment has fixed times", async ({ page, context }) => {
   await expect(dashboard.total()).toHaveText("5");
 });
 
-test("a note stays on the chart after a reload", async ({ page }) => {
+test("colleagues see a note without a reload, also one that only a browser had", async ({ page, browser }) => {
+  const colleague = await browser.newPage();
+  await colleague.goto(cluster.url("/start"));
+  await colleague.evaluate(() => {
+    const time = Math.floor(Date.now() / 1_000) - 3_600;
+    localStorage.setItem("tidemark.notes.example.com", JSON.stringify([{ time, text: "Relaunch" }]));
+  });
+  await Dashboard.open(colleague, cluster);
+  await expect.poll(() => colleague.evaluate(() => localStorage.getItem("tidemark.notes.example.com"))).toBeNull();
   await Dashboard.open(page, cluster);
+  await page.getByRole("button", { name: "Delete the note “Relaunch”" }).click();
+  await expect(page.getByTestId("note")).toHaveCount(0);
   await page.getByRole("button", { name: "Add note" }).click();
   await page.getByRole("textbox", { name: "Note", exact: true }).fill("Newsletter sent");
   await page.keyboard.press("Enter");
   await expect(page.getByTestId("note")).toContainText("Newsletter sent");
+  await expect(colleague.getByTestId("note")).toHaveText([/Newsletter sent/], { timeout: 20_000 });
+  await colleague.close();
   await page.reload();
   await expect(page.getByTestId("note")).toContainText("Newsletter sent");
   await page.getByRole("button", { name: "Delete the note" }).click();

@@ -23,6 +23,7 @@ pub mod join;
 pub mod known_records;
 pub mod known_store;
 mod months;
+pub mod notes;
 pub mod packed;
 pub mod paths;
 pub mod probe;

@@ -16,6 +16,7 @@ use crate::completeness::Completeness;
 use crate::grpc::ingest::earlier_releases::EarlierReleases;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
+use crate::notes::NoteService;
 use crate::peers::Peers;
 use crate::query::QueryExecutor;
 use crate::quotas::QuotaTracker;
@@ -75,6 +76,10 @@ pub(crate) struct Inner {
 impl Services {
     pub(crate) fn refused_events(&self) -> KeeperService {
         KeeperService(self.0.refused.clone())
+    }
+
+    pub(crate) fn notes(&self) -> NoteService {
+        NoteService::new(Arc::clone(&self.0.history))
     }
 
     pub(crate) fn new(inner: Inner) -> Self {

@@ -30,6 +30,7 @@ mod hand_over;
 mod history;
 mod http;
 pub mod metrics;
+mod notes;
 mod peers;
 mod quarantine;
 pub mod query;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tidemark_proto::v1::admin_server::AdminServer;
 use tidemark_proto::v1::cluster_server::ClusterServer;
 use tidemark_proto::v1::ingest_server::IngestServer;
+use tidemark_proto::v1::note_store_server::NoteStoreServer;
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_MESSAGE_BYTES};
 use tidemark_refused::KeeperService;
@@ -94,6 +95,7 @@ pub(crate) async fn routes(services: Services) -> Result<Routes, tonic_reflectio
     let refused =
         RefusedEventsServer::new(services.refused_events()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let routes = Routes::new(ingest).add_service(cluster).add_service(admin).add_service(refused);
+    let routes = routes.add_service(NoteStoreServer::new(services.notes()));
     let routes = add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?;
     Ok(limit_streams(routes.into_axum_router(), stays_open).into())
 }

@@ -22,6 +22,7 @@ mod log_lines;
 mod mcp;
 mod metrics;
 mod months;
+mod notes;
 mod one_process;
 mod readiness;
 mod real_processes;

@@ -16,6 +16,7 @@ use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_proto::v1::ingest_client::IngestClient;
+use tidemark_proto::v1::note_store_client::NoteStoreClient;
 use tidemark_proto::v1::refused_events_client::RefusedEventsClient;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::processes::{Process, free_port, program, run};
@@ -164,6 +165,7 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
     let mut ingest = IngestClient::new(world.node(token).await);
     let mut analytics = AnalyticsClient::new(world.coordinator(token).await);
     let mut refused = RefusedEventsClient::new(world.node(token).await);
+    let mut notes = NoteStoreClient::new(world.node(token).await);
     let mut all_refused = RefusedEventsClient::new(world.coordinator(token).await);
     let subscription = v1::Subscription { query: Some(wire_question(OURS)), ..v1::Subscription::default() };
     let events = v1::EventsRequest { site: OURS.to_owned(), ..v1::EventsRequest::default() };
@@ -205,6 +207,7 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
         ("Cluster/PullBlocks", code(cluster.pull_blocks(v1::PullRequest::default()).await)),
         ("Cluster/InvitePull", code(cluster.invite_pull(v1::InviteRequest::default()).await)),
         ("Cluster/Status", code(cluster.status(v1::StatusRequest {}).await)),
+        ("NoteStore/Exchange", code(notes.exchange(v1::NotesRequest::default()).await)),
         // Must be the last call, because it ends the node.
         ("Admin/Drain", code(admin.drain(v1::DrainRequest {}).await)),
     ]

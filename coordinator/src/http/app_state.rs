@@ -13,6 +13,7 @@ use crate::subscriptions::{SubscriptionError, Subscriptions};
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex};
 use tidemark_model::data::schema::Schema;
+use tidemark_server::access::Access;
 use tidemark_server::listener::RequestConnection;
 use tokio::sync::Semaphore;
 
@@ -27,7 +28,9 @@ pub(crate) struct AppState {
     pub(crate) refused: Arc<RefusedEventService>,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) body_permits: Semaphore,
-
+    pub(crate) access: Access,
+    /// `None` if the coordinator listens on all addresses.
+    pub(crate) url: Option<String>,
     pub(crate) metrics: CoordinatorMetrics,
     pub(crate) registry: Arc<Mutex<Registry>>,
 }

@@ -1,40 +1,126 @@
-// Notes on charts, like "newsletter sent". They are kept in the browser, for each site.
+// Notes on charts, like "newsletter sent". They belong to the site, and the cluster keeps them.
+//
+// Owns: their requests, polling for those of colleagues, and moving notes from the browser's storage to the cluster.
+// Does not own: the list and the form (parts/notes.tsx).
 
-import { useCallback, useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { authorization } from "../live/token";
 
 export interface Note {
   /** Unix seconds. */
   time: number;
   text: string;
+  /** Undefined for a note that only this browser has. */
+  id?: string;
 }
 
-const KEY = "tidemark.notes.";
-/** Event that tells all charts of the page about a change. */
-const CHANGED = "tidemark-notes";
-
+/** Changes fail with an error whose message says what to do. */
 export interface Notes {
   notes: readonly Note[];
-  add: (note: Note) => void;
-  remove: (note: Note) => void;
+  add: (note: Note) => Promise<void>;
+  remove: (note: Note) => Promise<void>;
 }
 
+interface Reply {
+  notes?: { id: string; time: string; text: string }[];
+  message?: string;
+}
+
+/** Key of the notes that older dashboards have kept in the browser. */
+const KEY = "tidemark.notes.";
+const POLL_MS = 10_000;
+const TIMEOUT_MS = 20_000;
+
 export function useNotes(site: string): Notes {
-  const [notes, setNotes] = useState<readonly Note[]>(() => stored(site));
-  useEffect(() => {
-    const read = () => setNotes(stored(site));
-    read();
-    // `storage` tells of changes in other tabs.
-    for (const event of [CHANGED, "storage"]) addEventListener(event, read);
+  const [loaded, setLoaded] = useState<{ site: string; notes: readonly Note[] }>();
+  const client = useMemo(() => new NotesClient(site, (notes) => setLoaded({ site, notes })), [site]);
+  useEffect(() => client.follow(), [client]);
+  return { notes: loaded?.site === site ? loaded.notes : [], add: client.add, remove: client.remove };
+}
+
+class NotesClient {
+  #shared: readonly Note[] = [];
+  /** Requests run one after the other, so that an older list never replaces a newer one. */
+  #queue: Promise<unknown> = Promise.resolve();
+  /** Notes of this browser that were offered to the cluster. A refused one stays in the browser. */
+  readonly #offered = new Set<string>();
+  #isPolling = false;
+  #isFollowed = false;
+  readonly #site: string;
+  readonly #onChange: (notes: readonly Note[]) => void;
+
+  constructor(site: string, onChange: (notes: readonly Note[]) => void) {
+    this.#site = site;
+    this.#onChange = onChange;
+  }
+
+  /** Polls while the page is visible. Returns a function that ends it. */
+  follow(): () => void {
+    const poll = () => void this.#poll();
+    const timer = setInterval(poll, POLL_MS);
+    document.addEventListener("visibilitychange", poll);
+    this.#isFollowed = true;
+    poll();
     return () => {
-      for (const event of [CHANGED, "storage"]) removeEventListener(event, read);
+      this.#isFollowed = false;
+      clearInterval(timer);
+      document.removeEventListener("visibilitychange", poll);
     };
-  }, [site]);
-  const add = useCallback((note: Note) => store(site, [...stored(site), note]), [site]);
-  const remove = useCallback(
-    (note: Note) => store(site, stored(site).filter(({ time, text }) => time !== note.time || text !== note.text)),
-    [site],
-  );
-  return { notes, add, remove };
+  }
+
+  readonly add = async ({ time, text }: Note): Promise<void> => {
+    await this.#request("POST", {}, JSON.stringify({ time: new Date(time * 1_000), text }));
+    this.#publish();
+  };
+
+  readonly remove = async (note: Note): Promise<void> => {
+    if (note.id === undefined) forget(this.#site, note);
+    else await this.#request("DELETE", { id: note.id });
+    this.#publish();
+  };
+
+  async #poll(): Promise<void> {
+    if (document.hidden || this.#isPolling || this.#site === "") return;
+    this.#isPolling = true;
+    try {
+      await this.#request("GET", {});
+      for (const note of stored(this.#site)) {
+        if (this.#offered.has(keyOf(note))) continue;
+        this.#offered.add(keyOf(note));
+        await this.add(note);
+        forget(this.#site, note);
+      }
+    } catch {
+      // The last list stays, and the next poll tries again.
+    }
+    this.#isPolling = false;
+    this.#publish();
+  }
+
+  #request(method: string, parameters: Record<string, string>, body?: string): Promise<void> {
+    const send = async () => {
+      const address = `v1/notes?${new URLSearchParams({ site: this.#site, ...parameters })}`;
+      const options = { method, headers: authorization(), body: body ?? null, signal: AbortSignal.timeout(TIMEOUT_MS) };
+      const response = await fetch(address, options).catch(() => undefined);
+      const reply: Reply | undefined = await response?.json().catch(() => undefined);
+      if (response?.status === 404) throw new Error("the server is too old for shared notes");
+      if (!reply?.notes) throw new Error(reply?.message ?? "the server does not answer, try again");
+      this.#shared = reply.notes.map((note) => ({ ...note, time: Date.parse(note.time) / 1_000 }));
+    };
+    const sent = this.#queue.then(send, send);
+    this.#queue = sent;
+    return sent;
+  }
+
+  #publish(): void {
+    const shared = new Set(this.#shared.map(keyOf));
+    const local = stored(this.#site).filter((note) => !shared.has(keyOf(note)));
+    if (this.#isFollowed) this.#onChange([...this.#shared, ...local].sort((a, b) => a.time - b.time));
+  }
+}
+
+export function keyOf({ time, text }: Note): string {
+  return `${time} ${text}`;
 }
 
 function stored(site: string): readonly Note[] {
@@ -51,11 +137,8 @@ function isNote(note: unknown): note is Note {
   return typeof time === "number" && typeof text === "string";
 }
 
-function store(site: string, notes: readonly Note[]): void {
-  try {
-    localStorage.setItem(KEY + site, JSON.stringify(notes.toSorted((a, b) => a.time - b.time)));
-  } catch {
-    // Without storage there are no notes.
-  }
-  dispatchEvent(new Event(CHANGED));
+function forget(site: string, note: Note): void {
+  const others = stored(site).filter((other) => keyOf(other) !== keyOf(note));
+  if (others.length > 0) localStorage.setItem(KEY + site, JSON.stringify(others));
+  else localStorage.removeItem(KEY + site);
 }
