@@ -5,8 +5,10 @@
 
 use crate::detection::quiet_hours::QuietHours;
 use crate::detection::summary::SummaryInterval;
+use reqwest::Url;
 use std::collections::BTreeSet;
 use std::fmt;
+use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::schema::Schema;
 
@@ -16,6 +18,7 @@ const MAX_ALERTS: usize = 32;
 const MAX_WATCHED: usize = 4;
 /// Measure that alerts watch.
 pub(crate) const VIEWS: &str = "views";
+pub(crate) const VISITORS: &str = "visitors";
 
 /// Messages about a site.
 #[derive(Clone, Debug)]
@@ -32,6 +35,8 @@ pub struct AlertConfig {
     pub quiet: Option<QuietHours>,
     /// Interval of summaries; `None` sends none.
     pub summary: Option<SummaryInterval>,
+    /// Address at which the receivers reach the dashboard; `None` for the one that the coordinator listens on.
+    pub dashboard: Option<Url>,
 }
 
 /// Receiver of messages.
@@ -77,6 +82,10 @@ pub struct AlertError {
 impl AlertConfig {
     pub(crate) fn error(&self, message: impl Into<String>) -> AlertError {
         AlertError { alert: self.name.clone(), message: message.into() }
+    }
+
+    pub(crate) fn dashboard_url(&self, api: &CoordinatorApi) -> Option<Url> {
+        self.dashboard.clone().or_else(|| api.url()?.parse().ok())
     }
 
     fn check(&self, schema: &Schema) -> Result<(), AlertError> {
@@ -137,6 +146,7 @@ mod tests {
             destinations: vec![Destination::Slack(Secret("https://hooks.example/secret".to_owned()))],
             quiet: None,
             summary: None,
+            dashboard: None,
         }
     }
 

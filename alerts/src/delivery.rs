@@ -9,6 +9,7 @@ use crate::config::{AlertConfig, AlertError, Destination, Secret};
 use crate::email::EmailSender;
 use crate::message::AlertMessage;
 use crate::metrics::{AlertMetrics, DELIVERED, UNDELIVERED};
+use futures::future::join_all;
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
 use serde_json::{Value, json};
@@ -113,7 +114,7 @@ impl Delivery {
         let Self { alert, sender, .. } = self;
         let mut attempt = 1;
         loop {
-            match self.attempt(message).await {
+            match sender.attempt(message, &self.connections).await {
                 Err(error) if !error.is_final && attempt < MAX_ATTEMPTS => {
                     tracing::info!(alert, to = %sender, attempt, error = error.message, "retrying a message");
                     // Few senders share a destination, and these take turns. So they need no jitter.
@@ -124,15 +125,29 @@ impl Delivery {
             }
         }
     }
+}
 
-    async fn attempt(&self, message: &AlertMessage) -> Result<(), SendError> {
-        // The semaphore is never closed.
-        let _permit = self.connections.acquire().await;
-        let sent = timeout(TIMEOUT, self.sender.send(message)).await;
-        sent.unwrap_or_else(|_| {
-            Err(SendError { message: format!("no reply within {TIMEOUT:?}"), is_final: false })
-        })
+/// Makes one attempt for each receiver of an alert. Returns their names, each with the reason if it failed.
+pub(crate) async fn send_once(alert: &AlertConfig, message: &AlertMessage) -> Vec<(String, Option<String>)> {
+    let mut results = Vec::new();
+    for destination in &alert.destinations {
+        let senders = match Sender::all_of(destination) {
+            Ok(senders) => senders,
+            Err(error) => {
+                results.push(("destination".to_owned(), Some(error)));
+                continue;
+            }
+        };
+        let connections = Semaphore::new(MAX_CONNECTIONS);
+        let mut attempts = Vec::new();
+        for sender in &senders {
+            attempts.push(sender.attempt(message, &connections));
+        }
+        for (sender, outcome) in senders.iter().zip(join_all(attempts).await) {
+            results.push((sender.to_string(), outcome.err().map(|error| error.message)));
+        }
     }
+    results
 }
 
 impl fmt::Display for Sender {
@@ -153,6 +168,15 @@ impl Sender {
             Destination::Email(email) => {
                 EmailSender::for_each_receiver(email, TIMEOUT)?.into_iter().map(Self::Email).collect()
             }
+        })
+    }
+
+    async fn attempt(&self, message: &AlertMessage, connections: &Semaphore) -> Result<(), SendError> {
+        // The semaphore is never closed.
+        let _permit = connections.acquire().await;
+        let sent = timeout(TIMEOUT, self.send(message)).await;
+        sent.unwrap_or_else(|_| {
+            Err(SendError { message: format!("no reply within {TIMEOUT:?}"), is_final: false })
         })
     }
 
@@ -198,7 +222,11 @@ async fn post(client: &Client, url: &Url, body: &Value, id: &str) -> Result<(), 
 /// Returns a message in the format of Slack's incoming webhooks. Its text has no markup, so that subjects cannot mention or link anything.
 fn slack_json(message: &AlertMessage) -> Value {
     let text = message.text().replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    json!({ "text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false })
+    let mut json = json!({ "text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false });
+    if let Some(blocks) = &message.slack_blocks {
+        json["blocks"] = blocks.clone();
+    }
+    json
 }
 
 #[cfg(test)]
@@ -222,6 +250,8 @@ mod tests {
             title: "a & b".to_owned(),
             lines: vec!["/<!channel>: 7 views".to_owned()],
             json: Value::Null,
+            html: None,
+            slack_blocks: None,
         };
         assert_eq!(slack_json(&message)["text"], "a &amp; b\n/&lt;!channel&gt;: 7 views");
     }

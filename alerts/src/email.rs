@@ -7,8 +7,8 @@ use crate::config::{EmailDestination, Secret};
 use crate::delivery::SendError;
 use crate::message::AlertMessage;
 use lettre::address::Envelope;
-use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
+use lettre::message::{Mailbox, MultiPart};
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use reqwest::Url;
 use std::time::{Duration, SystemTime};
@@ -61,12 +61,15 @@ impl EmailSender {
             .from(self.from.clone())
             .subject(message.title.as_str())
             .date(SystemTime::UNIX_EPOCH + since_epoch)
-            .message_id(Some(id))
-            .header(ContentType::TEXT_PLAIN);
+            .message_id(Some(id));
         let mail = self.to.iter().fold(mail, |mail, to| mail.to(to.clone()));
         let envelope = Envelope::new(Some(self.from.email.clone()), vec![self.receiver.clone()]);
         let mail = mail.envelope(envelope.map_err(|error| failed(&error, true))?);
-        let mail = mail.body(message.text()).map_err(|error| failed(&error, true))?;
+        let mail = match &message.html {
+            Some(html) => mail.multipart(MultiPart::alternative_plain_html(message.text(), html.clone())),
+            None => mail.header(ContentType::TEXT_PLAIN).body(message.text()),
+        };
+        let mail = mail.map_err(|error| failed(&error, true))?;
         let sent = self.transport.send(mail).await;
         sent.map(|_| ()).map_err(|error| failed(&error, error.is_permanent()))
     }

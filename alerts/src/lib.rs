@@ -1,6 +1,7 @@
-//! Alerts and summaries: messages about the views of a site, to Slack, webhooks and mailboxes.
+//! Alerts and summaries: messages about the views of a site, to Slack, webhooks and mailboxes. Also the list of most read pages
+//! for the site's readers, which shares headlines and links with summaries.
 //!
-//! Owns: the decision that views are unusual ([`detection`], without I/O), messages, their delivery, and the route `/v1/alerts`.
+//! Owns: the decision that views are unusual ([`detection`], without I/O), messages, their delivery, `/v1/alerts`, and the lists.
 //! Does not own: answers (`tidemark-coordinator`).
 //!
 //! ```text
@@ -17,15 +18,20 @@ pub mod detection;
 mod email;
 mod message;
 mod metrics;
+mod most_read;
+mod pages;
 mod route;
+mod rows;
 mod status;
 mod summary;
 mod task;
+mod test_route;
 #[cfg(test)]
 mod tests;
 mod views;
 
 pub use config::{AlertConfig, AlertError, Destination, EmailDestination, Secret};
+pub use most_read::MostReadQuestion;
 
 use axum::Router;
 use delivery::DeliveryQueue;
@@ -67,6 +73,8 @@ impl Extension for Alerts {
         for task in tasks {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(task.run(self.interval)));
         }
-        Ok(route::router(api, statuses))
+        Ok(route::router(api, statuses)
+            .merge(test_route::router(api, &self.configs))
+            .merge(most_read::router(api)))
     }
 }

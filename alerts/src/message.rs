@@ -30,6 +30,9 @@ pub(crate) struct AlertMessage {
     pub(crate) lines: Vec<String>,
     /// Body for webhooks.
     pub(crate) json: Value,
+    /// Forms with links, beside the text.
+    pub(crate) html: Option<String>,
+    pub(crate) slack_blocks: Option<Value>,
 }
 
 impl AlertMessage {
@@ -48,7 +51,7 @@ impl AlertMessage {
         if let (Value::Object(json), Value::Object(details)) = (&mut json, details) {
             json.extend(details);
         }
-        Self { id, at, title, lines, json }
+        Self { id, at, title, lines, json, html: None, slack_blocks: None }
     }
 
     pub(crate) fn text(&self) -> String {

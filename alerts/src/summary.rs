@@ -1,145 +1,158 @@
 //! Daily and weekly summaries of a site.
 //!
-//! Owns: their queries and their message.
-//! Does not own: the time at which they are due (`tidemark_model::alerts::summary`).
+//! Owns: the content of a summary, and its JSON.
+//! Does not own: the time at which it is due (`detection::summary`).
+//!
+//! ```text
+//! read --> Summary --> wording --> forms: text, HTML, Slack
+//!   '- usual  '------> JSON
+//! ```
 
-use crate::config::{AlertConfig, VIEWS};
+mod forms;
+mod read;
+#[cfg(test)]
+mod tests;
+mod usual;
+mod wording;
+
+use crate::config::AlertConfig;
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
-use crate::message::{AlertMessage, printable, site_name};
+use crate::message::AlertMessage;
+use crate::pages;
+use reqwest::Url;
 use serde_json::{Map, Value, json};
-use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
-use tidemark_model::data::digits::thousands;
 use tidemark_model::data::time::EventTime;
-use tidemark_proto::v1;
-use tidemark_server::access::Caller;
-use v1::value::Kind;
+use usual::Usual;
+use wording::Wording;
 
-/// Pages or sites in a summary.
-const TOP: u32 = 10;
-/// Measures in a summary, if the schema has them.
-const MEASURES: [&str; 2] = [VIEWS, "visitors"];
-
+#[derive(Clone, Debug)]
 pub(crate) struct Summary {
-    totals: v1::Answer,
-    top: v1::Answer,
+    site: String,
+    calendar: Calendar,
+    interval: SummaryInterval,
+    period: SummaryPeriod,
+    /// Views, and then visitors if the schema has them.
+    totals: Vec<Compared>,
+    /// Most viewed pages, or sites.
+    top: Vec<TopEntry>,
+    /// Sources and sections with unusual views, by dimension.
+    changes: Vec<(&'static str, Compared)>,
+    /// Earlier weeks with views in the same period; `None` if they were not compared, because data is missing.
+    weeks: Option<usize>,
+    is_complete: bool,
+}
+
+/// Number of the period, beside those of earlier weeks.
+#[derive(Clone, Debug)]
+struct Compared {
+    /// Measure, or value of a dimension.
+    name: String,
+    value: u64,
+    week_earlier: Option<u64>,
+    usual: Option<Usual>,
+}
+
+#[derive(Clone, Debug)]
+struct TopEntry {
+    views: Compared,
+    headline: Option<String>,
+}
+
+/// Reason to send a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    Due,
+    Test,
 }
 
 impl Summary {
-    /// Asks for the numbers of a period, and those of a week earlier.
-    pub(crate) async fn read(
-        queries: &CoordinatorApi,
-        site: &str,
-        period: SummaryPeriod,
-    ) -> Result<Self, AnswerError> {
-        let measures = MEASURES.iter().filter(|name| queries.schema().measure(name).is_some());
-        let totals = v1::Query {
-            site: site.to_owned(),
-            from: period.from.to_string(),
-            to: period.to.to_string(),
-            measures: measures.map(|&name| name.to_owned()).collect(),
-            versus: "week".to_owned(),
-            ..v1::Query::default()
-        };
-        let top = v1::Query { group_by: vec![group(site).to_owned()], limit: TOP, ..totals.clone() };
-        Ok(Self {
-            totals: queries.answer(&totals, &Caller::Member).await?,
-            top: queries.answer(&top, &Caller::Member).await?,
-        })
-    }
-
-    pub(crate) fn is_complete(&self) -> bool {
-        [&self.totals, &self.top]
-            .iter()
-            .all(|answer| answer.facts.as_ref().is_some_and(|facts| facts.complete))
+    /// Returns true if another attempt cannot improve the summary.
+    pub(crate) const fn is_final(&self) -> bool {
+        self.is_complete && self.weeks.is_some()
     }
 
     pub(crate) fn message(
         &self,
         alert: &AlertConfig,
-        calendar: &Calendar,
-        (interval, period): (SummaryInterval, SummaryPeriod),
+        dashboard: Option<&Url>,
+        occasion: Occasion,
         now: EventTime,
     ) -> AlertMessage {
-        let date: String = calendar.format(period.from).chars().take("2026-12-21".len()).collect();
-        let length = match interval {
-            SummaryInterval::Daily => "",
-            SummaryInterval::Weekly => "the week from ",
-        };
-        let total = |measure: &'static str| {
-            let row = self.totals.rows.first();
-            let value = row.map_or(0, |row| number(&self.totals, row, measure).unwrap_or(0));
-            let earlier = row.and_then(|row| number(&self.totals, row, &format!("versus.{measure}")));
-            self.totals.columns.iter().any(|column| column == measure).then_some((measure, value, earlier))
-        };
-        let totals: Vec<_> = MEASURES.into_iter().filter_map(total).collect();
-        let described: Vec<String> = totals
-            .iter()
-            .map(|&(measure, value, earlier)| {
-                format!("{} {measure}{}", thousands(value), change(value, earlier))
-            })
-            .collect();
-        let title = format!("{}, {length}{date}: {}", site_name(&alert.site), described.join(", "));
-        let mut lines = Vec::new();
-        let mut top = Vec::new();
-        for row in &self.top.rows {
-            let subject = text(row);
-            let views = number(&self.top, row, VIEWS).unwrap_or(0);
-            let earlier = number(&self.top, row, &format!("versus.{VIEWS}"));
-            lines.push(format!(
-                "{}: {} views{}",
-                printable(group(&alert.site), subject),
-                thousands(views),
-                change(views, earlier)
-            ));
-            top.push(json!({ group(&alert.site): subject, "views": views, "aWeekEarlier": earlier }));
+        let mut wording = Wording::of(self, dashboard);
+        let mut id = format!("{}-{}-{}", alert.name, self.interval.name(), self.date(self.period.from));
+        if occasion == Occasion::Test {
+            // Receivers drop a message whose id they know.
+            id = format!("{id}-test-{}", now.as_unix_ms());
+            wording.title.insert_str(0, "Test: ");
         }
-        if !self.is_complete() {
-            lines.push("Some data is missing in these numbers.".to_owned());
+        let text = (wording.title.clone(), forms::lines(&wording));
+        AlertMessage {
+            html: Some(forms::html(&wording)),
+            slack_blocks: Some(forms::slack_blocks(&wording)),
+            ..AlertMessage::new((id, "summary"), now, alert, text, self.details(dashboard, occasion))
         }
-        let totals: Map<String, Value> = totals
-            .into_iter()
-            .map(|(measure, value, earlier)| {
-                (measure.to_owned(), json!({ "value": value, "aWeekEarlier": earlier }))
+    }
+
+    fn details(&self, dashboard: Option<&Url>, occasion: Occasion) -> Value {
+        let median = |number: &Compared| number.usual.map(|usual| usual.median);
+        let mut totals = Map::new();
+        for total in &self.totals {
+            let numbers =
+                json!({ "value": total.value, "aWeekEarlier": total.week_earlier, "usual": median(total) });
+            totals.insert(total.name.clone(), numbers);
+        }
+        let entry = |TopEntry { views, headline }: &TopEntry| {
+            json!({
+                group(&self.site): views.name, "views": views.value, "aWeekEarlier": views.week_earlier,
+                "usual": median(views), "title": headline,
+                "link": self.entry_link(&views.name, dashboard).map(String::from),
             })
-            .collect();
-        let details = json!({
-            "interval": interval.name(), "from": calendar.format(period.from), "to": calendar.format(period.to),
-            "complete": self.is_complete(), "totals": totals, "top": top,
-        });
-        let id = format!("{}-{}-{date}", alert.name, interval.name());
-        AlertMessage::new((id, "summary"), now, alert, (title, lines), details)
+        };
+        let change = |(dimension, views): &(&str, Compared)| json!({ "dimension": dimension, "subject": views.name, "views": views.value, "usual": median(views) });
+        json!({
+            "interval": self.interval.name(),
+            "from": self.calendar.format(self.period.from),
+            "to": self.calendar.format(self.period.to),
+            "complete": self.is_complete,
+            "totals": totals,
+            "top": self.top.iter().map(entry).collect::<Vec<_>>(),
+            "changes": self.changes.iter().map(change).collect::<Vec<_>>(),
+            "earlierWeeks": self.weeks,
+            "link": dashboard.map(|dashboard| String::from(self.dashboard_link(dashboard, &self.site))),
+            "test": occasion == Occasion::Test,
+        })
+    }
+
+    /// Returns the local date of a moment: `2026-12-21`.
+    fn date(&self, time: EventTime) -> String {
+        self.calendar.format(time).chars().take("2026-12-21".len()).collect()
+    }
+
+    fn last_day(&self) -> EventTime {
+        self.calendar.add_days(self.period.to, -1)
+    }
+
+    /// Returns the address of a site's numbers of this period.
+    fn dashboard_link(&self, dashboard: &Url, site: &str) -> Url {
+        let (name, value) = if site == ALL_SITES { ("view", "sites") } else { ("site", site) };
+        let range = format!("{}..{}", self.date(self.period.from), self.date(self.last_day()));
+        let mut link = dashboard.clone();
+        link.query_pairs_mut().clear().append_pair(name, value).append_pair("range", &range);
+        link
+    }
+
+    /// Returns the address of a page, or that of the numbers of a site.
+    fn entry_link(&self, name: &str, dashboard: Option<&Url>) -> Option<Url> {
+        if self.site == ALL_SITES {
+            dashboard.map(|dashboard| self.dashboard_link(dashboard, name))
+        } else {
+            pages::link(&self.site, name)
+        }
     }
 }
 
 /// Returns the dimension of the list in a summary.
 fn group(site: &str) -> &'static str {
     if site == ALL_SITES { "site" } else { "url" }
-}
-
-fn text(row: &v1::Row) -> &str {
-    match row.values.first().and_then(|value| value.kind.as_ref()) {
-        Some(Kind::Text(text)) => text,
-        _ => "",
-    }
-}
-
-fn number(answer: &v1::Answer, row: &v1::Row, column: &str) -> Option<u64> {
-    let at = answer.columns.iter().position(|name| name == column)?;
-    match row.values.get(at)?.kind {
-        Some(Kind::Integer(number)) => Some(number),
-        Some(Kind::Number(number)) => Some(number.round() as u64),
-        _ => None,
-    }
-}
-
-/// Describes the change from a week earlier; nothing if there was no view then.
-fn change(value: u64, earlier: Option<u64>) -> String {
-    match earlier {
-        None | Some(0) => String::new(),
-        Some(earlier) => {
-            let percent = (value as f64 / earlier as f64 - 1.0) * 100.0;
-            format!(" ({percent:+.0}% vs. a week earlier)")
-        }
-    }
 }

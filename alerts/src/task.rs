@@ -10,7 +10,7 @@ use crate::detection::outbox::Outbox;
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::message::{self, AlertMessage};
 use crate::status::SharedStatus;
-use crate::summary::Summary;
+use crate::summary::{Occasion, Summary};
 use crate::views::{ReadError, ViewsReader};
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,10 +138,11 @@ impl AlertTask {
         summary.attempts += 1;
         summary.next_attempt = now.plus(RETRY);
         let is_last = summary.attempts >= SUMMARY_ATTEMPTS;
-        let outcome = Summary::read(&self.queries, &self.alert.site, period).await;
+        let outcome = Summary::read(&self.queries, &self.alert.site, summary.interval, period).await;
         let message = match outcome {
-            Ok(numbers) if numbers.is_complete() || is_last => {
-                Some(numbers.message(&self.alert, &self.calendar, (summary.interval, period), now))
+            Ok(numbers) if numbers.is_final() || is_last => {
+                let dashboard = self.alert.dashboard_url(&self.queries);
+                Some(numbers.message(&self.alert, dashboard.as_ref(), Occasion::Due, now))
             }
             Ok(_) => None,
             Err(error) => {

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-fn alert() -> AlertConfig {
+pub(crate) fn alert() -> AlertConfig {
     AlertConfig {
         name: "editors".to_owned(),
         site: "example.com".to_owned(),
@@ -32,6 +32,7 @@ fn alert() -> AlertConfig {
         destinations: Vec::new(),
         quiet: None,
         summary: None,
+        dashboard: None,
     }
 }
 
@@ -206,6 +207,23 @@ async fn a_refused_mailbox_keeps_a_mail_from_no_other() {
         assert_eq!(mail.matches("RCPT TO:").count(), 1, "{mail}");
     }
     until_counted(&registry, 2, 1).await;
+}
+
+#[tokio::test]
+async fn a_test_reports_each_mailbox_and_its_mail_has_text_and_html() {
+    let (smtp, mut mails) = mail_server().await;
+    let to = ["gone", "one"].map(|name| format!("{name}@example.com")).to_vec();
+    let email = EmailDestination { smtp, from: "tidemark@example.com".to_owned(), to };
+    let alert = AlertConfig { destinations: vec![Destination::Email(email)], ..alert() };
+    let message =
+        AlertMessage { html: Some("<p>Storm</p>".to_owned()), ..message_of(vec![incident("/a", None)]) };
+    let results = crate::delivery::send_once(&alert, &message).await;
+    assert!(results[0].0 == "email gone@example.com" && results[0].1.as_ref().unwrap().contains("550"));
+    assert_eq!(results[1..], [("email one@example.com".to_owned(), None)]);
+    let mail = next(&mut mails).await + &next(&mut mails).await;
+    for part in ["multipart/alternative", "text/plain", "/a: 12,340 views", "text/html", "<p>Storm</p>"] {
+        assert!(mail.contains(part), "{part} in {mail}");
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Owns: the commands, the environment variables of settings, and reading the `--config` file.
 //! Does not own: the settings themselves (`settings`), what commands do.
 
+use crate::alerts::AlertsOptions;
 use crate::certs::CertsOptions;
 use crate::compare::CompareOptions;
 use crate::connection::NodeOptions;
@@ -102,6 +103,8 @@ pub(crate) enum Command {
     Watch(WatchOptions),
     /// Offer numbers and alerts to AI assistants, over the Model Context Protocol
     Mcp(McpOptions),
+    /// Test an alert: send its summary now, and print the result of each receiver
+    Alerts(AlertsOptions),
     /// Import access logs: events keep their times, and each line counts once
     Import(ImportCommand),
     /// Consume a Kafka topic: each message counts once

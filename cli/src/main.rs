@@ -3,6 +3,7 @@
 //! Owns: parsing the command line, starting the command, and the exit code: 0 for success, 1 for a failure, 2 for an error in the input.
 //! Does not own: the commands; each has a module of its own.
 
+mod alerts;
 mod allocator;
 mod certs;
 mod command_line;
@@ -91,6 +92,7 @@ async fn run(line: CommandLine) -> anyhow::Result<()> {
         Command::Events(options) => events::run(&options).await,
         Command::Watch(options) => watch::run(&options).await,
         Command::Mcp(options) => mcp::run(&options).await,
+        Command::Alerts(options) => alerts::run(&options).await,
         Command::Import(options) => logs::import::run(&options).await,
         Command::Consume(options) => consume::run(&options).await,
         Command::Replay(options) => logs::replay::run(&options).await,

@@ -3,6 +3,8 @@
 //! Owns: the commands and their output.
 //! Does not own: the file of tokens (`tidemark_server::access`).
 
+mod most_read;
+
 use crate::failure::UsageError;
 use crate::output;
 use crate::random;
@@ -22,6 +24,8 @@ use tidemark_server::access::token_file::{TokenEntry, TokenFile};
 pub(crate) enum TokenCommand {
     /// Create a token and print it; it cannot be printed again
     Make(MakeTokenOptions),
+    /// Create a public address for a list of the most read pages, and print it
+    MostRead(Box<most_read::MostReadOptions>),
     /// List the tokens, without their secrets
     List(TokenFileOptions),
     /// Revoke a token
@@ -77,6 +81,7 @@ fn site(text: &str) -> Result<String, String> {
 pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
     match command {
         TokenCommand::Make(options) => make(options),
+        TokenCommand::MostRead(options) => most_read::make(options),
         TokenCommand::List(options) => list(options),
         TokenCommand::Revoke(options) => revoke(options),
     }
@@ -147,7 +152,7 @@ fn list(options: &TokenFileOptions) -> anyhow::Result<()> {
             entry.id.to_string(),
             entry.name.clone(),
             sites.join(","),
-            scopes.join(","),
+            if scopes.is_empty() { "most-read".to_owned() } else { scopes.join(",") },
             entry.made.clone(),
             state(entry, now),
         ];

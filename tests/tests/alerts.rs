@@ -7,10 +7,12 @@ use axum::routing::post;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tidemark_alerts::detection::summary::SummaryInterval;
 use tidemark_alerts::{AlertConfig, Alerts, Destination, Secret};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::history_support::{DAY, MINUTE, advance, noon, quick};
 use tidemark_tests::in_process::Cluster;
+use tidemark_tests::processes::run;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -50,6 +52,7 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
         destinations: vec![Destination::Webhook(Secret(url.clone()))],
         quiet: None,
         summary: None,
+        dashboard: None,
     };
     let cluster = Cluster::start(2, 8, clock.clone(), |node, coordinator| {
         quick(node, coordinator);
@@ -94,4 +97,70 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
     assert_eq!(result["structuredContent"]["incidents"][0]["id"], incident["id"], "{result}");
     assert!(result["content"][0]["text"].as_str().unwrap().contains("UNUSUAL VIEWS"), "{result}");
     assert!(!result.to_string().contains(&url), "the webhook is a secret: {result}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiver() {
+    let clock = noon();
+    let (url, mut messages) = receiver().await;
+    let alert = AlertConfig {
+        name: "editors".to_owned(),
+        site: SITE.to_owned(),
+        watch: Vec::new(),
+        destinations: vec![
+            Destination::Slack(Secret(format!("{url}secret"))),
+            Destination::Webhook(Secret(url)),
+        ],
+        quiet: None,
+        summary: Some(SummaryInterval::Daily),
+        dashboard: Some("https://stats.example.com/".parse().unwrap()),
+    };
+    let cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
+        quick(node, coordinator);
+        node.times.accept_late = 40 * DAY;
+        coordinator.extensions = vec![Arc::new(Alerts::new(vec![alert.clone()]))];
+        coordinator.ingest_timeout = Duration::from_secs(60);
+    })
+    .await;
+    let days_ago = |days: u32| clock.now().minus(days * DAY);
+    let mut events = views("/storm", 150, days_ago(1));
+    for event in &mut events {
+        event["dimensions"] = json!({ "title": "Storm", "source": "Google" });
+    }
+    // The views of two days ago are those of another weekday.
+    for (days, count) in [(1, 90), (2, 500), (8, 100), (15, 400), (29, 120)] {
+        for mut event in views("/", count, days_ago(days)) {
+            event["dimensions"] = json!({ "source": "Bing" });
+            events.push(event);
+        }
+    }
+    post_all(&cluster, events).await;
+    cluster.until_history_is_read().await;
+
+    let output = run(&["alerts", "--test", "--at", &cluster.http_address]).await;
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{report}");
+    let has_line = |words: [&str; 2]| report.lines().any(|line| words.iter().all(|word| line.contains(word)));
+    assert!(
+        has_line(["slack", "404"]) && has_line(["webhook", "delivered"]) && !report.contains("secret"),
+        "{report}"
+    );
+    let message = messages.recv().await.unwrap();
+    let title = "Test: example.com, Monday, 9 March: 240 views, 100% more than usual\n";
+    assert!(message["text"].as_str().unwrap().starts_with(title), "{message}");
+    assert_eq!(message["totals"]["views"], json!({ "value": 240, "aWeekEarlier": 100, "usual": 120 }));
+    let storm = json!({
+        "url": "/storm", "views": 150, "aWeekEarlier": 0, "usual": null, "title": "Storm", "link": "https://example.com/storm",
+    });
+    assert_eq!((&message["top"][0], &message["top"][1]["usual"]), (&storm, &json!(120)));
+    let changes = json!([
+        { "dimension": "source", "subject": "Google", "views": 150, "usual": 0 },
+        { "dimension": "source", "subject": "Bing", "views": 90, "usual": 120 },
+    ]);
+    assert_eq!((&message["changes"], &message["earlierWeeks"]), (&changes, &json!(3)));
+    assert_eq!(message["link"], "https://stats.example.com/?site=example.com&range=2026-03-09..2026-03-09");
+
+    let unknown = run(&["alerts", "--test", "sport", "--at", &cluster.http_address]).await;
+    assert_eq!(unknown.status.code(), Some(2));
+    assert!(String::from_utf8(unknown.stderr).unwrap().contains("editors"));
 }

@@ -22,6 +22,7 @@ mod log_lines;
 mod mcp;
 mod metrics;
 mod months;
+mod most_read;
 mod notes;
 mod one_process;
 mod readiness;

@@ -57,17 +57,21 @@ impl SummaryInterval {
 
     /// Returns the last period whose summary became due until `now`.
     pub fn last_due(self, now: EventTime, calendar: &Calendar) -> SummaryPeriod {
+        let is_due = calendar.minute_of_day(now) >= SENT_AT_MINUTE;
+        // Until then, the last summary is that of the day before.
+        let time = if is_due { now } else { Self::Daily.last_ended(now, calendar).from };
+        self.last_ended(time, calendar)
+    }
+
+    /// Returns the last period that ended until `now`.
+    pub fn last_ended(self, now: EventTime, calendar: &Calendar) -> SummaryPeriod {
         let granularity = match self {
             Self::Daily => Granularity::Day,
             Self::Weekly => Granularity::Week,
         };
-        let start =
-            |granularity, time| calendar.step_start(granularity, BucketStart::containing(time)).time();
-        let before = |time: EventTime| time.minus(Duration::from_secs(1));
-        let is_due = calendar.minute_of_day(now) >= SENT_AT_MINUTE;
-        // Until then, the last summary is that of the day before.
-        let to = start(granularity, if is_due { now } else { before(start(Granularity::Day, now)) });
-        SummaryPeriod { from: start(granularity, before(to)), to }
+        let start = |time| calendar.step_start(granularity, BucketStart::containing(time)).time();
+        let to = start(now);
+        SummaryPeriod { from: start(to.minus(Duration::from_secs(1))), to }
     }
 }
 

@@ -107,7 +107,7 @@ impl ApiOptions {
 }
 
 /// Creates a client that sends these headers, and trusts only the CA certificates in `ca` (PEM), if it is set.
-pub(super) fn client_for(
+pub(crate) fn client_for(
     url: &str,
     headers: HeaderMap,
     ca: Option<&[u8]>,

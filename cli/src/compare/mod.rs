@@ -3,7 +3,7 @@
 //! Owns: the flags, reading the export, and the exit code: 1 if the unexplained difference is over `--fail-over`.
 //! Does not own: the comparison (`tidemark_compare`), tables (`show`), APIs (`api`), two clusters (`clusters`), history (`import`).
 
-mod api;
+pub(crate) mod api;
 mod cluster;
 mod clusters;
 mod import;

@@ -5,6 +5,7 @@
 
 use super::values;
 use crate::failure::UsageError;
+use reqwest::Url;
 use serde::Deserialize;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -60,6 +61,7 @@ struct AlertFields {
     smtp_file: Option<PathBuf>,
     quiet: Option<String>,
     summary: Option<String>,
+    dashboard: Option<String>,
 }
 
 /// Parses `name={...}`. No error shows the text, because it can hold secrets.
@@ -144,8 +146,17 @@ impl NamedAlert {
             destinations: [slack, webhook, email].into_iter().flatten().collect(),
             quiet: parsed("quiet", &fields.quiet)?,
             summary: parsed("summary", &fields.summary)?,
+            dashboard: fields.dashboard.as_deref().map(dashboard).transpose()?,
         })
     }
+}
+
+fn dashboard(text: &str) -> Result<Url, String> {
+    // The dashboard uses addresses relative to its page, so a path needs a slash at the end.
+    let url = Url::parse(&format!("{}/", text.trim_end_matches('/'))).ok();
+    let is_plain = |url: &Url| url.query().is_none() && url.fragment().is_none() && url.password().is_none();
+    url.filter(|url| matches!(url.scheme(), "http" | "https") && is_plain(url))
+        .ok_or_else(|| "dashboard is not an address: give one like \"https://stats.example.com/\"".to_owned())
 }
 
 fn parsed<T: std::str::FromStr<Err: fmt::Display>>(
@@ -183,6 +194,7 @@ mod tests {
             ("site=\"a.example\", slack=\"https://secret", "write name={site="),
             ("site=\"a.example\", quiet=\"night\"", "quiet: \"night\" are not quiet hours"),
             ("site=\"a.example\", summary=\"monthly\"", "summary: \"monthly\" is not an interval"),
+            ("site=\"a.example\", dashboard=\"stats.a.example\"", "dashboard is not an address"),
             ("site=\"a.example\", email=[\"a@b.example\"]", "email needs a mail server"),
             ("site=\"a.example\", smtp=\"smtps://u:secret@h\"", "smtp is set without receivers"),
             (

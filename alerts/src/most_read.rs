@@ -1,0 +1,83 @@
+//! `GET /v1/most-read?site=...&token=...`: the most read pages of a site, for the site's own readers.
+//!
+//! Owns: the route, its access, and its headers for browsers and CDNs.
+//! Does not own: the parameters (`question`), the choice of pages (`ranking`), the time at which they are read (`cache`).
+//!
+//! The token is valid for one question. So visitors cannot ask another one, and cannot add entries to the cache.
+
+mod cache;
+mod question;
+mod ranking;
+
+pub use question::MostReadQuestion;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderValue, StatusCode, Uri};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use cache::ListCache;
+use std::sync::Arc;
+use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs};
+use tidemark_server::access::Caller;
+use tidemark_server::access::keyring::TokenRejection;
+
+/// Caches may keep a list as long as the coordinator does, and for a day while the coordinator fails.
+const CACHING: &str = "public, max-age=30, stale-while-revalidate=30, stale-if-error=86400";
+
+pub(crate) fn router(api: &CoordinatorApi) -> Router {
+    let state = (api.clone(), Arc::new(ListCache::default()));
+    Router::new().route(question::PATH, get(serve)).with_state(state)
+}
+
+async fn serve(State((api, cache)): State<(CoordinatorApi, Arc<ListCache>)>, uri: Uri) -> Response {
+    let (question, caller) = match permitted_question(&api, &uri) {
+        Ok(permitted) => permitted,
+        Err(error) => return for_all_origins(refusal(error)),
+    };
+    let ranking = {
+        let api = api.clone();
+        let question = question.clone();
+        async move { ranking::read(&api, &question).await }
+    };
+    let response = match cache.get(question.parameters(), api.now(), ranking).await {
+        Ok(list) => {
+            let headers = [
+                (CONTENT_TYPE, "application/json"),
+                (CACHE_CONTROL, CACHING),
+                (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            ];
+            (headers, list).into_response()
+        }
+        Err(error) => refusal(error),
+    };
+    // Without tokens, any web page could ask any question of a coordinator on its visitor's machine.
+    if matches!(caller, Caller::Anyone) { response } else { for_all_origins(response) }
+}
+
+fn permitted_question(api: &CoordinatorApi, uri: &Uri) -> Result<(MostReadQuestion, Caller), ApiError> {
+    let (tokens, others): (Vec<_>, Vec<_>) =
+        Pairs::of(uri)?.into_iter().partition(|(name, _)| name == "token");
+    let question = MostReadQuestion::parse(others)?;
+    let token = tokens.first().map_or("", |(_, token)| token.as_str());
+    let caller = api.access().caller_for(token, &question.parameters()).map_err(|rejection| {
+        let problem = match rejection {
+            TokenRejection::Revoked => "the token was revoked",
+            TokenRejection::Expired => "the token has expired",
+            _ => "the address has no token for its parameters",
+        };
+        let message = format!("{problem}: make an address with `tidemark token most-read`");
+        ApiError::new(StatusCode::UNAUTHORIZED, "unauthenticated", message)
+    })?;
+    Ok((question, caller))
+}
+
+fn refusal(error: ApiError) -> Response {
+    ([(CACHE_CONTROL, "no-store")], error).into_response()
+}
+
+fn for_all_origins(mut response: Response) -> Response {
+    response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+    response
+}

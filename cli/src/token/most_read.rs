@@ -1,0 +1,100 @@
+//! `tidemark token most-read`: creates the public address of a list of most read pages.
+//!
+//! Owns: the options and the output.
+//! Does not own: valid questions (`tidemark_alerts`).
+//!
+//! The token has no scope, and its hash covers the question. So the token file keeps its format, and every version can read it.
+
+use super::TokenFileOptions;
+use crate::connection::DEFAULT_COORDINATOR;
+use crate::failure::UsageError;
+use crate::settings::values;
+use crate::{output, random};
+use clap::Args;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tidemark_alerts::MostReadQuestion;
+use tidemark_model::data::time::Clock as _;
+use tidemark_node::clock::SystemClock;
+use tidemark_server::access::token::{RANDOM_BYTES, Token};
+use tidemark_server::access::token_file::{TokenEntry, TokenFile};
+
+/// Options of `tidemark token most-read`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct MostReadOptions {
+    #[command(flatten)]
+    file: TokenFileOptions,
+
+    /// Site of the list
+    #[arg(long, value_name = "SITE", value_parser = values::site)]
+    site: String,
+
+    /// Time in which readers count, from 5m to 7d [default: 1h]
+    #[arg(long, value_name = "DURATION")]
+    since: Option<String>,
+
+    /// Pages in the list, up to 50 [default: 10]
+    #[arg(long, value_name = "N")]
+    top: Option<String>,
+
+    /// Distinct readers that a page and its headline need, at least 2 [default: 10]
+    #[arg(long, value_name = "N")]
+    minimum: Option<String>,
+
+    /// Condition as in queries, like section=Sport or 'url^=/news/'; repeat it for several
+    #[arg(long = "where", value_name = "CONDITION")]
+    conditions: Vec<String>,
+
+    /// Publish the number of readers of each page
+    #[arg(long)]
+    numbers: bool,
+
+    /// Name of the token in lists [default: the question]
+    #[arg(long, value_name = "TEXT")]
+    name: Option<String>,
+
+    /// Validity, like 365d [default: unlimited]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    expires: Option<Duration>,
+
+    /// Address at which browsers reach the coordinator
+    #[arg(long, value_name = "URL", value_parser = values::server, default_value = DEFAULT_COORDINATOR, env = "TIDEMARK_AT")]
+    at: String,
+}
+
+impl MostReadOptions {
+    fn question(&self) -> Result<MostReadQuestion, UsageError> {
+        let mut pairs = vec![("site", self.site.clone()), ("numbers", self.numbers.to_string())];
+        for (name, value) in [("since", &self.since), ("top", &self.top), ("minimum", &self.minimum)] {
+            pairs.extend(value.clone().map(|value| (name, value)));
+        }
+        pairs.extend(self.conditions.iter().map(|condition| ("where", condition.clone())));
+        let question =
+            MostReadQuestion::parse(pairs.into_iter().map(|(name, value)| (name.to_owned(), value)));
+        question.map_err(|error| {
+            UsageError::new(format!("--{}: {}", error.field.unwrap_or_default(), error.message))
+        })
+    }
+}
+
+pub(super) fn make(options: &MostReadOptions) -> anyhow::Result<()> {
+    let question = options.question()?;
+    let token = Token::of(&random::bytes::<RANDOM_BYTES>()?);
+    let now = SystemClock.now();
+    let entry = TokenEntry {
+        id: token.id().clone(),
+        name: options.name.clone().unwrap_or_else(|| question.parameters()),
+        sites: [options.site.clone()].into(),
+        scopes: BTreeSet::new(),
+        sha256: token.hash_with(&question.parameters()).to_hex(),
+        made: now.to_string(),
+        expires: options.expires.map(|after| now.plus(after).to_string()),
+        revoked: None,
+    };
+    TokenFile::change(&options.file.tokens, |file| {
+        file.tokens.push(entry);
+        Ok(())
+    })?;
+    output::note("This address is shown only once. It may be public: its token allows only this list.");
+    Ok(output::print(&format!("{}\n", question.address(&options.at, token.text())))?)
+}
