@@ -25,6 +25,9 @@ use std::str::FromStr;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
+/// Content of every marker.
+pub(crate) const MARKER: &[u8] = b"handed on\n";
+
 /// Name of a destination. It is a part of paths.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DestinationName(String);
@@ -157,7 +160,7 @@ pub async fn mark(
 ) -> Result<(), StoreError> {
     let marker = ObjectPath::Exported { destination: destination.clone(), segment: segment.clone(), events };
     // Whoever created the marker, it says the same.
-    store.create(&marker.to_string(), Bytes::from_static(b"handed on\n")).await.map(|_| ())
+    store.create(&marker.to_string(), Bytes::from_static(MARKER)).await.map(|_| ())
 }
 
 /// New names of raw segments by their old ones, each with the positions of the events that the new segment lacks.

@@ -4,7 +4,8 @@
 //! Does not own: the damage if the store has lost one of them (`catalog`).
 //!
 //! Commits of a bucket are numbered, so a lost one shows if there is a later one. Only this file shows that the newest one is
-//! lost. An absent or damaged file, or one of another store, expects nothing: it cannot cause a false alarm.
+//! lost. An absent or damaged file, or one of another store, expects nothing: it cannot cause a false alarm. A restored store counts
+//! as another one, because callers name a store by its [timeline](crate::probe::StoreFacts::timeline).
 
 use crate::catalog::History;
 use crate::day::DayStart;

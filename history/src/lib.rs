@@ -1,7 +1,7 @@
 //! History: closed rollups and raw events in object storage.
 //!
 //! Owns: segments (Parquet), cold tables, commits and their combined effect, cached reads, compaction, retention, deletion of
-//! visitors, rebuild, verify, receipts, plain files for other engines, and the cursors of destinations.
+//! visitors, rebuild, verify, backups, moves, receipts, plain files for other engines, and the cursors of destinations.
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 
@@ -39,4 +39,6 @@ pub mod retry;
 pub mod s3_server;
 pub mod segment;
 pub mod store;
+pub mod transfer;
+pub mod usage;
 pub mod verify;

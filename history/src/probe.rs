@@ -6,7 +6,7 @@
 use crate::paths::ObjectPath;
 use crate::record::{self, RecordError, RecordKind};
 use crate::retry::Retryable;
-use crate::store::{CreateOutcome, Store, StoreError};
+use crate::store::{CreateOutcome, Store, StoreError, StoreIdentity};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use tidemark_model::data::sharding::ShardCount;
@@ -123,6 +123,24 @@ struct ClusterFacts {
     /// True if a version that writes tables has created the store.
     #[prost(bool, tag = "2")]
     has_tables: bool,
+    /// Random number of the last restore; 0 if there was none.
+    #[prost(fixed64, tag = "3")]
+    restore: u64,
+}
+
+/// Origin of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoreFacts {
+    /// True if a version that writes tables has created the store. No earlier version has data in it then.
+    pub is_made_for_tables: bool,
+    restore: u64,
+}
+
+impl StoreFacts {
+    /// Returns a number that changes with each restore. Records that were known under another one may be gone on purpose.
+    pub const fn timeline(self, identity: StoreIdentity) -> StoreIdentity {
+        if self.restore == 0 { identity } else { StoreIdentity::new(self.restore) }
+    }
 }
 
 /// Store that a member must not use.
@@ -163,7 +181,7 @@ impl Retryable for ClusterError {
 /// # Errors
 /// [`ClusterError::Shards`] if the store belongs to a cluster with another shard count.
 pub async fn join_cluster(store: &Store, shards: ShardCount) -> Result<(), ClusterError> {
-    let facts = ClusterFacts { shard_count: shards.get(), has_tables: true };
+    let facts = ClusterFacts { shard_count: shards.get(), has_tables: true, restore: 0 };
     let path = ObjectPath::Cluster.to_string();
     match store.create(&path, record::encode(RecordKind::Cluster, &facts)).await? {
         CreateOutcome::Created => Ok(()),
@@ -184,12 +202,19 @@ pub async fn check_cluster(store: &Store, shards: ShardCount) -> Result<bool, Cl
     }
 }
 
-/// Returns whether a version that writes tables has created the store. No earlier version has data in it then.
+/// Reads the origin of a store.
 ///
 /// # Errors
 /// If the facts of the store's cluster cannot be read.
-pub async fn is_made_for_tables(store: &Store) -> Result<bool, ClusterError> {
-    Ok(decode_facts(&store.get(&ObjectPath::Cluster.to_string()).await?)?.has_tables)
+pub async fn store_facts(store: &Store) -> Result<StoreFacts, ClusterError> {
+    let facts = decode_facts(&store.get(&ObjectPath::Cluster.to_string()).await?)?;
+    Ok(StoreFacts { is_made_for_tables: facts.has_tables, restore: facts.restore })
+}
+
+/// Returns the object `cluster` for a restored store. `unique` is a random number that no other restore uses.
+pub(crate) fn mark_restored(bytes: &[u8], unique: u64) -> Result<Bytes, ClusterError> {
+    let facts = ClusterFacts { restore: unique.max(1), ..decode_facts(bytes)? };
+    Ok(record::encode(RecordKind::Cluster, &facts))
 }
 
 fn decode_facts(bytes: &[u8]) -> Result<ClusterFacts, RecordError> {

@@ -23,4 +23,5 @@ mod segment_golden;
 mod segment_round_trips;
 mod store;
 mod store_responses;
+mod transfer;
 mod verify;

@@ -9,6 +9,7 @@ mod destinations;
 mod maintenance;
 mod memory;
 mod merge;
+mod store_usage;
 mod verification;
 
 use crate::flush::{Flusher, FormatChoice};
@@ -72,6 +73,7 @@ impl BackgroundTasks {
                 async move { history.follow_records().await }
             }),
             tokio::spawn(maintenance::DayMaintainer::new(context).run(stop.clone())),
+            tokio::spawn(store_usage::StoreMeter::new(context).run()),
             tokio::spawn(Arc::clone(anti_entropy).run(stop.clone())),
             tokio::spawn({
                 let (resources, anti_entropy) = (Arc::clone(resources), Arc::clone(anti_entropy));

@@ -167,6 +167,8 @@ tidemark_server::settings! {
         pub publisher: Option<Arc<dyn Publisher>>,
         /// Services that get committed events. The same on all nodes.
         pub destinations: Vec<Arc<dyn Destination>>,
+        /// Names of jobs that one of the nodes that have them does, such as sending an alert.
+        pub duties: Vec<String>,
         /// Timeout of a query on this node.
         pub query_timeout: Duration = Duration::from_secs(10),
         /// Connections with open streams, like those of producers.
@@ -184,6 +186,11 @@ impl NodeConfig {
     /// Returns the defaults for a node with this name, address and folder.
     pub fn new(id: NodeId, listen: SocketAddr, data: PathBuf) -> Self {
         Self { id, listen, data, ..Self::default() }
+    }
+
+    /// Returns the location of history.
+    pub fn store_location(&self) -> StoreLocation {
+        self.store.clone().unwrap_or_else(|| StoreLocation::Folder(self.data.join("history")))
     }
 }
 

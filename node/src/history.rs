@@ -24,7 +24,7 @@ pub(crate) use tidemark_history::join::JoinError as StoreRefused;
 use tidemark_history::join::join;
 use tidemark_history::known_records::KnownRecords;
 use tidemark_history::known_store::{KnownStore, KnownStoreFile};
-use tidemark_history::probe::is_made_for_tables;
+use tidemark_history::probe::store_facts;
 use tidemark_history::reader::Reader;
 use tidemark_history::retry::{Backoff, RetryError, RetryPolicy, Retryable, SplitMix64, retry};
 use tidemark_history::store::{Store, StoreError, StoreIdentity};
@@ -91,6 +91,8 @@ pub(crate) struct NodeHistory {
     /// True if the store is known to have tables, or to be made for them.
     has_tables: AtomicBool,
     identity: OnceLock<StoreIdentity>,
+    /// Name of the store in the known records.
+    timeline: OnceLock<StoreIdentity>,
     unlisted_sites: Mutex<UnlistedSites>,
     metrics: NodeMeter,
     shutdown: CancellationToken,
@@ -133,6 +135,7 @@ impl NodeHistory {
             joined,
             has_tables: AtomicBool::new(false),
             identity: OnceLock::new(),
+            timeline: OnceLock::new(),
             unlisted_sites: Mutex::default(),
             metrics,
             shutdown,
@@ -222,7 +225,7 @@ impl NodeHistory {
     ) -> Result<(), RetryError<StoreRefused>> {
         let unique = self.new_attempt();
         let settings = RetryPolicy { give_up: None, ..self.retry() };
-        let identity = retry(&settings, self.shutdown.clone().cancelled_owned(), || async {
+        let (identity, timeline) = retry(&settings, self.shutdown.clone().cancelled_owned(), || async {
             let expected = match self.known_store.expected() {
                 // A new node asks the others for the cluster's store.
                 None => peers.identity(self.known_store.forgotten()).await,
@@ -230,10 +233,11 @@ impl NodeHistory {
             };
             let joining = async {
                 let identity = join(&self.store, self.shards, expected, unique).await?;
-                self.has_tables.store(is_made_for_tables(&self.store).await?, Ordering::Relaxed);
-                Ok(identity)
+                let facts = store_facts(&self.store).await?;
+                self.has_tables.store(facts.is_made_for_tables, Ordering::Relaxed);
+                Ok((identity, facts.timeline(identity)))
             };
-            let joined: Result<StoreIdentity, StoreRefused> = joining.await;
+            let joined: Result<_, StoreRefused> = joining.await;
             // The caller reports a store that must not be used.
             joined.inspect_err(|error| {
                 if error.retry_may_help() {
@@ -242,12 +246,13 @@ impl NodeHistory {
             })
         })
         .await?;
+        let _ = self.timeline.set(timeline);
         self.remember_store(identity).await;
         self.joined.store(true, Ordering::Relaxed);
         self.note_store_up();
         let catalog =
             self.shutdown.run_until_cancelled(self.load_catalog()).await.ok_or(RetryError::Cancelled)?;
-        catalog.expect(&self.read_known_records(identity).await);
+        catalog.expect(&self.read_known_records(timeline).await);
         let history = catalog.current();
         for damage in history.damaged() {
             tracing::error!(%damage, "history is damaged");
@@ -294,9 +299,9 @@ impl NodeHistory {
     }
 
     /// Reads the records that this node knew before it stopped.
-    async fn read_known_records(&self, identity: StoreIdentity) -> KnownRecords {
+    async fn read_known_records(&self, timeline: StoreIdentity) -> KnownRecords {
         let data = self.known_store.data().to_owned();
-        let records = tidemark_server::work::run(move || KnownRecords::read(&data, identity)).await;
+        let records = tidemark_server::work::run(move || KnownRecords::read(&data, timeline)).await;
         records.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check the newest commits");
             KnownRecords::default()
@@ -318,14 +323,16 @@ impl NodeHistory {
 
     pub(crate) async fn save_known_records(&self) {
         let committed = self.committed();
-        let (Some(history), Some(identity)) = (committed.history().cloned(), self.identity()) else { return };
+        let (Some(history), Some(&timeline)) = (committed.history().cloned(), self.timeline.get()) else {
+            return;
+        };
         let saved = Arc::clone(&self.saved_records);
         let data = self.known_store.data().to_owned();
         let save = move || {
             let mut saved = saved.lock().unwrap_or_else(PoisonError::into_inner);
             let records = KnownRecords::of(&history);
             if *saved != records {
-                records.write(&data, identity)?;
+                records.write(&data, timeline)?;
                 *saved = records;
             }
             Ok::<_, std::io::Error>(())

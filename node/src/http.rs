@@ -1,4 +1,4 @@
-//! Plain HTTP pages of a node, on its gRPC port: `/metrics`, `/healthz` and `/readyz`.
+//! Plain HTTP pages of a node, on its gRPC port: `/metrics`, `/healthz`, `/readyz`, and `/duties/NAME` for other members.
 //!
 //! Owns: these pages, the hint for callers that need a coordinator, and the definition of readiness: the journal is counted, the node has joined and is not leaving, and its shards are
 //! up.
@@ -8,6 +8,7 @@ use crate::routing::ShardRouting;
 use crate::shard::ShardHandle;
 use axum::Router;
 use axum::body::Body;
+use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
@@ -46,15 +47,20 @@ pub(crate) struct Pages {
     pub(crate) drain: CancellationToken,
     /// Has the member state of the node.
     pub(crate) routing: watch::Receiver<Arc<ShardRouting>>,
+    pub(crate) duties: Arc<[String]>,
 }
 
 impl Pages {
     pub(crate) fn add_to(self, router: Router, access: &Access) -> Router {
-        let Self { registry, shards, recovered, drain, routing } = self;
+        let Self { registry, shards, recovered, drain, routing, duties } = self;
+        let has_duty = move |Path(name): Path<String>| async move {
+            if duties.contains(&name) { StatusCode::NO_CONTENT } else { StatusCode::NOT_FOUND }
+        };
         let pages = COORDINATOR_ROUTES
             .iter()
             .fold(Router::new(), |pages, route| pages.route(route, any(wrong_member)))
             .route("/metrics", get(move || async move { metrics(&registry) }))
+            .route("/duties/{name}", get(has_duty))
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/readyz", get(move || async move { readiness(&shards, &recovered, &drain, &routing) }));
         router.merge(access.guard(pages))

@@ -77,10 +77,13 @@ impl DayReplacement {
 
     /// Returns the paths of the replacement and of every object that it names.
     pub(super) fn paths(&self) -> impl Iterator<Item = String> + '_ {
+        self.segments().map(|segment| segment.path.clone()).chain([self.path().to_string()])
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &v1::Segment> {
         let raw = self.day.buckets.iter().flat_map(|bucket| &bucket.raw);
         let queried = self.day.five_minutes.iter().chain(&self.day.days).chain(&self.day.cold);
-        let segments = raw.chain(queried).chain(&self.day.coverage);
-        segments.map(|segment| segment.path.clone()).chain([self.path().to_string()])
+        raw.chain(queried).chain(&self.day.coverage)
     }
 }
 
@@ -215,6 +218,13 @@ impl DayHistory {
     /// Returns all commits that are not replaced, by bucket and number.
     pub fn commits(&self) -> impl Iterator<Item = &Arc<CommitRecord>> {
         self.buckets.values().flat_map(|commits| &commits.held)
+    }
+
+    /// Returns the segments that the day's records name. A segment may occur several times, and in other days.
+    pub fn segments(&self) -> impl Iterator<Item = &v1::Segment> {
+        let committed =
+            self.commits().flat_map(|commit| commit.message().rollup.iter().chain(&commit.message().raw));
+        self.replacement.iter().flat_map(|replacement| replacement.segments()).chain(committed)
     }
 
     /// Returns the paths of commits that are unreadable, missing or changed.

@@ -103,8 +103,8 @@ pub enum StoreError {
     },
     /// Nothing happened: the store has lost its identity, or another store is in its place. Mount it again or restore it.
     #[error(
-        "{object}: it is not the store {expected}, which was there before: is it mounted? If it was emptied or replaced on \
-         purpose, start each node once with --forget-store {expected}"
+        "{object}: it is not the store {expected}, which was there before: is it mounted? After `tidemark move`, restart the \
+         node with the new --store. If it was emptied or replaced on purpose, start each node once with --forget-store {expected}"
     )]
     OtherStore {
         /// Failed call.

@@ -333,6 +333,11 @@ impl Store {
         self.pin.expected()
     }
 
+    /// Returns the time for which users of this store trust a check of its identity.
+    pub(crate) fn identity_lifetime(&self) -> Duration {
+        self.pin.lifetime()
+    }
+
     /// Checks that a pinned store has its identity.
     ///
     /// # Errors

@@ -27,6 +27,10 @@ impl IdentityPin {
         Self { pinned: Mutex::new(None), lifetime }
     }
 
+    pub(super) const fn lifetime(&self) -> Duration {
+        self.lifetime
+    }
+
     pub(super) fn expect(&self, expected: StoreIdentity) {
         *self.pinned() = Some(Pinned { expected, checked: None });
     }

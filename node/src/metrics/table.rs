@@ -104,8 +104,24 @@ tidemark_server::metrics! {
         newest_committed_timestamp_seconds: Gauge,
         /// Days replaced by compaction or retention.
         replaced_days: Counter,
+        /// Size of history, without replaced files and tables for other engines.
+        store_bytes: Gauge,
+        /// Size of a day, averaged over the whole days of the last week; 0: not known yet.
+        store_day_bytes: Gauge,
+        /// Events of such a day; 0: not known yet.
+        store_day_events: Gauge,
+        /// Size of the disk of a store in a folder; 0: the store is in a cloud, or away.
+        store_disk_bytes: Gauge,
+        /// Free space on that disk.
+        store_disk_free_bytes: Gauge,
+        /// Events in the tables of history.
+        store_events: Gauge,
         /// Failed calls to the object store; they are retried.
         store_failures: Counter,
+        /// Size at which as much history expires as is added; 0: not known yet.
+        store_final_bytes: Gauge,
+        /// When history will fill its disk; 0: never, or not known yet.
+        store_full_timestamp_seconds: Gauge,
         /// 1 while the object store answers. At 0 events wait in the journal.
         store_up: Gauge,
         /// Buckets with uncommitted blocks.

@@ -175,6 +175,7 @@ impl RunningParts {
             recovered: Arc::clone(&self.recovered),
             drain: self.drain.clone(),
             routing: self.context.resources.routing.clone(),
+            duties: self.context.config.duties.as_slice().into(),
         };
         let grpc = routes(services).await?.into_axum_router();
         // Outside of the access control, so that refused calls are counted as well.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tidemark_history::known_store::KnownStoreFile;
 use tidemark_history::reader::{Reader, ReaderConfig};
 use tidemark_history::retry::{Backoff, RetryError, RetryPolicy};
-use tidemark_history::store::{Store, StoreLocation};
+use tidemark_history::store::Store;
 use tidemark_journal::{Damage, Journal, JournalConfig, Recovered};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::time::EventTime;
@@ -143,7 +143,7 @@ async fn open_history(
     meter: &NodeMeter,
     stop: &CancellationToken,
 ) -> Result<NodeHistory, StartError> {
-    let location = config.store.clone().unwrap_or_else(|| StoreLocation::Folder(config.data.join("history")));
+    let location = config.store_location();
     let is_distant = location.is_distant();
     let store = match store {
         Some(store) => store,

@@ -1,0 +1,210 @@
+//! Backups: states of a store at several times, in one location.
+//!
+//! Owns: taking, listing, checking, restoring and expiring them.
+//! Does not own: the choice of objects (`transfer`), the text of a manifest (`manifest`).
+//!
+//! Backups share their objects, which are named `objects/<path>.<checksum>`. The path alone is not unique: after a restore,
+//! other commits take the same numbers.
+//!
+//! Invariant: a manifest is written after all of its objects, and deleted before them.
+
+use super::manifest::{self, Manifest};
+use super::{
+    RetryingStore, Snapshot, StoreState, StoredObject, TransferError, Volume, run_all, until_complete,
+};
+use crate::catalog::Catalog;
+use crate::paths::ObjectPath;
+use crate::probe::mark_restored;
+use crate::retention::GARBAGE_AFTER;
+use crate::store::StoreIdentity;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tidemark_model::data::time::{Clock, EventTime};
+
+const OBJECTS: &str = "objects";
+
+fn path_of(object: &StoredObject) -> String {
+    format!("{OBJECTS}/{}.{:016x}", object.path, object.checksum)
+}
+
+/// Backup that was taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackupReport {
+    /// Its name. It has all events that were committed before this time.
+    pub time: EventTime,
+    /// All of its objects.
+    pub total: Volume,
+    /// Objects that the location lacked.
+    pub copied: Volume,
+}
+
+/// Location with the backups of one store.
+#[derive(Clone, Debug)]
+pub struct Backups(RetryingStore);
+
+impl Backups {
+    /// Uses a location, which may be empty.
+    pub const fn at(location: RetryingStore) -> Self {
+        Self(location)
+    }
+
+    /// Returns the times of all backups, oldest first.
+    ///
+    /// # Errors
+    /// If the location cannot be listed.
+    pub async fn times(&self) -> Result<Vec<EventTime>, TransferError> {
+        let listed = self.0.list(manifest::FOLDER).await?;
+        let mut times: Vec<EventTime> =
+            listed.iter().filter_map(|object| manifest::time_of(&object.path)).collect();
+        times.sort_unstable();
+        Ok(times)
+    }
+
+    async fn manifest(&self, time: EventTime) -> Result<Manifest, TransferError> {
+        let path = manifest::path_of(time);
+        let manifest = Manifest::decode(&self.0.get(&path).await?);
+        manifest
+            .ok_or_else(|| self.0.damaged(format!("{path} is unreadable: delete it, and use another backup")))
+    }
+
+    /// Adds a backup of a store, which nodes may be using.
+    ///
+    /// # Errors
+    /// See [`TransferError`]. Earlier backups stay as they are.
+    pub async fn take(
+        &self,
+        source: &RetryingStore,
+        clock: &dyn Clock,
+    ) -> Result<BackupReport, TransferError> {
+        let identity = match source.state().await? {
+            StoreState::InUse(identity) => identity,
+            other => return Err(source.unusable(&other)),
+        };
+        source.store.pin(identity);
+        if self.0.state().await? != StoreState::Absent {
+            return Err(self.0.unfit("is a store: give backups a location of their own"));
+        }
+        if let Some(&newest) = self.times().await?.last()
+            && self.manifest(newest).await?.identity != identity
+        {
+            return Err(self.0.unfit("has backups of another store: give each store a location of its own"));
+        }
+        let catalog = source.catalog().await?;
+        until_complete(async || self.take_once(source, &catalog, identity, clock.now()).await).await
+    }
+
+    async fn take_once(
+        &self,
+        source: &RetryingStore,
+        catalog: &Catalog,
+        identity: StoreIdentity,
+        time: EventTime,
+    ) -> Result<BackupReport, TransferError> {
+        let Snapshot { files, records } = Snapshot::take(source, catalog).await?;
+        let present = self.0.sizes(OBJECTS).await?;
+        let is_lacking = &|object: &StoredObject| {
+            !object.is_marker() && present.get(&path_of(object)) != Some(&object.size_bytes)
+        };
+        let records = records.iter().map(|path| {
+            (0, async move {
+                let bytes = source.get(path).await?;
+                let object = StoredObject::of(path, &bytes);
+                if is_lacking(&object) {
+                    self.0.put(&path_of(&object), bytes).await?;
+                }
+                Ok(object)
+            })
+        });
+        let mut objects = run_all(records).await?;
+        let copies = files.iter().filter(|file| is_lacking(file)).map(|file| {
+            (file.size_bytes, async move {
+                self.0.put(&path_of(file), source.get_checked(&file.path, file).await?).await
+            })
+        });
+        run_all(copies).await?;
+        objects.extend(files);
+        objects.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        let total = Volume::of(objects.iter().map(|object| object.size_bytes));
+        let copied =
+            Volume::of(objects.iter().filter(|object| is_lacking(object)).map(|object| object.size_bytes));
+        self.0.put(&manifest::path_of(time), Manifest { identity, objects }.encode().into()).await?;
+        Ok(BackupReport { time, total, copied })
+    }
+
+    /// Deletes the backups that are older than `keep`, except the newest one, and objects that no backup needs. Returns the
+    /// number of deleted backups.
+    ///
+    /// # Errors
+    /// See [`TransferError`]. No object is deleted while a manifest is unreadable.
+    pub async fn expire(&self, keep: Duration, now: EventTime) -> Result<usize, TransferError> {
+        let listed = self.0.list(OBJECTS).await?;
+        let times = self.times().await?;
+        let expired =
+            times.partition_point(|&time| now.since(time) > keep).min(times.len().saturating_sub(1));
+        let mut needed = BTreeSet::new();
+        for &time in &times[expired..] {
+            needed.extend(self.manifest(time).await?.objects.iter().map(path_of));
+        }
+        for &time in &times[..expired] {
+            self.0.delete(&manifest::path_of(time)).await?;
+        }
+        // A young object may belong to a backup in progress.
+        let garbage = listed.iter().filter(|object| {
+            is_of_backup(&object.path)
+                && !needed.contains(&object.path)
+                && now.since(object.modified) >= GARBAGE_AFTER
+        });
+        run_all(garbage.map(|object| (0, self.0.delete(&object.path)))).await?;
+        Ok(expired)
+    }
+
+    /// Reads all objects of a backup, and compares them with their checksums.
+    ///
+    /// # Errors
+    /// The first object that is missing or damaged.
+    pub async fn check(&self, time: EventTime) -> Result<Volume, TransferError> {
+        let objects = self.manifest(time).await?.objects;
+        let checks = objects.iter().map(|object| {
+            (object.size_bytes, async move {
+                self.0.get_checked(&path_of(object), object).await?;
+                Ok(object.size_bytes)
+            })
+        });
+        Ok(Volume::of(run_all(checks).await?))
+    }
+
+    /// Makes an empty location the store as it was at a backup. The store keeps its identity, so that nodes accept it, and
+    /// imports send no line twice.
+    ///
+    /// # Errors
+    /// See [`TransferError`]. No node joins the location then.
+    pub async fn restore(&self, time: EventTime, target: &RetryingStore) -> Result<Volume, TransferError> {
+        let Manifest { identity, objects } = self.manifest(time).await?;
+        target.claim(&format!("incomplete restore of {identity} as of {time}")).await?;
+        let present = target.sizes("").await?;
+        let cluster = &ObjectPath::Cluster.to_string();
+        let is_lacking = |object: &&StoredObject| {
+            object.path == *cluster || present.get(&object.path) != Some(&object.size_bytes)
+        };
+        let copies = objects.iter().filter(is_lacking).map(|object| {
+            (object.size_bytes, async move {
+                let mut bytes = self.0.get_checked(&path_of(object), object).await?;
+                if object.path == *cluster {
+                    bytes = mark_restored(&bytes, target.settings.seed)?;
+                }
+                target.put(&object.path, bytes).await
+            })
+        });
+        run_all(copies).await?;
+        target.set_identity(&identity.to_string()).await?;
+        Ok(Volume::of(objects.iter().map(|object| object.size_bytes)))
+    }
+}
+
+/// Returns false for the files of other programs, in a location that has a folder `objects` of its own.
+fn is_of_backup(path: &str) -> bool {
+    let name = path.strip_prefix(OBJECTS).and_then(|rest| rest.strip_prefix('/')?.rsplit_once('.'));
+    name.is_some_and(|(path, checksum)| {
+        checksum.len() == 16 && (super::is_note(path) || path.parse::<ObjectPath>().is_ok())
+    })
+}
