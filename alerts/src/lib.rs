@@ -9,7 +9,8 @@
 //!                      '-----> summary --------------'
 //! ```
 //!
-//! An alert keeps no state on disk. Each coordinator with an alert sends its messages, with the same identities.
+//! An alert keeps no state on disk. Each coordinator with an alert sends its messages, with the same identities. Of the
+//! nodes with an alert, one sends them.
 #![forbid(unsafe_code)]
 
 mod config;

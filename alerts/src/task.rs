@@ -112,17 +112,20 @@ impl AlertTask {
             }
             if let Some(report) = self.outbox.due(now) {
                 tracing::info!(alert = self.alert.name, incidents = report.incidents.len(), "alert");
-                self.send(message::of_incidents(&self.alert, &self.calendar, &report, now));
+                self.send(message::of_incidents(&self.alert, &self.calendar, &report, now)).await;
             }
             if !self.outbox.is_quiet(now)
                 && let Some(message) = self.due_summary(now).await
             {
-                self.send(message);
+                self.send(message).await;
             }
         }
     }
 
-    fn send(&self, message: AlertMessage) {
+    async fn send(&self, message: AlertMessage) {
+        if !self.queries.is_on_duty(&self.alert.name).await {
+            return tracing::info!(alert = self.alert.name, "another node sends the message");
+        }
         let message = Arc::new(message);
         for queue in &self.queues {
             queue.push(Arc::clone(&message));

@@ -232,7 +232,7 @@ pub(crate) struct SecurityContext {
 pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToken) -> anyhow::Result<()> {
     let mut coordinator_config = settings.coordinator_config()?;
     settings.access.check("--listen", settings.listen)?;
-    if let Some(config) = &coordinator_config {
+    if let Some(config) = coordinator_config.as_ref().filter(|_| settings.single) {
         settings.access.check("--http", config.http)?;
     }
     settings.gossip.check(settings.listen)?;
@@ -241,7 +241,7 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
     let address = listener.local_addr()?;
     let mut config = settings.node_config(address)?;
     config.keep_params = config.keep_params.with_sources(settings.source_table.load()?);
-    match &mut coordinator_config {
+    match coordinator_config.as_mut().filter(|_| settings.single) {
         Some(coordinator) => {
             [config.max_connections, coordinator.max_connections] =
                 open_files::fit([config.max_connections, coordinator.max_connections]);
@@ -252,7 +252,7 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
     let socket = listen_gossip(settings.gossip.listens(address, settings.listen.port() == 0)).await?;
     let (process, otlp) =
         ProcessContext::new().with_single_node().traced(&settings.trace, "tidemark-node", &config.id)?;
-    let is_alone = coordinator_config.is_some() && settings.gossip.seeds.is_empty();
+    let is_alone = settings.single && settings.gossip.seeds.is_empty();
     let secured = process.secured(&settings.access, is_alone)?;
     let membership = MembershipConfig {
         id: config.id.clone(),
@@ -283,7 +283,13 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
             if sign_in.key.is_none() && !secured.access.is_open() {
                 sign_in.key = Some(stored_key(&data)?);
             }
-            let port = Port::Address(config.http);
+            let config = CoordinatorConfig { node: Some(node.id().clone()), ..config };
+            let port = if settings.single {
+                Port::Address(config.http)
+            } else {
+                // An unspecified address keeps links to a dashboard out of messages.
+                Port::InMemory { address: ([0, 0, 0, 0], 0).into(), take: Box::new(drop) }
+            };
             Some(process.start_coordinator(config, sign_in, port, node.view(), &secured, &shutdown).await?)
         }
         None => None,

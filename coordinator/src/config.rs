@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::cardinality;
@@ -82,6 +83,8 @@ tidemark_server::settings! {
         pub dimension_values: u32 = cardinality::DEFAULT_LIMIT,
         /// Time zones and weeks of sites. A query follows those of its site, unless it names others.
         pub calendars: SiteCalendars,
+        /// Node in whose process the coordinator runs. It shares its duties with other nodes.
+        pub node: Option<NodeId>,
         /// Parts of other crates that run within the coordinator.
         pub extensions: Vec<Arc<dyn Extension>>,
     }

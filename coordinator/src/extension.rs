@@ -72,6 +72,14 @@ impl CoordinatorApi {
         self.0.site_names.normalize_site(site, Scope::Query, caller).await;
     }
 
+    /// Returns false if another node does this job now. A coordinator in a process of its own is always on duty.
+    pub async fn is_on_duty(&self, duty: &str) -> bool {
+        match &self.0.node {
+            Some(node) => crate::duty::is_on_duty(&self.0.peers, node, duty).await,
+            None => true,
+        }
+    }
+
     /// Returns the dimensions and measures of the cluster.
     pub fn schema(&self) -> &Schema {
         &self.0.schema

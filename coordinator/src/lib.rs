@@ -38,6 +38,7 @@ pub mod metrics;
 mod answer_csv;
 mod answer_json;
 mod describe;
+mod duty;
 mod error;
 mod event_feed;
 mod event_forwarder;
@@ -248,6 +249,7 @@ impl Coordinator {
             events,
             refused,
             readiness,
+            node: config.node.clone(),
             body_permits: Semaphore::new(http::MAX_QUERY_BODIES),
             access: access.clone(),
             url: (!address.ip().is_unspecified()).then(|| format!("{scheme}://{address}/")),
@@ -264,7 +266,9 @@ impl Coordinator {
             router = path.add_to(router);
         }
         let router = telemetry.http(ServerKind::coordinator, router);
-        tracing::info!(%address, dashboard = format!("{scheme}://{address}/"), "coordinator is listening");
+        if matches!(port, BoundPort::Listening(_)) {
+            tracing::info!(%address, dashboard = format!("{scheme}://{address}/"), "coordinator is listening");
+        }
         let closed = match port {
             BoundPort::Listening(listener) => Either::Left(async move {
                 let limits = Limits::of(config.max_connections);

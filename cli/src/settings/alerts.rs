@@ -25,8 +25,8 @@ tidemark_server::settings! {
         /// Alerts and summaries by name, as name={site="example.com", slack="https://..."}
         ///
         /// They tell of pages, sections and sites with far more or far fewer views than usual. The configuration file can have a table for
-        /// each, [alerts.NAME]; docs/dashboard.md explains its keys. Configure them on one coordinator, because each one sends its
-        /// messages.
+        /// each, [alerts.NAME]; docs/dashboard.md explains its keys. Of the nodes that have an alert, one sends its messages.
+        /// Each separate coordinator that has it sends them as well.
         pub(crate) alerts: Vec<NamedAlert> => Flag::new("NAME=TABLE", alert).repeated().secret().under("Alerts")
             .example(r#"editors={site="example.com", slack="https://hooks.slack.com/services/..."}"#),
     }
@@ -90,6 +90,10 @@ pub(super) fn of_table(name: &str, fields: Table) -> Result<NamedAlert, String> 
 }
 
 impl AlertSettings {
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.alerts.iter().map(|alert| alert.name.clone()).collect()
+    }
+
     /// Returns the alerts, with secrets from their files.
     ///
     /// # Errors

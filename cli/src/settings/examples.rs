@@ -177,7 +177,7 @@ fn key_of(line: &str) -> Option<&str> {
 
 #[test]
 fn the_example_file_of_a_node_has_its_defaults() {
-    let introduction = "All values are defaults, so this file has no effect until you change it. Alerts and limits for queries about a site \
+    let introduction = "All values are defaults, so this file has no effect until you change it. Limits for queries about a site \
                         apply only with `single`.";
     let text = example_file("node", "tidemark.toml", introduction, &[]);
     check_or_write("deploy/tidemark.toml", &text);

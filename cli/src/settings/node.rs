@@ -121,7 +121,6 @@ tidemark_server::settings! {
         /// Used with `--single`.
         query_quotas: QueryQuotas => Flatten,
         site_times: SiteMultiples => Flatten,
-        /// Used with `--single`.
         alerts: AlertSettings => Flatten,
         pub(crate) log: LogSettings => Flatten,
         pub(crate) trace: TraceSettings => Flatten,
@@ -166,6 +165,7 @@ impl NodeSettings {
             retention: self.retention.retention(),
             publisher: (!tables.0.is_empty()).then(|| Arc::new(tables) as _),
             destinations: destinations.into_iter().map(|destination| Arc::new(destination) as _).collect(),
+            duties: self.alerts.names(),
             query_timeout: self.query_timeout.unwrap_or(self.node.query_timeout),
             max_connections: self.max_connections.unwrap_or(self.node.max_connections),
             site_quotas: IngestQuotas { times, ..self.node.site_quotas.clone() },
@@ -188,39 +188,40 @@ impl NodeSettings {
         self.id.clone().map_or_else(|| id_of(address), Ok)
     }
 
-    /// Returns the configuration of the coordinator in the same process, if there is one.
+    /// Returns the configuration of the coordinator in the same process. Without `single`, only alerts need one, and it has no port.
     ///
     /// # Errors
     /// If settings contradict each other.
     pub(crate) fn coordinator_config(&self) -> Result<Option<CoordinatorConfig>, UsageError> {
-        match (self.single, self.http) {
-            (false, _) if !self.alerts.alerts.is_empty() => Err(UsageError::new(
-                "alerts are sent by a coordinator: give --single as well, or configure them on a coordinator",
-            )),
-            (false, None) => Ok(None),
-            (false, Some(http)) => Err(UsageError::new(format!(
-                "http = {http} is the address of the coordinator in a single node: give --single as well"
-            ))),
-            (true, http) => {
-                let defaults = CoordinatorConfig::default();
-                let times = self.site_times.multipliers();
-                Ok(Some(CoordinatorConfig {
-                    http: http.unwrap_or(defaults.http),
-                    proxy_path: self.proxy_path.clone(),
-                    shards: self.cluster.shards,
-                    replication: self.gossip.replication,
-                    schema: self.cluster.schema()?,
-                    dimension_values: self.cluster.dimension_values,
-                    query_timeout: self.query_timeout.unwrap_or(defaults.query_timeout),
-                    max_queries: self.node.max_queries,
-                    max_connections: self.max_connections.unwrap_or(defaults.max_connections),
-                    site_quotas: QueryQuotas { times, ..self.query_quotas.clone() },
-                    calendars: self.cluster.calendars(),
-                    extensions: coordinator_extensions(self.alerts.configs()?),
-                    ..defaults
-                }))
+        if let Some(http) = self.http.filter(|_| !self.single) {
+            if self.gossip.seeds.is_empty() {
+                return Err(UsageError::new(format!(
+                    "http = {http} is the address of the coordinator in a single node: give --single as well"
+                )));
             }
+            // The nodes of a cluster may share the file of one that is single.
+            tracing::warn!(%http, "http has no effect without single");
         }
+        if !self.single && self.alerts.alerts.is_empty() {
+            return Ok(None);
+        }
+        let defaults = CoordinatorConfig::default();
+        let times = self.site_times.multipliers();
+        Ok(Some(CoordinatorConfig {
+            http: self.http.unwrap_or(defaults.http),
+            proxy_path: self.proxy_path.clone(),
+            shards: self.cluster.shards,
+            replication: self.gossip.replication,
+            schema: self.cluster.schema()?,
+            dimension_values: self.cluster.dimension_values,
+            query_timeout: self.query_timeout.unwrap_or(defaults.query_timeout),
+            max_queries: self.node.max_queries,
+            max_connections: self.max_connections.unwrap_or(defaults.max_connections),
+            site_quotas: QueryQuotas { times, ..self.query_quotas.clone() },
+            calendars: self.cluster.calendars(),
+            extensions: coordinator_extensions(self.alerts.configs()?),
+            ..defaults
+        }))
     }
 }
 

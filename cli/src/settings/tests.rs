@@ -177,7 +177,8 @@ fn a_table_of_an_alert_configures_the_coordinator_and_errors_show_no_secret() {
         assert!(message.contains(expected) && !message.contains("secret"), "{text}: {message}");
     }
     let node = node_settings("[alerts.a]\nsite = \"a.example\"\nslack = \"https://h\"", &[]);
-    assert!(node.coordinator_config().unwrap_err().to_string().contains("--single"));
+    assert!(node.coordinator_config().unwrap().is_some(), "a node sends alerts without `single`");
+    assert_eq!(node.node_config(node.listen).unwrap().duties, ["a"]);
 }
 
 #[test]
@@ -198,6 +199,8 @@ fn coordinator_settings(text: &str, flags: &[&str]) -> CoordinatorSettings {
 fn an_address_for_http_needs_a_coordinator_to_listen_there() {
     let error = node_settings("http = \"127.0.0.1:8100\"", &[]).coordinator_config().unwrap_err();
     assert!(error.to_string().contains("--single"), "{error}");
+    let grown = node_settings("http = \"127.0.0.1:8100\"", &["--seeds", "h:1"]);
+    assert!(grown.coordinator_config().unwrap().is_none());
     let single = node_settings("", &["--single", "--http", "127.0.0.1:1", "--query-timeout", "7s"]);
     let coordinator = single.coordinator_config().unwrap().unwrap();
     assert_eq!((coordinator.http.port(), coordinator.query_timeout.as_secs()), (1, 7));

@@ -12,6 +12,7 @@ use crate::site_names::SiteNames;
 use crate::subscriptions::{SubscriptionError, Subscriptions};
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex};
+use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::schema::Schema;
 use tidemark_server::access::Access;
 use tidemark_server::listener::RequestConnection;
@@ -27,6 +28,7 @@ pub(crate) struct AppState {
     pub(crate) events: Arc<EventForwarder>,
     pub(crate) refused: Arc<RefusedEventService>,
     pub(crate) readiness: Arc<Readiness>,
+    pub(crate) node: Option<NodeId>,
     pub(crate) body_permits: Semaphore,
     pub(crate) access: Access,
     /// `None` if the coordinator listens on all addresses.
