@@ -17,6 +17,7 @@ use crate::history::receipt::ReceiptOptions;
 use crate::history::retain::RetainOptions;
 use crate::history::segments::SegmentsOptions;
 use crate::history::tables::TablesOptions;
+use crate::history::transfer::{BackupOptions, MoveOptions, RestoreOptions};
 use crate::history::verify::VerifyOptions;
 use crate::loadgen::LoadgenOptions;
 use crate::logs::import::ImportCommand;
@@ -32,6 +33,7 @@ use crate::settings::coordinator::CoordinatorSettings;
 use crate::settings::edge::EdgeSettings;
 use crate::settings::file;
 use crate::settings::node::NodeSettings;
+use crate::status::StatusOptions;
 use crate::token::TokenCommand;
 use crate::watch::WatchOptions;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -44,7 +46,8 @@ use std::path::{Path, PathBuf};
 pub(crate) const SERVER_COMMANDS: [&str; 4] = ["demo", "node", "coordinator", "edge"];
 
 /// Commands that read a node's store. They accept a node's configuration file, use the settings that they have, and ignore the others.
-const STORE_COMMANDS: [&str; 6] = ["rebuild", "verify", "retain", "forget", "segments", "tables"];
+const STORE_COMMANDS: [&str; 9] =
+    ["rebuild", "verify", "retain", "forget", "segments", "tables", "backup", "restore", "move"];
 
 /// Syntax of values, printed at the end of the help of every server command.
 pub(crate) const VALUE_SYNTAX: &str = "\
@@ -113,6 +116,8 @@ pub(crate) enum Command {
     Replay(ReplayCommand),
     /// Generate load at a fixed rate, measure latencies, and verify the counts
     Loadgen(Box<LoadgenOptions>),
+    /// Print what runs, what it costs, and when the disks will be full
+    Status(StatusOptions),
     /// Print the members of a cluster with their state, shards and lag
     Members(MembersOptions),
     /// Check a running cluster, and print problems with their remedies
@@ -131,6 +136,12 @@ pub(crate) enum Command {
     Retain(RetainOptions),
     /// Delete the events of one visitor from the archive; numbers stay
     Forget(ForgetOptions),
+    /// Add a backup of the store, while nodes run
+    Backup(BackupOptions),
+    /// Make an empty location the store as it was at a backup
+    Restore(RestoreOptions),
+    /// Move the store to a shared folder or a bucket, while nodes run
+    Move(MoveOptions),
     /// Print the Parquet files with committed data, for other programs
     Segments(SegmentsOptions),
     /// Write tables of history for other engines, in the format of Delta Lake (nodes with `tables` do so by themselves)

@@ -35,6 +35,7 @@ mod settings;
 mod settings_page;
 mod show;
 mod shutdown;
+mod status;
 mod token;
 mod watch;
 
@@ -97,6 +98,7 @@ async fn run(line: CommandLine) -> anyhow::Result<()> {
         Command::Consume(options) => consume::run(&options).await,
         Command::Replay(options) => logs::replay::run(&options).await,
         Command::Loadgen(options) => loadgen::run(&options).await,
+        Command::Status(options) => status::run(&options).await,
         Command::Members(options) => members::members(&options.node, options.forget.as_deref()).await,
         Command::Doctor(options) => doctor::run(&options).await,
         Command::Placement(options) => members::placement(&options).await,
@@ -106,6 +108,9 @@ async fn run(line: CommandLine) -> anyhow::Result<()> {
         Command::Rebuild(options) => history::rebuild::run(&options).await,
         Command::Retain(options) => history::retain::run(&options).await,
         Command::Forget(options) => history::forget::run(&options).await,
+        Command::Backup(options) => history::transfer::backup(&options).await,
+        Command::Restore(options) => history::transfer::restore(&options).await,
+        Command::Move(options) => history::transfer::relocate(&options).await,
         Command::Tables(options) => history::tables::run(&options).await,
         Command::Segments(options) => history::segments::run(&options).await,
     }

@@ -19,7 +19,8 @@ After this page you know every command, its flags and their defaults. `tidemark 
 * **Settings**: every flag of `node`, `coordinator`, `edge` and `demo` is also an environment variable, and a key of the `--config` file (TOML). The key
   is the flag with underscores: `--accept-late 2h`, `TIDEMARK_ACCEPT_LATE=2h` and `accept_late = \"2h\"` are the same.
 * **Priority**: a flag overrides the environment, which overrides the file, which overrides the default.
-* `rebuild`, `verify`, `retain`, `forget`, `segments` and `tables` accept a node's file and environment variables, and ignore settings that they do not need.
+* `rebuild`, `verify`, `retain`, `forget`, `segments`, `tables`, `backup`, `restore` and `move` accept a node's file and environment
+  variables, and ignore settings that they do not need.
 ";
 
 #[derive(Clone, Debug, PartialEq, Eq)]

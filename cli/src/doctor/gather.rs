@@ -20,10 +20,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Failed request.
 #[derive(Clone, Debug)]
-pub(super) struct Failure {
-    pub(super) message: String,
+pub(crate) struct Failure {
+    pub(crate) message: String,
     /// True if the member has answered that the token is missing, unknown or lacks a scope.
-    pub(super) is_denied: bool,
+    pub(crate) is_denied: bool,
 }
 
 impl<Text: Into<String>> From<Text> for Failure {
@@ -34,45 +34,45 @@ impl<Text: Into<String>> From<Text> for Failure {
 
 /// Replies of the given node about the cluster, at the beginning and at the end.
 #[derive(Clone, Debug, Default)]
-pub(super) struct NodeReport {
-    pub(super) before: v1::MembersReply,
-    pub(super) after: v1::MembersReply,
-    pub(super) placement: v1::PlacementReply,
+pub(crate) struct NodeReport {
+    pub(crate) before: v1::MembersReply,
+    pub(crate) after: v1::MembersReply,
+    pub(crate) placement: v1::PlacementReply,
     /// Local time at the middle of the last request, and the error of this estimate.
-    pub(super) local_time_ms: i64,
-    pub(super) uncertainty: Duration,
+    pub(crate) local_time_ms: i64,
+    pub(crate) uncertainty: Duration,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct CoordinatorReport {
+pub(crate) struct CoordinatorReport {
     /// Name of the coordinator if the node knows it, otherwise its address.
-    pub(super) name: String,
-    pub(super) report: Result<v1::Flow, Failure>,
+    pub(crate) name: String,
+    pub(crate) report: Result<v1::Flow, Failure>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Observation {
-    pub(super) now: EventTime,
-    pub(super) watched_for: Duration,
-    pub(super) to: String,
-    pub(super) node: Result<NodeReport, Failure>,
+pub(crate) struct Observation {
+    pub(crate) now: EventTime,
+    pub(crate) watched_for: Duration,
+    pub(crate) to: String,
+    pub(crate) node: Result<NodeReport, Failure>,
     /// Nodes that each other reachable node sees.
-    pub(super) views: Vec<(String, BTreeSet<String>)>,
+    pub(crate) views: Vec<(String, BTreeSet<String>)>,
     /// Starts with the coordinator that the user named.
-    pub(super) coordinators: Vec<CoordinatorReport>,
+    pub(crate) coordinators: Vec<CoordinatorReport>,
     /// Facts of the given coordinator's answer about the last hour of all sites, and the number of views. The completeness is that of the
     /// last two days.
-    pub(super) answer: Option<Result<(v1::Facts, u64), Failure>>,
-    pub(super) certificates: Vec<MemberCertificate>,
+    pub(crate) answer: Option<Result<(v1::Facts, u64), Failure>>,
+    pub(crate) certificates: Vec<MemberCertificate>,
 }
 
 impl Observation {
     /// Returns true if the cluster is a single process (`node --single`): the node is its only member, and none is missing.
-    pub(super) fn is_single(&self) -> bool {
+    pub(crate) fn is_single(&self) -> bool {
         self.members().len() == 1 && self.missing().is_empty() && self.report().is_some()
     }
 
-    pub(super) fn reports(&self) -> impl Iterator<Item = &v1::Flow> {
+    pub(crate) fn reports(&self) -> impl Iterator<Item = &v1::Flow> {
         self.coordinators.iter().filter_map(|seen| seen.report.as_ref().ok())
     }
 
@@ -81,7 +81,7 @@ impl Observation {
     }
 
     /// Returns the members in the view of the given node, or of a coordinator.
-    pub(super) fn members(&self) -> &[v1::Member] {
+    pub(crate) fn members(&self) -> &[v1::Member] {
         match (&self.node, self.report()) {
             (Ok(report), _) => &report.after.members,
             (_, Some(report)) => &report.members,
@@ -90,7 +90,7 @@ impl Observation {
     }
 
     /// Returns the nodes that failed, or stopped without a handover.
-    pub(super) fn missing(&self) -> &[String] {
+    pub(crate) fn missing(&self) -> &[String] {
         match (&self.node, self.report()) {
             (Ok(report), _) => &report.after.missing,
             (_, Some(report)) => &report.missing,
@@ -98,21 +98,21 @@ impl Observation {
         }
     }
 
-    pub(super) fn placement(&self) -> Option<&v1::PlacementReply> {
+    pub(crate) fn placement(&self) -> Option<&v1::PlacementReply> {
         match &self.node {
             Ok(report) => Some(&report.placement),
             Err(_) => self.report()?.placement.as_ref(),
         }
     }
 
-    pub(super) fn healths(&self) -> impl Iterator<Item = (&str, &v1::NodeHealth)> {
+    pub(crate) fn healths(&self) -> impl Iterator<Item = (&str, &v1::NodeHealth)> {
         self.members()
             .iter()
             .filter_map(|member| Some((member.id.as_str(), member.status.as_ref()?.health.as_ref()?)))
     }
 }
 
-pub(super) async fn gather(
+pub(crate) async fn gather(
     to: &str,
     at: &str,
     dial: &Dialer,
@@ -167,7 +167,7 @@ pub(super) async fn gather(
 }
 
 /// Returns the names of nodes that answer.
-pub(super) fn names(members: &[v1::Member]) -> BTreeSet<String> {
+pub(crate) fn names(members: &[v1::Member]) -> BTreeSet<String> {
     let nodes = members.iter().filter(|member| member.role == "node" && !member.doubtful);
     nodes.map(|member| member.id.clone()).collect()
 }

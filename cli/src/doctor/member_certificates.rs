@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 /// Certificate that a member presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct MemberCertificate {
+pub(crate) struct MemberCertificate {
     pub(super) subject: String,
     pub(super) not_after: EventTime,
 }

@@ -4,9 +4,9 @@
 //! Does not own: collecting the state (`gather`), judging it (`tidemark_coordinator::health`).
 
 mod findings;
-mod gather;
+pub(crate) mod gather;
 mod member_certificates;
-mod report;
+pub(crate) mod report;
 #[cfg(test)]
 mod tests;
 
@@ -15,8 +15,10 @@ use crate::failure::UsageError;
 use crate::output;
 use crate::settings::values;
 use clap::Args;
+use gather::Observation;
 use std::time::Duration;
 use tidemark_node::clock::SystemClock;
+use tidemark_proto::v1::Finding;
 
 /// Options of `tidemark doctor`.
 #[derive(Clone, Debug, Args)]
@@ -42,11 +44,18 @@ pub(crate) struct DoctorOptions {
     json: bool,
 }
 
-pub(crate) async fn run(options: &DoctorOptions) -> anyhow::Result<()> {
-    let to = &options.node.address;
-    let at = &options.coordinator.at;
-    let dial = options.node.connection.dial([to, at])?;
-    let observed = gather::gather(to, at, &dial, options.watch_for, &SystemClock).await;
+/// Watches a cluster. Returns its state and the findings, the most severe first.
+///
+/// # Errors
+/// If neither the node nor the coordinator answers.
+pub(crate) async fn examine(
+    node: &NodeOptions,
+    at: &String,
+    watch_for: Duration,
+) -> anyhow::Result<(Observation, Vec<Finding>)> {
+    let to = &node.address;
+    let dial = node.connection.dial([to, at])?;
+    let observed = gather::gather(to, at, &dial, watch_for, &SystemClock).await;
     if let (Err(node), Err(coordinator)) = (&observed.node, &observed.coordinators[0].report) {
         let message = match [node, coordinator].into_iter().find(|failure| failure.is_denied) {
             Some(denied) => format!(
@@ -61,6 +70,11 @@ pub(crate) async fn run(options: &DoctorOptions) -> anyhow::Result<()> {
         return Err(UsageError::new(message).into());
     }
     let findings = findings::all(&observed);
+    Ok((observed, findings))
+}
+
+pub(crate) async fn run(options: &DoctorOptions) -> anyhow::Result<()> {
+    let (observed, findings) = examine(&options.node, &options.coordinator.at, options.watch_for).await?;
     let text =
         if options.json { report::json(&observed, &findings) } else { report::text(&observed, &findings) };
     output::print(&text)?;

@@ -19,7 +19,7 @@ const WAY_OF_EVENTS: [&str; 11] = [
     "destination-refuses",
 ];
 
-pub(super) fn is_problem(finding: &Finding) -> bool {
+pub(crate) fn is_problem(finding: &Finding) -> bool {
     finding.severity() > Severity::Notice
 }
 
@@ -48,7 +48,7 @@ fn counted(count: usize, one: &str) -> String {
     if count == 1 { format!("1 {one}") } else { format!("{count} {one}s") }
 }
 
-fn summary(observed: &Observation) -> String {
+pub(crate) fn summary(observed: &Observation) -> String {
     let members = observed.members();
     let count_role = |role: &str| members.iter().filter(|member| member.role == role).count();
     let placed = observed.placement().map_or_else(String::new, |placement| {

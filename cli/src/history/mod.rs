@@ -1,4 +1,4 @@
-//! Commands on history: `rebuild`, `verify`, `receipt`, `retain`, `forget`, `segments` and `tables`.
+//! Commands on history: `rebuild`, `verify`, `receipt`, `retain`, `forget`, `segments`, `tables`, `backup`, `restore` and `move`.
 //!
 //! Owns: their range and their store, and other options that several of them share.
 //! Does not own: the work itself (`tidemark_history`, and the nodes for receipts).
@@ -11,6 +11,7 @@ pub(crate) mod receipt;
 pub(crate) mod retain;
 pub(crate) mod segments;
 pub(crate) mod tables;
+pub(crate) mod transfer;
 pub(crate) mod verify;
 
 use crate::failure::UsageError;
@@ -25,7 +26,7 @@ use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::compact::CompactorSettings;
 use tidemark_history::known_records::KnownRecords;
 use tidemark_history::known_store::read_known_store;
-use tidemark_history::probe::check_cluster;
+use tidemark_history::probe::{check_cluster, store_facts};
 use tidemark_history::store::Store;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
@@ -105,7 +106,11 @@ async fn open(settings: &StoreSettings, shards: ShardCount) -> anyhow::Result<(S
         );
     }
     let identity = store.identity().await?;
-    let known_records = identity.map(|identity| KnownRecords::read(&settings.data, identity));
+    if identity.is_none() {
+        transfer::retrying(store.clone())?.check_open().await?;
+    }
+    let facts = store_facts(&store).await?;
+    let known_records = identity.map(|identity| KnownRecords::read(&settings.data, facts.timeline(identity)));
     let known_records = known_records.transpose().unwrap_or_else(|error| {
         output::note(&format!("warning: the newest commits are not checked: {error}"));
         None
