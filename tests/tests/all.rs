@@ -1,6 +1,7 @@
 //! All tests that can run side by side, in one program: linking one program per file takes long.
 
 mod alerts;
+mod backup;
 mod compare;
 mod crashes;
 mod damage;
@@ -9,6 +10,7 @@ mod disks;
 mod docs;
 mod doctor;
 mod duckdb;
+mod duties;
 mod edge_http;
 mod examples;
 mod forget;

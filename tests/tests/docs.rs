@@ -9,6 +9,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 mod flags;
+mod grow;
 mod links;
 mod markdown;
 mod session;

@@ -1,0 +1,168 @@
+//! `tidemark backup`, `restore`, `move` and `status` with a real node.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic fails the test")]
+
+use serde_json::{Value, json};
+use std::path::Path;
+use std::time::Duration;
+use tidemark_history::s3_server::S3Server;
+use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_node::clock::SystemClock;
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::history_support::DAY;
+use tidemark_tests::http::Http;
+use tidemark_tests::processes::{Process, READY_COORDINATOR, READY_NODE, program};
+use tokio::process::Command;
+use tokio::time::Instant;
+
+/// Folder with the file of a node that commits and compacts at once, and an S3 server.
+struct Setup {
+    folder: tempfile::TempDir,
+    s3: S3Server,
+}
+
+impl Setup {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let settings = format!(
+            "single = true\nshards = 4\nlisten = \"127.0.0.1:0\"\nhttp = \"127.0.0.1:0\"\nid = \"n1\"\n\
+             data = {data:?}\nsettle = \"0s\"\ncompact_after = \"0s\"\n"
+        );
+        std::fs::write(folder.path().join("node.toml"), settings).unwrap();
+        Self { folder, s3: S3Server::start(&["tide"]).unwrap() }
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    async fn start(&self, flags: &[&str]) -> (Process, Http) {
+        let variables = self.s3.options().into_iter().map(|(name, value)| format!("{name}={value}"));
+        let env: Vec<String> = ["env".to_owned()].into_iter().chain(variables).collect();
+        let config = self.path("node.toml");
+        let arguments = [&["node", "--config", &config], flags].concat();
+        let node = Process::start_under(&env, &arguments, READY_COORDINATOR).await.unwrap();
+        let http = Http::new(&node.address(READY_COORDINATOR));
+        http.until_complete().await;
+        (node, http)
+    }
+
+    /// Runs a command. Returns its output, or its error.
+    async fn run(&self, line: &str) -> Result<String, String> {
+        let mut command = Command::new(program());
+        command.args(line.split(' ')).current_dir(self.folder.path()).envs(self.s3.options());
+        let output = command.output().await.unwrap();
+        let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    async fn until_stored(&self, store: &str, events: u64) {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        loop {
+            let report =
+                self.run(&format!("verify --config node.toml --store {store} --from -5d --json")).await;
+            if report
+                .as_ref()
+                .is_ok_and(|json| serde_json::from_str::<Value>(json).unwrap()["events"] == events)
+            {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{store} lacks {events} events: {report:?}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+async fn send(http: &Http, events: usize, time: EventTime) {
+    let event = json!({ "site": "example.com", "url": "/", "time": time.to_string() });
+    let (status, reply) = http.post("/v1/events", json!(vec![event; events]).to_string()).await;
+    assert_eq!((status, &reply["accepted"]), (200, &json!(events)), "{reply}");
+}
+
+/// Returns the views of a complete answer.
+async fn views(http: &Http) -> Value {
+    http.rows(json!({ "site": "example.com", "from": "-5d", "measures": ["views"] })).await[0][0].clone()
+}
+
+/// Makes the only backup a day older.
+fn age_backup(backups: &Path) {
+    let manifest = std::fs::read_dir(backups).unwrap().next().unwrap().unwrap().path();
+    let yesterday = SystemClock.now().minus(DAY).to_string().replace(':', "-");
+    std::fs::rename(manifest, backups.join(yesterday)).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_goes_back_to_yesterday_and_forward_again() {
+    let setup = Setup::new();
+    let old = SystemClock.now().minus(3 * DAY);
+    let (node, http) = setup.start(&[]).await;
+    send(&http, 100, old).await;
+    setup.until_stored("data/history", 100).await;
+    setup.run("backup --config node.toml --to backups").await.unwrap();
+    age_backup(&setup.folder.path().join("backups/backups"));
+    send(&http, 50, old).await;
+    setup.until_stored("data/history", 150).await;
+    setup.run("backup --config node.toml --to backups").await.unwrap();
+    assert_eq!(node.terminate().await, Some(0));
+    assert_eq!(setup.run("restore --from backups --list").await.unwrap().lines().count(), 2);
+
+    for (line, error) in [
+        ("restore --config node.toml --from backups", "is not empty"),
+        ("restore --from backups --as-of -3d", "the oldest backup"),
+        ("restore --from nowhere", "there is no folder"),
+        ("backup --config node.toml --to data/history", "is a store"),
+    ] {
+        let message = setup.run(line).await.unwrap_err();
+        assert!(message.contains(error), "{line}: {message}");
+    }
+
+    // With an empty data folder, the node has exactly the backup.
+    setup.run("restore --from backups --as-of yesterday --store yesterday").await.unwrap();
+    let (node, http) =
+        setup.start(&["--store", &setup.path("yesterday"), "--data", &setup.path("empty")]).await;
+    assert_eq!(views(&http).await, 100);
+    node.kill().await;
+
+    // With its old folder, it misses none of the records that it knew. Its journal may still have the later events.
+    setup.run("restore --from backups --as-of yesterday --store again").await.unwrap();
+    let (node, http) = setup.start(&["--store", &setup.path("again")]).await;
+    let restored = views(&http).await;
+    assert!(restored == 100 || restored == 150, "{restored}");
+    node.kill().await;
+
+    setup.run("restore --from backups --store s3://tide/restored").await.unwrap();
+    let (_node, http) = setup.start(&["--store", "s3://tide/restored"]).await;
+    assert_eq!(views(&http).await, 150);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_moves_to_s3_under_a_running_node_and_status_shows_its_size() {
+    let setup = Setup::new();
+    let days_ago = |days| SystemClock.now().minus(days * DAY);
+    let (node, http) = setup.start(&[]).await;
+    send(&http, 100, days_ago(3)).await;
+    setup.until_stored("data/history", 100).await;
+    setup.run("move --config node.toml --to s3://tide/moved").await.unwrap();
+    send(&http, 50, days_ago(2)).await;
+    node.kill().await;
+    let stale = setup.run("verify --shards 4 --store data/history --from -5d").await.unwrap_err();
+    assert!(stale.contains("has moved to s3://tide/moved"), "{stale}");
+
+    let (node, http) = setup.start(&["--store", "s3://tide/moved"]).await;
+    assert_eq!(views(&http).await, 150);
+    setup.until_stored("s3://tide/moved", 150).await;
+    node.kill().await;
+
+    let (node, _) = setup.start(&["--store", "s3://tide/moved"]).await;
+    let addresses = format!("--node {} --at {}", node.address(READY_NODE), node.address(READY_COORDINATOR));
+    let status: Value =
+        serde_json::from_str(&setup.run(&format!("status {addresses} --json")).await.unwrap()).unwrap();
+    let member = &status["members"][0];
+    assert_eq!((&member["id"], &member["disk"]["forecast"]), (&json!("n1"), &json!("unknown")), "{status}");
+    assert!(!cfg!(target_os = "linux") || member["memoryBytes"].as_u64().unwrap() > 1 << 20, "{status}");
+    assert_eq!(
+        (&status["store"]["events"], &status["store"]["disk"]),
+        (&json!(150), &Value::Null),
+        "{status}"
+    );
+}
