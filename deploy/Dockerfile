@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 #
-# Image of Tidemark: the program and the four libraries that it loads. It has no shell, no package manager and no root user.
+# Image of Tidemark: the program, its manual, and the four libraries that it loads. It has no shell, no package manager and no root user.
 #
 #   docker build -f deploy/Dockerfile -t tidemark:0.3.0 .
 #
@@ -14,36 +14,46 @@ ARG DEBIAN=debian:12.12-slim
 # Node.js builds the dashboard, which is embedded in the program.
 FROM ${NODE} AS node
 
+# Sources without the manual, so that editing a page does not compile the program again.
+FROM ${DEBIAN} AS code
+COPY . /src
+RUN rm -r /src/docs /src/deploy && find /src -name '*.md' -delete
+
 FROM ${RUST} AS build
 COPY --from=node /usr/local/bin/node /usr/local/bin/node
 COPY --from=node /usr/local/lib/node_modules /usr/local/lib/node_modules
 RUN ln -s ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm
 SHELL ["/bin/bash", "-o", "pipefail", "-c"]
-# Required to build the allocator.
-RUN apt-get update && apt-get install -y --no-install-recommends make=4.3-4.1 && rm -rf /var/lib/apt/lists/*
+# make builds the allocator, and Python the manual.
+RUN apt-get update && apt-get install -y --no-install-recommends make=4.3-4.1 python3=3.11.2-1+b1 python3-markdown-it=2.1.0-5 \
+    && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
-COPY . .
+COPY --from=code /src .
 # Builds the dashboard first. Cargo only warns if it is missing, but an image must have it.
 RUN npm --prefix dashboard ci --no-audit --no-fund \
     && cp dashboard/package-lock.json dashboard/node_modules/installed-lock.json \
     && npm --prefix dashboard run generate \
     && npm --prefix dashboard run check
 ENV CARGO_INCREMENTAL=0 \
+    TIDEMARK_PACKAGED=1 \
     RUSTFLAGS="--remap-path-prefix=/src=. --remap-path-prefix=/usr/local/cargo=cargo"
 RUN cargo build --locked --profile dist -p tidemark \
     && cat target/dist/build/tidemark-dashboard-*/output > /tmp/dashboard \
     && ! grep "built without its dashboard" /tmp/dashboard
+# Adds the manual, man pages, completions and the bill of materials.
+COPY . .
+RUN deploy/package --program target/dist/tidemark --install /prefix-of-image
 # Collects the libraries that the program loads, in folders of the same names, and creates the folder that it writes to.
-RUN mkdir -p /root-of-image/usr/local/bin /root-of-image/etc/ssl/certs /state-of-image/tidemark \
-    && cp target/dist/tidemark /root-of-image/usr/local/bin/tidemark \
-    && ldd target/dist/tidemark | grep -oE '/[^ ]+' | sort -u | xargs -I '{}' cp -L --parents '{}' /root-of-image \
+RUN mkdir -p /root-of-image/usr/local /root-of-image/etc/ssl/certs /state-of-image/tidemark \
+    && cp -r /prefix-of-image/. /root-of-image/usr/local \
+    && ldd /prefix-of-image/bin/tidemark | grep -oE '/[^ ]+' | sort -u | xargs -I '{}' cp -L --parents '{}' /root-of-image \
     && cp LICENSE NOTICE /root-of-image/ \
     && printf 'root:x:0:0:root:/:/nonexistent\ntidemark:x:65532:65532:tidemark:/var/lib/tidemark:/nonexistent\n' > /root-of-image/etc/passwd \
     && printf 'root:x:0:\ntidemark:x:65532:\n' > /root-of-image/etc/group \
     && printf 'hosts: files dns\n' > /root-of-image/etc/nsswitch.conf \
     && cp -L /etc/ssl/certs/ca-certificates.crt /root-of-image/etc/ssl/certs/ca-certificates.crt
 
-# Image that creates certificates and tokens: the program with a shell. For `deploy/make-secrets`, not for members.
+# The program with a shell, for scripts that create secrets and set their owners. Not for members.
 FROM ${DEBIAN} AS secrets
 COPY --from=build /root-of-image/usr/local/bin/tidemark /usr/local/bin/tidemark
 COPY deploy/make-secrets /usr/local/bin/make-secrets

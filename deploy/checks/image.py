@@ -19,7 +19,7 @@ def check(report, program):
         run(from_pypi("hadolint"), DOCKERFILE)
     with report.check("bases have fixed versions, and the image does not run as root"):
         steps_are_sound()
-    with report.check("the build context has every member of the workspace"):
+    with report.check("the build context has every member of the workspace, and the manual"):
         context_is_complete()
     with report.check("the program runs in the image's own file tree, as its user"):
         runs_in_its_tree(program)
@@ -59,7 +59,7 @@ def context_is_complete():
     let_in = {line[1:] for line in lines if line.startswith("!")}
     manifest = (ROOT / "Cargo.toml").read_text()
     members = re.findall(r'"([\w-]+)"', re.search(r"^members = \[(.*?)\]", manifest, re.S | re.M)[1])
-    lacking = [name for name in [*members, "cli", "Cargo.toml", "Cargo.lock"] if name not in let_in]
+    lacking = [name for name in [*members, "cli", "Cargo.toml", "Cargo.lock", "docs", "deploy", "**/*.md"] if name not in let_in]
     expect(not lacking, f".dockerignore keeps out {', '.join(lacking)}")
 
 
@@ -71,11 +71,14 @@ def runs_in_its_tree(program):
     expect(len(making) == 1, "no step, or several, make /root-of-image")
     with temporary() as folder:
         # Stripping reduces the time to copy the program to a second or two.
-        tree, stripped = Path(folder) / "tree", Path(folder) / "tidemark"
+        tree = Path(folder) / "tree"
+        prefix = Path(folder) / "installed"
+        stripped = prefix / "bin/tidemark"
+        stripped.parent.mkdir(parents=True)
         shutil.copy(program.there(), stripped)
         if shutil.which("strip"):
             run("strip", "--strip-debug", stripped)
-        step = making[0].replace("/root-of-image", str(tree)).replace("target/dist/tidemark", str(stripped))
+        step = making[0].replace("/root-of-image", str(tree)).replace("/prefix-of-image", str(prefix))
         step = step.replace("/state-of-image", str(tree / "var/lib"))
         run("bash", "-euo", "pipefail", "-c", step, cwd=ROOT)
         there = sorted(str(path.relative_to(tree)) for path in tree.rglob("*") if path.is_file())

@@ -1,8 +1,10 @@
-"""Debian package: the program, its settings in /etc/tidemark, and its units. No service starts automatically."""
+"""Debian package: the program with its manual, its settings in /etc/tidemark, and its units. No service starts automatically."""
+import gzip
 import hashlib
 import io
 import tarfile
 
+from .contents import COMPLETIONS, MAN_PAGES, MANUAL
 from .program import DEPLOY, ROOT, Files, time_of_sources
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
@@ -60,10 +62,14 @@ fi
 """
 
 
-def make(program, to):
+def make(program, contents, to, effort):
     """Builds the package, and returns its path."""
-    files = Files()
-    files.add("usr/bin/tidemark", program.path, 0o755)
+    files = contents.below("usr")
+    files.move(f"usr/{COMPLETIONS['zsh']}", "usr/share/zsh/vendor-completions/_tidemark")
+    for page in [path for path in files.files if path.startswith(f"usr/{MAN_PAGES}/")]:
+        files.add(f"{page}.gz", gzip.compress(files.files.pop(page)[0], mtime=0))
+    # Minimal systems drop /usr/share/doc, so the manual is elsewhere.
+    files.add("usr/share/doc/tidemark/README", f"The manual is /usr/{MANUAL}/index.html. In a terminal, run `tidemark docs`.\n")
     files.add("usr/share/doc/tidemark/copyright", (ROOT / "NOTICE").read_text() + "\n" + (ROOT / "LICENSE").read_text())
     files.add("usr/lib/sysusers.d/tidemark.conf", DEPLOY / "systemd/tidemark.sysusers")
     for role, settings in ROLES.items():
@@ -83,15 +89,15 @@ def make(program, to):
     control.add("postrm", AFTER_REMOVAL, 0o755)
 
     path = to / f"tidemark_{program.version}_{architecture}.deb"
-    members = [("debian-binary", b"2.0\n"), ("control.tar.xz", packed(control)), ("data.tar.xz", packed(files))]
+    members = [("debian-binary", b"2.0\n"), ("control.tar.xz", packed(control, effort)), ("data.tar.xz", packed(files, effort))]
     path.write_bytes(b"!<arch>\n" + b"".join(member(name, content) for name, content in members))
     return path
 
 
-def packed(files):
+def packed(files, effort):
     """Returns files as an archive for dpkg."""
     archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w:xz", format=tarfile.GNU_FORMAT) as tar:
+    with tarfile.open(fileobj=archive, mode="w:xz", format=tarfile.GNU_FORMAT, preset=effort.xz) as tar:
         files.write(tar, "./")
     return archive.getvalue()
 

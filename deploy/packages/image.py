@@ -2,7 +2,6 @@
 
 The Dockerfile says what is in the image and how it starts. Its own step makes the file tree here, from the program that is packaged.
 """
-import gzip
 import hashlib
 import io
 import json
@@ -18,11 +17,13 @@ from .program import DEPLOY, Files, run, time_of_sources
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
-def make(program, to):
+def make(program, contents, to, effort):
     """Builds the package, and returns its path."""
     with tempfile.TemporaryDirectory() as folder:
         tree = Path(folder) / "tree"
-        make_tree(program.path, tree)
+        prefix = Path(folder) / "installed"
+        contents.install(prefix)
+        make_tree(prefix, tree)
         layer = layer_of(tree)
     digest = hashlib.sha256(layer).hexdigest()
     created = datetime.fromtimestamp(time_of_sources(), UTC).isoformat().replace("+00:00", "Z")
@@ -41,12 +42,7 @@ def make(program, to):
     files.add(f"{digest}/layer.tar", layer)
     files.add("manifest.json", json.dumps(manifest))
     path = to / f"tidemark-{program.version}-{program.machine}-image.tar.gz"
-    with (
-        path.open("wb") as file,
-        gzip.GzipFile("", "wb", 9, file, time_of_sources()) as packed,
-        tarfile.open(fileobj=packed, mode="w") as archive,
-    ):
-        files.write(archive)
+    files.write_tar_gz(path, effort)
     return path
 
 
@@ -57,11 +53,11 @@ def steps():
     return [tuple(line.split(None, 1)) for line in text.splitlines() if line.strip()]
 
 
-def make_tree(program, tree):
-    """Builds the image's file tree from a program, with the same step as the Dockerfile."""
+def make_tree(prefix, tree):
+    """Builds the image's file tree from an installed program, with the same step as the Dockerfile."""
     making = next(value for name, value in steps() if name == "RUN" and "/root-of-image" in value)
-    step = making.replace("/root-of-image", str(tree)).replace("target/dist/tidemark", str(program))
-    run("bash", "-euo", "pipefail", "-c", step.replace("/state-of-image", str(tree / "var/lib")))
+    step = making.replace("/root-of-image", str(tree)).replace("/prefix-of-image", str(prefix))
+    run("bash", "-euo", "pipefail", "-c", "umask 022; " + step.replace("/state-of-image", str(tree / "var/lib")))
 
 
 def layer_of(tree):

@@ -1,4 +1,5 @@
-"""Packaged program: building it, and its system requirements."""
+"""Packaged program: building it, its system requirements, and the files of a package."""
+import gzip
 import io
 import os
 import re
@@ -14,6 +15,18 @@ DEPLOY = ROOT / "deploy"
 
 # Libraries that every machine with the GNU C library has. All others would have to be installed in addition.
 OF_EVERY_MACHINE = re.compile(r"(libc|libm|libgcc_s|ld-linux[\w-]*)\.so\.\d+")
+
+
+@dataclass(frozen=True)
+class Effort:
+    """Levels of compression."""
+
+    gzip: int
+    xz: int
+
+
+SMALL = Effort(gzip=9, xz=6)
+FAST = Effort(gzip=1, xz=0)
 
 
 class CannotPackage(Exception):
@@ -38,7 +51,7 @@ def build():
     # Removes paths, so that the same sources give the same program in any folder.
     flags = f"--remap-path-prefix={ROOT}=. --remap-path-prefix={home}=cargo"
     command = ["cargo", "build", "--locked", "--profile", "dist", "-p", "tidemark"]
-    if subprocess.run(command, cwd=ROOT, env=os.environ | {"RUSTFLAGS": flags}, check=False).returncode != 0:
+    if subprocess.run(command, cwd=ROOT, env=os.environ | {"RUSTFLAGS": flags, "TIDEMARK_PACKAGED": "1"}, check=False).returncode != 0:
         raise CannotPackage("the program does not build")
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
     outputs = sorted(target.glob("dist/build/tidemark-dashboard-*/output"), key=lambda path: path.stat().st_mtime)
@@ -75,9 +88,18 @@ class Program:
         machine = next((ours for theirs, ours in machines.items() if re.search(rf"Machine:.*{theirs}", header)), None)
         if machine is None or not versions:
             raise CannotPackage(f"{built} is no program for Linux on x86-64 or ARM64 with the GNU C library")
-        manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
-        glibc = ".".join(map(str, max(versions)))
-        return cls(path, manifest["workspace"]["package"]["version"], machine, glibc)
+        # Packed relocations are a requirement without a number.
+        if "GLIBC_ABI_DT_RELR" in header:
+            versions.append((2, 36))
+        reported = run(path, "--version").strip()
+        if reported != f"tidemark {version()}":
+            raise CannotPackage(f"{built} is {reported}, but these sources are of version {version()}")
+        return cls(path, version(), machine, ".".join(map(str, max(versions))))
+
+
+def version():
+    """Returns the version of the sources."""
+    return tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
 def time_of_sources():
@@ -97,6 +119,43 @@ class Files:
         if isinstance(content, Path):
             content = content.read_bytes()
         self.files[path] = (content.encode() if isinstance(content, str) else content, mode)
+
+    def content(self, path):
+        return self.files[path][0]
+
+    def include(self, other):
+        self.files |= other.files
+
+    def move(self, path, new_path):
+        self.files[new_path] = self.files.pop(path)
+
+    def below(self, folder):
+        """Returns the same files in a folder."""
+        moved = Files()
+        moved.files = {f"{folder}/{path}": file for path, file in self.files.items()}
+        return moved
+
+    def install(self, prefix):
+        """Writes the files below a folder, readable by all users."""
+        mask = os.umask(0o022)
+        try:
+            for path, (content, mode) in self.files.items():
+                file = prefix / path
+                file.parent.mkdir(parents=True, exist_ok=True)
+                # A running program cannot be overwritten.
+                file.unlink(missing_ok=True)
+                file.write_bytes(content)
+                file.chmod(mode)
+        finally:
+            os.umask(mask)
+
+    def write_tar_gz(self, path, effort):
+        with (
+            path.open("wb") as file,
+            gzip.GzipFile("", "wb", effort.gzip, file, time_of_sources()) as packed,
+            tarfile.open(fileobj=packed, mode="w", format=tarfile.PAX_FORMAT) as archive,
+        ):
+            self.write(archive)
 
     def write(self, archive, prefix=""):
         """Writes the files and their folders to a tar archive, owned by root."""

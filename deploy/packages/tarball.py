@@ -1,25 +1,22 @@
-"""Tarball: the program, its settings and its units, in one folder."""
-import gzip
-import tarfile
+"""Tarball: the program with its folder `share`, its settings and its units, in one folder."""
+import hashlib
 
-from .program import DEPLOY, ROOT, Files, time_of_sources
+from .contents import PROGRAM
+from .program import DEPLOY, ROOT, Files
 
 
-def make(program, to):
+def make(program, contents, to, effort):
     """Builds the package, and returns its path."""
-    name = f"tidemark-{program.version}-{program.machine}-linux"
     files = Files()
-    files.add(f"{name}/tidemark", program.path, 0o755)
-    texts = [ROOT / "LICENSE", ROOT / "NOTICE", *(DEPLOY / f"{of}.toml" for of in ("tidemark", "coordinator", "edge"))]
-    for file in texts:
-        files.add(f"{name}/{file.name}", file)
+    files.include(contents)
+    files.move(PROGRAM, "tidemark")
+    for file in [ROOT / "LICENSE", ROOT / "NOTICE", *(DEPLOY / f"{role}.toml" for role in ("tidemark", "coordinator", "edge"))]:
+        files.add(file.name, file)
     for file in sorted((DEPLOY / "systemd").iterdir()):
-        files.add(f"{name}/systemd/{file.name}", file)
+        files.add(f"systemd/{file.name}", file)
+    sums = [f"{hashlib.sha256(content).hexdigest()}  {path}\n" for path, (content, _) in sorted(files.files.items())]
+    files.add("SHA256SUMS", "".join(sums))
+    name = f"tidemark-{program.version}-{program.machine}-linux"
     path = to / f"{name}.tar.gz"
-    with (
-        path.open("wb") as file,
-        gzip.GzipFile("", "wb", 9, file, time_of_sources()) as packed,
-        tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as archive,
-    ):
-        files.write(archive)
+    files.below(name).write_tar_gz(path, effort)
     return path

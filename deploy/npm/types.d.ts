@@ -1,0 +1,59 @@
+// Public interface of the package.
+
+/** Facts about a page. The tracker takes missing ones from the page's markup. */
+export interface Page {
+  /** Headline. */
+  title?: string;
+  /** Names of the authors, separated by commas. */
+  author?: string;
+  section?: string;
+  /** Time of publication. A text has the form of RFC 3339. */
+  published?: string | Date;
+}
+
+/** Settings of the tracker. */
+export interface Options extends Page {
+  /** Address of the edge, like `https://edge.example.com`, or the path of a proxy to it, like `/r`. */
+  edge: string;
+  /** Name of the site. Default: the page's host without `www.` */
+  site?: string;
+  /** Dimensions of all events. */
+  dimensions?: Record<string, string>;
+  /** Query parameters that make a page, like `["page", "id"]`. Set them in `--keep-params` too. */
+  params?: readonly string[];
+  /** For apps whose routes follow `#`: `/#/cart` is the page `/cart`. */
+  hash?: boolean;
+  /** Keeps unanswered posts in `localStorage`, and numbers the views of a visit. */
+  storage?: boolean;
+  /** With `ignore`, browsers that ask not to be tracked count too. The edge needs `--do-not-track ignore` as well. */
+  doNotTrack?: "honor" | "ignore";
+  /** Address of the dashboard, which may then open its overlay on the page. */
+  dashboard?: string;
+  /** Nonce of the page's content security policy, for the script of the overlay. */
+  nonce?: string;
+}
+
+/** Content of an event of your own. */
+export interface EventDetails {
+  /** Page of the event. Default: the current one. */
+  url?: string;
+  /** Texts to filter and group by. */
+  dimensions?: Record<string, string>;
+  /** Whole numbers for measures. */
+  values?: Record<string, number>;
+  /** Any JSON of up to 4,096 bytes. It is stored with the event, and counts in no number. */
+  properties?: unknown;
+}
+
+/**
+ * Counts this page and each later one of a single-page app. Does nothing on a server, or if the tracker runs already.
+ *
+ * @throws TypeError if `edge` is not an address.
+ */
+export function init(options: Options): void;
+
+/** Replaces the facts about the page. Call it whenever a single-page app shows another page. Does nothing on a server. */
+export function describe(page: Page): void;
+
+/** Sends an event of any kind. Up to 100 calls wait for `init`. Does nothing on a server. */
+export function track(kind: string, details?: EventDetails): void;
