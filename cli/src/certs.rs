@@ -75,8 +75,8 @@ pub(crate) fn create(options: &CertsOptions) -> anyhow::Result<String> {
     }
     let key = KeyPair::generate().context("cannot generate a key")?;
     let names = options.name.iter().cloned().chain((!options.no_member).then(|| MEMBER_NAME.to_owned()));
-    let mut params =
-        CertificateParams::new(names.collect::<Vec<_>>()).context("--name is not a host name")?;
+    let mut params = CertificateParams::new(names.collect::<Vec<_>>())
+        .context("a name is not a host name or IP address")?;
     params.distinguished_name = named("tidemark member");
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

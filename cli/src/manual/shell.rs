@@ -51,9 +51,26 @@ fn write_pages(command: &clap::Command, options: &ManOptions) -> std::io::Result
     let source = concat!("tidemark ", env!("CARGO_PKG_VERSION"));
     // An empty date would move the source to its place in the title line.
     let page = clap_mangen::Man::new(command.clone()).date(" ").source(source).manual("Tidemark manual");
-    page.generate_to(&options.out)?;
+    let mut roff = Vec::new();
+    page.render(&mut roff)?;
+    std::fs::write(options.out.join(page.get_filename()), unhyphenated(&String::from_utf8_lossy(&roff)))?;
     for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
         write_pages(subcommand, options)?;
     }
     Ok(())
+}
+
+/// Keeps flags and names in one piece, so that readers can search and copy them. Long lists of defaults break after commas instead.
+fn unhyphenated(roff: &str) -> String {
+    let lines = roff.split_inclusive('\n').map(|line| {
+        if line.starts_with(".TH ") {
+            // Versions of groff differ in which of these requests last.
+            format!(".nr HY 0\n.ds AD l\n{line}.nh\n.ad l\n")
+        } else if line.contains("[default: ") {
+            line.replace(',', ",\\:")
+        } else {
+            line.to_owned()
+        }
+    });
+    lines.collect()
 }
