@@ -13,6 +13,7 @@
 //! | `GET /v1/events/refused`, `POST /v1/events/refused/resend` | refused events (`http::refused`) |
 //! | `GET /v1/events?...`, `GET /v1/events/follow?...` | single events (`http::stored_events`) |
 //! | `GET`, `POST`, `DELETE /v1/notes?...` | notes of a site (`http::notes`) |
+//! | `GET /v1/check?...`, `GET /v1/check/follow?...` | the check of a site (`http::check`) |
 //! | `GET /metrics` | metrics for Prometheus, as OpenMetrics text |
 //! | `GET /healthz` | 200 while the process runs |
 //! | `GET /readyz` | 200 if the reachable nodes have all shards and the coordinator is not stopping, otherwise 503; lists unreachable nodes |
@@ -21,6 +22,7 @@
 
 mod app_state;
 mod body;
+mod check;
 mod csv;
 mod events;
 mod export;
@@ -75,7 +77,8 @@ pub(crate) fn router(app: Arc<AppState>, added: Router, grpc: Router, access: &A
         .route("/metrics", get(metrics))
         .route("/healthz", get(|| async { "ok" }))
         .route("/readyz", get(readyz))
-        .with_state(app)
+        .with_state(Arc::clone(&app))
+        .merge(check::routes(app))
         .merge(added)
         .method_not_allowed_fallback(wrong_method);
     access.guard(routes).merge(grpc).fallback(unknown_route)

@@ -31,6 +31,7 @@
 //! port and the time.
 #![forbid(unsafe_code)]
 
+pub mod check;
 pub mod config;
 pub mod health;
 pub mod metrics;

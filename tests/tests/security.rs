@@ -364,6 +364,11 @@ async fn a_token_for_one_site_neither_counts_nor_sees_another() {
             let (status, _) = world.get(&format!("/v1/events/follow?site={site}"), token).await;
             assert_eq!(status, 403, "{site} with {token}");
         }
+        if site != "*" {
+            let (status, body) = world.get(&format!("/v1/check?site={site}"), token).await;
+            assert_eq!(status, expected, "the check of {site} with {token}: {body}");
+            assert!(!body.contains("/secret"), "{body}");
+        }
     }
     assert_eq!(world.post("/v1/events", "events", &json!([event(OURS, "/a")])).await.0, 403);
     let (_, answer) = of(OURS).await;

@@ -39,7 +39,7 @@ pub(crate) struct AppState {
 
 impl AppState {
     /// Opens a feed of the events that match a search.
-    pub(super) fn follow_events(
+    pub(crate) fn follow_events(
         &self,
         checked: CheckedSearch,
         connection: Option<&RequestConnection>,

@@ -1,0 +1,155 @@
+//! Reports of a check, as events arrive.
+//!
+//! Owns: the requests for counted and refused events, and their pace.
+//! Does not own: following events (`event_feed`), the judgement (`check`).
+
+use super::event::without_query;
+use super::{MAX_EVENTS, Report, Sample, Subject};
+use crate::event_feed::EventFeed;
+use crate::fanout::Deadline;
+use crate::http::AppState;
+use crate::sites::list_sites;
+use crate::subscriptions::SubscriptionError;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::data::canonical::{self, KeepParams};
+use tidemark_model::data::similar::similar;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::data::visits::{VIEW_CONTINUED, VISIT_CONTINUED};
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
+use tidemark_server::http_error::ApiError;
+use tidemark_server::listener::RequestConnection;
+use tokio::time::sleep;
+
+/// Pause between requests for arrivals. So a check gets at most [`MAX_EVENTS`] a second, however busy the site is.
+const EVENTS_PAUSE: Duration = Duration::from_secs(1);
+/// Pause between lists of refused events. Each makes a report, so clients can detect a broken connection.
+const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
+const MAX_REFUSALS: u32 = 200;
+const SITES_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CheckRequest {
+    pub(crate) site: String,
+    /// Path or address of the only page to check; empty for all.
+    pub(crate) url: String,
+    pub(crate) since: EventTime,
+    pub(crate) is_browser_untracked: bool,
+}
+
+enum Update {
+    Events(Result<v1::EventsReply, SubscriptionError>),
+    Refusals(Vec<v1::ListRefusedReply>),
+}
+
+/// Returns the first report, and the stream of later ones. After an error, the caller must drop the stream.
+///
+/// # Errors
+/// If the request is invalid or forbidden, or the coordinator has no room for another subscription.
+pub(crate) async fn reports(
+    app: Arc<AppState>,
+    mut request: CheckRequest,
+    caller: Caller,
+    connection: Option<&RequestConnection>,
+) -> Result<(Report, BoxStream<'static, Result<Report, ApiError>>), ApiError> {
+    app.site_names.normalize_site(&mut request.site, Scope::Events, &caller).await;
+    let path = checked_path(&request)?;
+    let checked = app.queries.check_search(&search(&request, path.clone()), &caller)?;
+    let site = checked.search.site.name().to_owned();
+    let mut feed = app.follow_events(checked, connection)?;
+    let sites = list_sites(&app.peers, &caller, Deadline::after(SITES_TIMEOUT)).await.sites;
+    let other_sites = sites.iter().map(String::as_str).filter(|name| *name != site);
+    let subject = Subject {
+        similar_sites: similar(&site, other_sites).into_iter().map(str::to_owned).collect(),
+        path: path.as_deref().map(|path| without_query(path).to_owned()),
+        schema: Arc::clone(&app.schema),
+        calendar: app.queries.calendar(&site),
+        is_browser_untracked: request.is_browser_untracked,
+        sees_posts: caller.may_for_all_sites(Scope::Events).is_ok(),
+        site: site.clone(),
+    };
+    let started = app.queries.now();
+    let mut sample = Sample::new(subject, request.since, started);
+    let lister =
+        RefusalLister { app: Arc::clone(&app), caller, site, start: sample.start, period: sample.period };
+    sample.add_events(&feed.next().await?);
+    sample.set_refusals(&lister.list().await);
+    let first = sample.judge(app.queries.now());
+
+    let events = stream::unfold(feed, |mut feed: EventFeed| async move {
+        sleep(EVENTS_PAUSE).await;
+        Some((Update::Events(feed.next().await), feed))
+    });
+    let refusals = stream::unfold(lister, |lister| async move {
+        sleep(REFUSALS_PAUSE).await;
+        Some((Update::Refusals(lister.list().await), lister))
+    });
+    let later = stream::select(events, refusals).map(move |update| {
+        match update {
+            Update::Events(reply) => sample.add_events(&reply?),
+            Update::Refusals(replies) => sample.set_refusals(&replies),
+        }
+        Ok::<Report, ApiError>(sample.judge(app.queries.now()))
+    });
+    Ok((first, later.boxed()))
+}
+
+fn checked_path(CheckRequest { site, url, .. }: &CheckRequest) -> Result<Option<String>, ApiError> {
+    if url.is_empty() {
+        return Ok(None);
+    }
+    // Nodes know which parameters make a page, and remove the others from a filter.
+    let page = canonical::url(site, url, &KeepParams::all());
+    let page = page.map_err(|_| {
+        ApiError::invalid_field("url", "is not a page: give a path like /news, or a whole address")
+    })?;
+    Ok(Some(page.url.into_owned()))
+}
+
+fn search(request: &CheckRequest, path: Option<String>) -> v1::EventsRequest {
+    let marks = [VISIT_CONTINUED, VIEW_CONTINUED].map(str::to_owned).to_vec();
+    let mut filters =
+        vec![v1::Filter { dimension: "kind".to_owned(), not_in: marks, ..v1::Filter::default() }];
+    filters.extend(path.map(|path| v1::Filter {
+        dimension: "url".to_owned(),
+        r#in: vec![path],
+        ..v1::Filter::default()
+    }));
+    v1::EventsRequest {
+        site: request.site.clone(),
+        from: request.since.to_string(),
+        filters,
+        limit: MAX_EVENTS as u32,
+        ..v1::EventsRequest::default()
+    }
+}
+
+struct RefusalLister {
+    app: Arc<AppState>,
+    caller: Caller,
+    site: String,
+    start: EventTime,
+    period: Duration,
+}
+
+impl RefusalLister {
+    /// Lists the copies of the site, and those without a site. Each has a limit of its own, so that neither pushes out the other.
+    async fn list(&self) -> Vec<v1::ListRefusedReply> {
+        let since = self.start.max(self.app.queries.now().minus(self.period));
+        let mut replies = Vec::new();
+        for site in [self.site.as_str(), ""] {
+            let request = v1::ListRefusedRequest {
+                sites: vec![site.to_owned()],
+                reasons: Vec::new(),
+                since_ms: since.as_unix_ms(),
+                limit: MAX_REFUSALS,
+            };
+            // Only a token for all sites may read copies without a site.
+            replies.extend(self.app.refused.list(request, &self.caller).await.ok());
+        }
+        replies
+    }
+}
