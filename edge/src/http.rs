@@ -10,6 +10,7 @@
 //! | `GET /tidemark.js` | the tracker |
 //! | `GET /s.js`, `POST /e` | the tracker and `POST /v1/collect` under names that filter lists do not block |
 //! | `GET /overlay.js` | the overlay, which the tracker loads for editors |
+//! | `GET /v1/check?site=...` | the fate that a post of this sender would have (`check`) |
 //! | see `trackers` | events as other products' trackers send them |
 //! | `GET /metrics` | Prometheus, OpenMetrics text |
 //! | `GET /healthz` | 200 while the process runs |
@@ -113,6 +114,7 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
         .route("/s.js", get(tracker))
         .route("/overlay.js", get(overlay))
         .route("/e", post(collect).options(preflight))
+        .route("/v1/check", get(crate::check::get))
         .merge(trackers::routes())
         .route("/healthz", get(|| async { "ok" }))
         .route("/readyz", get(readyz))

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod address;
+mod check;
 mod config;
 mod event;
 mod forwarding;
