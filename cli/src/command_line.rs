@@ -5,6 +5,7 @@
 
 use crate::alerts::AlertsOptions;
 use crate::certs::CertsOptions;
+use crate::check::CheckOptions;
 use crate::compare::CompareOptions;
 use crate::connection::NodeOptions;
 use crate::consume::ConsumeOptions;
@@ -102,6 +103,8 @@ pub(crate) enum Command {
     Compare(Box<CompareOptions>),
     /// Print single events, the newest first, follow them, or see which were refused
     Events(EventsOptions),
+    /// Check that a site is counted right, and print problems with their remedies
+    Check(CheckOptions),
     /// Show the answer to a query as a live table
     Watch(WatchOptions),
     /// Offer numbers and alerts to AI assistants, over the Model Context Protocol

@@ -6,6 +6,7 @@
 mod alerts;
 mod allocator;
 mod certs;
+mod check;
 mod command_line;
 mod compare;
 mod connection;
@@ -91,6 +92,7 @@ async fn run(line: CommandLine) -> anyhow::Result<()> {
         Command::Query(options) => query::run(&options).await,
         Command::Compare(options) => compare::run(&options).await,
         Command::Events(options) => events::run(&options).await,
+        Command::Check(options) => check::run(&options).await,
         Command::Watch(options) => watch::run(&options).await,
         Command::Mcp(options) => mcp::run(&options).await,
         Command::Alerts(options) => alerts::run(&options).await,

@@ -2,6 +2,7 @@
 
 mod support;
 
+mod check;
 mod compare;
 mod demo;
 mod logs;
