@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { type Locator, type Page, expect } from "@playwright/test";
 import { SITE, type TestCluster } from "./cluster";
 
-export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors"] as const;
+export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors", "check"] as const;
 export type View = (typeof VIEWS)[number];
 
 /** Properties that tests add to the window of the page. */
@@ -54,10 +54,10 @@ export class Dashboard {
 
   /** Waits until the view shows numbers. */
   async settled(): Promise<void> {
-    const shown = { now: ".uplot", url: ".uplot", flow: ".flow-ring", sites: "[data-site] .spark", board: ".uplot", events: "[data-testid=event]", compare: ".compare-form", days: ".uplot", links: "[data-testid=link-figures]", authors: "[data-testid=facts]" }[this.view];
+    const shown = { now: ".uplot", url: ".uplot", flow: ".flow-ring", sites: "[data-site] .spark", board: ".uplot", events: "[data-testid=event]", compare: ".compare-form", check: "[data-testid=event]", days: ".uplot", links: "[data-testid=link-figures]", authors: "[data-testid=facts]" }[this.view];
     await expect(this.page.locator(shown).first()).toBeVisible();
     if (this.view !== "board") await expect(this.page.getByTestId("connection")).toHaveAttribute("data-state", "connected");
-    if (!["flow", "board", "events", "compare"].includes(this.view)) await expect(this.page.getByTestId("facts")).toBeVisible();
+    if (!["flow", "board", "events", "compare", "check"].includes(this.view)) await expect(this.page.getByTestId("facts")).toBeVisible();
   }
 
   rows(): Locator {

@@ -25,6 +25,7 @@ import { ChooseUrl, UrlView } from "./url";
 /** Few people need it, and only while they change from another product. */
 const CompareView = lazy(async () => (await import("./compare")).CompareView);
 const LinksView = lazy(async () => (await import("./links")).LinksView);
+const CheckView = lazy(async () => (await import("./check")).CheckView);
 const DaysView = lazy(async () => (await import("./days")).DaysView);
 const AuthorsView = lazy(async () => (await import("./authors")).AuthorsView);
 const EventsView = lazy(async () => (await import("./events")).EventsView);
@@ -89,7 +90,7 @@ export function App() {
       )}
       <main class={isBoard ? "page board-page" : "page"} id="main" tabIndex={-1}>
         <ConnectionBanner connection={connection} />
-        {address.view !== "flow" && address.view !== "compare" && address.view !== "links" && !isBoard && <FilterChips where={applicable(address)} onToggle={toggle} onClear={() => navigate({ where: {} })} />}
+        {address.view !== "flow" && address.view !== "compare" && address.view !== "check" && address.view !== "links" && !isBoard && <FilterChips where={applicable(address)} onToggle={toggle} onClear={() => navigate({ where: {} })} />}
         <View key={siteZone()} hasZone={zone !== undefined} refusal={refusal} address={{ ...address, site }} schema={schema} sites={sites} isEmpty={isEmpty} navigate={navigate} onConnection={setConnection} />
       </main>
       <Help isOpen={isHelping} onClose={() => setHelping(false)} />
@@ -99,13 +100,13 @@ export function App() {
 
 /** Returns true if the view needs the permission for queries. Events and the state of the system have their own. */
 function asksQueries({ view }: Address, site: string): boolean {
-  return view !== "flow" && (view !== "events" || site === "");
+  return view !== "flow" && view !== "check" && (view !== "events" || site === "");
 }
 
 /** Returns true if the current view has a stream. */
 function hasStream({ view, url }: Address, site: string, isEmpty: boolean): boolean {
   if (view === "flow") return true;
-  if (view === "compare") return false;
+  if (view === "compare" || view === "check") return false;
   return !isEmpty && site !== "" && (view !== "url" || url !== "");
 }
 
@@ -136,6 +137,7 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
       </>
     );
   }
+  if (address.view === "check") return <CheckView site={address.site} navigate={navigate} />;
   if (refusal !== undefined) return <Refusal reason={refusal} />;
   if (isEmpty) return <FirstEvent address={address} schema={schema} isAlone={sites?.length === 0} navigate={navigate} />;
   if (address.site === "" || !schema || !hasZone) return <p role="status">Loading …</p>;
@@ -152,7 +154,7 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   return <UrlView {...options} />;
 }
 
-const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Other product", days: "Compare", links: "Homepage", authors: "Authors" } as const;
+const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Other product", check: "Check", days: "Compare", links: "Homepage", authors: "Authors" } as const;
 
 function titleOf({ view, url }: Address): string {
   return view === "url" ? readableUrl(url) || "Page" : TITLES[view];

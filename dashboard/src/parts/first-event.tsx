@@ -71,6 +71,9 @@ export function FirstEvent({ address, schema, isAlone, navigate }: Props) {
       <p class="waiting" role="status">
         Waiting for the first event. The numbers appear here by themselves.
       </p>
+      <p>
+        Is the tracker on your pages, and nothing arrives? <a href={location.pathname + formatAddress({ ...address, view: "check" })}>Check the site</a>.
+      </p>
     </section>
   );
 }

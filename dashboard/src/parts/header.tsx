@@ -11,11 +11,11 @@ import { Menu } from "./menu";
 import { More } from "./more";
 import { Share } from "./share";
 
-const TITLES: Partial<Record<ViewName, string>> = { now: "Now", links: "Homepage", sites: "Sites", authors: "Authors", days: "Compare", events: "Events", flow: "System", compare: "Other product" };
+const TITLES: Partial<Record<ViewName, string>> = { now: "Now", links: "Homepage", sites: "Sites", authors: "Authors", days: "Compare", check: "Check", events: "Events", flow: "System", compare: "Other product" };
 /** A page has no tab: it is reached from a table or the search. */
 const TABS: ViewName[] = ["now", "links", "authors", "days", "sites"];
 /** Views for engineers. */
-const TOOLS: ViewName[] = ["events", "flow", "compare"];
+const TOOLS: ViewName[] = ["check", "events", "flow", "compare"];
 const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", refused: "No answer" } as const;
 
 interface Props {
