@@ -14,6 +14,7 @@ use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId, Role};
 use tidemark_model::cluster::placement::Placement;
 use tidemark_model::data::shard::ShardRules;
+use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, Clock};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -101,8 +102,18 @@ impl Inner {
         };
         let shards: Vec<_> =
             self.router.local_shards.iter().filter(|handle| is_asked(handle.id().get())).cloned().collect();
+        let ids: Vec<ShardId> = shards.iter().map(|handle| handle.id()).collect();
+        let range = [(from.time(), to.time())];
+        let mut gaps = self.completeness.gaps(&routing, &ids, &range, self.clock.now());
+        gaps.extend(self.resources.unreadable.gap(&ids, &range, &self.history.committed()));
+        let view = Arc::clone(&self.view.borrow());
+        if !ids.iter().all(|&shard| routing.is_ready(shard, &view)) {
+            gaps.push(format!("{} is not ready to answer for all requested shards", self.id));
+        }
         let receipts = self.queries.receipts(&shards, site, from, to, &self.rules.schema).await;
-        receipts.map_err(|error| Status::unavailable(error.to_string()))
+        let mut reply = receipts.map_err(|error| Status::unavailable(error.to_string()))?;
+        reply.gaps.extend(gaps);
+        Ok(reply)
     }
 }
 
