@@ -16,6 +16,11 @@ pub fn answer_to_json(answer: &v1::Answer) -> serde_json::Value {
     serde_json::to_value(AnswerJson(answer)).unwrap_or_default()
 }
 
+/// Converts facts to the text of their JSON.
+pub(crate) fn facts_to_json(facts: &v1::Facts) -> String {
+    serde_json::to_string(&FactsJson::of(facts)).unwrap_or_default()
+}
+
 pub(crate) struct AnswerJson<'a>(pub(crate) &'a v1::Answer);
 
 impl Serialize for AnswerJson<'_> {

@@ -6,7 +6,6 @@
 use crate::fanout::Deadline;
 use crate::http::AppState;
 use crate::query::{AnswerError, RefreshCache};
-use crate::receipts::count_duplicates;
 use axum::Router;
 use prometheus_client::registry::Registry;
 use std::fmt;
@@ -64,7 +63,8 @@ impl CoordinatorApi {
         buckets: (BucketStart, BucketStart),
         timeout: Duration,
     ) -> Option<u64> {
-        count_duplicates(&self.0.peers, site, buckets, Deadline::after(timeout)).await
+        let sums = self.0.queries.receipts(site, buckets, Deadline::after(timeout)).await.ok()?;
+        sums.missing.is_empty().then(|| sums.receipts.iter().map(|receipt| receipt.duplicate).sum())
     }
 
     /// Replaces the name of a site by the spelling under which its events count, if the caller may query that one.

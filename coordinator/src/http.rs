@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `POST /v1/query`, `GET /v1/query?...` | a query (`http::query`) |
 //! | `GET /v1/watch?...` | a live query (`http::watch`) |
+//! | `GET /v1/receipts?...` | numbers of events per bucket (`http::receipts`) |
 //! | `GET /v1/flow` | one report on the flow of events, and the members (`http::flow`) |
 //! | `GET /v1/describe` | dimensions and measures (`http::flow`) |
 //! | `POST /v1/events` | events (`http::events`) |
@@ -24,6 +25,7 @@ mod app_state;
 mod body;
 mod check;
 mod csv;
+mod event_export;
 mod events;
 mod export;
 mod fallback;
@@ -33,13 +35,16 @@ mod pages;
 pub(crate) mod params;
 mod proxy_path;
 pub(crate) mod query;
+mod receipts;
 mod refused;
 mod stored_events;
+mod typed;
 mod watch;
 
 pub(crate) use app_state::AppState;
 pub use body::read_body_within;
 pub use proxy_path::{ProxyPath, ProxyPathError};
+pub(crate) use typed::MAX_FILES;
 
 use crate::health;
 use crate::plan::NO_NODES;
@@ -67,6 +72,7 @@ pub(crate) fn router(app: Arc<AppState>, added: Router, grpc: Router, access: &A
         .route("/assets/{*file}", get(pages::file))
         .route("/v1/query", post(query::post).get(query::get))
         .route("/v1/watch", get(watch::get))
+        .route("/v1/receipts", get(receipts::get))
         .route("/v1/flow", get(flow::get))
         .route("/v1/describe", get(flow::description))
         .route("/v1/events", post(events::post).get(stored_events::get))

@@ -61,7 +61,7 @@ mod query;
 pub mod quotas;
 mod readable;
 mod readiness;
-mod receipts;
+mod record_batches;
 mod refused_events;
 mod site_names;
 mod sites;
@@ -70,6 +70,7 @@ mod stored_event_json;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod typed_file;
 
 pub use answer_csv::{answer_to_csv, rows_to_csv};
 pub use answer_json::{answer_to_json, change_to_json};
@@ -252,6 +253,7 @@ impl Coordinator {
             readiness,
             node: config.node.clone(),
             body_permits: Semaphore::new(http::MAX_QUERY_BODIES),
+            file_permits: Arc::new(Semaphore::new(http::MAX_FILES)),
             access: access.clone(),
             url: (!address.ip().is_unspecified()).then(|| format!("{scheme}://{address}/")),
             metrics: parts.metrics,

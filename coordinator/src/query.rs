@@ -13,6 +13,7 @@ mod merge;
 mod missing;
 mod node_partial;
 mod partial_cache;
+mod receipts;
 mod round;
 mod scheduler;
 
@@ -130,8 +131,7 @@ impl QueryService {
         let query = Arc::new(self.parse(query)?);
         self.authorize(&query, caller)?;
         let site = query.site.name();
-        let quota_permit = self.quotas.admit(site, self.clock.now())?;
-        let permit = self.admit()?;
+        let permits = self.admit_for(site)?;
         let measures = self.measure_definitions(&query);
         let probe = query.versus_probe().map(Arc::new);
         let deadline = if query.is_part() {
@@ -146,7 +146,7 @@ impl QueryService {
         let probed_rows = probed.as_ref().map_or(0, CollectedPartials::rows_scanned);
         let rows_scanned = collected.rows_scanned().saturating_add(probed_rows);
         self.quotas.charge(site, rows_scanned, self.clock.now());
-        let answer = self.merge(collected, Arc::clone(&query), Some((permit, quota_permit))).await?;
+        let answer = self.merge(collected, Arc::clone(&query), Some(permits)).await?;
         self.with_probe(answer, &query, probe.zip(probed)).await
     }
 
@@ -268,6 +268,12 @@ impl QueryService {
 
     pub(crate) fn now(&self) -> EventTime {
         self.clock.now()
+    }
+
+    /// Takes a permit for concurrent queries, and one of the site's quota.
+    pub(crate) fn admit_for(&self, site: &str) -> Result<(OwnedSemaphorePermit, QuotaPermit), AnswerError> {
+        let quota_permit = self.quotas.admit(site, self.clock.now())?;
+        Ok((self.admit()?, quota_permit))
     }
 
     /// Takes one of the permits for concurrent queries.

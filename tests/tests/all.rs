@@ -41,6 +41,7 @@ mod store_mounts;
 mod stored_events;
 mod tracker;
 mod two_writers;
+mod typed_answers;
 mod upgrade;
 mod verifying;
 mod viral;

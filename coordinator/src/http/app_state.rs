@@ -30,6 +30,7 @@ pub(crate) struct AppState {
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) node: Option<NodeId>,
     pub(crate) body_permits: Semaphore,
+    pub(crate) file_permits: Arc<Semaphore>,
     pub(crate) access: Access,
     /// `None` if the coordinator listens on all addresses.
     pub(crate) url: Option<String>,

@@ -14,8 +14,12 @@ use tidemark_server::http_error::ApiError;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Header that says whether an answer in CSV is complete. CSV cannot express the facts.
-const COMPLETE: HeaderName = HeaderName::from_static("x-tidemark-complete");
+/// Header that says whether the answer in a file is complete. CSV cannot express the facts.
+pub(super) const COMPLETE: HeaderName = HeaderName::from_static("x-tidemark-complete");
+/// Header that says whether there are more rows than a file has.
+pub(super) const TRUNCATED: HeaderName = HeaderName::from_static("x-tidemark-truncated");
+/// Header with the time zone of the answer's days.
+pub(super) const TIMEZONE: HeaderName = HeaderName::from_static("x-tidemark-timezone");
 
 #[derive(Debug, Default)]
 pub(super) struct FormatParameters {

@@ -1,21 +1,22 @@
 //! `/v1/query`.
 //!
-//! Owns: reading a query from a JSON body or from parameters, and answering it in JSON or CSV.
-//! Does not own: the validation of queries (`tidemark_model::query`), the form of answers (`answer_json`, `answer_csv`, `csv`), CSV of any
+//! Owns: reading a query from a JSON body or from parameters, and answering it in the requested format.
+//! Does not own: the validation of queries (`tidemark_model::query`), the form of answers (`answer_json`, `answer_csv`, `csv`, `typed`), answers of any
 //! length (`export`).
 
 use super::app_state::AppState;
 use super::body::read_body;
-use super::csv::{CsvFormat, FormatParameters, accepts_csv, csv_headers, flag};
-use super::export::export;
+use super::csv::{CsvFormat, FormatParameters, TIMEZONE, TRUNCATED, accepts_csv, csv_headers, flag};
+use super::export::{all_pages, export, single_page};
 use super::params::{self, Pairs};
+use super::typed::TypedRequest;
 use crate::answer_csv::answer_to_csv;
 use crate::answer_json::AnswerJson;
 use crate::file_name;
 use axum::Extension;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, IntoResponseParts, Response};
 use prost::Message as _;
 use std::sync::Arc;
@@ -32,9 +33,13 @@ pub(super) async fn post(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
+    uri: Uri,
     body: RequestBody,
 ) -> Result<Response, ApiError> {
     let query = read_query(&app, body).await?;
+    if let (Some(typed), _) = TypedRequest::take(Pairs::of(&uri)?, &headers)? {
+        return answer_typed(app, query, caller, &Method::POST, typed).await;
+    }
     let csv = accepts_csv(&headers).then_some(CsvFormat::PLAIN);
     answer(&app, query, &caller, csv).await
 }
@@ -50,13 +55,15 @@ async fn read_query(app: &AppState, body: RequestBody) -> Result<v1::Query, ApiE
 pub(super) async fn get(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
+    method: Method,
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Response, ApiError> {
+    let (typed, pairs) = TypedRequest::take(Pairs::of(&uri)?, &headers)?;
     let mut format = FormatParameters::default();
     let mut others = Vec::new();
     let mut wants_all = false;
-    for (name, value) in Pairs::of(&uri)? {
+    for (name, value) in pairs {
         match format.take(name, value)? {
             Some((name, value)) if name == "limit" && value == "all" => wants_all = true,
             other => others.extend(other),
@@ -64,23 +71,49 @@ pub(super) async fn get(
     }
     let csv = format.csv(&headers)?;
     let mut query = params::parse_query(others)?;
+    if let Some(typed) = typed {
+        return answer_typed(app, query, caller, &method, typed).await;
+    }
     if !wants_all {
         return answer(&app, query, &caller, csv).await;
     }
     let Some(csv) = csv else {
-        return Err(ApiError::invalid_field("limit", "all rows are only available as CSV: add format=csv"));
+        let message = "all rows are only available in files: add format=csv, arrow or parquet";
+        return Err(ApiError::invalid_field("limit", message));
     };
     query.fill = query.fill.or(Some(true));
     app.site_names.normalize_query(&mut query, &caller).await;
     let parsed = parse(&app, &query)?;
-    // All pages have the same range. `active` refers to the current time, so its range has to end now.
-    let to = if parsed.active_from().is_some() { query.to.clone() } else { parsed.to.to_string() };
-    // The parsed query has the inputs of derived measures instead.
-    let v1::Query { measures, order_by, .. } = query;
-    let (body, is_complete) =
-        export(app, v1::Query { to, measures, order_by, ..parsed.to_wire() }, caller, csv).await?;
+    let (body, is_complete) = export(app, with_fixed_range(query, &parsed), caller, csv).await?;
     let is_truncated = false;
     Ok((headers_of(&parsed, is_complete, is_truncated), body).into_response())
+}
+
+/// Returns the query with absolute times, so that all pages of an export have the same range.
+fn with_fixed_range(query: v1::Query, parsed: &Query) -> v1::Query {
+    // `active` refers to the current time, so its range has to end now.
+    let to = if parsed.active_from().is_some() { query.to } else { parsed.to.to_string() };
+    // The parsed query has the inputs of derived measures instead.
+    v1::Query { to, measures: query.measures, order_by: query.order_by, ..parsed.to_wire() }
+}
+
+/// Answers in Arrow or Parquet. A query without a limit gets all rows.
+async fn answer_typed(
+    app: Arc<AppState>,
+    mut query: v1::Query,
+    caller: Caller,
+    method: &Method,
+    typed: TypedRequest,
+) -> Result<Response, ApiError> {
+    app.site_names.normalize_query(&mut query, &caller).await;
+    let parsed = Arc::new(parse(&app, &query)?);
+    app.queries.authorize(&parsed, &caller)?;
+    let pages = if query.limit == 0 {
+        all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), Arc::clone(&parsed), caller.clone())
+    } else {
+        single_page(Arc::clone(&app), query, Arc::clone(&parsed), caller.clone())
+    };
+    typed.respond(&app, method, &caller, parsed.calendar.timezone.name(), pages).await
 }
 
 fn parse(app: &AppState, query: &v1::Query) -> Result<Query, ApiError> {
@@ -114,11 +147,6 @@ async fn answer(
         Err(_) => Err(ApiError::of(Code::Internal, "the answer cannot be encoded as JSON", None)),
     }
 }
-
-/// Header that says whether there are more rows than an answer in CSV has.
-const TRUNCATED: HeaderName = HeaderName::from_static("x-tidemark-truncated");
-/// Header with the time zone of the answer's days.
-const TIMEZONE: HeaderName = HeaderName::from_static("x-tidemark-timezone");
 
 fn headers_of(query: &Query, is_complete: bool, is_truncated: bool) -> impl IntoResponseParts + use<> {
     let timezone = HeaderValue::from_str(query.calendar.timezone.name());

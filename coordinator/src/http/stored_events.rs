@@ -1,14 +1,17 @@
 //! `GET /v1/events`: single events. `GET /v1/events/follow`: the same as server-sent events.
 //!
 //! Owns: the parameters, and the form of the stream.
-//! Does not own: the fields of events (`stored_event_json`), searches (`query::event_search`), following (`event_feed`).
+//! Does not own: the fields of events (`stored_event_json`), searches (`query::event_search`), following (`event_feed`),
+//! Arrow and Parquet (`event_export`).
 //!
 //! The parameters are `site`, `from`, `to`, `filter`, `visitor`, `limit`, `before`, `timezone`, `format` and `bom`. The stream has events named
 //! `events`, with the JSON of `GET /v1/events`, the oldest event first. It begins with the newest events that exist.
 
 use super::app_state::AppState;
 use super::csv::{CsvFormat, FormatParameters, csv_headers};
+use super::event_export::{ExportParameters, event_pages};
 use super::params::{self, Pairs};
+use super::typed::TypedRequest;
 use super::watch::{event_stream, is_transient, last_event};
 use crate::event_feed::EventFeed;
 use crate::file_name;
@@ -16,7 +19,7 @@ use crate::stored_event_csv::events_to_csv;
 use crate::stored_event_json::{calendar_of, events_to_json};
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, Uri};
+use axum::http::{HeaderMap, Method, Uri};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
@@ -33,12 +36,19 @@ use tidemark_server::work;
 pub(super) async fn get(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
+    method: Method,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (mut request, csv) = parse(Pairs::of(&uri)?, &headers)?;
+    let (typed, mut pairs) = TypedRequest::take(Pairs::of(&uri)?, &headers)?;
+    let export = typed.map(|_| ExportParameters::take(&mut pairs)).transpose()?;
+    let (mut request, csv) = parse(pairs, &headers)?;
     app.site_names.normalize_site(&mut request.site, Scope::Events, &caller).await;
     let checked = app.queries.check_search(&request, &caller)?;
+    if let Some((typed, export)) = typed.zip(export) {
+        let pages = event_pages(Arc::clone(&app), caller.clone(), &checked, &export)?;
+        return typed.respond(&app, &method, &caller, &checked.timezone, pages).await;
+    }
     let reply = app.queries.find_events(&checked, None).await?;
     let Some(csv) = csv else {
         return Ok(Json(work::run(move || events_to_json(&reply)).await).into_response());
@@ -91,7 +101,10 @@ async fn open(
 }
 
 /// Parses the parameters, and returns the form of the file if the answer is to be CSV.
-fn parse(pairs: Pairs, headers: &HeaderMap) -> Result<(v1::EventsRequest, Option<CsvFormat>), ApiError> {
+fn parse(
+    pairs: impl IntoIterator<Item = (String, String)>,
+    headers: &HeaderMap,
+) -> Result<(v1::EventsRequest, Option<CsvFormat>), ApiError> {
     let mut request = v1::EventsRequest::default();
     let mut limit = String::new();
     let mut format = FormatParameters::default();
@@ -107,8 +120,7 @@ fn parse(pairs: Pairs, headers: &HeaderMap) -> Result<(v1::EventsRequest, Option
             "limit" => params::set_once(&mut limit, name, value)?,
             "filter" => request.filters.push(params::filter(&value)?),
             _ => {
-                let parameter_names =
-                    "site, from, to, filter, visitor, limit, before, timezone, format and bom";
+                let parameter_names = "site, from, to, filter, visitor, limit, before, timezone, format and bom; with Arrow or Parquet also buckets and partial";
                 return Err(ApiError::invalid_field(
                     name,
                     format!("is not a parameter: give {parameter_names}"),

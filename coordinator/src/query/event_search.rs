@@ -67,8 +67,7 @@ impl QueryService {
         checked: &CheckedSearch,
         caller_timeout: Option<Duration>,
     ) -> Result<v1::EventsReply, AnswerError> {
-        let _quota = self.quotas.admit(checked.search.site.name(), self.clock.now())?;
-        let _permit = self.admit()?;
+        let _permits = self.admit_for(checked.search.site.name())?;
         let timeout = self.timeout.max(TIMEOUT);
         let deadline = Deadline::after(caller_timeout.map_or(timeout, |caller| caller.min(timeout)));
         // A search can take seconds, so the latencies of queries say nothing about a slow node.

@@ -1,0 +1,88 @@
+//! Receipts of the whole cluster.
+//!
+//! Owns: adding up the receipts of all nodes, each shard once.
+//! Does not own: the caller's permission, failover between nodes (`round`), the receipts of a node.
+
+use super::collector::refused;
+use super::round::{FanoutRound, NodeReply, ReplyData};
+use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
+use super::{AnswerError, QueryService, missing};
+use crate::fanout::{Deadline, NodeFailure};
+use crate::plan::ReadPlan;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use std::collections::BTreeMap;
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+
+pub(crate) struct ClusterReceipts {
+    /// One per bucket and site, in this order.
+    pub(crate) receipts: Vec<v1::Receipt>,
+    pub(crate) missing: Vec<v1::Missing>,
+}
+
+impl QueryService {
+    /// Returns the receipts of a site, or of `*`. The end of the range is exclusive.
+    pub(crate) async fn receipts(
+        &self,
+        site: &str,
+        (from, to): (BucketStart, BucketStart),
+        deadline: Deadline,
+    ) -> Result<ClusterReceipts, AnswerError> {
+        let wire = v1::ReceiptsRequest {
+            site: site.to_owned(),
+            from_s: from.as_unix_seconds(),
+            to_s: to.as_unix_seconds(),
+            shards: Vec::new(),
+        };
+        let timing = FanoutTiming { hedge_delay: deadline.remaining() / 2, until: deadline.at() };
+        let scheduler = |plan: &ReadPlan| FanoutScheduler::for_all_shards(plan, timing);
+        let send = |request: &ShardRequest| self.request_receipts(request, &wire, deadline);
+        let mut round = FanoutRound::new(&self.peers, &self.metrics, scheduler, send);
+        round.run_until(deadline.at()).await;
+        let collected = round.finish(deadline);
+        if let Some(refusal) = collected.refusal {
+            return Err(refused(refusal));
+        }
+        let plan = self.peers.plan();
+        let mut missing = missing::shard_entries(&plan, &collected.missing);
+        let mut sums: BTreeMap<(u32, String), v1::Receipt> = BTreeMap::new();
+        for NodeReply { peer, content, .. } in collected.replies {
+            missing.extend(content.gaps.into_iter().map(|gap| plan.missing_entry(peer.to_string(), 0, gap)));
+            for receipt in content.receipts {
+                let key = (receipt.bucket_start_s, receipt.site.clone());
+                sums.entry(key).and_modify(|sum| add(sum, &receipt)).or_insert(receipt);
+            }
+        }
+        Ok(ClusterReceipts { receipts: sums.into_values().collect(), missing })
+    }
+
+    fn request_receipts(
+        &self,
+        request: &ShardRequest,
+        wire: &v1::ReceiptsRequest,
+        deadline: Deadline,
+    ) -> BoxFuture<'static, Result<NodeReply<v1::ReceiptsReply>, NodeFailure>> {
+        let client = self.peers.admin(&request.peer.address);
+        let ShardRequest { peer, shards, .. } = request.clone();
+        let message = deadline.request(v1::ReceiptsRequest { shards: shards.clone(), ..wire.clone() });
+        async move {
+            let content = client?.receipts(message).await?.into_inner();
+            let data = if content.gaps.is_empty() {
+                ReplyData::Complete
+            } else {
+                ReplyData::Incomplete { rows: content.receipts.iter().map(|receipt| receipt.counted).sum() }
+            };
+            Ok(NodeReply { peer, answered: shards.clone(), requested: shards, data, content })
+        }
+        .boxed()
+    }
+}
+
+/// Adds a receipt. A reason of rejections can then be listed more than once.
+fn add(sum: &mut v1::Receipt, other: &v1::Receipt) {
+    sum.counted += other.counted;
+    sum.late += other.late;
+    sum.duplicate += other.duplicate;
+    sum.rejected.extend_from_slice(&other.rejected);
+}
