@@ -1,7 +1,8 @@
-//! Client examples: those of `deploy/examples` in other languages, each with its own tests, and `client/examples`.
+//! Client examples: those of `deploy/examples` in other languages, each with its own tests, `client/examples`, and the views of
+//! `docs/tables.md`.
 //!
 //! Owns: installing their packages from the indexes of their languages, or printing the reason why that is not possible.
-//! Does not own: the tests in other languages (`deploy/examples/*`), which start the program themselves.
+//! Does not own: the tests in other languages (`deploy/examples/*`, `seam`), which start the program themselves.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use std::fs::{self, File};
@@ -18,10 +19,19 @@ const PIP: [&str; 9] =
 #[ignore = "takes minutes: `tests/long` runs it"]
 fn the_python_example_sends_asks_and_subscribes() {
     let folder = examples().join("python");
-    match python(&folder) {
-        Ok(python) => test(Command::new(python).arg("test_example.py").current_dir(folder)),
-        Err(why) => skipped("the Python example", &why),
-    }
+    test_in_python(&folder, "test_example.py");
+}
+
+#[test]
+#[ignore = "takes minutes: `tests/long` runs it"]
+fn the_notebook_draws_a_week() {
+    test_in_python(&examples().join("notebook"), "test_notebook.py");
+}
+
+#[test]
+#[ignore = "takes minutes: `tests/long` runs it"]
+fn documented_sql_has_each_acknowledged_event_once_at_random_moments() {
+    test_in_python(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/seam"), "test_seam.py");
 }
 
 #[test]
@@ -74,6 +84,14 @@ async fn the_rust_example_sends_asks_and_subscribes() {
 
 fn examples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("deploy/examples")
+}
+
+/// Runs a script with the packages that its folder requires.
+fn test_in_python(folder: &Path, script: &str) {
+    match python(folder) {
+        Ok(python) => test(Command::new(python).arg(script).current_dir(folder)),
+        Err(why) => skipped(script, &why),
+    }
 }
 
 /// Runs a test to its end. Removes environment variables that would select another cluster or a proxy.
