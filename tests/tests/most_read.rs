@@ -48,6 +48,7 @@ async fn made_up_events_of_a_few_senders_do_not_reach_the_list_and_it_outlasts_t
         readers("shop.example", "/caf%C3%A9", 1, &story("Forged")),
     ];
     assert_eq!(cluster.http.post("/v1/events", json!(events.concat()).to_string()).await.0, 200);
+    advance(&clock, MINUTE);
     let list = async |cluster: &Cluster, parameters: &str| -> Value {
         serde_json::from_str(&cluster.http.get(&format!("/v1/most-read?{parameters}")).await.1).unwrap()
     };
