@@ -34,16 +34,18 @@ function queriesOf(scope: Scope): Record<string, Query> {
   const now = { ...of, from: "-5m", to: "now" };
   const recent = { ...of, from: "-30m", to: "now", granularity: "all", measures: [count] };
   const today = { ...of, from: range.from, to: range.to };
-  const current = hasActive(scope) ? "active" : count;
   const queries: Record<string, Query> = {
     recent: { ...now, granularity: "5m", measures: [count] },
     totals: { ...today, granularity: "all", measures: [count] },
     series: { ...today, granularity: range.granularity, measures: [count], versus: range.versus },
     hours: { ...today, granularity: "1h", measures: [count], versus: range.versus },
-    pages: { ...now, granularity: "all", measures: [current], groupBy: pageColumns(scope), limit: PAGES },
+    pages: { ...now, granularity: "all", measures: [count], groupBy: pageColumns(scope), limit: PAGES },
   };
   if (hasTitles(schema)) queries["titles"] = { ...recent, groupBy: [...pageColumns(scope), "title"], limit: TITLES };
-  if (hasActive(scope)) queries["active"] = { ...now, granularity: "all", measures: ["active"] };
+  if (hasActive(scope)) {
+    queries["active"] = { ...now, granularity: "all", measures: ["active"] };
+    queries["activePages"] = { ...queries["active"], groupBy: pageColumns(scope), limit: PAGES } as Query;
+  }
   if (range.compared) queries["ended"] = { ...of, ...range.compared, granularity: "all", measures: [count], versus: range.versus };
   if (schema.dimensions.includes("source")) {
     queries["sources"] = { ...recent, groupBy: ["source"], limit: SOURCES + 1 };
@@ -61,14 +63,15 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
   useLeaving(() => navigate({ view: "now" }));
   const now = useNow();
   const answers = useLastAnswers(known, Object.keys(queries), site);
-  const { active, recent, totals, series: steps, hours, ended, pages, sources, titles } = answers;
+  const { active, recent, totals, series: steps, hours, ended, pages, activePages, sources, titles } = answers;
   const titleOf = useMemo(() => titlesByPage(titles), [titles]);
   const { range } = scope;
   const count = countOf(scope);
   const title = measureTitle(count);
   const [answer, step] = isQuiet(hours, count) ? [hours, STEP_SECONDS["1h"]] : [steps, STEP_SECONDS[range.granularity]];
   const series = useMemo(() => answer && seriesOf(answer, { column: count, range, step, absent: 0, nowSeconds: now }), [answer, step, range, now]);
-  const current = hasActive(scope) ? "active" : count;
+  // Events may have no visitors.
+  const hasReaders = Boolean(figure(activePages, "active"));
   const rate = fine(perMinute(recent, count, now)?.rate);
   const visitors = active ? exact(figure(active, "active") ?? 0) : "–";
   const total = exact(figure(totals, count));
@@ -105,8 +108,8 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
         </p>
       </section>
       <section class="board-pages" aria-label="Pages right now">
-        <h2>{hasActive(scope) ? "Being read right now" : "Top pages of the last minutes"}</h2>
-        <Bars rows={entries(pages).map((row) => [titleOf.get(keyOf(row)) ?? text(row, "site") + valueName("url", text(row, "url")), number(row[current]) ?? 0])} />
+        <h2>{hasReaders ? "Being read right now" : "Top pages of the last minutes"}</h2>
+        <Bars rows={entries(hasReaders ? activePages : pages).map((row) => [titleOf.get(keyOf(row)) ?? text(row, "site") + valueName("url", text(row, "url")), number(row[hasReaders ? "active" : count]) ?? 0])} />
       </section>
       <section class="board-chart" aria-label={`${title} today`}>
         <h2>{title} today</h2>
