@@ -61,7 +61,7 @@ impl Program {
         }
         let words: Vec<&str> = words.collect();
         let mut command = String::new();
-        for word in words.iter().take_while(|word| word.chars().all(|c| c.is_ascii_lowercase())) {
+        for word in words.iter().take_while(|word| is_command_name(word)) {
             let longer = format!("{command} {word}").trim().to_owned();
             if self.0.contains_key(&longer) {
                 command = longer;
@@ -80,6 +80,11 @@ impl Program {
 /// Returns true if the word is a documented path of the program.
 fn is_program(word: &str) -> bool {
     matches!(word, "tidemark" | "target/release/tidemark")
+}
+
+/// Returns true for words like `query` and `make-secrets`.
+fn is_command_name(word: &str) -> bool {
+    !word.starts_with('-') && word.chars().all(|c| c.is_ascii_lowercase() || c == '-')
 }
 
 /// Returns the long flags in a text.
