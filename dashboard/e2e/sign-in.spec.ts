@@ -2,7 +2,7 @@
 
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { type OutgoingHttpHeaders, type RequestListener, type Server, createServer, request as send } from "node:http";
+import { type IncomingMessage, type OutgoingHttpHeaders, type RequestListener, type Server, createServer, request as send } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -73,11 +73,11 @@ async function serve(listener: RequestListener): Promise<number> {
 }
 
 /** Starts a proxy that serves the node below /stats, replaces the host like nginx, and adds headers. Returns its port. */
-function startProxy(added: OutgoingHttpHeaders = {}, onStatus = (_request: string, _status: number) => {}): Promise<number> {
+function startProxy(added: OutgoingHttpHeaders = {}, onStatus = (_request: IncomingMessage, _status: number) => {}): Promise<number> {
   return serve((request, response) => {
     const { url = "", method, headers } = request;
     const sent = send(`http://${http}${url.replace(/^\/stats/, "")}`, { method, headers: { ...headers, ...added, host: http } }, (reply) => {
-      onStatus(`${method} ${url}`, reply.statusCode ?? 0);
+      onStatus(request, reply.statusCode ?? 0);
       reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
     });
     sent.on("error", () => response.destroy());
@@ -158,7 +158,9 @@ for (const isPlain of [false, true]) {
     await start();
     await view();
     const statuses = new Map<string, number>();
-    const port = await startProxy({}, (request, status) => statuses.set(request, status));
+    const port = await startProxy({}, ({ method, url, headers }, status) => {
+      if (!headers.origin?.startsWith("http://stats.")) statuses.set(`${method} ${url}`, status);
+    });
     if (isPlain) servers[0]?.prependListener("request", ({ headers }) => delete headers["sec-fetch-site"]);
     const dashboard = `http://stats.news.localhost:${port}/stats/`;
     await enterToken(await open(page, dashboard + LINK), ours);
@@ -176,6 +178,8 @@ for (const isPlain of [false, true]) {
           const post = (path: string, request: RequestInit) => fetch(dashboard + path, { method: "POST", credentials: "include", ...request }).catch(() => undefined);
           await post("v1/events", { mode: "no-cors", body: event });
           await post("session", { mode: "no-cors", body: JSON.stringify({ token: ours }) });
+          await post("tidemark.v1.Analytics/Query", { mode: "no-cors" });
+          // These two fail at their preflight.
           await post("session", { method: "DELETE" });
           await post("tidemark.v1.Analytics/Sites", { headers: { "content-type": "application/grpc-web", "x-requested-with": "tidemark" } });
           Object.assign(document.body.appendChild(document.createElement("form")), { method: "POST", action: `${dashboard}v1/events?form` }).submit();
@@ -184,7 +188,13 @@ for (const isPlain of [false, true]) {
       );
       await page.waitForURL(/form$/);
       const changing = [...statuses].filter(([request]) => !/^(GET|OPTIONS)/.test(request));
-      expect(Object.fromEntries(changing), host).toEqual({ "POST /stats/v1/events": status, "POST /stats/session": 403, "POST /stats/v1/events?form": status });
+      expect(Object.fromEntries(changing), host).toEqual({
+        "POST /stats/v1/events": status,
+        "POST /stats/session": 403,
+        // Without a preflight, a page cannot send the content type of gRPC-Web.
+        "POST /stats/tidemark.v1.Analytics/Query": 400,
+        "POST /stats/v1/events?form": status,
+      });
     }
     await page.goto(`http://other.localhost:${foreignPort}/page`);
     await page.getByRole("link").click();
@@ -221,6 +231,9 @@ test("a company account leads back to the link, and its groups decide about site
   await expect(page.getByTestId("error")).toContainText("no access");
   await page.goto(`${home}?site=${SHOP}&view=events`);
   await expect(page.getByTestId("event")).toHaveAttribute("data-url", "/a");
+  for (const [site, status] of [[SITE, 403], [SHOP, 200]] as const) {
+    expect((await page.request.get(`${home}v1/check?site=${site}`)).status(), site).toBe(status);
+  }
 
   // The provider changes its key, and names the groups in the ID token.
   await provider.stop();
@@ -287,4 +300,20 @@ test("the headers of a proxy sign people in, and those of other peers do not", a
   await page.reload();
   await expect(page.getByRole("textbox", { name: "Token" })).toBeVisible();
   await expect(problem(page)).toHaveCount(0);
+});
+
+test("an open page leads to the sign-in of the proxy when the proxy's own session ends", async ({ page }) => {
+  await start(documented("proxy_addresses") + documented("[groups."));
+  await view();
+  const port = await startProxy({ "x-forwarded-email": "ann@example.com", "x-forwarded-groups": "editors" });
+  await page.clock.install();
+  await open(page, `http://127.0.0.1:${port}/stats/${LINK}`);
+  await expect(views(page)).toHaveText("1");
+  await page.unrouteAll();
+  servers[0]?.removeAllListeners("request").on("request", ({ url }, response) => {
+    if (url === "/login") response.writeHead(200, { "content-type": "text/html" }).end("<h1>Company</h1>");
+    else response.writeHead(302, { location: "/login" }).end();
+  });
+  await page.clock.fastForward("05:00");
+  await expect(page.getByRole("heading", { name: "Company" })).toBeVisible();
 });

@@ -4,6 +4,7 @@
 // Does not own: the judgement (the coordinator).
 
 import { useEffect, useState } from "preact/hooks";
+import { denialOf } from "../live/refusal";
 import { authorization } from "../live/token";
 
 /** A coordinator sends a report every few seconds. */
@@ -90,7 +91,7 @@ async function follow(request: CheckRequest, update: (state: CheckState) => void
       const response = await fetch(`v1/check/follow?${new URLSearchParams(request)}`, { headers: authorization(), signal });
       if (!response.ok) {
         const { field, message } = (await response.json()) as { field: string | null; message: string };
-        reason = field === null ? message : `${field}: ${message}`;
+        reason = field === null ? denialOf(message) : `${field}: ${message}`;
         if (response.status < 500 && response.status !== 429) return update({ error: reason });
       } else if (response.body) {
         for await (const message of messagesOf(response.body)) {

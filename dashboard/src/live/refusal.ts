@@ -2,7 +2,7 @@
 
 import { Code, ConnectError } from "@connectrpc/connect";
 
-const PERMANENT = [Code.InvalidArgument, Code.Unimplemented, Code.PermissionDenied];
+const PERMANENT = [Code.InvalidArgument, Code.Unimplemented];
 
 /** Texts for people, by a part of the server's text. The server speaks of tokens and scopes, which a person may not have. */
 const NO_ACCESS = [
@@ -12,11 +12,16 @@ const NO_ACCESS = [
   ["lacks the scope query", "the numbers of sites"],
 ] as const;
 
+/** Returns the text for a permission that the server has denied. */
+export function denialOf(message: string): string {
+  const subject = NO_ACCESS.find(([part]) => message.includes(part))?.[1];
+  return subject === undefined ? message : `You have no access to ${subject}. Ask the person who looks after Tidemark.`;
+}
+
 /** Returns the text of a refusal, or undefined for any other error. */
 export function refusalOf(error: unknown): string | undefined {
   const { code, rawMessage } = ConnectError.from(error);
   if (code === Code.Unauthenticated) return "You are not signed in.";
-  const denied = code === Code.PermissionDenied && NO_ACCESS.find(([part]) => rawMessage.includes(part));
-  if (denied) return `You have no access to ${denied[1]}. Ask the person who looks after Tidemark.`;
+  if (code === Code.PermissionDenied) return denialOf(rawMessage);
   return PERMANENT.includes(code) ? rawMessage : undefined;
 }

@@ -28,7 +28,7 @@ export type Session = SignedIn | SignedOut | { state: "open"; allSites: true };
 
 const RENEW_MS = 5 * 60_000;
 const RETRY_MS = 2_000;
-/** Least time between two reloads, if coordinators disagree about a session. */
+/** Least time between two reloads, in case a reload does not help. */
 const RELOAD_MS = 30_000;
 
 const tabs = new BroadcastChannel("tidemark.session");
@@ -73,7 +73,9 @@ function takeProviderProblem(): string | null {
 
 async function fetchSession(): Promise<Session | undefined> {
   try {
-    const response = await fetch("session", { headers: authorization() });
+    const response = await fetch("session", { headers: authorization(), redirect: "manual" });
+    // The session of a proxy has ended. The proxy shows its own sign-in only for a whole page.
+    if (current !== undefined && (response.type === "opaqueredirect" || response.status === 401)) reloadSoon();
     // A coordinator of another version, or a proxy that hides the route.
     if (response.status === 404) return { state: "open", allSites: true };
     return response.ok ? ((await response.json()) as Session) : undefined;
@@ -112,7 +114,11 @@ function showSignedIn(session: Session): void {
     location.reload();
   }
   // A refused stream does not open again by itself.
-  if (hasRefusedCall) setTimeout(() => location.reload(), RELOAD_MS - performance.now());
+  if (hasRefusedCall) reloadSoon();
+}
+
+function reloadSoon(): void {
+  setTimeout(() => location.reload(), RELOAD_MS - performance.now());
 }
 
 function publish(session: Session): void {
