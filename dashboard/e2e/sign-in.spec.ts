@@ -166,6 +166,8 @@ for (const isPlain of [false, true]) {
     await enterToken(await open(page, dashboard + LINK), ours);
     await expect(views(page)).toHaveText("1");
     expect(await page.context().cookies()).toMatchObject([{ path: "/stats" }]);
+    // Playwright approves all preflights while it intercepts requests.
+    await page.unrouteAll();
 
     const foreignPort = await serve((_, response) => response.writeHead(200, { "content-type": "text/html" }).end(`<a href="${dashboard}${LINK}">Numbers</a>`));
     const event = JSON.stringify([{ site: SITE, url: "/forged" }]);
@@ -196,6 +198,12 @@ for (const isPlain of [false, true]) {
         "POST /stats/v1/events?form": status,
       });
     }
+    // The coordinator refuses a call of gRPC-Web also if a proxy approves its preflight.
+    const cookie = (await page.context().cookies()).map(({ name, value }) => `${name}=${value}`).join("; ");
+    const headers = { cookie, "content-type": "application/grpc-web", "sec-fetch-site": "same-site", "x-requested-with": "tidemark" };
+    const call = await fetch(`${home}tidemark.v1.Analytics/Sites`, { method: "POST", headers, body: new Uint8Array(5) });
+    expect(decodeURIComponent(call.headers.get("grpc-message") ?? "")).toContain("other origins");
+
     await page.goto(`http://other.localhost:${foreignPort}/page`);
     await page.getByRole("link").click();
     await expect(views(page)).toHaveText("1");
