@@ -43,8 +43,7 @@ impl ToolKind {
         coordinator: &CoordinatorClient,
         mut arguments: JsonObject,
     ) -> Result<Report, ToolError> {
-        // Some models write null for each argument that they do not use.
-        arguments.retain(|_, value| !value.is_null());
+        drop_nulls(&mut arguments);
         match self {
             Self::Sites => sites::call(coordinator, only_argument(&arguments, "contains")?).await,
             Self::Schema => schema::call(coordinator).await,
@@ -52,6 +51,15 @@ impl ToolKind {
             Self::Compare => query::compare(coordinator, arguments).await,
             Self::Alerts => alerts::call(coordinator, only_argument(&arguments, "site")?).await,
         }
+    }
+}
+
+/// Some models write null for each field that they do not use, also in filters.
+fn drop_nulls(fields: &mut JsonObject) {
+    fields.retain(|_, value| !value.is_null());
+    let entries = fields.values_mut().filter_map(Value::as_array_mut).flatten();
+    for entry in entries.filter_map(Value::as_object_mut) {
+        drop_nulls(entry);
     }
 }
 
