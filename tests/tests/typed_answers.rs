@@ -16,6 +16,7 @@ use std::time::Duration;
 use tidemark_history::flat_files::columns_of_raw;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
+use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::history_support::{DAY, MINUTE, SITE, Stream, advance, noon, quick};
 use tidemark_tests::http::client;
 use tidemark_tests::in_process::Cluster;
@@ -251,5 +252,10 @@ async fn missing_shards_are_an_error_unless_the_caller_accepts_them() {
             tokio::join!(refusal(&cluster, &path), file(&cluster, &accepting, "parquet"));
         assert_eq!((refused.0, &*accepted.metadata["tidemark.complete"]), (503, "false"), "{route}");
     };
-    tokio::join!(check("query"), check("events"), check("receipts"));
+    // The error comes after the first search, and does not wait for one per bucket.
+    let buckets: Vec<String> = (1..100).map(|at| (at * 600).to_string()).collect();
+    let many = format!("/v1/events?site={SITE}&buckets={}", buckets.join(","));
+    let early = tokio::time::timeout(WAIT_TIMEOUT, refusal(&cluster, &many));
+    let (early, ..) = tokio::join!(early, check("query"), check("events"), check("receipts"));
+    assert_eq!(early.unwrap().0, 503);
 }

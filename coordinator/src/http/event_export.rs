@@ -122,7 +122,9 @@ impl EventExport {
         }
         let mut page = Page::default();
         let mut events = Vec::new();
+        // Each search may wait for a missing node, so the response does not wait for further ones.
         while events.len() < MAX_EVENTS
+            && page.missing.is_none()
             && let Some(range) = self.ranges.pop()
         {
             let reply = self.search(&range).await?;

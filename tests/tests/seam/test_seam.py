@@ -2,7 +2,7 @@
 
     TIDEMARK_PROGRAM=target/debug/tidemark python test_seam.py [SECONDS]
 
-Two nodes and a coordinator run with TLS and tokens. Each URL gets one batch with a known number of events, so every doubled or lost event shows.
+Two nodes and a coordinator run with TLS and tokens. Each URL gets one batch with a known number of events, so a doubled or lost one shows.
 """
 
 import contextlib
@@ -19,7 +19,7 @@ import threading
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
