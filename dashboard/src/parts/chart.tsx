@@ -31,6 +31,7 @@ const NO_NOTES: readonly Note[] = [];
 /** Longest text of a note in a chart, and its distance from the line. */
 const NOTE_LETTERS = 24;
 const NOTE_GAP = 4;
+const NOTE_LINES = 3;
 
 /** Line of a chart. */
 export interface Line {
@@ -244,9 +245,12 @@ function drawNotes(plot: uPlot, notes: readonly Note[]): void {
   ctx.strokeStyle = ctx.fillStyle = style.getPropertyValue("--note").trim();
   ctx.font = `${TEXT_PIXELS * scale}px ${style.getPropertyValue("--font").trim()}`;
   ctx.textBaseline = "top";
+  ctx.textAlign = "left";
   ctx.lineWidth = scale;
   const latest = plot.data[0].at(-1) ?? 0;
-  for (const { time, text } of notes) {
+  /** Right end of the last label in each line. */
+  const ends: number[] = [];
+  for (const { time, text } of notes.toSorted((a, b) => a.time - b.time)) {
     // The running step ends after the last point.
     const x = plot.valToPos(Math.min(time, latest), "x", true);
     if (x < bbox.left || x > bbox.left + bbox.width) continue;
@@ -255,9 +259,15 @@ function drawNotes(plot: uPlot, notes: readonly Note[]): void {
     ctx.lineTo(x, bbox.top + bbox.height);
     ctx.stroke();
     const isLeft = x > bbox.left + bbox.width / 2;
-    ctx.textAlign = isLeft ? "right" : "left";
     const label = text.length > NOTE_LETTERS ? `${text.slice(0, NOTE_LETTERS - 1)}…` : text;
-    ctx.fillText(label, x + (isLeft ? -NOTE_GAP : NOTE_GAP) * scale, bbox.top);
+    const { width } = ctx.measureText(label);
+    const left = isLeft ? x - width - NOTE_GAP * scale : x + NOTE_GAP * scale;
+    const free = ends.findIndex((end) => end < left);
+    const line = free < 0 ? ends.length : free;
+    // The list below the chart has all notes.
+    if (line >= NOTE_LINES) continue;
+    ends[line] = left + width + NOTE_GAP * scale;
+    ctx.fillText(label, left, bbox.top + line * 1.3 * TEXT_PIXELS * scale);
   }
   ctx.restore();
 }
