@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 /// Routes of coordinators.
-const COORDINATOR_ROUTES: [&str; 11] = [
+const COORDINATOR_ROUTES: [&str; 17] = [
     "/",
     "/start",
     "/v1/query",
@@ -30,6 +30,12 @@ const COORDINATOR_ROUTES: [&str; 11] = [
     "/v1/flow",
     "/v1/describe",
     "/v1/compare",
+    "/v1/receipts",
+    "/v1/alerts",
+    "/v1/notes",
+    "/v1/most-read",
+    "/v1/check",
+    "/v1/check/follow",
     "/v1/events",
     "/v1/events/refused",
     "/v1/events/refused/resend",
