@@ -2,7 +2,7 @@
 //
 //   node screenshots.mjs [http://127.0.0.1:8100] [folder]
 //
-// Let the demo run for a few minutes first, so that the charts have data.
+// Start the demo with `--days 35`, so that days have a usual course.
 
 import { mkdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -23,6 +23,7 @@ async function article() {
 const VIEWS = {
   now: { path: "/?site=demo.example", ready: ".uplot" },
   url: { path: `/?view=url&site=demo.example&url=${await article()}`, ready: ".uplot" },
+  links: { path: "/?view=links&site=demo.example", ready: "[data-testid=link]" },
   flow: { path: "/?view=flow", ready: ".flow-ring" },
 };
 const SIZES = { wide: { width: 1440, height: 900 }, phone: { width: 390, height: 844 } };

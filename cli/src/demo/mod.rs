@@ -73,12 +73,12 @@ pub(crate) struct DemoSettings {
 
     /// Days of history
     ///
-    /// Fewer days start sooner.
+    /// Fewer days start sooner. A day is compared with the usual from three earlier weeks on.
     #[arg(
         long,
         value_name = "COUNT",
         value_parser = clap::value_parser!(u32).range(0..=365),
-        default_value_t = 14
+        default_value_t = 22
     )]
     days: u32,
 
