@@ -26,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Timeout for a shard to count the blocks of the journal.
 const RECOVER_WITHIN: Duration = Duration::from_secs(3600);
+/// Length of an outage of the store after which a stopping node gives up its flushes.
+const LAST_RETRIES: Duration = Duration::from_secs(1);
 
 pub(crate) struct BackgroundTasks {
     flusher: Arc<Flusher>,
@@ -91,7 +93,7 @@ impl BackgroundTasks {
         Self { flusher, flushing, others }
     }
 
-    /// Flushes closed buckets until `within` has passed, and ends the tasks.
+    /// Flushes closed buckets until `within` has passed or the store is away, and ends the tasks.
     pub(crate) async fn finish(self, within: Duration) {
         for task in &self.others {
             task.abort();
@@ -101,7 +103,18 @@ impl BackgroundTasks {
             let _ = self.flushing.await;
             self.flusher.finish(cut_off.clone()).await;
         };
-        if tokio::time::timeout(within, flushing).await.is_err() {
+        // A flush in progress would retry for all of that time, and a restart would keep senders waiting.
+        let store_is_away = async {
+            while self.flusher.history.outage().is_none_or(|outage| outage.since.elapsed() < LAST_RETRIES) {
+                tokio::time::sleep(LAST_RETRIES / 10).await;
+            }
+        };
+        let has_finished = tokio::select! {
+            biased;
+            flushed = tokio::time::timeout(within, flushing) => flushed.is_ok(),
+            () = store_is_away => false,
+        };
+        if !has_finished {
             tracing::info!("stopped with unflushed buckets in the journal");
         }
         self.flusher.history.save_known_records().await;

@@ -144,7 +144,14 @@ async fn a_store_moves_to_s3_under_a_running_node_and_status_shows_its_size() {
     setup.until_stored("data/history", 100).await;
     setup.run("move --config node.toml --to s3://tide/moved").await.unwrap();
     send(&http, 50, days_ago(2)).await;
-    node.kill().await;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while http.get("/metrics").await.1.contains("tidemark_flush_failures_total{node=\"n1\"} 0\n") {
+        assert!(Instant::now() < deadline, "no flush has failed");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    // The node does not retry that flush for the ten seconds that a slow one gets.
+    node.signal("TERM").await;
+    assert_eq!(node.ended(Duration::from_secs(9)).await, Some(0));
     let stale = setup.run("verify --shards 4 --store data/history --from -5d").await.unwrap_err();
     assert!(stale.contains("has moved to s3://tide/moved"), "{stale}");
 
