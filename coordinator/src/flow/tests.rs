@@ -206,6 +206,7 @@ fn a_node_that_lacks_commits_of_others_is_questionable() {
     };
     assert_eq!(apart(600).condition(), Fine);
     assert_eq!(apart(900).condition(), Questionable);
+    assert_eq!(apart(NOW_S).condition(), Fine, "n2 has not heard of the first commit yet");
     assert!(apart(900).explanation.starts_with("n2 lacks commits"), "{}", apart(900).explanation);
 }
 

@@ -144,6 +144,8 @@ impl<'a> Cluster<'a> {
 
     pub(super) fn commits_behind(&self, limit: Duration) -> Option<Verdict> {
         let newest = self.nodes.iter().map(|node| (node.flow.newest_committed_s, node.id));
+        // A node that has not heard of the cluster's first commit yet reports 0.
+        let newest = newest.filter(|&(committed_s, _)| committed_s > 0);
         let (ahead_s, ahead) = newest.clone().max()?;
         let (behind_s, behind) = newest.min()?;
         let apart = Duration::from_secs((ahead_s - behind_s).into());
