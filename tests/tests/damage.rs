@@ -302,11 +302,12 @@ async fn a_damaged_journal_loses_only_the_damaged_block_and_reports_it() {
     let to: EventTime = clock.now().plus(MINUTE);
     let deadline = tokio::time::Instant::now() + 2 * MINUTE;
     let views = loop {
-        // Shards answer after they have read the journal.
+        // Shards answer after they have read the journal. The answer stays partial, because a block is lost.
         let views = ask(&cluster.http, from, to).await;
-        if views.is_complete() || tokio::time::Instant::now() > deadline {
+        if views.facts["shardsAnswered"] == SHARDS {
             break views;
         }
+        assert!(tokio::time::Instant::now() < deadline, "{}", views.facts);
     };
     let found = views.by_url.values().sum::<u64>();
     let sent = stream.len();
