@@ -41,7 +41,7 @@ pub(crate) struct CheckOptions {
     #[arg(value_name = "SITE", value_parser = values::site)]
     site: String,
 
-    /// Also fetch this page, look at its tracker, and ask its edge if it would accept the page's events
+    /// Also fetch this page, look at its tracker, and ask if its edge would accept the events
     #[arg(long, value_name = "ADDRESS", value_parser = web_address)]
     page: Option<Url>,
 
