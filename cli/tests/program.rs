@@ -114,7 +114,7 @@ fn a_member_with_another_number_of_shards_is_refused_and_both_log_it() {
 fn an_invalid_query_exits_with_2_and_a_missing_server_with_1_and_each_names_a_remedy() {
     let (_server, _, coordinator) = single(&[]);
     for (flags, hint) in [
-        (&["--measure", "clicks"][..], "--measure: \"clicks\" is not a measure: give one of views"),
+        (&["--measure", "sales"][..], "--measure: \"sales\" is not a measure: give one of views"),
         (&["--by", "planet"][..], "--by: "),
         (&["--where", "planet=mars"][..], "--where: "),
         (&["--top", "10001"][..], "--top: "),

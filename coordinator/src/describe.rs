@@ -77,6 +77,7 @@ mod tests {
             ("visit_ms", "sum"),
             ("continued_visits", "count"),
             ("continued_views", "count"),
+            ("link_clicks", "count"),
             ("bounces", "difference"),
             ("bounce_rate", "ratio"),
             ("exits", "difference"),

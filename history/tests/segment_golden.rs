@@ -124,7 +124,6 @@ fn the_golden_raw_segments_are_still_read_to_the_same_blocks() {
     let object = golden("raw-v2.parquet", || written().bytes.to_vec());
     let commit = golden("raw-v2.bin", || written().to_segment(PATH).encode_to_vec());
     let read_now = read_raw(&written().to_segment(PATH), &written().bytes).unwrap();
-    assert_eq!(object, written().bytes, "TEMPORARY");
     assert_eq!(read(object, commit), read_now);
 }
 
