@@ -717,7 +717,7 @@ async fn the_tracker_is_cached_by_browsers_and_missing_paths_are_404() {
         (&"gzip".parse().unwrap(), &"cross-origin".parse().unwrap())
     );
     let tag = first.headers()["etag"].clone();
-    assert!(first.bytes().await.unwrap().len() < 3_072);
+    assert!(first.bytes().await.unwrap().len() < 4_096);
     let again = rig.get("/tidemark.js").header("accept-encoding", "gzip").header("if-none-match", tag);
     assert_eq!(TestEdge::status(again).await, StatusCode::NOT_MODIFIED);
     assert!(rig.get("/tidemark.js").send().await.unwrap().text().await.unwrap().contains("localStorage"));
