@@ -82,24 +82,24 @@ fn secrets_are_private_and_a_second_run_makes_only_the_missing_ones() {
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path().join("secrets");
     let make = || stdout(&run(&["make-secrets", folder.to_str().unwrap(), "node1", "127.0.0.1"]));
-    let read = |name: &str| fs::read_to_string(folder.join(name)).unwrap();
+    let content = |name: &str| fs::read_to_string(folder.join(name)).unwrap();
     let mode = |name: &str| fs::metadata(folder.join(name)).unwrap().permissions().mode() & 0o777;
     let secrets =
         ["ca/ca.key", "tls/tls.key", "clients/admin", "clients/query", "cluster/key", "cluster/key.toml"];
     make();
     assert_eq!(mode(""), 0o700);
     assert_eq!(secrets.map(mode), [0o600; 6]);
-    assert_eq!(read("cluster/key").len(), 64);
-    assert_eq!(read("cluster/key.toml"), format!("cluster_key = \"{}\"\n", read("cluster/key")));
-    assert_eq!(read("clients/ca.crt"), read("ca/ca.crt"));
+    assert_eq!(content("cluster/key").len(), 64);
+    assert_eq!(content("cluster/key.toml"), format!("cluster_key = \"{}\"\n", content("cluster/key")));
+    assert_eq!(content("clients/ca.crt"), content("ca/ca.crt"));
 
-    let before = secrets.map(read);
-    let ingest = read("clients/ingest");
+    let before = secrets.map(content);
+    let ingest = content("clients/ingest");
     fs::remove_file(folder.join("clients/ingest")).unwrap();
     fs::remove_file(folder.join("cluster/key.toml")).unwrap();
     make();
-    assert_eq!(secrets.map(read), before);
-    assert_ne!(read("clients/ingest"), ingest);
+    assert_eq!(secrets.map(content), before);
+    assert_ne!(content("clients/ingest"), ingest);
     let tokens = stdout(&run(&["token", "list", "--tokens", folder.join("tokens/tokens").to_str().unwrap()]));
     assert_eq!(tokens.matches("made at setup").count(), 4, "{tokens}");
 }
