@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! * A report is a function of the sample and the time. Only `feed` has I/O.
-//! * The sample has at most [`MAX_EVENTS`] counted events, and their texts are cut.
+//! * The sample has at most `MAX_EVENTS` counted events, and their texts are cut.
 
 mod counting;
 mod event;
