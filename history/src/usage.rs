@@ -46,7 +46,7 @@ impl StoredSize {
 /// Size of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreUsage {
-    /// All days.
+    /// All days. The events are 0 if a day has only rows, because their events are not known.
     pub total: StoredSize,
     /// Average of the whole days of the last week; `None` if it has none with events.
     pub daily: Option<StoredSize>,
@@ -56,7 +56,7 @@ impl StoreUsage {
     /// Measures a history.
     pub fn of(history: &History, now: EventTime) -> Self {
         let sizes = sizes_by_day(history);
-        Self { total: StoredSize::sum(sizes.values()), daily: daily(history, &sizes, now) }
+        Self { total: total(&sizes), daily: daily(history, &sizes, now) }
     }
 
     /// Returns the size at which as much expires as is added, if all days are like the last ones.
@@ -76,6 +76,12 @@ impl StoreUsage {
         };
         (0..MAX_DAYS).find(|&days| growth(days + 1) > free_bytes)
     }
+}
+
+fn total(sizes: &BTreeMap<DayStart, StoredSize>) -> StoredSize {
+    let sum = StoredSize::sum(sizes.values());
+    let has_only_rows = |size: &StoredSize| size.events == 0 && size.bytes() > 0;
+    if sizes.values().any(has_only_rows) { StoredSize { events: 0, ..sum } } else { sum }
 }
 
 fn final_size(daily: StoredSize, retention: &Retention) -> StoredSize {
@@ -141,4 +147,18 @@ fn daily(history: &History, sizes: &BTreeMap<DayStart, StoredSize>, now: EventTi
         raw_bytes: sum.raw_bytes / days,
         lasting_bytes: sum.lasting_bytes / days,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_day_of_rows_makes_the_number_of_events_unknown() {
+        let today = DayStart::containing(EventTime::from_unix_ms(1_700_000_000_000));
+        let mut sizes = BTreeMap::from([(today, StoredSize { events: 10, raw_bytes: 70, lasting_bytes: 0 })]);
+        assert_eq!(total(&sizes).events, 10);
+        sizes.insert(today.previous().unwrap(), StoredSize { events: 0, raw_bytes: 0, lasting_bytes: 9_000 });
+        assert_eq!(total(&sizes), StoredSize { events: 0, raw_bytes: 70, lasting_bytes: 9_000 });
+    }
 }

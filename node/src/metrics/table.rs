@@ -114,7 +114,7 @@ tidemark_server::metrics! {
         store_disk_bytes: Gauge,
         /// Free space on that disk.
         store_disk_free_bytes: Gauge,
-        /// Events in the tables of history.
+        /// Events in the tables of history; 0 if some day has only rows.
         store_events: Gauge,
         /// Failed calls to the object store; they are retried.
         store_failures: Counter,
