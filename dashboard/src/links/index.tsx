@@ -50,7 +50,7 @@ function Links({ address, schema, navigate, onConnection }: ViewProps) {
       <Problems known={live} answers={answers} />
       <Figures answers={answers} />
       <div class="tables">
-        <LinksPanel title={`Links followed ${since()}`} during={since()} queries={queries} answers={answers} address={address} scope={scope} navigate={navigate} />
+        <LinksPanel title={`Links followed ${since()}`} url={url} during={since()} queries={queries} answers={answers} address={address} scope={scope} navigate={navigate} />
         <div class="side" style={{ gridTemplateRows: "auto 1fr" }}>
           {page !== undefined && <Overlay site={site} page={page} />}
           <Rising answers={answers} address={address} />
@@ -68,8 +68,8 @@ function Figures({ answers }: { answers: Answers }) {
   const clicking = shareOfReaders(figure(all, "visitors"), answers);
   const estimate = errorOf(page?.facts, "visitors");
   const figures = [
-    ["Readers of this page", page ? `${estimate ? "≈ " : ""}${exact(readers ?? 0)}` : NONE, estimate],
-    ["Clicks", all ? exact(figure(all, "views") ?? 0) : NONE],
+    ["Readers of this page", readers || page?.facts?.complete ? `${estimate ? "≈ " : ""}${exact(readers ?? 0)}` : NONE, estimate],
+    ["Clicks", exact(figure(all, "views") ?? (all?.facts?.complete ? 0 : null))],
     ["Readers who followed a link", clicking === null ? NONE : share(clicking)],
   ];
   return (
@@ -107,16 +107,16 @@ function Overlay({ site, page }: { site: string; page: string }) {
 
 function Rising({ answers, address }: { answers: Answers } & Pick<ViewProps, "address">) {
   const followed = new Set(followedLinks(answers).map(({ url }) => url));
-  const stories = answers["links.each"] ? risingStories(answers, (url) => followed.has(url)) : [];
+  const hasLinkList = answers["links.each"]?.facts?.complete ?? false;
+  const stories = hasLinkList ? risingStories(answers, (url) => followed.has(url)) : [];
   return (
     <section class="panel" aria-label="Rising or popular elsewhere" data-testid="rising">
       <div class="panel-head">
         <h2>Rising or popular elsewhere</h2>
       </div>
       <Gap answer={answers["rising"]} />
-      <p class="nothing">
-        {stories.length > 0 ? "Not among these links. Views of the last 30 minutes:" : "No rising or popular page is missing among these links."}
-      </p>
+      {stories.length > 0 && <p class="nothing">Not among these links. Views of the last 30 minutes:</p>}
+      {stories.length === 0 && hasLinkList && answers["rising"]?.facts?.complete && <p class="nothing">No rising or popular page is missing among these links.</p>}
       <ul class="entries">
         {stories.map(({ url, title, views }) => (
           <li key={url}>

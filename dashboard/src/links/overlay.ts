@@ -50,7 +50,8 @@ async function answerOverlay({ source, origin, data }: MessageEvent): Promise<vo
   waiting.add(source);
   let report: Report;
   try {
-    report = reportOf(data.links.slice(0, MAX_LINKS).map(String), await answersAbout(site, String(data.page), schema));
+    const url = await countedUrl(site, String(data.page));
+    report = reportOf(url, data.links.slice(0, MAX_LINKS).map(String), await answersAbout(site, url, schema));
   } catch (error) {
     report = { summary: "No numbers at the moment", notes: [refusalOf(error) ?? "The dashboard cannot reach its server."], labels: {}, missing: [] };
   }
@@ -63,10 +64,13 @@ function isOriginOf(site: string, origin: string): boolean {
   return [host, `www.${host}`].some((name) => URL.canParse(`https://${name}`) && new URL(`https://${name}`).origin === origin);
 }
 
-async function answersAbout(site: string, page: string, schema: Schema): Promise<Answers> {
+async function countedUrl(site: string, page: string): Promise<string> {
   const spellings = spellingsOf(page);
   const viewed = await ask({ site, from: "-1h", measures: ["views"], groupBy: ["url"], filters: [{ dimension: "url", in: spellings }] });
-  const url = spellings.find((spelling) => entries(viewed).some((row) => text(row, "url") === spelling)) ?? spellings[0] ?? "/";
+  return spellings.find((spelling) => entries(viewed).some((row) => text(row, "url") === spelling)) ?? spellings[0] ?? "/";
+}
+
+async function answersAbout(site: string, url: string, schema: Schema): Promise<Answers> {
   const { "links.titles": _, ...links } = linkQueries({ site, url, where: {}, schema, ...RECENT }, ALL_URLS);
   const queries = Object.entries({ ...links, ...risingQueries(site, url, schema) });
   const answers = await Promise.all(queries.map(async ([name, query]) => [name, await ask(query)]));

@@ -15,6 +15,8 @@ import { type Answers, CAPPED, followedLinks, isCapped, readerFilters } from "./
 
 interface Props {
   title: string;
+  /** Page with the links. */
+  url: string;
   /** Range as the end of a sentence. */
   during: string;
   queries: Queries;
@@ -25,22 +27,22 @@ interface Props {
   children?: ComponentChildren;
 }
 
-export function LinksPanel({ title, during, queries, answers, address, scope, navigate, children }: Props) {
+export function LinksPanel({ title, url, during, queries, answers, address, scope, navigate, children }: Props) {
   const answer = answers["links.each"];
   const query = queries["links.each"];
   const links = followedLinks(answers);
   const most = links[0]?.clicks ?? 1;
   const { url: _, ...where } = scope.where;
   const isUnfiltered = Object.keys(readerFilters(where)).length < Object.keys(where).length;
-  const open = ({ url }: Page) => navigate({ view: "url", url });
-  const filter = (url: string) => navigate(({ where }) => ({ view: "now", where: toggleFilter(where, "url", url) }));
+  const open = (target: Page) => navigate({ view: "url", url: target.url });
+  const filter = (target: string) => navigate(({ where }) => ({ view: "now", where: toggleFilter(where, "url", target) }));
   return (
     <section class="panel" aria-label={title} data-testid="links">
       <div class="panel-head">
         <h2>{title}</h2>
       </div>
       <Gap answer={answer} />
-      {isCapped(answers) && <p class="gap">{CAPPED}</p>}
+      {isCapped(url, answers) && <p class="gap">{CAPPED}</p>}
       {isUnfiltered && <p class="nothing">Filters by source or content do not apply here.</p>}
       {answer?.facts?.complete && links.length === 0 && <p class="nothing">No link to another page of the site was followed {during}.</p>}
       <table class="data" hidden={links.length === 0}>

@@ -72,9 +72,9 @@ export function shareOfReaders(readers: number | null, answers: Answers): number
   return readers && all ? Math.min(1, readers / all) : null;
 }
 
-/** Returns true if the site had too many previous pages to count each, so that clicks from this one may be missing. */
-export function isCapped(answers: Answers): boolean {
-  return answers["links.each"]?.facts?.capped.includes("previous_url") ?? false;
+/** Returns true if the site had too many previous pages to count each, so that clicks from this one may be missing. The shortest address never is. */
+export function isCapped(url: string, answers: Answers): boolean {
+  return url !== "/" && (answers["links.each"]?.facts?.capped.includes("previous_url") ?? false);
 }
 
 export const CAPPED = "Readers came from too many pages to count each. Clicks from pages with long addresses may be missing.";

@@ -29,7 +29,7 @@ export function spellingsOf(href: string): string[] {
 }
 
 /** Returns the report for a page whose links have these addresses, in the order of their places. */
-export function reportOf(hrefs: string[], answers: Answers): Report {
+export function reportOf(page: string, hrefs: string[], answers: Answers): Report {
   const followed = new Map(followedLinks(answers).map((link) => [link.url, link]));
   const targets = new Map<string, { places: number[]; clicks: number }>();
   const linked = new Set<string>();
@@ -44,7 +44,7 @@ export function reportOf(hrefs: string[], answers: Answers): Report {
   });
   const { isComplete, text: gap } = completenessOf(answers);
   const earlier = new Map(entries(answers["places"]).map((row) => [Number(text(row, "link_place")), number(row["link_clicks"]) ?? 0]));
-  const isWhole = isComplete && !isCapped(answers);
+  const isWhole = isComplete && !isCapped(page, answers);
   // Missing data would look like missing clicks.
   const verdicts = isWhole ? judge([...targets.values()], earlier) : undefined;
   const verdictByUrl = new Map([...targets.keys()].map((url, index) => [url, verdicts?.[index]]));
@@ -56,7 +56,7 @@ export function reportOf(hrefs: string[], answers: Answers): Report {
   }
   const notes = ["Labels have the clicks, and the share of this page's readers."];
   if (isWhole) notes.push(verdicts ? "▲ more, ▼ fewer clicks than this place usually gets." : "Links are compared with their places once this page has had more clicks.");
-  if (isCapped(answers)) notes.push(CAPPED);
+  if (isCapped(page, answers)) notes.push(CAPPED);
   if (answers["links.each"]?.facts?.truncated) notes.push(`Only the ${exact(followed.size)} most followed links have a label.`);
   else if (isWhole) notes.push("Links without a label had no clicks.");
   const clicks = counted(figure(answers["links.all"], "views") ?? 0, "clicks");

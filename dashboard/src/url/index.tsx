@@ -93,7 +93,7 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
       </div>
       <div class="thirds">
         {showsLinks && (
-          <LinksPanel title="Where readers go next" during={during(read.range)} queries={links} answers={answers} address={address} scope={read} navigate={navigate}>
+          <LinksPanel title="Where readers go next" url={url} during={during(read.range)} queries={links} answers={answers} address={address} scope={read} navigate={navigate}>
             <button type="button" class="small-button" onClick={() => navigate({ view: "links", linksOf: url })}>
               Right now
             </button>
