@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
-use tidemark_server::access::token::{RANDOM_BYTES, Scope, Token};
+use tidemark_server::access::token::{RANDOM_BYTES, Scope, Token, TokenHash};
 use tidemark_server::access::token_file::{TokenEntry, TokenFile};
 
 /// Commands on tokens.
@@ -107,6 +107,11 @@ pub(crate) fn make_for_all_sites(tokens: &Path, scopes: &[Scope], name: String) 
 
 fn create(options: &MakeTokenOptions) -> anyhow::Result<Token> {
     check_scopes(&options.site, &options.scope)?;
+    add_to_file(options, Token::hash)
+}
+
+/// Makes a token, and stores the hash that `hash` returns for it.
+fn add_to_file(options: &MakeTokenOptions, hash: impl Fn(&Token) -> TokenHash) -> anyhow::Result<Token> {
     let token = Token::of(&random::bytes::<RANDOM_BYTES>()?);
     let now = SystemClock.now();
     let entry = TokenEntry {
@@ -114,7 +119,7 @@ fn create(options: &MakeTokenOptions) -> anyhow::Result<Token> {
         name: options.name.clone(),
         sites: options.site.iter().cloned().collect(),
         scopes: options.scope.iter().copied().collect::<BTreeSet<_>>(),
-        sha256: token.hash().to_hex(),
+        sha256: hash(&token).to_hex(),
         made: now.to_string(),
         expires: options.expires.map(|after| now.plus(after).to_string()),
         revoked: None,

@@ -5,19 +5,14 @@
 //!
 //! The token has no scope, and its hash covers the question. So the token file keeps its format, and every version can read it.
 
-use super::TokenFileOptions;
+use super::{MakeTokenOptions, TokenFileOptions, add_to_file};
 use crate::connection::DEFAULT_COORDINATOR;
 use crate::failure::UsageError;
+use crate::output;
 use crate::settings::values;
-use crate::{output, random};
 use clap::Args;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_alerts::MostReadQuestion;
-use tidemark_model::data::time::Clock as _;
-use tidemark_node::clock::SystemClock;
-use tidemark_server::access::token::{RANDOM_BYTES, Token};
-use tidemark_server::access::token_file::{TokenEntry, TokenFile};
 
 /// Options of `tidemark token most-read`.
 #[derive(Clone, Debug, Args)]
@@ -79,22 +74,14 @@ impl MostReadOptions {
 
 pub(super) fn make(options: &MostReadOptions) -> anyhow::Result<()> {
     let question = options.question()?;
-    let token = Token::of(&random::bytes::<RANDOM_BYTES>()?);
-    let now = SystemClock.now();
-    let entry = TokenEntry {
-        id: token.id().clone(),
+    let entry = MakeTokenOptions {
+        file: options.file.clone(),
+        site: vec![options.site.clone()],
+        scope: Vec::new(),
         name: options.name.clone().unwrap_or_else(|| question.parameters()),
-        sites: [options.site.clone()].into(),
-        scopes: BTreeSet::new(),
-        sha256: token.hash_with(&question.parameters()).to_hex(),
-        made: now.to_string(),
-        expires: options.expires.map(|after| now.plus(after).to_string()),
-        revoked: None,
+        expires: options.expires,
     };
-    TokenFile::change(&options.file.tokens, |file| {
-        file.tokens.push(entry);
-        Ok(())
-    })?;
+    let token = add_to_file(&entry, |token| token.hash_with(&question.parameters()))?;
     output::note("This address is shown only once. It may be public: its token allows only this list.");
     Ok(output::print(&format!("{}\n", question.address(&options.at, token.text())))?)
 }
