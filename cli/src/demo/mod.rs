@@ -78,7 +78,7 @@ pub(crate) struct DemoSettings {
         long,
         value_name = "COUNT",
         value_parser = clap::value_parser!(u32).range(0..=365),
-        default_value_t = 22
+        default_value_t = 23
     )]
     days: u32,
 
