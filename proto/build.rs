@@ -15,7 +15,7 @@ const CODEC: &str = "crate::codec::FastCodec";
 /// Folder of the generated servers, in the build's output folder.
 const SERVERS: &str = "servers";
 const QUERY_TYPES: [&str; 2] = ["Query", "Filter"];
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "events.proto",
     "query.proto",
     "partial.proto",
@@ -26,6 +26,7 @@ const FILES: [&str; 10] = [
     "services.proto",
     "refused.proto",
     "notes.proto",
+    "regions.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

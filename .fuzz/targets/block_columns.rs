@@ -85,6 +85,7 @@ impl Columns<'_> {
             rejected: self.rejected.iter().map(rejected).collect(),
             properties: Bytes::copy_from_slice(self.properties),
             property_lengths: self.property_lengths.to_bytes(self.events),
+            is_reduced: false,
         }
     }
 }

@@ -60,6 +60,21 @@ pub(crate) struct CoordinatorOption {
     pub(crate) at: String,
 }
 
+/// Coordinators that a command queries, such as one of each region.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct CoordinatorsOption {
+    /// Coordinators to connect to, separated by commas; the first one that answers is used
+    #[arg(
+        long,
+        value_name = "URL",
+        value_parser = values::server,
+        value_delimiter = ',',
+        default_value = DEFAULT_COORDINATOR,
+        env = "TIDEMARK_AT"
+    )]
+    pub(crate) at: Vec<String>,
+}
+
 tidemark_server::settings! {
     /// Certificate authority and token for connections.
     #[derive(Clone, Debug)]

@@ -17,7 +17,7 @@ pub(crate) async fn run(settings: &EdgeSettings, shutdown: CancellationToken) ->
     config.keep_params = config.keep_params.with_sources(settings.source_table.load()?);
     [config.max_connections] = open_files::fit([config.max_connections]);
     settings.access.check("--listen", settings.listen)?;
-    let dial = settings.connection.dial(&settings.to)?;
+    let dial = settings.connection.dial(settings.to.iter().chain(settings.also_to.iter().flatten()))?;
     let geo = match settings.geo.clone() {
         Some(file) => Some(work::run(move || CountryDatabase::open(&file)).await?),
         None => None,

@@ -19,6 +19,11 @@ pub struct ProducerConfig {
     pub address: String,
     /// Addresses of further nodes, `http://host:port`, for the case that the first one is down.
     pub more_addresses: Vec<String>,
+    /// Addresses of nodes in other regions: one list for each region, the nearest first.
+    ///
+    /// A block is acknowledged by the first region that accepts it. Each other region then gets a copy, which waits in a spool of its
+    /// own while that region is away. Events of a site that is bound to a region go there only.
+    pub other_regions: Vec<Vec<String>>,
     /// Most unacknowledged blocks in memory. Beyond that, callers wait or get an error. A single batch with more blocks is
     /// accepted if no other block is in memory.
     ///
@@ -58,6 +63,7 @@ impl ProducerConfig {
         Self {
             address: address.into(),
             more_addresses: Vec::new(),
+            other_regions: Vec::new(),
             max_in_flight: 1_024,
             buffer_bytes: 64 << 20,
             max_in_flight_per_node: 256,

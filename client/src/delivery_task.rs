@@ -7,10 +7,12 @@
 
 use crate::block::BlockKey;
 use crate::block_stream::{BlockStream, StreamEvent, StreamEventKind, StreamId};
-use crate::delivery_tracker::DeliveryTracker;
-use crate::routes::Routes;
-use crate::scheduler::{Action, DeliveryScheduler};
-use crate::spool::Spool;
+use crate::config::ProducerConfig;
+use crate::copies::Copies;
+use crate::delivery_tracker::{DeliveryNotice, DeliveryTracker, ProducerLoad};
+use crate::region_routes::RegionRoutes;
+use crate::scheduler::{Action, DeliveryScheduler, SchedulerConfig, SpoolRules, StreamLimits};
+use crate::spool::{OpenedSpool, Spool, SpoolRecovery};
 use crate::ticket::{BatchOutcome, TicketSender};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +32,8 @@ const MAX_EVENTS: usize = 256;
 pub(crate) enum Command {
     /// Delivers the blocks of a batch, and reports their outcomes to its ticket. The producer has reserved room for them.
     Deliver { batch: u64, blocks: Vec<v1::Block>, outcome: BatchOutcome, ticket: TicketSender },
+    /// Delivers blocks that another region has acknowledged. The caller has reserved room for them.
+    Copy { batch: u64, blocks: Vec<v1::Block> },
     /// Reserves further sequence numbers, from `next` on.
     ReserveNumbers { next: u64 },
     /// Stops at `deadline`, or once all blocks are delivered, and then replies to `done`.
@@ -48,22 +52,50 @@ pub(crate) struct ProducerSignals {
 }
 
 #[derive(Debug)]
-pub(crate) struct StreamConfig {
-    pub(crate) links: Arc<LinkPool>,
-    pub(crate) capacity: usize,
-    pub(crate) timeout: Duration,
+struct StreamConfig {
+    links: Arc<LinkPool>,
+    capacity: usize,
+    timeout: Duration,
 }
 
+/// Dependencies of a delivery task.
+#[derive(Clone)]
+pub(crate) struct DeliveryParts {
+    pub(crate) producer: ProducerId,
+    pub(crate) links: Arc<LinkPool>,
+    pub(crate) routes: watch::Receiver<RegionRoutes>,
+    /// Position of the only region that the task delivers to; `None` for the first one that accepts a block.
+    pub(crate) region: Option<usize>,
+    pub(crate) seed: u64,
+}
+
+impl DeliveryParts {
+    fn current_routes(&mut self) -> RegionRoutes {
+        let routes = self.routes.borrow_and_update();
+        self.region.map_or_else(|| routes.clone(), |region| Arc::clone(&routes.0[region]).into())
+    }
+}
+
+/// Channels to a running delivery task. The task ends when the handle is dropped.
 #[derive(Debug)]
+pub(crate) struct DeliveryHandle {
+    pub(crate) commands: mpsc::UnboundedSender<Command>,
+    pub(crate) notices: mpsc::UnboundedReceiver<DeliveryNotice>,
+    pub(crate) load: Arc<watch::Sender<ProducerLoad>>,
+    pub(crate) signals: ProducerSignals,
+    /// Blocks that were in the spool at the start. They have the first batch numbers.
+    pub(crate) recovery: SpoolRecovery,
+}
+
 pub(crate) struct DeliveryTask {
-    producer: ProducerId,
+    parts: DeliveryParts,
     scheduler: DeliveryScheduler,
     tracker: DeliveryTracker,
     stream_config: StreamConfig,
     streams: BTreeMap<Arc<str>, BlockStream>,
     last_stream: StreamId,
     events: (mpsc::Sender<StreamEvent>, mpsc::Receiver<StreamEvent>),
-    routes: watch::Receiver<Arc<Routes>>,
+    copies: Copies,
     spool: Option<Spool>,
     spool_results: (mpsc::UnboundedSender<SpoolResult>, mpsc::UnboundedReceiver<SpoolResult>),
     signals: ProducerSignals,
@@ -72,34 +104,69 @@ pub(crate) struct DeliveryTask {
 
 type SpoolResult = (BlockKey, Result<(), String>);
 
+/// Blocks by node, and copies by region.
+#[derive(Default)]
+struct Outgoing {
+    blocks: BTreeMap<Arc<str>, Vec<v1::Block>>,
+    copies: BTreeMap<usize, Vec<v1::Block>>,
+}
+
 impl DeliveryTask {
-    pub(crate) fn new(
-        producer: ProducerId,
-        scheduler: DeliveryScheduler,
-        tracker: DeliveryTracker,
-        stream_config: StreamConfig,
-        routes: watch::Receiver<Arc<Routes>>,
-        spool: Option<Spool>,
-        signals: ProducerSignals,
-    ) -> Self {
-        Self {
-            producer,
+    /// Starts a task that first sends the blocks of the spool.
+    pub(crate) fn spawn(
+        config: &ProducerConfig,
+        mut parts: DeliveryParts,
+        spool: Option<OpenedSpool>,
+        copies: Copies,
+    ) -> DeliveryHandle {
+        let mut scheduler = DeliveryScheduler::new(
+            scheduler_config(config),
+            parts.current_routes(),
+            parts.seed,
+            Instant::now(),
+        );
+        let signals = ProducerSignals::default();
+        signals.reserved.store(spool.as_ref().map_or(u64::MAX, |opened| opened.reserved), Ordering::Release);
+        let mut recovery = SpoolRecovery::default();
+        let spool = spool.map(|opened| {
+            for (key, events) in opened.blocks {
+                scheduler.add_from_disk(key, events);
+            }
+            recovery = opened.recovery;
+            opened.spool
+        });
+        let load = ProducerLoad {
+            spooled_events: recovery.events,
+            spooled_blocks: recovery.blocks,
+            ..ProducerLoad::default()
+        };
+        let load = Arc::new(watch::Sender::new(load));
+        let (notice_sender, notices) = mpsc::unbounded_channel();
+        let (commands, command_receiver) = mpsc::unbounded_channel();
+        let task = Self {
             scheduler,
-            tracker,
-            stream_config,
+            tracker: DeliveryTracker::new(notice_sender, Arc::clone(&load)),
+            stream_config: StreamConfig {
+                links: Arc::clone(&parts.links),
+                capacity: config.max_in_flight_per_node.max(1),
+                timeout: config.timeout,
+            },
+            parts,
             streams: BTreeMap::new(),
             last_stream: 0,
             events: mpsc::channel(MAX_EVENTS),
-            routes,
+            copies,
             spool,
             spool_results: mpsc::unbounded_channel(),
-            signals,
+            signals: signals.clone(),
             closing: None,
-        }
+        };
+        tokio::spawn(task.run(command_receiver));
+        DeliveryHandle { commands, notices, load, signals, recovery }
     }
 
     /// Runs until the producer is closed or dropped.
-    pub(crate) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
+    async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
         loop {
             self.load_from_disk().await;
             self.scheduler.advance(Instant::now());
@@ -129,10 +196,7 @@ impl DeliveryTask {
                 Some((key, result)) = self.spool_results.1.recv() => {
                     self.scheduler.spooled(key, result, Instant::now());
                 }
-                Ok(()) = self.routes.changed() => {
-                    let routes = Arc::clone(&self.routes.borrow_and_update());
-                    self.scheduler.set_routes(routes);
-                }
+                Ok(()) = self.parts.routes.changed() => self.scheduler.set_routes(self.parts.current_routes()),
                 () = self.signals.room_wanted.notified() => self.scheduler.request_room(),
                 command = commands.recv() => match command {
                     Some(command) => self.handle_command(command).await,
@@ -148,12 +212,9 @@ impl DeliveryTask {
         match command {
             Command::Deliver { batch, blocks, outcome, ticket } => {
                 self.tracker.begin(batch, blocks.len(), outcome, ticket);
-                let now = Instant::now();
-                for block in blocks {
-                    let bytes = block.columns.len();
-                    self.scheduler.add(batch, block, bytes, now);
-                }
+                self.add(batch, blocks);
             }
+            Command::Copy { batch, blocks } => self.add(batch, blocks),
             Command::ReserveNumbers { next } => {
                 let Some(spool) = self.spool.clone() else { return };
                 // If the disk fails, the producer asks again with a later batch.
@@ -165,12 +226,20 @@ impl DeliveryTask {
         }
     }
 
+    fn add(&mut self, batch: u64, blocks: Vec<v1::Block>) {
+        let now = Instant::now();
+        for block in blocks {
+            let bytes = block.columns.len();
+            self.scheduler.add(batch, block, bytes, now);
+        }
+    }
+
     fn handle_event(&mut self, event: StreamEvent) {
         let now = Instant::now();
         match event.kind {
             StreamEventKind::Acks(acks) => {
                 for ack in acks {
-                    if ProducerId::from_wire(&ack.producer) == Some(self.producer) {
+                    if ProducerId::from_wire(&ack.producer) == Some(self.parts.producer) {
                         self.scheduler.acknowledged(&event.address, ack, now);
                     }
                 }
@@ -192,24 +261,28 @@ impl DeliveryTask {
             if actions.is_empty() {
                 return;
             }
-            let mut outgoing = BTreeMap::new();
+            let mut outgoing = Outgoing::default();
             for action in actions {
                 self.run_action(action, &mut outgoing);
             }
-            for (address, blocks) in outgoing {
+            for (address, blocks) in outgoing.blocks {
                 self.send(&address, blocks);
+            }
+            for (region, blocks) in outgoing.copies {
+                self.copies.send(region, blocks);
             }
         }
     }
 
-    fn run_action(&mut self, action: Action, outgoing: &mut BTreeMap<Arc<str>, Vec<v1::Block>>) {
+    fn run_action(&mut self, action: Action, outgoing: &mut Outgoing) {
         match action {
             Action::Send { address, block, is_retry } => {
                 if is_retry {
                     self.tracker.count_retry();
                 }
-                outgoing.entry(address).or_default().push(block);
+                outgoing.blocks.entry(address).or_default().push(block);
             }
+            Action::Copy { region, block } => outgoing.copies.entry(region).or_default().push(block),
             Action::CloseStream { address } => _ = self.streams.remove(&address),
             Action::Spool { key, block } => {
                 let results = self.spool_results.0.clone();
@@ -271,10 +344,10 @@ impl DeliveryTask {
 
     /// Closes the scheduler at the deadline. Returns `true` once everything is finished and reported.
     async fn try_close(&mut self) -> bool {
-        let Some((deadline, _)) = &self.closing else { return false };
+        let Some((deadline, _)) = self.closing else { return false };
         let now = Instant::now();
         let is_empty = self.scheduler.is_empty();
-        if !is_empty && now >= *deadline && !self.scheduler.is_closing() {
+        if !is_empty && now >= deadline && !self.scheduler.is_closing() {
             self.scheduler.close(now);
             self.run_actions();
         }
@@ -283,6 +356,8 @@ impl DeliveryTask {
         }
         self.scheduler.leave_on_disk();
         self.run_actions();
+        // These come first: the lock of the spool also covers their folders.
+        self.copies.close(deadline).await;
         if let Some(spool) = self.spool.take() {
             work::run(move || spool.close()).await;
         }
@@ -291,5 +366,21 @@ impl DeliveryTask {
             _ = done.send(());
         }
         true
+    }
+}
+
+fn scheduler_config(config: &ProducerConfig) -> SchedulerConfig {
+    SchedulerConfig {
+        stream: StreamLimits {
+            blocks: config.max_in_flight_per_node.max(1),
+            bytes: config.node_bytes.max(1),
+        },
+        timeout: config.timeout,
+        retry_for: config.retry_for,
+        backoff: config.backoff,
+        spool: config
+            .spool
+            .as_ref()
+            .map(|spool| SpoolRules { after: spool.spool_after, window: spool.window.max(1) }),
     }
 }

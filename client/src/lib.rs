@@ -10,7 +10,8 @@
 //!                  └─ delivery_tracker.rs ┘  └────────── placement_watcher.rs <── Admin.WatchPlacement
 //! ```
 //!
-//! `scheduler` and `routes` decide when each block is sent, and to which node. They have neither I/O nor a clock.
+//! `scheduler` and `routes` decide when each block is sent, and to which node. They have neither I/O nor a clock. With several regions,
+//! `copies` runs a further delivery task for each of them.
 //!
 //! `examples/page_views.rs` sends events, runs a query and subscribes to it.
 #![forbid(unsafe_code)]
@@ -19,12 +20,14 @@ mod batch;
 mod block;
 mod block_stream;
 mod config;
+mod copies;
 mod delivery_task;
 mod delivery_tracker;
 mod error;
 mod placement_watcher;
 mod producer;
 mod queries;
+mod region_routes;
 mod routes;
 mod scheduler;
 mod seal;
@@ -37,6 +40,7 @@ mod totals;
 
 pub use batch::{BatchConfig, Batcher};
 pub use config::{ProducerConfig, ProducerParts, SpoolConfig};
+pub use copies::CopyTotals;
 pub use error::{ClientError, SendError, SpoolError};
 pub use producer::Producer;
 pub use queries::{EventStream, QueryClient, open};

@@ -4,6 +4,7 @@
 //! Does not own: deriving routes from a placement (`routes`).
 
 use crate::error::{ClientError, root_cause};
+use crate::region_routes::RegionRoutes;
 use crate::routes::Routes;
 use rand::RngExt as _;
 use rand::SeedableRng as _;
@@ -24,6 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(crate) struct PlacementWatcher {
     pub(crate) links: Arc<LinkPool>,
+    /// Position of the cluster among the regions, and its nodes.
+    pub(crate) region: usize,
     pub(crate) configured: Vec<Arc<str>>,
     pub(crate) timeout: Duration,
     pub(crate) backoff: Backoff,
@@ -56,12 +59,12 @@ impl PlacementWatcher {
     }
 
     /// Keeps `routes` up to date until it has no receivers.
-    pub(crate) async fn run(self, ours: ShardCount, routes: watch::Sender<Arc<Routes>>) {
+    pub(crate) async fn run(self, ours: ShardCount, routes: watch::Sender<RegionRoutes>) {
         let mut random = StdRng::seed_from_u64(self.seed);
         let mut turn = 0;
         let mut failures = 0_u32;
         loop {
-            let address = self.next_node(&routes.borrow(), turn);
+            let address = self.next_node(&routes.borrow().0[self.region], turn);
             if let Some(address) = address {
                 let learnt = tokio::select! {
                     biased;
@@ -88,17 +91,16 @@ impl PlacementWatcher {
     }
 
     /// Follows the placement of one node until that does not answer. Returns `true` if it sent at least one placement.
-    async fn follow(&self, address: &str, ours: ShardCount, routes: &watch::Sender<Arc<Routes>>) -> bool {
+    async fn follow(&self, address: &str, ours: ShardCount, routes: &watch::Sender<RegionRoutes>) -> bool {
         let Ok((reply, mut changes)) = self.fetch(address).await else { return false };
         let mut newest = reply;
         loop {
             let Ok(learnt) = Routes::of(&newest, &self.configured, Some(ours)) else { return false };
             routes.send_if_modified(|routes| {
-                let new = **routes != learnt;
+                let new = *routes.0[self.region] != learnt;
                 if new {
-                    let addresses = learnt.addresses().iter().map(|address| &**address).collect();
-                    self.links.keep(&addresses);
-                    *routes = Arc::new(learnt);
+                    routes.0[self.region] = Arc::new(learnt);
+                    self.links.keep(&routes.addresses().map(|address| &**address).collect());
                 }
                 new
             });

@@ -8,13 +8,14 @@
 //! * A shard's sequence number is used once, also by a later producer with the same spool.
 //! * Every accepted event is in exactly one of the [`Totals`], and so in its batch's [`BatchOutcome`](crate::BatchOutcome).
 
+mod start;
+
 use crate::config::{ProducerConfig, ProducerParts};
-use crate::delivery_task::{Command, DeliveryTask, ProducerSignals, StreamConfig};
-use crate::delivery_tracker::{DeliveryNotice, DeliveryTracker, ProducerLoad};
+use crate::copies::{CopyCounters, CopyTotals};
+use crate::delivery_task::{Command, DeliveryHandle, DeliveryParts, DeliveryTask, ProducerSignals};
+use crate::delivery_tracker::{DeliveryNotice, ProducerLoad};
 use crate::error::{ClientError, SendError};
-use crate::placement_watcher::PlacementWatcher;
-use crate::routes::Routes;
-use crate::scheduler::{DeliveryScheduler, SchedulerConfig, SpoolRules, StreamLimits};
+use crate::region_routes::RegionRoutes;
 use crate::seal::{SealedBatch, seal};
 use crate::sequence_file::RESERVED_NUMBERS;
 use crate::sequence_numbers::SequenceNumbers;
@@ -22,9 +23,11 @@ use crate::spool::{Spool, SpoolRecovery};
 use crate::ticket::{DeliveryError, Ticket};
 use crate::totals::Totals;
 use hdrhistogram::Histogram;
+use start::{first_routes, start_copies, watchers};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tidemark_model::cluster::region::SiteBindings;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
@@ -59,7 +62,8 @@ pub struct Producer {
     notices: mpsc::UnboundedReceiver<DeliveryNotice>,
     load: Arc<watch::Sender<ProducerLoad>>,
     signals: ProducerSignals,
-    routes: watch::Receiver<Arc<Routes>>,
+    routes: watch::Receiver<RegionRoutes>,
+    copies: CopyCounters,
     recovery: SpoolRecovery,
     totals: Totals,
     latency_us: Histogram<u64>,
@@ -90,63 +94,25 @@ impl Producer {
     ) -> Result<Self, ClientError> {
         let known_shards = config.spool.as_ref().map(Spool::shards_of).transpose()?.flatten();
         let links = Arc::new(LinkPool::new(parts.connect));
-        let watcher = PlacementWatcher {
-            links: Arc::clone(&links),
-            configured: addresses(&config)?,
-            timeout: config.timeout,
-            backoff: config.backoff,
-            seed: !parts.seed,
-        };
-        let routes = match watcher.fetch_first(known_shards).await {
-            Ok(routes) => routes,
-            Err(ClientError::Unreachable { .. }) if known_shards.is_some() => {
-                Routes::unknown(&watcher.configured)
-            }
-            Err(error) => return Err(error),
-        };
+        let watchers = watchers(&config, &links, parts.seed)?;
+        let routes = first_routes(&watchers, known_shards).await?;
         let Some(shards) = known_shards.or(routes.shards()) else { return Err(no_shards()) };
-        let opened = match config.spool.clone() {
+        let spool = match config.spool.clone() {
             Some(spool) => Some(work::run(move || Spool::open(&spool, id, shards)).await?),
             None => None,
         };
-        let routes = Arc::new(routes);
-        let mut scheduler = DeliveryScheduler::new(
-            scheduler_config(&config),
-            Arc::clone(&routes),
-            parts.seed,
-            Instant::now(),
-        );
-        let signals = ProducerSignals::default();
-        signals.reserved.store(u64::MAX, Ordering::Release);
-        let mut id = id;
-        let mut next_seq = 0;
-        let mut recovery = SpoolRecovery::default();
-        let mut spool = None;
-        if let Some(opened) = opened {
-            for (key, events) in opened.blocks {
-                scheduler.add_from_disk(key, events);
-            }
-            signals.reserved.store(opened.reserved, Ordering::Release);
-            (id, next_seq, recovery) = (opened.producer, opened.next_seq, opened.recovery);
-            spool = Some(opened.spool);
+        let (id, next_seq) = spool.as_ref().map_or((id, 0), |opened| (opened.producer, opened.next_seq));
+        let (routes_sender, routes) = watch::channel(routes);
+        let parts =
+            DeliveryParts { producer: id, links, routes: routes.clone(), region: None, seed: parts.seed };
+        let copies = start_copies(&config, &parts, shards).await?;
+        let copy_counters = copies.counters();
+        // All tasks end with the producer: delivery when its command channel closes, a watcher when the routes have no receiver.
+        let DeliveryHandle { commands, notices, load, signals, recovery } =
+            DeliveryTask::spawn(&config, parts, spool, copies);
+        for watcher in watchers {
+            tokio::spawn(watcher.run(shards, routes_sender.clone()));
         }
-        let load = Arc::new(watch::Sender::new(ProducerLoad {
-            spooled_events: recovery.events,
-            spooled_blocks: recovery.blocks,
-            ..ProducerLoad::default()
-        }));
-        let (notice_sender, notices) = mpsc::unbounded_channel();
-        let (commands, command_receiver) = mpsc::unbounded_channel();
-        let (routes_sender, routes_receiver) = watch::channel(routes);
-        let stream_config =
-            StreamConfig { links, capacity: config.max_in_flight_per_node.max(1), timeout: config.timeout };
-        let current_routes = routes_receiver.clone();
-        let tracker = DeliveryTracker::new(notice_sender, Arc::clone(&load));
-        let task =
-            DeliveryTask::new(id, scheduler, tracker, stream_config, routes_receiver, spool, signals.clone());
-        // Both tasks end with the producer: the first when its command channel closes, the second when its routes have no receiver.
-        tokio::spawn(task.run(command_receiver));
-        tokio::spawn(watcher.run(shards, routes_sender));
         let totals = Totals {
             recovered: recovery.events,
             spooled: recovery.events,
@@ -164,7 +130,8 @@ impl Producer {
             notices,
             load,
             signals,
-            routes: current_routes,
+            routes,
+            copies: copy_counters,
             recovery,
             totals,
             latency_us: latency_histogram(),
@@ -266,12 +233,22 @@ impl Producer {
     /// Oldest time of an event that nodes accept, as one of them reported it with the current placement. It advances with time. `None` if no
     /// node has told it yet.
     pub fn accepted_since(&self) -> Option<EventTime> {
-        self.routes.borrow().accepted_since()
+        self.routes.borrow().nearest().accepted_since()
     }
 
     /// Schema of the cluster, as a node reported it. `None` if no node has told it yet.
     pub fn schema(&self) -> Option<Arc<Schema>> {
-        self.routes.borrow().schema().cloned()
+        self.routes.borrow().nearest().schema().cloned()
+    }
+
+    /// Returns the sites that are bound to other regions than that of [`address`](ProducerConfig::address), as far as a node has told them.
+    pub fn foreign_sites(&self) -> SiteBindings {
+        self.routes.borrow().foreign_sites()
+    }
+
+    /// Returns the totals of the copies for [other regions](ProducerConfig::other_regions).
+    pub fn copies(&self) -> CopyTotals {
+        self.copies.totals()
     }
 
     /// Totals of all outcomes at the last call that sent or collected.
@@ -347,15 +324,15 @@ impl Producer {
 
     /// Converts events into blocks with the next sequence numbers. The numbers stay unused until the blocks are delivered.
     fn seal(&self, events: Vec<v1::Event>, sealed_at: EventTime) -> Result<SealedBatch, SendError> {
-        let schema = self.schema();
+        let routes = self.routes.borrow().clone();
         let rules = SplitRules {
             // Its names come first, so that names which anybody sends cannot take their columns.
-            schema: schema.as_deref(),
+            schema: routes.nearest().schema().map(Arc::as_ref),
             keep_params: &self.config.keep_params,
             times: TimeRules::of_producers(),
             shards: self.shards,
         };
-        let mut sealed = seal(events, self.id, sealed_at, &rules)?;
+        let mut sealed = seal(events, self.id, sealed_at, &rules, &routes)?;
         self.numbers.assign(&mut sealed.blocks);
         Ok(sealed)
     }
@@ -447,34 +424,6 @@ impl Producer {
 fn no_shards() -> ClientError {
     let message = "the cluster did not send its number of shards".to_owned();
     ClientError::Other { code: tonic::Code::FailedPrecondition, message }
-}
-
-/// Returns the configured nodes as `host:port`.
-fn addresses(config: &ProducerConfig) -> Result<Vec<Arc<str>>, ClientError> {
-    let all = std::iter::once(&config.address).chain(&config.more_addresses);
-    let plain = all.map(|address| {
-        let plain = address.strip_prefix("http://").or_else(|| address.strip_prefix("https://"));
-        let plain = plain.map(|rest| rest.trim_end_matches('/'));
-        let plain = plain.filter(|rest| rest.contains(':') && !rest.contains('/'));
-        plain.map(Arc::from).ok_or_else(|| ClientError::Address { address: address.clone() })
-    });
-    plain.collect()
-}
-
-fn scheduler_config(config: &ProducerConfig) -> SchedulerConfig {
-    SchedulerConfig {
-        stream: StreamLimits {
-            blocks: config.max_in_flight_per_node.max(1),
-            bytes: config.node_bytes.max(1),
-        },
-        timeout: config.timeout,
-        retry_for: config.retry_for,
-        backoff: config.backoff,
-        spool: config
-            .spool
-            .as_ref()
-            .map(|spool| SpoolRules { after: spool.spool_after, window: spool.window.max(1) }),
-    }
 }
 
 /// Returns a histogram for up to an hour in microseconds, with three significant digits.

@@ -131,8 +131,9 @@ pub(crate) fn endpoint(address: &str) -> Result<Endpoint, ClientError> {
     Ok(endpoint
         .connect_timeout(Duration::from_secs(3))
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(Duration::from_secs(5))
-        .keep_alive_timeout(Duration::from_secs(5))
+        // A subscription notices within six seconds that a whole region has gone silent.
+        .http2_keep_alive_interval(Duration::from_secs(2))
+        .keep_alive_timeout(Duration::from_secs(4))
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20))
 }

@@ -4,6 +4,7 @@
 //! Does not own: fetching the placement (`placement_watcher`), the availability of nodes (`scheduler`).
 
 use std::sync::Arc;
+use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::schema::{Measure, Schema, SchemaError};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
@@ -28,6 +29,8 @@ pub(crate) struct Routes {
     accepted_since: Option<EventTime>,
     /// Schema of the node that sent the placement.
     schema: Option<Arc<Schema>>,
+    region: Option<RegionName>,
+    bindings: SiteBindings,
 }
 
 impl Routes {
@@ -89,7 +92,15 @@ impl Routes {
         });
         let orders = orders.collect();
         let accepted_since = Some(reply.accepted_since_ms).filter(|&ms| ms > 0).map(EventTime::from_unix_ms);
-        Ok(Self { addresses, orders, shards: shards.get(), accepted_since, schema: schema_of(reply) })
+        Ok(Self {
+            addresses,
+            orders,
+            shards: shards.get(),
+            accepted_since,
+            schema: schema_of(reply),
+            region: reply.region.parse().ok(),
+            bindings: SiteBindings::from_wire(&reply.bindings),
+        })
     }
 
     pub(crate) fn shards(&self) -> Option<ShardCount> {
@@ -103,6 +114,14 @@ impl Routes {
 
     pub(crate) fn schema(&self) -> Option<&Arc<Schema>> {
         self.schema.as_ref()
+    }
+
+    pub(crate) fn region(&self) -> Option<&RegionName> {
+        self.region.as_ref()
+    }
+
+    pub(crate) fn bindings(&self) -> &SiteBindings {
+        &self.bindings
     }
 
     pub(crate) fn addresses(&self) -> &[Arc<str>] {

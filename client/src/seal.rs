@@ -4,9 +4,11 @@
 //! Does not own: splitting (`tidemark_model::data::split`), sequence numbers (`sequence_numbers`).
 
 use crate::error::SendError;
+use crate::region_routes::RegionRoutes;
 use crate::ticket::{BatchOutcome, DeliveryError, Undelivered};
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::split::{SplitRules, split};
+use std::collections::BTreeMap;
+use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
+use tidemark_model::data::split::{BatchError, SplitBatch, SplitRules, split};
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::RefusalReason;
 use tidemark_proto::{MAX_BATCH_BYTES, v1};
@@ -14,7 +16,7 @@ use tidemark_proto::{MAX_BATCH_BYTES, v1};
 /// Largest size of a block without its columns: identity, times and lengths.
 pub(crate) const BLOCK_OVERHEAD_BYTES: usize = 64;
 
-/// Batch as blocks that are not accepted yet. Each shard has at most one.
+/// Batch as blocks that are not accepted yet. They ascend by shard. A shard has several only if sites are bound to regions.
 pub(crate) struct SealedBatch {
     pub(crate) events: Vec<v1::Event>,
     pub(crate) blocks: Vec<v1::Block>,
@@ -31,6 +33,7 @@ pub(crate) fn seal(
     producer: ProducerId,
     sealed_at: EventTime,
     rules: &SplitRules<'_>,
+    routes: &RegionRoutes,
 ) -> Result<SealedBatch, SendError> {
     // Events with ids would give their block another identity. The spool needs the producer's own sequence numbers.
     for event in &mut events {
@@ -38,7 +41,7 @@ pub(crate) fn seal(
     }
     let batch =
         v1::EventBatch { producer: producer.to_wire(), seq: 0, sealed_at_ms: sealed_at.as_unix_ms(), events };
-    let split = match split(&batch, rules, sealed_at) {
+    let split = match split_by_region(&batch, rules, routes) {
         Ok(split) => split,
         Err(error) => return Err(SendError::Batch { events: batch.events, error }),
     };
@@ -61,6 +64,39 @@ pub(crate) fn seal(
         fits
     });
     Ok(sealed)
+}
+
+/// Splits a batch so that no block has events of sites that go to different regions.
+fn split_by_region(
+    batch: &v1::EventBatch,
+    rules: &SplitRules<'_>,
+    routes: &RegionRoutes,
+) -> Result<SplitBatch, BatchError> {
+    let sealed_at = EventTime::from_unix_ms(batch.sealed_at_ms);
+    let mut groups: BTreeMap<_, Vec<u32>> = BTreeMap::new();
+    if routes.separates_sites() && batch.events.len() <= MAX_BLOCK_EVENTS {
+        for (index, event) in (0..).zip(&batch.events) {
+            groups.entry(routes.group_of(&event.site)).or_default().push(index);
+        }
+    }
+    if groups.len() < 2 {
+        return split(batch, rules, sealed_at);
+    }
+    let mut all = SplitBatch::default();
+    for indexes in groups.into_values() {
+        let events = indexes.iter().map(|&index| batch.events[index as usize].clone()).collect();
+        let group = v1::EventBatch { producer: batch.producer.clone(), events, ..*batch };
+        let SplitBatch { blocks, rejected, .. } = split(&group, rules, sealed_at)?;
+        all.blocks.extend(blocks);
+        all.rejected.extend(
+            rejected
+                .into_iter()
+                .map(|rejection| v1::Rejection { index: indexes[rejection.index as usize], ..rejection }),
+        );
+    }
+    all.blocks.sort_by_key(|block| block.shard);
+    all.rejected.sort_by_key(|rejection| rejection.index);
+    Ok(all)
 }
 
 fn too_large(block: &v1::Block) -> Undelivered {

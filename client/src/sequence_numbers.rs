@@ -23,10 +23,13 @@ impl SequenceNumbers {
         Self { next: vec![first; shards.get() as usize] }
     }
 
-    /// Assigns the next numbers to the blocks of a batch, which has at most one for each shard. The numbers stay unused.
+    /// Assigns the next numbers to the blocks of a batch, which ascend by shard. The numbers stay unused.
     pub(crate) fn assign(&self, blocks: &mut [v1::Block]) {
-        for block in blocks {
-            block.seq = self.next.get(block.shard as usize).copied().unwrap_or_default();
+        for of_shard in blocks.chunk_by_mut(|a, b| a.shard == b.shard) {
+            let next = self.next.get(of_shard[0].shard as usize).copied().unwrap_or_default();
+            for (block, seq) in of_shard.iter_mut().zip(next..) {
+                block.seq = seq;
+            }
         }
     }
 
@@ -58,7 +61,7 @@ mod tests {
     fn each_shard_counts_separately_and_unused_numbers_are_assigned_again() {
         let mut numbers = SequenceNumbers::from(100, ShardCount::new(4).unwrap());
         let mut given = Vec::new();
-        for (shards, is_taken) in [(&[0, 1][..], true), (&[1], false), (&[1, 3], true), (&[1], true)] {
+        for (shards, is_taken) in [(&[0, 1][..], true), (&[1], false), (&[1, 3], true), (&[1, 1], true)] {
             let mut blocks = batch(shards);
             numbers.assign(&mut blocks);
             given.push(blocks.iter().map(|block| (block.shard, block.seq)).collect::<Vec<_>>());
@@ -67,7 +70,7 @@ mod tests {
             }
         }
         let first = vec![(0, 100), (1, 100)];
-        assert_eq!(given, [first, vec![(1, 101)], vec![(1, 101), (3, 100)], vec![(1, 102)]]);
-        assert_eq!(numbers.next_unused(), 103);
+        assert_eq!(given, [first, vec![(1, 101)], vec![(1, 101), (3, 100)], vec![(1, 102), (1, 103)]]);
+        assert_eq!(numbers.next_unused(), 104);
     }
 }

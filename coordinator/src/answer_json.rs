@@ -158,6 +158,10 @@ struct FactsJson {
     ignored: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     from_tables: Vec<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    region: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    instead_of: String,
 }
 
 #[derive(Serialize)]
@@ -192,6 +196,8 @@ impl FactsJson {
             from_memory: facts.from_memory,
             from_history: facts.from_history,
             from_tables: facts.from_tables.clone(),
+            region: facts.region.clone(),
+            instead_of: facts.instead_of.clone(),
             late: facts.late,
             rejected: facts.rejected,
             errors: facts.errors.iter().map(|(name, &error)| (name.clone(), error)).collect(),

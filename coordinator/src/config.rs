@@ -16,6 +16,7 @@ use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::cardinality;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
+use tidemark_server::regions::RegionConfig;
 use tidemark_server::settings::{Flag, Flatten};
 
 /// Default address of a coordinator.
@@ -71,6 +72,9 @@ tidemark_server::settings! {
         /// Limits on the queries of a single site.
         pub site_quotas: SiteQuotas => Flatten,
 
+        /// Other regions.
+        pub regions: RegionConfig => Flatten,
+
         /// Number of shards of the cluster. Must be the same on all members: nodes refuse queries with another number.
         pub shards: ShardCount = ShardCount::DEFAULT,
         /// Number of owners per shard. Must be the same on all members: a coordinator with another number asks nodes for shards that they
@@ -83,6 +87,8 @@ tidemark_server::settings! {
         pub dimension_values: u32 = cardinality::DEFAULT_LIMIT,
         /// Time zones and weeks of sites. A query follows those of its site, unless it names others.
         pub calendars: SiteCalendars,
+        /// Interval at which receipts are compared with those of other regions.
+        pub compare_regions_every: Duration = Duration::from_secs(60),
         /// Node in whose process the coordinator runs. It shares its duties with other nodes.
         pub node: Option<NodeId>,
         /// Parts of other crates that run within the coordinator.

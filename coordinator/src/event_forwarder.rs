@@ -17,6 +17,9 @@
 //! Any active node can split a batch and forward its blocks. Suspect nodes come last. If a node cannot reach the owners, or has
 //! another view of them, the same batch goes to the next node after a pause. The rounds over all nodes continue until the time limit, so
 //! that membership can converge.
+//!
+//! If another region is reachable, the own one gets half of the time, and the other one the same batch afterwards. Regions exchange what
+//! they have, so one acknowledgement is enough.
 
 mod identity;
 mod unacknowledged;
@@ -29,12 +32,14 @@ use crate::event_json::EventBody;
 use crate::fanout::{Deadline, NodeFailure};
 use crate::peers::Peers;
 use crate::plan::{NO_NODES, Peer};
+use crate::regions::Regions;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, MemberState, View};
 use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::canonical;
 use tidemark_model::data::derived_id::DerivedId;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
@@ -61,6 +66,17 @@ pub(crate) enum PostError {
     Unacknowledged { node: String, reason: String },
 }
 
+impl PostError {
+    /// Returns true if the region cannot accept any events, as opposed to these.
+    fn is_outage(&self) -> bool {
+        match self {
+            Self::Busy { .. } => false,
+            Self::NoMembers | Self::Unacknowledged { .. } => true,
+            Self::Refused(refusal) => is_transient(refusal),
+        }
+    }
+}
+
 /// Post that no node acknowledged.
 #[derive(Debug)]
 pub(crate) struct FailedPost {
@@ -76,7 +92,7 @@ impl FailedPost {
 }
 
 pub(crate) struct EventForwarder {
-    peers: Arc<Peers>,
+    regions: Arc<Regions>,
     clock: Arc<dyn Clock>,
     producer: ProducerId,
     next_seq: AtomicU64,
@@ -90,12 +106,12 @@ pub(crate) struct EventForwarder {
 impl EventForwarder {
     pub(crate) fn new(
         config: &CoordinatorConfig,
-        peers: Arc<Peers>,
+        regions: Arc<Regions>,
         clock: Arc<dyn Clock>,
         producer: ProducerId,
     ) -> Self {
         Self {
-            peers,
+            regions,
             unacknowledged: UnacknowledgedPosts::new(Arc::clone(&clock)),
             clock,
             producer,
@@ -161,12 +177,43 @@ impl EventForwarder {
             sealed_at_ms: identity.sealed_at.as_unix_ms(),
             events,
         };
+        let others = if self.has_bound_site(&batch.events) { Vec::new() } else { self.regions.reachable() };
+        let share = |regions_left: usize| Deadline::after(deadline.remaining() / regions_left as u32);
+        let own_deadline = if others.is_empty() { deadline } else { share(others.len() + 1) };
+        let mut failed = match self.send_to_region(&self.regions.own.peers, &batch, own_deadline).await {
+            Err(failed) if failed.error.is_outage() => failed,
+            outcome => return outcome,
+        };
+        for (tried, region) in others.iter().enumerate() {
+            match self.send_to_region(&region.peers, &batch, share(others.len() - tried)).await {
+                Ok(ack) => return Ok(ack),
+                Err(elsewhere) => failed.may_be_counted |= elsewhere.may_be_counted,
+            }
+        }
+        Err(failed)
+    }
+
+    fn has_bound_site(&self, events: &[v1::Event]) -> bool {
+        let bindings = self.regions.bindings();
+        let is_bound = |events: &[v1::Event]| {
+            let site = std::str::from_utf8(&events[0].site).ok().and_then(|site| canonical::site(site).ok());
+            site.is_some_and(|site| bindings.is_bound(&site))
+        };
+        !bindings.is_empty() && events.chunk_by(|a, b| a.site == b.site).any(is_bound)
+    }
+
+    async fn send_to_region(
+        &self,
+        peers: &Peers,
+        batch: &v1::EventBatch,
+        deadline: Deadline,
+    ) -> Result<v1::BatchAck, FailedPost> {
         let first = self.next_node.fetch_add(1, Ordering::Relaxed);
         let mut last = None;
         let mut may_be_counted = false;
         loop {
-            let nodes = nodes_in_order(self.peers.plan().view(), first);
-            let error = match self.send_to_each(&nodes, &batch, deadline, &mut may_be_counted).await {
+            let nodes = nodes_in_order(peers.plan().view(), first);
+            let error = match self.send_to_each(peers, &nodes, batch, deadline, &mut may_be_counted).await {
                 // Members may agree in the next round, and the view may have changed.
                 Err(PostError::Refused(refusal))
                     if is_transient(&refusal) && deadline.remaining() > RETRY_PAUSE =>
@@ -186,6 +233,7 @@ impl EventForwarder {
     /// Sends a batch to these nodes, one after another, until one acknowledges it. Sets `may_be_counted` if a node may have counted some events.
     async fn send_to_each(
         &self,
+        peers: &Peers,
         nodes: &[Peer],
         batch: &v1::EventBatch,
         deadline: Deadline,
@@ -195,7 +243,7 @@ impl EventForwarder {
         for (tried, node) in nodes.iter().enumerate() {
             // Each node gets an equal share of the remaining time, so that one that hangs does not use it up.
             let share = Deadline::after(deadline.remaining() / (nodes.len() - tried) as u32);
-            match self.send_to(node, batch, share).await {
+            match self.send_to(peers, node, batch, share).await {
                 Ok(v1::BatchAck { refused: Some(refusal), nothing_counted, .. }) => {
                     *may_be_counted |= !nothing_counted;
                     if !is_transient(&refusal) {
@@ -221,11 +269,12 @@ impl EventForwarder {
 
     async fn send_to(
         &self,
+        peers: &Peers,
         node: &Peer,
         batch: &v1::EventBatch,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, NodeFailure> {
-        let mut client = self.peers.ingest(&node.address)?;
+        let mut client = peers.ingest(&node.address)?;
         let request = deadline.request(tokio_stream::once(batch.clone()));
         let sending = async {
             let mut acks = client.send_rows(request).await?.into_inner();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tidemark_model::query::export::TIMED_OUT;
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_proto::SCHEMA_METADATA;
-use tidemark_server::link::AddressError;
+use tidemark_server::link::{AddressError, cause_of};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Request, Status};
 
@@ -105,7 +105,7 @@ impl From<Status> for NodeFailure {
         match status.code() {
             // Only errors of the connection have a source. All others come from the node itself.
             Code::Unavailable if status.source().is_some() => {
-                Self::new(format!("cannot be reached: {}", root_cause(&status)))
+                Self::new(format!("cannot be reached: {}", cause_of(&status)))
             }
             // tonic reports its own timeout as a cancellation.
             Code::DeadlineExceeded | Code::Cancelled => Self::new(format!("{TIMED_OUT} in time")),
@@ -116,20 +116,9 @@ impl From<Status> for NodeFailure {
                 refusal: Some(NodeRefusal { code, message: message.to_owned() }),
                 ..Self::new(format!("refuses: {message}"))
             },
-            code => Self::new(format!("failed ({code:?}): {}", root_cause(&status))),
+            code => Self::new(format!("failed ({code:?}): {}", cause_of(&status))),
         }
     }
-}
-
-/// Returns the innermost error, because "connection refused" says more than "transport error".
-fn root_cause(status: &Status) -> String {
-    let mut cause = None;
-    let mut next = status.source();
-    while let Some(error) = next {
-        cause = Some(error.to_string());
-        next = error.source();
-    }
-    cause.unwrap_or_else(|| status.message().to_owned())
 }
 
 /// Makes all calls concurrently. Waits until the deadline, or until `enough` returns `true`. Returns one result per call, in the order

@@ -17,9 +17,9 @@ pub(crate) use json::FlowJson;
 use crate::fanout::{Deadline, call_all};
 use crate::health::{self, SampleWindow};
 use crate::metrics::CoordinatorMetrics;
-use crate::peers::Peers;
 use crate::permit::Permit;
 use crate::plan::Peer;
+use crate::regions::Regions;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -67,7 +67,7 @@ pub(crate) struct FlowMonitor {
 }
 
 struct FlowPoller {
-    peers: Arc<Peers>,
+    regions: Arc<Regions>,
     clock: Arc<dyn Clock>,
     shards: ShardCount,
     replication: Replication,
@@ -83,7 +83,7 @@ struct PollTask {
 
 impl FlowMonitor {
     pub(crate) fn new(
-        peers: Arc<Peers>,
+        regions: Arc<Regions>,
         clock: Arc<dyn Clock>,
         (shards, replication): (ShardCount, Replication),
         metrics: CoordinatorMetrics,
@@ -91,7 +91,7 @@ impl FlowMonitor {
     ) -> Self {
         let samples = Mutex::default();
         Self {
-            poller: Arc::new(FlowPoller { peers, clock, shards, replication, samples, metrics }),
+            poller: Arc::new(FlowPoller { regions, clock, shards, replication, samples, metrics }),
             task: Mutex::default(),
             permits: Arc::new(Semaphore::new(MAX_WATCHERS)),
             shutdown,
@@ -149,7 +149,7 @@ impl FlowPoller {
 
     /// Polls all nodes. `placed` caches the placement of the last view.
     async fn report(&self, placed: &mut Option<(Arc<View>, v1::PlacementReply)>) -> v1::Flow {
-        let view = Arc::clone(self.peers.plan().view());
+        let view = Arc::clone(self.regions.own.peers.plan().view());
         let placement = match placed {
             Some((placed_view, placement)) if *placed_view == view => placement.clone(),
             _ => {
@@ -171,6 +171,7 @@ impl FlowPoller {
             members: members.collect(),
             missing: view.failed().iter().map(ToString::to_string).collect(),
             placement: Some(placement),
+            differences: self.regions.differences(),
         };
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         samples.push(Instant::now(), &flow.members, self.metrics.own_counters());
@@ -185,7 +186,7 @@ impl FlowPoller {
         let deadline = Deadline::after(STATUS_TIMEOUT);
         let nodes: Vec<Peer> = view.nodes().map(Peer::of).collect();
         let calls = nodes.iter().map(|node| {
-            let client = self.peers.cluster(&node.address);
+            let client = self.regions.own.peers.cluster(&node.address);
             let request = deadline.request(v1::StatusRequest {});
             async move { Ok(client?.status(request).await?.into_inner()) }
         });

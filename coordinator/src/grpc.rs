@@ -12,7 +12,6 @@ use crate::query::QueryService;
 use crate::readiness::Readiness;
 use crate::refused_events::RefusedEventsApi;
 use crate::site_names::SiteNames;
-use crate::sites::list_sites;
 use crate::subscriptions::{Feed, SubscriptionError, Subscriptions};
 use axum::Router;
 use axum::http;
@@ -64,7 +63,7 @@ impl Analytics for AnalyticsService {
     async fn sites(&self, request: Request<v1::SitesRequest>) -> Result<Response<v1::SitesReply>, Status> {
         let _permit = self.queries.admit()?;
         let deadline: Deadline = self.queries.deadline(caller_timeout(request.metadata()));
-        Ok(Response::new(list_sites(&self.peers, &Caller::of(request.extensions()), deadline).await))
+        Ok(Response::new(self.queries.sites(&Caller::of(request.extensions()), deadline).await))
     }
 
     type SubscribeStream = BoxStream<'static, Result<v1::Update, Status>>;

@@ -22,7 +22,7 @@
 //! Other crates add routes and background tasks as an [`Extension`].
 //!
 //! A query asks one owner per shard, with one request per node. If an owner is slow, fails or is not ready, the query continues with the
-//! next owner; see `query/scheduler.rs`.
+//! next owner; see `query/scheduler.rs`. If the answer is partial, the nodes of other regions are asked; see `query/failover.rs`.
 //!
 //! A cluster can have any number of coordinators, also within one process. Nothing is global. Between two queries a coordinator keeps only
 //! caches, quotas, the latencies of nodes, and open subscriptions.
@@ -63,6 +63,7 @@ mod readable;
 mod readiness;
 mod record_batches;
 mod refused_events;
+mod regions;
 mod site_names;
 mod sites;
 mod stored_event_csv;
@@ -92,6 +93,7 @@ use crate::peers::Peers;
 use crate::query::QueryService;
 use crate::readiness::Readiness;
 use crate::refused_events::{RefusedEventService, RefusedEventsApi};
+use crate::regions::Regions;
 use crate::site_names::SiteNames;
 use crate::subscriptions::Subscriptions;
 use axum::Router;
@@ -197,12 +199,22 @@ impl Coordinator {
         let tasks = shutdown.child_token();
         let stop_tasks = tasks.clone().drop_guard();
         let connect = parts.telemetry.connect(ServerKind::coordinator, parts.connect);
-        let peers = Arc::new(Peers::new(parts.view, config.shards, config.replication, connect));
+        let peers = Arc::new(Peers::new(parts.view, config.shards, config.replication, Arc::clone(&connect)));
+        let regions = Arc::new(Regions::new(&config.regions, Arc::clone(&peers), config.shards, connect));
         let clock = Arc::clone(&parts.clock);
         let access = parts.access;
         let metrics = parts.metrics.clone();
-        let queries = QueryService::new(&config, Arc::clone(&peers), clock, metrics, access.clone());
+        let queries = QueryService::new(&config, Arc::clone(&regions), clock, metrics, access.clone());
         let queries = Arc::new(queries);
+        if regions.has_others() {
+            let regions = Arc::clone(&regions);
+            let queries = Arc::clone(&queries);
+            let every = config.compare_regions_every;
+            let following = async move {
+                tokio::join!(regions.watch(), regions::compare_receipts(&regions, &queries, every))
+            };
+            tokio::spawn(tasks.clone().run_until_cancelled_owned(following));
+        }
         let subscriptions = Arc::new(Subscriptions::new(
             Arc::clone(&queries),
             Arc::clone(&peers),
@@ -211,7 +223,7 @@ impl Coordinator {
             shutdown.clone(),
         ));
         let flow = Arc::new(FlowMonitor::new(
-            Arc::clone(&peers),
+            Arc::clone(&regions),
             Arc::clone(&parts.clock),
             (config.shards, config.replication),
             parts.metrics.clone(),
@@ -219,7 +231,7 @@ impl Coordinator {
         ));
         let schema = Arc::clone(&config.schema);
         let site_names = Arc::new(SiteNames::new(Arc::clone(&peers)));
-        let events = EventForwarder::new(&config, Arc::clone(&peers), parts.clock, parts.producer);
+        let events = EventForwarder::new(&config, Arc::clone(&regions), parts.clock, parts.producer);
         let events = Arc::new(events);
         let refused =
             RefusedEventService::new(Arc::clone(&peers), Arc::clone(&events), Arc::clone(&site_names));
@@ -237,7 +249,7 @@ impl Coordinator {
             peers: Arc::clone(&peers),
         };
         let telemetry = parts.telemetry;
-        let readiness = Arc::new(Readiness::new(Arc::clone(&peers), shutdown.clone()));
+        let readiness = Arc::new(Readiness::new(regions, shutdown.clone()));
         let services = (service, RefusedEventsApi(Arc::clone(&refused)));
         let grpc = grpc::routes(services, Arc::clone(&readiness), &telemetry, &access)?;
         let scheme = if parts.tls.is_some() { "https" } else { "http" };

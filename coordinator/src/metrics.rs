@@ -29,6 +29,8 @@ tidemark_server::metrics! {
         http_posts: Family<Counter> [outcome],
         /// Queries. `partial`: shards are missing; `refused`: malformed or over a limit; `failed`: report it.
         queries: Family<Counter> [outcome],
+        /// Answers and updates that the nodes of another region gave.
+        queries_from_other_region: Counter,
         /// Shard requests repeated at another owner after a failure.
         query_asked_next: Counter,
         /// Queries with an extra round, to agree on values beyond the limit.

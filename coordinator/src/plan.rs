@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use tidemark_model::cluster::member::{Member, MemberState, NodeId, View};
+use tidemark_model::cluster::member::{Member, NodeId, View};
 use tidemark_model::cluster::placement::{Placement, Replication};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
@@ -56,10 +56,7 @@ impl ReadPlan {
             positions.map(|at| Arc::clone(&peers[at])).collect()
         });
         let readers = readers.collect();
-        let is_settled = |node: &&Member| node.state != MemberState::Joining && !node.is_suspect;
-        let seen = |node: &Member| v1::SeenNode { key: node.id.key(), incarnation: node.incarnation.0 };
-        let settled_nodes = view.nodes().filter(is_settled).map(seen).collect();
-        Self { view: Arc::clone(view), shards, replication, readers, settled_nodes }
+        Self { view: Arc::clone(view), shards, replication, readers, settled_nodes: view.settled_nodes() }
     }
 
     pub(crate) fn view(&self) -> &Arc<View> {
@@ -100,6 +97,7 @@ impl ReadPlan {
 mod tests {
     use super::*;
     use tidemark_model::cluster::member::Incarnation;
+    use tidemark_model::cluster::member::MemberState;
 
     fn member(at: usize) -> Member {
         Member::node(NodeId::new(format!("n{at}")).unwrap(), format!("h{at}:1"))

@@ -2,12 +2,13 @@
 //!
 //! Owns: the limit on concurrent queries, checking a query, and counting its outcome.
 //! Does not own: collecting partials (`collector`; one round: `round`; failover: `scheduler`), the limit on dimension values
-//! (`cardinality`), merging (`merge`), the entries for missing data (`missing`).
+//! (`cardinality`), merging (`merge`), the entries for missing data (`missing`), asking other regions (`failover`).
 
 mod cardinality;
 mod collector;
 mod error;
 mod event_search;
+mod failover;
 mod latency;
 mod merge;
 mod missing;
@@ -20,6 +21,7 @@ mod scheduler;
 pub use error::AnswerError;
 pub(crate) use error::BUSY_RETRY;
 pub(crate) use event_search::{CheckedSearch, place_of};
+pub(crate) use failover::is_from_other_region;
 pub use partial_cache::RefreshCache;
 
 use crate::config::CoordinatorConfig;
@@ -27,6 +29,7 @@ use crate::fanout::Deadline;
 use crate::metrics::{CoordinatorMetrics, query_outcome};
 use crate::peers::Peers;
 use crate::quotas::{QuotaPermit, QuotaTracker};
+use crate::regions::Regions;
 use collector::PartialCollector;
 use futures::FutureExt as _;
 use latency::LatencyTracker;
@@ -53,8 +56,13 @@ use tokio::time::Instant;
 /// up would have to be computed again.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Permits for concurrent queries, and of the site's quota.
+type QueryPermits = (OwnedSemaphorePermit, QuotaPermit);
+
 /// Answers queries. Apart from quotas and the latencies of nodes, it keeps no state between queries.
 pub(crate) struct QueryService {
+    regions: Arc<Regions>,
+    /// Nodes of the own region.
     peers: Arc<Peers>,
     clock: Arc<dyn Clock>,
     schema: Arc<Schema>,
@@ -75,13 +83,14 @@ pub(crate) struct QueryService {
 impl QueryService {
     pub(crate) fn new(
         config: &CoordinatorConfig,
-        peers: Arc<Peers>,
+        regions: Arc<Regions>,
         clock: Arc<dyn Clock>,
         metrics: CoordinatorMetrics,
         access: Access,
     ) -> Self {
         Self {
-            peers,
+            peers: Arc::clone(&regions.own.peers),
+            regions,
             clock,
             access,
             schema: Arc::clone(&config.schema),
@@ -130,35 +139,54 @@ impl QueryService {
     ) -> Result<v1::Answer, AnswerError> {
         let query = Arc::new(self.parse(query)?);
         self.authorize(&query, caller)?;
-        let site = query.site.name();
-        let permits = self.admit_for(site)?;
-        let measures = self.measure_definitions(&query);
-        let probe = query.versus_probe().map(Arc::new);
-        let deadline = if query.is_part() {
-            let timeout = self.timeout.max(EXPORT_TIMEOUT);
-            Deadline::after(caller_timeout.map_or(timeout, |caller| caller.min(timeout)))
-        } else {
-            self.deadline(caller_timeout)
+        let permits = Arc::new(self.admit_for(query.site.name())?);
+        let timeout = if query.is_part() { self.timeout.max(EXPORT_TIMEOUT) } else { self.timeout };
+        let timeout = caller_timeout.map_or(timeout, |caller| caller.min(timeout));
+        let own = self.answer_from(&self.peers, &query, timeout, Some(&permits)).await?;
+        let elsewhere = |peers: Arc<Peers>| {
+            let query = &query;
+            let permits = &permits;
+            async move { self.answer_from(&peers, query, timeout, Some(permits)).await }
         };
-        let answering = self.collector(&query, &measures, deadline, None);
-        let probing = probe.as_ref().map(|probe| self.collector(probe, &measures, deadline, None));
+        Ok(self.most_complete(own, &query.site, elsewhere).await)
+    }
+
+    /// Answers a query from the nodes of one region. Only a query with permits counts against its site's quota.
+    async fn answer_from(
+        &self,
+        peers: &Peers,
+        query: &Arc<Query>,
+        timeout: Duration,
+        permits: Option<&Arc<QueryPermits>>,
+    ) -> Result<v1::Answer, AnswerError> {
+        let measures = self.measure_definitions(query);
+        let probe = query.versus_probe().map(Arc::new);
+        let deadline = Deadline::after(timeout);
+        let answering = self.collector(peers, query, &measures, deadline, None);
+        let probing = probe.as_ref().map(|probe| self.collector(peers, probe, &measures, deadline, None));
         let (collected, probed) = collect(answering, probing).await?;
-        let probed_rows = probed.as_ref().map_or(0, CollectedPartials::rows_scanned);
-        let rows_scanned = collected.rows_scanned().saturating_add(probed_rows);
-        self.quotas.charge(site, rows_scanned, self.clock.now());
-        let answer = self.merge(collected, Arc::clone(&query), Some(permits)).await?;
-        self.with_probe(answer, &query, probe.zip(probed)).await
+        if permits.is_some() {
+            let probed_rows = probed.as_ref().map_or(0, CollectedPartials::rows_scanned);
+            self.quotas.charge(
+                query.site.name(),
+                collected.rows_scanned().saturating_add(probed_rows),
+                self.clock.now(),
+            );
+        }
+        let answer = self.merge(peers, collected, Arc::clone(query), permits.cloned()).await?;
+        self.with_probe(peers, answer, query, probe.zip(probed)).await
     }
 
     /// Adds the earlier numbers of the open bucket to an answer, if there are any.
     async fn with_probe(
         &self,
+        peers: &Peers,
         mut answer: v1::Answer,
         query: &Query,
         probed: Option<(Arc<Query>, CollectedPartials)>,
     ) -> Result<v1::Answer, AnswerError> {
         if let Some((probe, collected)) = probed {
-            let probed = self.merge(collected, probe, None).await?;
+            let probed = self.merge(peers, collected, probe, None).await?;
             merge::add_probe(&mut answer, probed, query);
         }
         Ok(answer)
@@ -178,9 +206,10 @@ impl QueryService {
         cache.probe.set_query(probe.as_ref().unwrap_or(&query));
         let measures = self.measure_definitions(&query);
         let deadline = self.deadline(None);
-        let answering = self.collector(&query, &measures, deadline, Some(&cache.answer));
-        let probing =
-            probe.as_ref().map(|probe| self.collector(probe, &measures, deadline, Some(&cache.probe)));
+        let answering = self.collector(&self.peers, &query, &measures, deadline, Some(&cache.answer));
+        let probing = probe
+            .as_ref()
+            .map(|probe| self.collector(&self.peers, probe, &measures, deadline, Some(&cache.probe)));
         let (collected, probed) = collect(answering, probing).await?;
         let can_differ = cache.answer.update(&collected, &self.peers.plan());
         if let Some(probed) = &probed {
@@ -190,8 +219,17 @@ impl QueryService {
         if !can_differ && probed.is_none() {
             return Ok(None);
         }
-        let answer = self.merge(collected, Arc::clone(&query), None).await?;
-        let answer = self.with_probe(answer, &query, probe.zip(probed)).await?;
+        let own = self.merge(&self.peers, collected, Arc::clone(&query), None).await?;
+        let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
+        let elsewhere = |peers: Arc<Peers>| {
+            let query = &query;
+            async move { self.answer_from(&peers, query, self.timeout, None).await }
+        };
+        let answer = self.most_complete(own, &query.site, elsewhere).await;
+        if is_from_other_region(&answer) {
+            // Unchanged partials of the own nodes say nothing about this answer.
+            *cache = RefreshCache::default();
+        }
         Ok(Some(finish(derived.as_ref(), answer)))
     }
 
@@ -203,13 +241,14 @@ impl QueryService {
 
     fn collector<'a>(
         &'a self,
+        peers: &'a Peers,
         query: &'a Arc<Query>,
         measures: &'a [String],
         deadline: Deadline,
         cache: Option<&'a PartialCache>,
     ) -> PartialCollector<'a> {
         PartialCollector {
-            peers: &self.peers,
+            peers,
             query,
             measures,
             shard_count: self.shard_count,
@@ -223,12 +262,13 @@ impl QueryService {
 
     async fn merge(
         &self,
+        peers: &Peers,
         collected: CollectedPartials,
         query: Arc<Query>,
-        permits: Option<(OwnedSemaphorePermit, QuotaPermit)>,
+        permits: Option<Arc<QueryPermits>>,
     ) -> Result<v1::Answer, AnswerError> {
         self.metrics.query_shards_missing.add(collected.missing.len() as u64);
-        let plan = self.peers.plan();
+        let plan = peers.plan();
         let clock = Arc::clone(&self.clock);
         let merging = work::run_sized(collected.bytes(), move || {
             // Held until the work is done, even if the caller has disconnected.
@@ -250,7 +290,9 @@ impl QueryService {
         let query = with_site_calendar(query, &self.calendars);
         let derived = DerivedQuery::of(&query, &self.schema);
         let inputs = derived.as_ref().map_or(&query, |derived| &derived.inputs);
-        Query::parse(inputs, &self.schema, self.clock.now())
+        let query = Query::parse(inputs, &self.schema, self.clock.now())?;
+        self.regions.check_site(&query.site)?;
+        Ok(query)
     }
 
     /// Checks that the caller may query these sites.
@@ -271,7 +313,7 @@ impl QueryService {
     }
 
     /// Takes a permit for concurrent queries, and one of the site's quota.
-    pub(crate) fn admit_for(&self, site: &str) -> Result<(OwnedSemaphorePermit, QuotaPermit), AnswerError> {
+    pub(crate) fn admit_for(&self, site: &str) -> Result<QueryPermits, AnswerError> {
         let quota_permit = self.quotas.admit(site, self.clock.now())?;
         Ok((self.admit()?, quota_permit))
     }

@@ -7,6 +7,7 @@
 use crate::fanout::{Deadline, NodeFailure, call_all};
 use crate::peers::Peers;
 use crate::plan::Peer;
+use crate::regions::Regions;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,25 +35,27 @@ pub(crate) struct ReadinessReport {
     pub(crate) unready: Vec<UnreadyNode>,
     /// Number of shards without a reachable reader.
     pub(crate) missing_shards: usize,
+    /// True if another region can answer instead.
+    has_other_region: bool,
 }
 
 impl ReadinessReport {
-    /// Returns `true` if every shard has a reachable reader, even if some nodes do not answer.
+    /// Returns `true` if every shard has a reachable reader, even if some nodes do not answer, or if another region can answer.
     pub(crate) fn is_ready(&self) -> bool {
-        self.missing_shards == 0
+        self.missing_shards == 0 || self.has_other_region
     }
 }
 
 /// Probes the nodes, at most once per [`REPORT_TTL`].
 pub(crate) struct Readiness {
-    peers: Arc<Peers>,
+    regions: Arc<Regions>,
     shutdown: CancellationToken,
     last: Mutex<Option<(Instant, ReadinessReport)>>,
 }
 
 impl Readiness {
-    pub(crate) fn new(peers: Arc<Peers>, shutdown: CancellationToken) -> Self {
-        Self { peers, shutdown, last: Mutex::new(None) }
+    pub(crate) fn new(regions: Arc<Regions>, shutdown: CancellationToken) -> Self {
+        Self { regions, shutdown, last: Mutex::new(None) }
     }
 
     /// Returns `true` once the coordinator is stopping, so that load balancers stop sending requests.
@@ -80,9 +83,10 @@ impl Readiness {
     }
 
     async fn probe(&self) -> ReadinessReport {
-        let plan = self.peers.plan();
+        let peers = &self.regions.own.peers;
+        let plan = peers.plan();
         let nodes: Vec<Peer> = plan.view().nodes().map(Peer::of).collect();
-        let probes = nodes.iter().map(|node| probe_node(&self.peers, node));
+        let probes = nodes.iter().map(|node| probe_node(peers, node));
         let replies = call_all(probes, Deadline::after(PROBE_TIMEOUT), |_| false).await;
         let mut reachable = BTreeSet::new();
         let mut unready = Vec::new();
@@ -100,6 +104,7 @@ impl Readiness {
             nodes: nodes.len(),
             unready,
             missing_shards: plan.shards().filter(is_missing).count(),
+            has_other_region: !self.regions.reachable().is_empty(),
         }
     }
 }

@@ -65,6 +65,8 @@ tidemark_server::settings! {
 
         /// Nodes to deliver events to, `http://host:port`; at least one. They name the other nodes.
         pub nodes: Vec<String>,
+        /// Nodes of other regions that get the events as well: one list for each region.
+        pub other_regions: Vec<Vec<String>>,
         /// Accepted sites, with the origins that may send their events.
         pub sites: Sites,
         /// Old systems that get the requests of their trackers as well.

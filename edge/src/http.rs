@@ -476,7 +476,10 @@ impl AppState {
                 }
             }
         })?;
-        self.refused.add(context.site, refused, context.now);
+        // Copies go to the first nodes only.
+        if !self.intake.is_foreign(context.site) {
+            self.refused.add(context.site, refused, context.now);
+        }
         self.metrics.events_taken.add(result.accepted as u64);
         self.metrics.safe_seconds.observe(started.elapsed());
         Ok(result)

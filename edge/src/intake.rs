@@ -17,6 +17,7 @@ use std::time::Duration;
 use tidemark_client::{
     ClientError, DeliveryError, Producer, ProducerConfig, ProducerParts, SpoolConfig, Ticket,
 };
+use tidemark_model::cluster::region::SiteBindings;
 use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
@@ -85,6 +86,7 @@ pub(crate) struct Intake {
     room: Arc<Semaphore>,
     status: watch::Receiver<IntakeStatus>,
     schema: watch::Receiver<Option<Arc<Schema>>>,
+    foreign_sites: watch::Receiver<SiteBindings>,
 }
 
 /// Accepted times of events; or the reason while none are accepted: [`TakeError::NotReady`] or [`TakeError::Full`].
@@ -109,8 +111,15 @@ impl Intake {
         let (arrivals, receiver) = mpsc::channel(1_024);
         let (status, status_receiver) = watch::channel(Err(TakeError::NotReady));
         let (schema, schema_receiver) = watch::channel(None);
+        let foreign_sites = watch::Sender::default();
         let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
-        let intake = Self { arrivals, room, status: status_receiver, schema: schema_receiver };
+        let intake = Self {
+            arrivals,
+            room,
+            status: status_receiver,
+            schema: schema_receiver,
+            foreign_sites: foreign_sites.subscribe(),
+        };
         let producer_config = producer_config(config);
         let age = config.batch_age;
         let task = async move {
@@ -137,6 +146,7 @@ impl Intake {
                 forget,
                 status,
                 schema,
+                foreign_sites,
                 accepted_since: None,
                 times: TimeRules::of_producers(),
             };
@@ -145,6 +155,11 @@ impl Intake {
             Ok(())
         };
         (intake, task)
+    }
+
+    /// Returns true if a site is bound to another region than that of the first nodes.
+    pub(crate) fn is_foreign(&self, site: &str) -> bool {
+        self.foreign_sites.borrow().is_bound(site)
     }
 
     /// Returns the accepted times of events.
@@ -236,6 +251,7 @@ fn producer_config(config: &EdgeConfig) -> ProducerConfig {
         config.nodes.split_first().map_or((String::new(), &[][..]), |(first, more)| (first.clone(), more));
     ProducerConfig {
         more_addresses: more.to_vec(),
+        other_regions: config.other_regions.clone(),
         keep_params: config.keep_params.clone(),
         spool: Some(spool),
         ..ProducerConfig::new(first)
@@ -284,6 +300,7 @@ struct EventBatcher {
     forget: PeriodicWork,
     status: watch::Sender<IntakeStatus>,
     schema: watch::Sender<Option<Arc<Schema>>>,
+    foreign_sites: watch::Sender<SiteBindings>,
     /// Oldest accepted time of an event, as a node reported it last, and the rules that follow from it.
     accepted_since: Option<EventTime>,
     times: TimeRules,
@@ -367,6 +384,7 @@ impl EventBatcher {
         }
         self.update_status();
         self.work.metrics.show_totals(self.producer.totals());
+        self.work.metrics.show_copies(self.producer.copies());
     }
 
     /// Tells requests which events are accepted, and logs when the spool becomes full.
@@ -389,6 +407,7 @@ impl EventBatcher {
                 accepted_since.map_or(Duration::MAX, |since| self.work.clock.now().since(since));
         }
         _ = self.schema.send_replace(self.producer.schema());
+        _ = self.foreign_sites.send_replace(self.producer.foreign_sites());
         _ = self.status.send_replace(full.map_or(Ok(self.times), |why| Err(TakeError::Full(why))));
     }
 

@@ -4,7 +4,7 @@
 //! Does not own: the registry.
 
 use crate::refusal::RefusalReason;
-use tidemark_client::Totals;
+use tidemark_client::{CopyTotals, Totals};
 use tidemark_proto::v1::Reason;
 use tidemark_server::metrics::{Counter, Family, Gauge, Histogram, Registry};
 
@@ -34,6 +34,10 @@ tidemark_server::metrics! {
         events_spooled: Gauge,
         /// 1 while the spool is full (`--spool-limit`): the edge refuses events until nodes accept the oldest.
         spool_full: Gauge,
+        /// Acknowledged events that wait on disk for another region (`--also-to`).
+        copies_spooled: Gauge,
+        /// Acknowledged events that found no room on their way to another region. The regions exchange them instead.
+        copies_dropped: Counter,
         /// Open connections.
         connections: Gauge,
         /// Requests whose proxy header is ignored because `--trusted-proxies` is 0. All clients of that proxy count as one visitor.
@@ -51,6 +55,11 @@ impl EdgeMetrics {
         metrics.requests_refused.start_at_zero(RefusalReason::ALL.map(|reason| reason.name));
         metrics.events_rejected.start_at_zero(Reason::ALL.map(Reason::name));
         metrics
+    }
+
+    pub(crate) fn show_copies(&self, copies: CopyTotals) {
+        self.copies_spooled.set(copies.spooled);
+        self.copies_dropped.follow(copies.dropped);
     }
 
     /// Follows the totals of the edge's producer.

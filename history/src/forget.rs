@@ -28,11 +28,14 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use raw::RewrittenSegments;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
 
+/// Longest time until a node commits an event, if its store is available: five minutes for the bucket or for late events, and a minute for the flush.
+pub const UNCOMMITTED: Duration = Duration::from_secs(360);
 /// Segments that are read at once. Each may take some hundred megabytes.
 const PARALLEL: usize = 2;
 

@@ -1,7 +1,8 @@
 //! History: closed rollups and raw events in object storage.
 //!
 //! Owns: segments (Parquet), cold tables, commits and their combined effect, cached reads, compaction, retention, deletion of
-//! visitors, rebuild, verify, backups, moves, receipts, plain files for other engines, and the cursors of destinations.
+//! visitors, rebuild, verify, backups, moves, receipts, plain files for other engines, the cursors of destinations, and the
+//! stored data that regions exchange.
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 
@@ -32,6 +33,7 @@ pub mod rebuild;
 #[cfg(feature = "test-util")]
 pub mod receipts;
 pub mod record;
+pub mod regions;
 pub mod replacement;
 pub mod retention;
 pub mod retry;

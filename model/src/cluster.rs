@@ -1,10 +1,11 @@
 //! Members of a cluster, the shards that each owns, and the limits on what a site or sender may use.
 //!
-//! Depends on `data` only for shard numbers, times and replies.
+//! Depends on `data` only for shard numbers, times, replies, and the sites of blocks.
 
 pub mod member;
 pub mod ownership;
 pub mod placement;
 pub mod quota;
 pub mod rates;
+pub mod region;
 pub mod site_mask;

@@ -374,6 +374,7 @@ proptest! {
             rejected: vec![],
             properties: next(),
             property_lengths: next(),
+            is_reduced: false,
         };
         let block = v1::Block { producer: vec![0; 16].into(), event_count, columns: columns.encode_to_vec().into(), ..Default::default() };
         apply_twice(&block);

@@ -1,9 +1,10 @@
 //! Background tasks of a node.
 //!
 //! Owns: starting and stopping the tasks that measure memory, evict, flush, synchronize with other owners, watch the disk, load new
-//! commits, maintain days, verify, and export events.
+//! commits, maintain days, verify, export events, and pull from other regions.
 //! Does not own: the schedule of flushes (`flush`), compaction and retention themselves (`tidemark-history`).
 
+mod compactors;
 mod context;
 mod destinations;
 mod maintenance;
@@ -15,6 +16,7 @@ mod verification;
 use crate::flush::{Flusher, FormatChoice};
 use crate::read_only::ReadOnlySwitch;
 use crate::shard::ShardHandle;
+pub(crate) use compactors::Compactors;
 pub(crate) use context::TaskContext;
 use futures::future::join_all;
 use std::sync::Arc;
@@ -82,6 +84,7 @@ impl BackgroundTasks {
                 ReadOnlySwitch { resources, anti_entropy, min_owners: config.min_owners }.run(stop.clone())
             }),
         ];
+        others.push(tokio::spawn(Arc::clone(&context.regions).run()));
         let tables = maintenance::PublisherTask::new(context);
         others.extend(tables.map(|tables| tokio::spawn(tables.run(stop.clone()))));
         let verifier = verification::CommitVerifier::new(context);

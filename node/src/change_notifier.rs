@@ -67,6 +67,18 @@ impl ChangeNotifier {
                 self.words[word].fetch_or(bit, Ordering::AcqRel);
             }
         }
+        self.wake();
+    }
+
+    /// Marks all sites as changed.
+    pub(crate) fn mark_all(&self) {
+        for word in &self.words {
+            word.fetch_or(u64::MAX, Ordering::AcqRel);
+        }
+        self.wake();
+    }
+
+    fn wake(&self) {
         if !self.is_dirty.swap(true, Ordering::AcqRel) {
             self.dirty.notify_one();
         }

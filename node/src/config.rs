@@ -25,6 +25,7 @@ use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_refused::DEFAULT_SPACE_BYTES;
+use tidemark_server::regions::RegionConfig;
 use tidemark_server::settings::{Flag, Flatten, values};
 
 /// Default address of a node.
@@ -136,6 +137,9 @@ tidemark_server::settings! {
 
         /// Quotas of each site.
         pub site_quotas: SiteQuotas => Flatten,
+
+        /// Other regions.
+        pub regions: RegionConfig => Flatten,
 
         /// Name of the node, unique in the cluster.
         pub id: NodeId = default_id(),

@@ -20,6 +20,8 @@ mod write;
 
 pub(crate) use block_reader::BlockReader;
 pub(crate) use format::FormatChoice;
+pub(crate) use uncommitted::COMMIT_BYTES;
+pub(crate) use write::{GROUP_EVENTS, TABLE_EVENTS};
 
 use crate::anti_entropy::AntiEntropy;
 use crate::history::{HistoryError, NodeHistory};

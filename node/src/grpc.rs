@@ -20,7 +20,9 @@ use crate::notes::NoteService;
 use crate::peers::Peers;
 use crate::query::QueryExecutor;
 use crate::quotas::QuotaTracker;
+use crate::regions::{Exchange, RegionService};
 use crate::router::Router;
+use crate::routing::ShardRouting;
 use crate::shard::ShardResources;
 use crate::stored_events::EventFinder;
 use std::sync::Arc;
@@ -30,7 +32,8 @@ use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::shard::ShardRules;
-use tidemark_model::data::time::Clock;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_refused::{Keeper, KeeperService};
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::watch;
@@ -45,6 +48,7 @@ pub(crate) struct Inner {
     pub(crate) router: Arc<Router>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
+    pub(crate) regions: Arc<Exchange>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) quotas: Arc<QuotaTracker>,
     pub(crate) queries: QueryExecutor,
@@ -73,7 +77,26 @@ pub(crate) struct Inner {
     pub(crate) drain: CancellationToken,
 }
 
+impl Inner {
+    /// Returns the reasons for which these shards may lack acknowledged events of a site, or of all sites, at these times.
+    fn gaps(
+        &self,
+        routing: &ShardRouting,
+        site: Option<&str>,
+        shards: &[ShardId],
+        ranges: &[(EventTime, EventTime)],
+    ) -> Vec<String> {
+        let mut gaps = self.completeness.gaps(routing, shards, ranges, self.clock.now());
+        gaps.extend(self.regions.gaps(site, shards, ranges));
+        gaps
+    }
+}
+
 impl Services {
+    pub(crate) fn regions(&self) -> RegionService {
+        RegionService { exchange: Arc::clone(&self.0.regions), shutdown: self.0.shutdown.clone() }
+    }
+
     pub(crate) fn refused_events(&self) -> KeeperService {
         KeeperService(self.0.refused.clone())
     }

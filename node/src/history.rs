@@ -55,6 +55,9 @@ pub(crate) enum HistoryError {
     /// The commits have not been loaded since the node started.
     #[error("history cannot be read yet: the store has not answered since the node started")]
     NotLoaded,
+    /// Try again.
+    #[error("the known commits have changed, or are not the newest ones")]
+    Outdated,
     #[error(transparent)]
     Store(#[from] RetryError<StoreError>),
     #[error(transparent)]
@@ -285,6 +288,11 @@ impl NodeHistory {
     /// Returns the identity of the cluster's store, once the node has joined it.
     pub(crate) fn identity(&self) -> Option<StoreIdentity> {
         self.identity.get().copied()
+    }
+
+    /// Returns a name that changes if the store is emptied or restored, once the node has joined it.
+    pub(crate) fn timeline(&self) -> Option<StoreIdentity> {
+        self.timeline.get().copied()
     }
 
     /// Saves the store's identity, so that the next start knows it.

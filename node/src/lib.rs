@@ -1,6 +1,7 @@
 //! One node of a cluster: accepts events, stores its shards, and answers its part of queries.
 //!
-//! Owns: shard actors and their supervision, backpressure, replication, anti-entropy, flushing, and the gRPC services of a node.
+//! Owns: shard actors and their supervision, backpressure, replication, anti-entropy, flushing, the exchange with other regions, and the
+//! gRPC services of a node.
 //! Does not own: the data model (`tidemark-model`), failure detection (`tidemark-membership`), answers that combine several nodes
 //! (`tidemark-coordinator`).
 //!
@@ -40,6 +41,7 @@ mod read_only;
 mod read_pass;
 mod rebuild;
 mod refusal;
+mod regions;
 mod router;
 mod routing;
 mod segment_selection;
@@ -51,5 +53,5 @@ mod stored_events;
 mod unreadable;
 
 pub use config::NodeConfig;
-pub use metrics::{DestinationSeries, NodeMetrics, NodeSeries};
+pub use metrics::{DestinationSeries, NodeMetrics, NodeSeries, RegionSeries};
 pub use start::{Node, NodeParts, StartError};

@@ -8,7 +8,7 @@ mod flow;
 mod last_hour;
 mod table;
 
-pub use table::{DestinationSeries, NodeSeries};
+pub use table::{DestinationSeries, NodeSeries, RegionSeries};
 
 use flow::FlowMeter;
 use last_hour::LastHour;
@@ -16,6 +16,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_history::commit::CommitRecord;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::cluster::region::RegionName;
 use tidemark_model::data::shard::ApplyOutcome;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -27,12 +28,17 @@ use tidemark_server::metrics::{Registered, Registry};
 pub struct NodeMetrics {
     nodes: Registered<NodeSeries>,
     destinations: Registered<DestinationSeries>,
+    regions: Registered<RegionSeries>,
 }
 
 impl NodeMetrics {
     /// Creates the metrics and registers them.
     pub fn new(registry: &mut Registry) -> Self {
-        Self { nodes: NodeSeries::register(registry), destinations: DestinationSeries::register(registry) }
+        Self {
+            nodes: NodeSeries::register(registry),
+            destinations: DestinationSeries::register(registry),
+            regions: RegionSeries::register(registry),
+        }
     }
 
     /// Returns the metrics of one node.
@@ -47,7 +53,13 @@ impl NodeMetrics {
         series.journal_accepting.set(1);
         series.store_up.set(1);
         let flow = Arc::new(FlowMeter::new(node, Arc::clone(&series), self.destinations.clone()));
-        NodeMeter { series, flow, last_hour: Arc::default() }
+        NodeMeter {
+            series,
+            flow,
+            last_hour: Arc::default(),
+            node: node.as_str().into(),
+            regions: self.regions.clone(),
+        }
     }
 }
 
@@ -63,6 +75,8 @@ pub struct NodeMeter {
     series: Arc<NodeSeries>,
     flow: Arc<FlowMeter>,
     last_hour: Arc<Mutex<LastHour>>,
+    node: Arc<str>,
+    regions: Registered<RegionSeries>,
 }
 
 impl Deref for NodeMeter {
@@ -76,6 +90,10 @@ impl Deref for NodeMeter {
 impl NodeMeter {
     pub(crate) fn flow(&self) -> &FlowMeter {
         &self.flow
+    }
+
+    pub(crate) fn region(&self, region: &RegionName) -> RegionSeries {
+        self.regions.of([&self.node, region.as_str()])
     }
 
     pub(crate) fn applied(&self, applied: &ApplyOutcome) {

@@ -100,8 +100,17 @@ impl Router {
     /// Replicates blocks to their owners. Returns the acknowledgements in the order of the blocks. Blocks are sent again until the timeout
     /// if views differ.
     pub(crate) async fn replicate(&self, blocks: Vec<AdmittedBlock>) -> Vec<v1::BlockAck> {
+        self.replicate_as(blocks, false).await
+    }
+
+    /// Like [`replicate`](Self::replicate), for blocks from another region. Receipts do not list their repetitions as duplicates.
+    pub(crate) async fn replicate_copies(&self, blocks: Vec<AdmittedBlock>) -> Vec<v1::BlockAck> {
+        self.replicate_as(blocks, true).await
+    }
+
+    async fn replicate_as(&self, blocks: Vec<AdmittedBlock>, is_retry: bool) -> Vec<v1::BlockAck> {
         let deadline = Instant::now() + self.timeout;
-        let mut acks = self.send_to_owners(&blocks, false).await;
+        let mut acks = self.send_to_owners(&blocks, is_retry).await;
         loop {
             let differs = |ack: &v1::BlockAck| {
                 ack.refused.as_ref().is_some_and(|refusal| refusal.reason() == RefusalReason::OwnersDiffer)

@@ -13,6 +13,7 @@ use tidemark_proto::v1::cluster_server::ClusterServer;
 use tidemark_proto::v1::ingest_server::IngestServer;
 use tidemark_proto::v1::note_store_server::NoteStoreServer;
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
+use tidemark_proto::v1::regions_server::RegionsServer;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_MESSAGE_BYTES};
 use tidemark_refused::KeeperService;
 use tidemark_server::listener::{self, Limits, limit_streams};
@@ -96,6 +97,8 @@ pub(crate) async fn routes(services: Services) -> Result<Routes, tonic_reflectio
         RefusedEventsServer::new(services.refused_events()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let routes = Routes::new(ingest).add_service(cluster).add_service(admin).add_service(refused);
     let routes = routes.add_service(NoteStoreServer::new(services.notes()));
+    let regions = RegionsServer::new(services.regions()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
+    let routes = routes.add_service(regions);
     let routes = add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?;
     Ok(limit_streams(routes.into_axum_router(), stays_open).into())
 }

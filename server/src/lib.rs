@@ -1,7 +1,8 @@
 //! Network and process code that all servers and clients share.
 //!
 //! Owns: connections, ports, TLS and datagrams; tokens and permissions ([`access`]); metrics and traces ([`telemetry`]); tables of
-//! settings ([`settings!`]); the thread pool for computations ([`work`]). A simulated network provides its own
+//! settings ([`settings!`]); the nodes of other [`regions`];
+//! the thread pool for computations ([`work`]). A simulated network provides its own
 //! [`Connect`](link::Connect), [`Datagrams`](datagrams::Datagrams) and [`Port`](port::Port).
 //! Does not own: the services that are served.
 #![forbid(unsafe_code)]
@@ -27,6 +28,8 @@ pub mod metrics;
 pub mod open_files;
 #[cfg(feature = "net")]
 pub mod port;
+#[cfg(feature = "regions")]
+pub mod regions;
 #[cfg(feature = "bodies")]
 pub mod request_body;
 #[cfg(feature = "settings")]

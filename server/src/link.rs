@@ -38,6 +38,12 @@ impl LinkError {
     }
 }
 
+/// Returns the innermost error of a call, because "connection refused" says more than "transport error".
+pub fn cause_of(status: &tonic::Status) -> String {
+    let causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
+    causes.last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
 /// Connection to a member, for the generated clients. Cheap to clone; clones share it.
 pub type Link = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, LinkError>;
 

@@ -1,19 +1,19 @@
 //! `tidemark forget`: deletes the events of one visitor from the archive.
 
 use super::{MaintenanceOptions, open};
-use crate::output;
 use crate::settings::values;
+use crate::{output, random};
+use anyhow::Context as _;
 use clap::Args;
 use std::sync::Arc;
-use std::time::Duration;
 use tidemark_history::compact::Compactor;
-use tidemark_history::forget::{ForgetReport, ForgetRequest};
+use tidemark_history::forget::{ForgetReport, ForgetRequest, UNCOMMITTED};
+use tidemark_history::regions::erasures;
+use tidemark_history::store::Store;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
-
-/// Longest time until a node commits an event, if its store is available: five minutes for the bucket or for late events, and a minute for the flush.
-const UNCOMMITTED: Duration = Duration::from_secs(360);
+use tidemark_proto::v1;
 
 /// Options of `tidemark forget`.
 #[derive(Clone, Debug, Args)]
@@ -56,10 +56,36 @@ pub(crate) async fn run(options: &ForgetOptions) -> anyhow::Result<()> {
         dry_run: options.dry_run,
     };
     let (store, catalog) = open(&tool.store, tool.cluster.shards).await?;
-    let compactor = Compactor::new(store, catalog, tool.compactor_settings("forget")?, Arc::new(SystemClock));
+    let compactor =
+        Compactor::new(store.clone(), catalog, tool.compactor_settings("forget")?, Arc::new(SystemClock));
     let started = SystemClock.now();
+    // This comes first: a damaged day here must not keep the request from the other regions.
+    let has_regions = !options.dry_run && request_elsewhere(&store, &request, started).await?;
     let report = compactor.forget(&request).await?;
-    Ok(output::print(&to_text(report, options.dry_run, started))?)
+    output::print(&to_text(report, options.dry_run, started))?;
+    if has_regions {
+        output::print(
+            "Other regions get the request from the nodes, unless the site is bound to this one\n",
+        )?;
+    }
+    Ok(())
+}
+
+/// Leaves the request in the store if its nodes have other regions. Returns true if they have.
+async fn request_elsewhere(store: &Store, request: &ForgetRequest, now: EventTime) -> anyhow::Result<bool> {
+    const FAILED: &str = "cannot leave the request for other regions: repeat the command";
+    let is_connected = erasures::list(store).await.context(FAILED)?.is_connected;
+    if is_connected {
+        let site = request.site.clone();
+        let erasure = v1::Erasure {
+            id: random::seed()?,
+            site,
+            visitor_hash: request.visitor,
+            time_ms: now.as_unix_ms(),
+        };
+        erasures::write(store, &erasure).await.context(FAILED)?;
+    }
+    Ok(is_connected)
 }
 
 fn to_text(report: ForgetReport, is_dry_run: bool, started: EventTime) -> String {

@@ -123,6 +123,7 @@ async fn collect(
             from_s: from.as_unix_seconds(),
             to_s: to.as_unix_seconds(),
             shards,
+            without_bound_sites: false,
         };
         let asked = async {
             let mut client = connect(&format!("{scheme}{}", node.address), &dial).await?;

@@ -5,7 +5,7 @@
 
 pub(crate) mod condition;
 
-use crate::connection::{ConnectionOptions, CoordinatorOption, DEFAULT_COORDINATOR};
+use crate::connection::{ConnectionOptions, CoordinatorsOption, DEFAULT_COORDINATOR};
 use crate::failure::{UsageError, check_complete};
 use crate::output;
 use crate::settings::values;
@@ -99,7 +99,7 @@ pub(crate) struct QueryOptions {
     timezone: Option<String>,
 
     #[command(flatten)]
-    pub(crate) coordinator: CoordinatorOption,
+    pub(crate) coordinator: CoordinatorsOption,
 
     #[command(flatten)]
     pub(crate) connection: ConnectionOptions,
@@ -133,7 +133,8 @@ pub(crate) async fn run(options: &QueryOptions) -> anyhow::Result<()> {
     }
     // A spreadsheet needs a row for each time step.
     let query = v1::Query { fill: options.csv.then_some(true), ..options.query() };
-    let answer = ask(&options.coordinator.at, &options.connection, query).await?;
+    let (client, at) = connect(options).await?;
+    let answer = client.query(query).await.map_err(|error| name_remedy(error, at))?;
     if options.json {
         output::print_json(&format!("{}\n", answer_to_json(&answer)))?;
     } else if options.csv {
@@ -164,9 +165,7 @@ pub(crate) fn print_csv(answer: &v1::Answer) -> anyhow::Result<bool> {
 
 /// Prints all rows as CSV, page by page.
 async fn print_all(options: &QueryOptions) -> anyhow::Result<()> {
-    let at = &options.coordinator.at;
-    let dial = options.connection.dial([at])?;
-    let client = QueryClient::connect_with(at, &dial).await.map_err(|error| name_remedy(error, at))?;
+    let (client, at) = connect(options).await?;
     let query = v1::Query { fill: Some(true), ..options.query() };
     let mut pages = Pages::of(with_absolute_times(query, SystemClock.now())?);
     let mut is_first = true;
@@ -231,14 +230,18 @@ fn with_absolute_times(query: v1::Query, now: EventTime) -> Result<v1::Query, Us
     Ok(v1::Query { from: time("--from", &query.from, "-1h")?, to: time("--to", &query.to, "now")?, ..query })
 }
 
-/// Sends a query to the coordinator at `at`.
-///
-/// # Errors
-/// Errors name flags instead of fields.
-async fn ask(at: &String, connection: &ConnectionOptions, query: v1::Query) -> anyhow::Result<v1::Answer> {
-    let dial = connection.dial([at])?;
-    let client = QueryClient::connect_with(at, &dial).await.map_err(|error| name_remedy(error, at))?;
-    client.query(query).await.map_err(|error| name_remedy(error, at))
+/// Connects to the first coordinator that answers. Returns its address as well.
+async fn connect(options: &QueryOptions) -> anyhow::Result<(QueryClient, &str)> {
+    let addresses = &options.coordinator.at;
+    let dial = options.connection.dial(addresses)?;
+    let mut last = ClientError::Address { address: String::new() };
+    for at in addresses {
+        match QueryClient::connect_with(at, &dial).await {
+            Ok(client) => return Ok((client, at)),
+            Err(error) => last = error,
+        }
+    }
+    Err(name_remedy(last, &addresses.join(", ")))
 }
 
 pub(crate) fn name_remedy(error: ClientError, at: &str) -> anyhow::Error {

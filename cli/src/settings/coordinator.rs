@@ -47,6 +47,7 @@ impl CoordinatorSettings {
                 "a coordinator needs the address of a node: give --seeds host:port,...",
             ));
         }
+        self.coordinator.regions.validate().map_err(|error| UsageError::new(error.to_string()))?;
         let quotas = self.coordinator.site_quotas.clone();
         Ok(CoordinatorConfig {
             shards: self.cluster.shards,

@@ -53,6 +53,12 @@ tidemark_server::settings! {
         pub(crate) to: Vec<String> = vec![DEFAULT_NODE.to_owned()]
             => Flag::new("URL", values::server).list().format(|urls| urls.join(",")).with(|arg| arg.visible_alias("node")).under("Edge"),
 
+        /// Nodes of another region that gets the events as well, separated by commas; once per region
+        ///
+        /// While the nodes of --to are away, this region acknowledges the events. Copies for a region that is away wait on disk, up to
+        /// --spool-limit for each. The token must be valid in all regions.
+        pub(crate) also_to: Vec<Vec<String>> => Flag::new("URLS", values::servers).repeated().example("https://n1.us.example:7100").under("Edge"),
+
         pub(crate) access: AccessSettings => Flatten,
         pub(crate) connection: ConnectionOptions => Flatten,
 
@@ -131,6 +137,7 @@ impl EdgeSettings {
         };
         let config = EdgeConfig {
             nodes: self.to.clone(),
+            other_regions: self.also_to.clone(),
             sites,
             forward,
             keep_params,

@@ -21,8 +21,12 @@ use toml::{Table, Value};
 const NOT_IN_FILES: [&str; 3] = ["config", "help", "version"];
 
 /// Settings in the table of a site, `[sites."example.com"]`, each with the list of `site=value` that has the same effect.
-const SITE_SETTINGS: [(&str, &str); 3] =
-    [("timezone", "site_timezone"), ("week_start", "site_week_start"), ("old_events", "site_old_events")];
+const SITE_SETTINGS: [(&str, &str); 4] = [
+    ("timezone", "site_timezone"),
+    ("week_start", "site_week_start"),
+    ("old_events", "site_old_events"),
+    ("region", "site_region"),
+];
 
 /// Replaces the tables of destinations, `[destinations.NAME]`, by the list that the command has.
 fn with_destination_list(table: &mut Table) {

@@ -49,7 +49,7 @@ tidemark_server::settings! {
         /// free port.
         pub(crate) listen: SocketAddr = DEFAULT_LISTEN => Flag::address().under("Cluster"),
 
-        /// Zone of the node: a rack, a building or a region
+        /// Zone of the node: a rack or a building
         ///
         /// Owners of a shard are spread over zones, so that a failed zone takes away only one of them.
         pub(crate) zone: Option<Zone> => Flag::new("NAME", str::parse::<Zone>).optional().example("rack-1").under("Cluster"),
@@ -143,6 +143,7 @@ impl NodeSettings {
                     .to_owned(),
             ));
         }
+        self.node.regions.validate().map_err(|error| UsageError::new(error.to_string()))?;
         let keep_params = KeepParams::parse(self.keep_params.iter().map(String::as_str));
         let schema = self.cluster.schema()?;
         let tables = Tables(self.tables.iter().copied().collect());
@@ -216,6 +217,7 @@ impl NodeSettings {
             dimension_values: self.cluster.dimension_values,
             query_timeout: self.query_timeout.unwrap_or(defaults.query_timeout),
             max_queries: self.node.max_queries,
+            regions: self.node.regions.clone(),
             max_connections: self.max_connections.unwrap_or(defaults.max_connections),
             site_quotas: QueryQuotas { times, ..self.query_quotas.clone() },
             calendars: self.cluster.calendars(),

@@ -17,7 +17,7 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{EventTime, parse_offset};
 use tracing_subscriber::EnvFilter;
 
-pub(crate) use tidemark_server::settings::values::{duration, listen, timeout};
+pub(crate) use tidemark_server::settings::values::{duration, host_port, listen, timeout};
 
 /// Checks a duration in the format of queries: `30m`, `7d`.
 pub(crate) fn offset(text: &str) -> Result<String, String> {
@@ -78,6 +78,11 @@ pub(crate) fn server(text: &str) -> Result<String, String> {
     }
 }
 
+/// Parses addresses of servers, separated by commas.
+pub(crate) fn servers(text: &str) -> Result<Vec<String>, String> {
+    text.split(',').map(|address| server(address.trim())).collect()
+}
+
 /// Parses the address of a collector for trace spans.
 pub(crate) fn collector(text: &str) -> Result<String, String> {
     let is_plain = text.strip_prefix("http://").is_some_and(|rest| !rest.trim_end_matches('/').contains('/'));
@@ -98,20 +103,6 @@ pub(crate) fn site(text: &str) -> Result<String, String> {
 
 pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
     NodeId::new(text).map(|name| name.to_string()).map_err(|error| error.to_string())
-}
-
-/// Checks `host:port`.
-pub(crate) fn host_port(text: &str) -> Result<String, String> {
-    let error =
-        || format!("{text:?} is not an address: write host:port, like 10.0.0.2:7100 or node-2.example:7100");
-    let (host, port) = text.rsplit_once(':').ok_or_else(error)?;
-    let in_brackets = host.starts_with('[') && host.ends_with(']');
-    let host_is_plain = !host.is_empty() && (in_brackets || !host.contains([':', '/', ' ']));
-    if host_is_plain && port.parse::<u16>().is_ok_and(|port| port > 0) {
-        Ok(text.to_owned())
-    } else {
-        Err(error())
-    }
 }
 
 pub(crate) fn secret_key(text: &str) -> Result<String, String> {

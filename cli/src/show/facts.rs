@@ -11,6 +11,9 @@ use tidemark_proto::v1;
 /// Formats the facts in one line, without a line feed.
 pub(crate) fn line(facts: &v1::Facts) -> String {
     let mut parts = vec![completeness(facts)];
+    if !facts.instead_of.is_empty() {
+        parts.push(format!("from region {} instead of {}", facts.region, facts.instead_of));
+    }
     if facts.truncated {
         parts.push(format!(
             "only the first {} rows, there are more: see --top and --all",

@@ -15,7 +15,7 @@ use clap::Args;
 use model::{Connection, Effect, Key, WatchModel, row_key};
 use ratatui::crossterm::event::{self, KeyCode, KeyEventKind, KeyModifiers};
 use std::time::Duration;
-use tidemark_client::{Subscription, SubscriptionEvent};
+use tidemark_client::{ClientError, Subscription, SubscriptionEvent};
 use tidemark_coordinator::{answer_to_json, change_to_json};
 use tidemark_proto::v1;
 use tokio::signal::unix::{SignalKind, signal};
@@ -69,10 +69,14 @@ impl WatchSession<'_> {
     fn subscribe(&self, queries: Vec<v1::Query>) -> anyhow::Result<Subscription> {
         let at = &self.options.query.coordinator.at;
         let seed = random::seed()?;
-        let dial = self.options.query.connection.dial([at])?;
-        Subscription::new(vec![at.clone()], queries, self.options.every, seed)
+        let dial = self.options.query.connection.dial(at)?;
+        Subscription::new(at.clone(), queries, self.options.every, seed)
             .map(|subscription| subscription.through(dial))
-            .map_err(|error| name_remedy(error, at))
+            .map_err(|error| self.name_remedy(error))
+    }
+
+    fn name_remedy(&self, error: ClientError) -> anyhow::Error {
+        name_remedy(error, &self.options.query.coordinator.at.join(", "))
     }
 
     async fn to_pipe(&self) -> anyhow::Result<()> {
@@ -85,7 +89,7 @@ impl WatchSession<'_> {
             let event = tokio::select! {
                 biased;
                 stop = tokio::signal::ctrl_c() => return Ok(stop?),
-                event = subscription.next() => event.map_err(|error| name_remedy(error, &self.options.query.coordinator.at))?,
+                event = subscription.next() => event.map_err(|error| self.name_remedy(error))?,
             };
             match event {
                 SubscriptionEvent::Connected { .. } => {}
@@ -167,10 +171,10 @@ impl WatchSession<'_> {
                     Ok(event) => apply(model, subscription, event),
                     // A key made the query invalid, so the last valid one continues.
                     Err(error) if model.go_back() => {
-                        model.message = Some(name_remedy(error, &self.options.query.coordinator.at).to_string());
+                        model.message = Some(self.name_remedy(error).to_string());
                         Effect::Subscribe
                     }
-                    Err(error) => return Err(name_remedy(error, &self.options.query.coordinator.at)),
+                    Err(error) => return Err(self.name_remedy(error)),
                 },
                 _ = ticks.tick() => {
                     model.tick();

@@ -15,7 +15,7 @@ mod tests;
 mod transitions;
 
 use crate::block::{BlockKey, BlockOutcome};
-use crate::routes::Routes;
+use crate::region_routes::RegionRoutes;
 use crate::ticket::DeliveryError;
 use rand::RngExt as _;
 use rand::SeedableRng as _;
@@ -46,6 +46,11 @@ pub(crate) enum Action {
     },
     CloseStream {
         address: Arc<str>,
+    },
+    /// Delivers an acknowledged block to another region, given by its position.
+    Copy {
+        region: usize,
+        block: v1::Block,
     },
     /// Writes a block to disk, then calls [`DeliveryScheduler::spooled`].
     Spool {
@@ -131,7 +136,7 @@ struct PendingBlock {
 pub(crate) struct DeliveryScheduler {
     config: SchedulerConfig,
     random: StdRng,
-    routes: Arc<Routes>,
+    routes: RegionRoutes,
     streams: Streams,
     pending: BTreeMap<BlockKey, PendingBlock>,
     /// Batch of each block by shard and sequence number, which are all that an acknowledgement has.
@@ -162,11 +167,16 @@ pub(crate) struct DeliveryScheduler {
 }
 
 impl DeliveryScheduler {
-    pub(crate) fn new(config: SchedulerConfig, routes: Arc<Routes>, seed: u64, now: Instant) -> Self {
+    pub(crate) fn new(
+        config: SchedulerConfig,
+        routes: impl Into<RegionRoutes>,
+        seed: u64,
+        now: Instant,
+    ) -> Self {
         Self {
             config,
             random: StdRng::seed_from_u64(seed),
-            routes,
+            routes: routes.into(),
             streams: Streams::new(config.stream),
             pending: BTreeMap::new(),
             batches: BTreeMap::new(),
@@ -296,8 +306,8 @@ impl DeliveryScheduler {
     }
 
     /// Replaces the routes after a change of the placement. Each block starts again with the first node in its new order.
-    pub(crate) fn set_routes(&mut self, routes: Arc<Routes>) {
-        self.routes = routes;
+    pub(crate) fn set_routes(&mut self, routes: impl Into<RegionRoutes>) {
+        self.routes = routes.into();
         for key in self.streams.unpark_all() {
             self.make_ready(key);
         }
@@ -327,6 +337,10 @@ impl DeliveryScheduler {
             self.last_progress = now;
             self.room_wanted = false;
             let waited = self.pending.get(&key).map_or(Duration::ZERO, |pending| now - pending.added_at);
+            if let Some(PendingBlock { block, .. }) = self.pending.get(&key) {
+                let regions = self.routes.for_copies(block, from).into_iter();
+                self.actions.extend(regions.map(|region| Action::Copy { region, block: block.clone() }));
+            }
             let accepted = ack.accepted;
             let duplicate = ack.duplicate;
             let rejected = ack.rejected;

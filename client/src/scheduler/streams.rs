@@ -4,6 +4,7 @@
 //! Does not own: the streams themselves (`block_stream`), the blocks (`super`).
 
 use crate::block::BlockKey;
+use crate::region_routes::RegionRoutes;
 use crate::routes::Routes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -94,16 +95,24 @@ impl Streams {
         Self { limits, states: BTreeMap::new() }
     }
 
-    /// Chooses the stream for a block: the first in the shard's order that is not down, after the nodes to skip.
+    /// Chooses the stream for a block: the first in the shard's order that is not down, after the nodes to skip. Further regions
+    /// follow the nodes of the first one.
     ///
     /// A full stream is waited for. A slow owner is slow for every node that forwards to it, and going around it would only move
     /// its load to other nodes.
-    pub(super) fn choose(&self, routes: &Routes, shard: u32, skipped_nodes: u32, now: Instant) -> Choice {
-        let count = routes.count();
+    pub(super) fn choose(
+        &self,
+        regions: &[Arc<Routes>],
+        shard: u32,
+        skipped_nodes: u32,
+        now: Instant,
+    ) -> Choice {
+        let order =
+            regions.iter().flat_map(|routes| (0..routes.count()).filter_map(move |at| routes.at(shard, at)));
+        let count: usize = regions.iter().map(|routes| routes.count()).sum();
         let mut probing = None;
         let mut earliest = None::<Instant>;
-        for step in 0..count {
-            let Some(address) = routes.at(shard, (skipped_nodes as usize + step) % count) else { continue };
+        for address in order.cycle().skip(skipped_nodes as usize % count.max(1)).take(count) {
             let stream = self.states.get(address);
             match stream.map_or(Availability::Free, |stream| stream.availability(self.limits, now)) {
                 Availability::Free => return Choice::Send(Arc::clone(address)),
@@ -160,9 +169,9 @@ impl Streams {
     }
 
     /// Removes and returns the idle streams to nodes that are in no route.
-    pub(super) fn remove_unrouted(&mut self, routes: &Routes) -> Vec<Arc<str>> {
+    pub(super) fn remove_unrouted(&mut self, routes: &RegionRoutes) -> Vec<Arc<str>> {
         let is_unrouted = |address: &Arc<str>, stream: &StreamState| {
-            stream.blocks == 0 && !routes.addresses().contains(address)
+            stream.blocks == 0 && routes.addresses().all(|routed| routed != address)
         };
         let unrouted: Vec<Arc<str>> = self
             .states

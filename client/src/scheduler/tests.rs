@@ -1,4 +1,5 @@
 use super::*;
+use crate::routes::Routes;
 use bytes::Bytes;
 use proptest::prelude::*;
 
@@ -95,6 +96,7 @@ fn describe(action: &Action) -> String {
         Action::CloseStream { address } => format!("close {address}"),
         Action::Spool { key, .. } => format!("spool {}", name(key)),
         Action::Spooled { .. } => "spooled".to_owned(),
+        Action::Copy { .. } => "copy".to_owned(),
         Action::Unspool { key } => format!("unspool {}", name(key)),
         Action::Completed { key, outcome: BlockOutcome::Acknowledged { .. }, .. } => {
             format!("acknowledged {}", name(key))
@@ -403,7 +405,7 @@ proptest! {
                         *ended.entry(key).or_default() += 1;
                         *room -= i64::from(!on_disk);
                     }
-                    Action::Unspool { .. } | Action::CloseStream { .. } => {}
+                    Action::Unspool { .. } | Action::CloseStream { .. } | Action::Copy { .. } => {}
                 }
             }
         };

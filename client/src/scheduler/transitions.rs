@@ -189,7 +189,12 @@ impl DeliveryScheduler {
             return;
         }
         let Some(pending) = self.pending.get(&key) else { return };
-        match self.streams.choose(&self.routes, key.shard, pending.skipped_nodes, now) {
+        match self.streams.choose(
+            &self.routes.for_block(&pending.block),
+            key.shard,
+            pending.skipped_nodes,
+            now,
+        ) {
             Choice::Send(address) => {
                 let bytes = pending.bytes;
                 let is_retry = pending.sends > 0;

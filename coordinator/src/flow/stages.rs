@@ -53,7 +53,15 @@ pub(super) fn stages(flow: &v1::Flow, recent: &RecentChanges) -> Vec<v1::Stage> 
     let delivered = nodes
         .delivered(recent)
         .map(|stage| explained(stage, "committed events were exported to other services."));
-    stages.into_iter().chain(delivered).map(|stage| with_findings(stage, &flow.findings)).collect()
+    let exchanged = nodes.exchanged(recent).map(|stage| {
+        explained(stage, "events were pulled from other regions. Copies from senders count as received.")
+    });
+    stages
+        .into_iter()
+        .chain(delivered)
+        .chain(exchanged)
+        .map(|stage| with_findings(stage, &flow.findings))
+        .collect()
 }
 
 /// Sets the condition of a stage. Its most severe finding replaces the explanation.
@@ -185,6 +193,14 @@ impl Nodes<'_> {
             lag_ms: self.longest_wait_ms(|flow| flow.oldest_unverified_s).filter(|_| !is_off),
             ..stage
         }
+    }
+
+    /// Returns the stage of events from other regions; `None` without any.
+    fn exchanged(&self, recent: &RecentChanges) -> Option<v1::Stage> {
+        let regions = self.flows.iter().flat_map(|(_, flow)| &flow.regions);
+        let lag_ms = regions.clone().map(|region| region.lag_ms).max()?;
+        let parts = regions.map(|region| (&*region.name, region.pulled_events));
+        Some(v1::Stage { lag_ms: Some(lag_ms), ..stage_of("exchanged", "events", recent.exchanged, parts) })
     }
 
     /// Returns the stage of exported events; `None` without destinations.

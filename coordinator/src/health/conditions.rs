@@ -365,6 +365,33 @@ pub const CONDITIONS: &[Condition] = &[
                 (events > 0).then(|| (Warning, format!("{} has refused {} events for good.", destination.name, thousands(events))))
             })
         }),
+    Condition::new("region-behind", "A node may lack events of another region. A warning after a minute, critical after an hour")
+        .remedy("Restore that region or the link to it, or wait for the copy. If the lag grows, raise --region-bandwidth there.")
+        .stage("exchanged")
+        .alert(Alert::page("TidemarkRegionBehind", Warning, 2))
+        .of_nodes(|node| {
+            let verdicts = node.flow.regions.iter().filter(|region| region.is_behind).filter_map(|region| {
+                let lag = Duration::from_millis(region.lag_ms);
+                let buckets = (region.lacking_buckets > 0).then(|| format!(" in {} buckets", thousands(region.lacking_buckets)));
+                let error = (!region.error.is_empty()).then(|| format!(" ({})", region.error));
+                let details = [buckets, error].map(Option::unwrap_or_default).concat();
+                let problem = format_args!("is {} behind region {}{details}, so its answers are partial", duration(lag), region.name);
+                node.when(true, grade(lag, MINUTE, HOUR).unwrap_or(Notice), problem)
+            });
+            verdicts.max()
+        }),
+    Condition::new("region-given-up", "Another region is unreachable, and was given up")
+        .remedy("Answers count as complete without its events. Restore it, or remove it from --region-nodes.")
+        .stage("exchanged")
+        .of_nodes(|node| {
+            let region = node.flow.regions.iter().find(|region| region.is_given_up)?;
+            node.when(true, Warning, format_args!("has given up region {}", region.name))
+        }),
+    Condition::new("regions-differ", "Two regions have counted different numbers of a site's events in a bucket of the last two days")
+        .remedy("The coordinator's log has all differences. `tidemark compare` of both coordinators shows the events.")
+        .stage("exchanged")
+        .alert(Alert::ticket("TidemarkRegionsDiffer", Warning, 0))
+        .of_cluster(|cluster| cluster.regions_differ()),
     Condition::new("memory-near-limit", "A node uses 90 % of `--memory-budget`")
         .remedy("Raise --memory-budget, add nodes, or use fewer dimensions. From 15/16 of the budget on, senders have to wait.")
         .alert(Alert::ticket("TidemarkMemoryFull", Warning, 10))

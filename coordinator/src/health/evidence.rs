@@ -8,6 +8,7 @@ use super::format::{duration, names};
 use super::sample_window::{NodeChanges, RecentChanges};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::{self, Severity};
 
 /// State of a node that failed, or stopped without a handover. It is no member any more.
@@ -140,6 +141,21 @@ impl<'a> Cluster<'a> {
             reported.map(|(shards, owners, id)| (format!("{shards} shards and {owners} owners"), id)),
         )?;
         Some((Severity::Critical, format!("Members do not agree ({groups}).")))
+    }
+
+    pub(super) fn regions_differ(&self) -> Option<Verdict> {
+        let (newest, others) = self.flow.differences.split_first()?;
+        let v1::RegionDifference { region, site, counted_here, counted_there, .. } = newest;
+        let time = EventTime::from_unix_ms(i64::from(newest.bucket_start_s) * 1000);
+        let more = if others.is_empty() {
+            String::new()
+        } else {
+            format!(" {} more receipts differ.", others.len())
+        };
+        let problem = format!(
+            "{site} has {counted_here} events at {time} in this region, and {counted_there} in region {region}.{more}"
+        );
+        Some((Severity::Warning, problem))
     }
 
     pub(super) fn commits_behind(&self, limit: Duration) -> Option<Verdict> {

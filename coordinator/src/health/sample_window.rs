@@ -58,6 +58,7 @@ pub(crate) struct RecentChanges {
     pub(crate) committed: CounterChange,
     pub(crate) verified: CounterChange,
     pub(crate) delivered: CounterChange,
+    pub(crate) exchanged: CounterChange,
     pub(crate) by_node: BTreeMap<String, NodeChanges>,
     pub(crate) own: OwnCounters,
 }
@@ -155,6 +156,8 @@ impl RecentChanges {
             flow.destinations.iter().map(|destination| destination.delivered_events).sum()
         };
         self.delivered.add(delivered(before), delivered(now), seconds);
+        let exchanged = |flow: &v1::NodeFlow| flow.regions.iter().map(|region| region.pulled_events).sum();
+        self.exchanged.add(exchanged(before), exchanged(now), seconds);
     }
 }
 

@@ -50,6 +50,7 @@ impl QueryService {
             SiteSelection::All => caller.may_for_all_sites(Scope::Events),
         };
         permitted.inspect_err(|forbidden| self.access.refused(*forbidden))?;
+        self.regions.check_site(&search.site)?;
         let wire = v1::EventsRequest {
             site: search.site.name().to_owned(),
             from: search.from.to_string(),

@@ -8,6 +8,7 @@ use super::round::{FanoutRound, NodeReply, ReplyData};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
 use super::{AnswerError, QueryService, missing};
 use crate::fanout::{Deadline, NodeFailure};
+use crate::peers::Peers;
 use crate::plan::ReadPlan;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -33,18 +34,28 @@ impl QueryService {
             site: site.to_owned(),
             from_s: from.as_unix_seconds(),
             to_s: to.as_unix_seconds(),
-            shards: Vec::new(),
+            ..v1::ReceiptsRequest::default()
         };
+        self.receipts_of(&self.peers, &wire, deadline).await
+    }
+
+    /// Returns the receipts of the nodes of one region.
+    pub(crate) async fn receipts_of(
+        &self,
+        peers: &Peers,
+        wire: &v1::ReceiptsRequest,
+        deadline: Deadline,
+    ) -> Result<ClusterReceipts, AnswerError> {
         let timing = FanoutTiming { hedge_delay: deadline.remaining() / 2, until: deadline.at() };
         let scheduler = |plan: &ReadPlan| FanoutScheduler::for_all_shards(plan, timing);
-        let send = |request: &ShardRequest| self.request_receipts(request, &wire, deadline);
-        let mut round = FanoutRound::new(&self.peers, &self.metrics, scheduler, send);
+        let send = |request: &ShardRequest| request_receipts(peers, request, wire, deadline);
+        let mut round = FanoutRound::new(peers, &self.metrics, scheduler, send);
         round.run_until(deadline.at()).await;
         let collected = round.finish(deadline);
         if let Some(refusal) = collected.refusal {
             return Err(refused(refusal));
         }
-        let plan = self.peers.plan();
+        let plan = peers.plan();
         let mut missing = missing::shard_entries(&plan, &collected.missing);
         let mut sums: BTreeMap<(u32, String), v1::Receipt> = BTreeMap::new();
         for NodeReply { peer, content, .. } in collected.replies {
@@ -56,27 +67,27 @@ impl QueryService {
         }
         Ok(ClusterReceipts { receipts: sums.into_values().collect(), missing })
     }
+}
 
-    fn request_receipts(
-        &self,
-        request: &ShardRequest,
-        wire: &v1::ReceiptsRequest,
-        deadline: Deadline,
-    ) -> BoxFuture<'static, Result<NodeReply<v1::ReceiptsReply>, NodeFailure>> {
-        let client = self.peers.admin(&request.peer.address);
-        let ShardRequest { peer, shards, .. } = request.clone();
-        let message = deadline.request(v1::ReceiptsRequest { shards: shards.clone(), ..wire.clone() });
-        async move {
-            let content = client?.receipts(message).await?.into_inner();
-            let data = if content.gaps.is_empty() {
-                ReplyData::Complete
-            } else {
-                ReplyData::Incomplete { rows: content.receipts.iter().map(|receipt| receipt.counted).sum() }
-            };
-            Ok(NodeReply { peer, answered: shards.clone(), requested: shards, data, content })
-        }
-        .boxed()
+fn request_receipts(
+    peers: &Peers,
+    request: &ShardRequest,
+    wire: &v1::ReceiptsRequest,
+    deadline: Deadline,
+) -> BoxFuture<'static, Result<NodeReply<v1::ReceiptsReply>, NodeFailure>> {
+    let client = peers.admin(&request.peer.address);
+    let ShardRequest { peer, shards, .. } = request.clone();
+    let message = deadline.request(v1::ReceiptsRequest { shards: shards.clone(), ..wire.clone() });
+    async move {
+        let content = client?.receipts(message).await?.into_inner();
+        let data = if content.gaps.is_empty() {
+            ReplyData::Complete
+        } else {
+            ReplyData::Incomplete { rows: content.receipts.iter().map(|receipt| receipt.counted).sum() }
+        };
+        Ok(NodeReply { peer, answered: shards.clone(), requested: shards, data, content })
     }
+    .boxed()
 }
 
 /// Adds a receipt. A reason of rejections can then be listed more than once.

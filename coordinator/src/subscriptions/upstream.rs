@@ -4,7 +4,7 @@
 //! Does not own: answering (`query`), the answer that each subscriber has (`subscriptions::feed`).
 //!
 //! The query is repeated when a node reports a change, when time alone changes the answer (a step begins, or visitors of five minutes
-//! ago no longer count as active), and regularly while data is missing. The pause between two answers is four fifths of the interval
+//! ago no longer count as active), and regularly while data is missing or another region answers. The pause between two answers is four fifths of the interval
 //! that the subscriber asked for. So a change that just missed an answer shows within the interval.
 
 use super::change_notifier::{ChangeListener, ChangeNotifier};
@@ -12,7 +12,7 @@ use super::error::SubscriptionError;
 use crate::answer_json::change_event;
 use crate::metrics::CoordinatorMetrics;
 use crate::peers::Peers;
-use crate::query::{AnswerError, BUSY_RETRY, QueryService, RefreshCache};
+use crate::query::{AnswerError, BUSY_RETRY, QueryService, RefreshCache, is_from_other_region};
 use bytes::Bytes;
 use dashmap::DashMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -183,7 +183,7 @@ impl UpstreamTask {
                 biased;
                 () = self.listener.changed() => {}
                 () = sleep(self.until_next_step()) => {}
-                () = sleep(INCOMPLETE_RETRY.max(self.interval)), if !self.is_complete() => {}
+                () = sleep(INCOMPLETE_RETRY.max(self.interval)), if self.needs_polling() => {}
             }
             sleep_until(started + self.min_pause).await;
         }
@@ -214,12 +214,14 @@ impl UpstreamTask {
         self.publisher.send_replace(UpstreamState::Answered(Arc::new(version)));
     }
 
-    fn is_complete(&self) -> bool {
+    /// Returns true if the answer can change without a notification from the own nodes.
+    fn needs_polling(&self) -> bool {
         match &*self.publisher.borrow() {
             UpstreamState::Answered(version) => {
-                version.answer.facts.as_ref().is_some_and(|facts| facts.complete)
+                is_from_other_region(&version.answer)
+                    || version.answer.facts.as_ref().is_none_or(|facts| !facts.complete)
             }
-            UpstreamState::Pending | UpstreamState::Ended(_) => true,
+            UpstreamState::Pending | UpstreamState::Ended(_) => false,
         }
     }
 

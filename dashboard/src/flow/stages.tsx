@@ -77,7 +77,7 @@ function Card({ stage, rates, selected, onSelect }: CardProps) {
 }
 
 /** Names of the parts of a stage, except for those by node. */
-const PARTS: Record<string, string> = { rejected: "By reason", delivered: "By destination" };
+const PARTS: Record<string, string> = { rejected: "By reason", delivered: "By destination", exchanged: "By region" };
 
 /** What a stage's number says, why it is as it is, and what it is made of. */
 export function StageDetails({ stage }: { stage: Stage }) {

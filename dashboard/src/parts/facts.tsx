@@ -50,6 +50,7 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
   return (
     <p class="facts" data-testid="facts">
       <span>{completenessOf(answers).text}</span>
+      {facts.insteadOf !== "" && <span data-testid="region">From region {facts.region} instead of {facts.insteadOf}</span>}
       {facts.freshnessMs !== undefined && <span>Latest event {duration(Number(facts.freshnessMs))} before this answer</span>}
       {Number(facts.late) > 0 && <span>{counted(Number(facts.late), "events")} counted after a late arrival</span>}
       {Number(facts.rejected) > 0 && <span>{counted(Number(facts.rejected), "events")} rejected, and not counted</span>}

@@ -25,7 +25,7 @@ pub struct DayReplacement {
     pub number: u64,
     /// Shard count of the cluster that wrote the replacement.
     pub shard_count: u32,
-    /// Reason: "compaction", "rebuild", "retention", "migration", "month" or "forget".
+    /// Reason: "compaction", "rebuild", "retention", "migration", "month", "forget" or "region".
     pub reason: String,
     /// Member that wrote the replacement.
     pub writer: String,

@@ -7,7 +7,9 @@ use crate::archive::ArchiveReader;
 use crate::catalog::CatalogSettings;
 use crate::cold::{ColdFooter, ColdRequest, ColdRows};
 use crate::retry::{Backoff, RetryError, RetryPolicy, retry};
-use crate::segment::{ArchivedBlocks, Footer, SegmentError, Selection, StoredTable, read_raw, read_table};
+use crate::segment::{
+    ArchivedBlocks, Footer, ReadPlan, SegmentError, Selection, StoredTable, read_raw, read_table,
+};
 use crate::store::{Store, StoreError};
 use bytes::Bytes;
 use std::future::pending;
@@ -133,10 +135,12 @@ impl SegmentStore {
         footer: &Footer,
         selection: &Selection,
     ) -> Result<SegmentRows, ObjectError> {
-        let plan = footer.plan(selection);
-        let path = footer.path().to_owned();
+        self.planned_rows(footer.path(), footer.plan(selection)).await
+    }
+
+    pub(crate) async fn planned_rows(&self, path: &str, plan: ReadPlan) -> Result<SegmentRows, ObjectError> {
         let ranges = plan.ranges();
-        let fetched = retry(&self.retry(&path), pending(), || self.store.get_ranges(&path, &ranges)).await?;
+        let fetched = retry(&self.retry(path), pending(), || self.store.get_ranges(path, &ranges)).await?;
         Ok(work::run_on_own_thread(move || plan.read(fetched)).await?)
     }
 
@@ -163,7 +167,7 @@ impl SegmentStore {
         Ok(work::run_on_own_thread(move || read_table(&segment, &bytes)).await?)
     }
 
-    async fn get(&self, path: &str) -> Result<Bytes, ObjectError> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Bytes, ObjectError> {
         Ok(retry(&self.retry(path), pending(), || self.store.get(path)).await?)
     }
 }

@@ -7,13 +7,14 @@
 //! * An object that history references, or may reference later, stays. Three rules ensure this. The list of objects is
 //!   older than the history. Objects stay for longer than any flush or compaction takes. After their replacement they stay
 //!   for the same time again, so that queries in progress can still read them.
-//! * Objects with other paths than those of history stay.
+//! * Objects with other paths than those of history stay, except for expired erasures.
 //! * If any record of history cannot be read, all objects stay, because its references are unknown.
 
 use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope};
 use crate::compact::Compactor;
 use crate::export::raw_segments;
 use crate::paths::{BucketSegment, ObjectPath};
+use crate::regions::erasures;
 use crate::retry::{RetryError, retry};
 use crate::store::{ObjectInfo, Store, StoreError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -23,8 +24,18 @@ use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 
 /// Folders of history.
-const FOLDERS: [&str; 9] =
-    ["commits", "coverage", "days", "destinations", "months", "probe", "raw", "replacements", "rollup"];
+const FOLDERS: [&str; 10] = [
+    "commits",
+    "coverage",
+    "days",
+    "destinations",
+    "months",
+    "probe",
+    "raw",
+    erasures::FOLDER,
+    "replacements",
+    "rollup",
+];
 
 /// Maximum number of damages in the text of an error.
 const MAX_TEXTS: usize = 10;
@@ -85,7 +96,7 @@ pub(super) fn garbage(listed: &[ObjectInfo], history: &History, now: EventTime, 
         .collect();
     let newest = replaced_at.values().max();
     let may_go = |object: &&ObjectInfo| {
-        let Ok(path) = object.path.parse::<ObjectPath>() else { return false };
+        let Ok(path) = object.path.parse::<ObjectPath>() else { return erasures::has_expired(object, now) };
         let replaced_at = match &path {
             ObjectPath::Cluster | ObjectPath::Identity => return false,
             ObjectPath::Probe { .. } => None,

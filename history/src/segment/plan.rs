@@ -151,6 +151,15 @@ impl Footer {
 }
 
 impl ReadPlan {
+    /// Limits the plan to one row group. Returns it with the shards of that group.
+    pub(crate) fn only_group(mut self, group: usize) -> (Self, Vec<ShardId>) {
+        self.groups.retain(|planned| planned.group == group);
+        let runs = self.segment.groups[group].shards.as_chunks::<2>().0;
+        let numbers = runs.iter().flat_map(|&[first, last]| first..=last);
+        let shards = numbers.filter_map(|number| self.segment.head.shards.shard(number)).collect();
+        (self, shards)
+    }
+
     fn new(segment: Arc<ParsedFooter>, selection: &Selection) -> Self {
         let mut selection = selection.clone();
         for names in [&mut selection.sites, &mut selection.urls].into_iter().flatten() {

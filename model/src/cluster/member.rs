@@ -178,6 +178,21 @@ impl Member {
             status: None,
         }
     }
+
+    /// Decodes a node of a placement; `None` if it is malformed.
+    pub fn node_from_wire(wire: &v1::Member) -> Option<Self> {
+        let states = [MemberState::Joining, MemberState::Active, MemberState::Leaving];
+        Some(Self {
+            id: wire.id.parse().ok()?,
+            role: Role::Node,
+            state: states.into_iter().find(|state| state.name() == wire.state)?,
+            address: wire.address.clone(),
+            zone: wire.zone.parse().ok(),
+            incarnation: Incarnation(wire.incarnation),
+            version: wire.version.clone(),
+            is_suspect: wire.doubtful,
+        })
+    }
 }
 
 /// Cluster as one member sees it. An immutable value that is replaced on every change.
@@ -226,6 +241,12 @@ impl View {
     /// Members that are present, by name.
     pub fn members(&self) -> &[Member] {
         &self.members
+    }
+
+    /// Returns the nodes that are active or leaving, and not suspect. A node must have reconciled with all of them before it answers.
+    pub fn settled_nodes(&self) -> Vec<v1::SeenNode> {
+        let settled = self.nodes().filter(|node| node.state != MemberState::Joining && !node.is_suspect);
+        settled.map(|node| v1::SeenNode { key: node.id.key(), incarnation: node.incarnation.0 }).collect()
     }
 
     /// Nodes that are present, by name.

@@ -158,6 +158,7 @@ pub struct DecodedBlock {
     pub(crate) has_too_large_value: bool,
     pub(crate) properties: PropertiesColumn,
     pub(crate) rejected: Vec<RejectedEvents>,
+    is_reduced: bool,
     /// Per event: milliseconds since the block's base time. A reused buffer.
     offsets: Vec<u64>,
 }
@@ -214,6 +215,7 @@ impl DecodedBlock {
         let columns =
             v1::Columns::decode(block.columns.clone()).map_err(|_| BlockError::Malformed("columns"))?;
         self.sealed_at_ms = block.sealed_at_ms;
+        self.is_reduced = columns.is_reduced;
         self.read_dictionary(&columns)?;
         self.read_pages(&columns, block.shard, shards)?;
         self.read_events(&columns, len)?;
@@ -237,6 +239,11 @@ impl DecodedBlock {
     /// Returns true if the block has no events.
     pub fn is_empty(&self) -> bool {
         self.page.is_empty()
+    }
+
+    /// Returns true if another region has removed events from this copy.
+    pub fn is_reduced(&self) -> bool {
+        self.is_reduced
     }
 
     /// Returns the sites of events and rejections. A site may occur several times.

@@ -74,8 +74,14 @@ impl Coverage {
         Self { producers: left.collect() }
     }
 
+    /// Returns the blocks that both cover.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        self.without(&self.without(other))
+    }
+
     /// Returns the blocks of producers for which `is_first` is true, and the remaining blocks.
-    pub(crate) fn partition(&self, is_first: impl Fn(ProducerId) -> bool) -> (Self, Self) {
+    pub fn partition(&self, is_first: impl Fn(ProducerId) -> bool) -> (Self, Self) {
         let all = self.producers.iter().map(|(&producer, seqs)| (producer, seqs.clone()));
         let (first, others) = all.partition(|(producer, _)| is_first(*producer));
         (Self { producers: first }, Self { producers: others })
@@ -175,6 +181,7 @@ mod tests {
             union.merge(&theirs);
             prop_assert_eq!(&union, &coverage(&a.union(&b).copied().collect()));
             prop_assert_eq!(mine.without(&theirs), coverage(&a.difference(&b).copied().collect()));
+            prop_assert_eq!(mine.intersection(&theirs), coverage(&a.intersection(&b).copied().collect()));
             prop_assert_eq!(Coverage::from_wire(&union.to_wire()), Some(union));
         }
     }

@@ -14,6 +14,7 @@ use crate::data::shard::{ShardRules, assign_bucket};
 use crate::data::time::BucketStart;
 use crate::data::wire::{id_column, uint_column};
 use bytes::Bytes;
+use prost::Message as _;
 use std::collections::BTreeMap;
 use tidemark_proto::v1;
 
@@ -62,6 +63,18 @@ impl BlockPart {
             events: receipt.events,
         });
         Self { events: (0..block.len() as u32).collect(), rejected: rejected.collect() }
+    }
+
+    /// Encodes this part of a block under the block's identity, and marks it as [reduced](DecodedBlock::is_reduced).
+    pub fn to_reduced_block(&self, block: &v1::Block, decoded: &DecodedBlock) -> v1::Block {
+        let events: Vec<usize> = self.events.iter().map(|&event| event as usize).collect();
+        let columns =
+            v1::Columns { is_reduced: true, ..Slicer::new(decoded).columns(&events, self.rejected.clone()) };
+        v1::Block {
+            event_count: events.len() as u32,
+            columns: columns.encode_to_vec().into(),
+            ..block.clone()
+        }
     }
 }
 
@@ -148,6 +161,7 @@ impl<'a> Slicer<'a> {
             rejected,
             properties,
             property_lengths,
+            is_reduced: false,
         }
     }
 }

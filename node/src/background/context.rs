@@ -1,11 +1,13 @@
 //! Dependencies of the background tasks.
 
+use super::Compactors;
 use crate::admission::Admission;
 use crate::anti_entropy::AntiEntropy;
 use crate::config::NodeConfig;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::quotas::QuotaTracker;
+use crate::regions::Exchange;
 use crate::shard::{ShardHandle, ShardResources};
 use std::sync::Arc;
 use tidemark_model::data::time::Clock;
@@ -18,6 +20,8 @@ pub(crate) struct TaskContext {
     pub(crate) shards: Vec<ShardHandle>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
     pub(crate) history: Arc<NodeHistory>,
+    pub(crate) compactors: Compactors,
+    pub(crate) regions: Arc<Exchange>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) quotas: Arc<QuotaTracker>,
     pub(crate) resident_bytes: Option<fn() -> Option<u64>>,

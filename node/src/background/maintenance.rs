@@ -1,20 +1,16 @@
 //! Runs compaction and retention periodically, and updates the tables for other engines.
 
+use super::compactors::Compactors;
 use super::context::TaskContext;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::routing::ShardRouting;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::cold::OldEvents;
-use tidemark_history::compact::{self, Compactor, CompactorSettings};
+use tidemark_history::compact::{self, Compactor};
 use tidemark_history::flat_files::{FlatFiles, Publisher};
 use tidemark_history::retention::{GARBAGE_AFTER, Retention};
-use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -24,43 +20,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Interval of looking for changes that tables lack. Nodes commit their buckets within seconds of each other, and one version can have all of them.
 const UPDATE_TABLES_EVERY: Duration = Duration::from_secs(10);
 const RETAIN_EVERY: Duration = Duration::from_secs(3600);
-
-/// Source of compactors. There are none until the store has answered.
-struct Compactors {
-    history: Arc<NodeHistory>,
-    clock: Arc<dyn Clock>,
-    id: NodeId,
-    shards: ShardCount,
-    limit: u32,
-    calendars: SiteCalendars,
-    old_events: BTreeMap<String, OldEvents>,
-}
-
-impl Compactors {
-    fn new(context: &TaskContext) -> Self {
-        Self {
-            history: Arc::clone(&context.history),
-            clock: Arc::clone(&context.clock),
-            id: context.config.id.clone(),
-            shards: context.config.shards,
-            limit: context.config.dimension_values.max(1),
-            calendars: context.config.calendars.clone(),
-            old_events: context.config.old_events.clone(),
-        }
-    }
-
-    fn get(&self) -> Option<Compactor> {
-        let catalog = Arc::clone(self.history.catalog()?);
-        let settings =
-            CompactorSettings::new(self.shards, self.limit, self.id.clone(), self.history.new_attempt());
-        let settings = CompactorSettings {
-            calendars: self.calendars.clone(),
-            old_events: self.old_events.clone(),
-            ..settings
-        };
-        Some(Compactor::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
-    }
-}
 
 pub(super) struct DayMaintainer {
     history: Arc<NodeHistory>,
@@ -77,7 +36,7 @@ impl DayMaintainer {
         Self {
             history: Arc::clone(&context.history),
             clock: Arc::clone(&context.clock),
-            compactors: Compactors::new(context),
+            compactors: context.compactors.clone(),
             compact_after: context.config.compact_after,
             retention: context.config.retention,
             routing: context.resources.routing.clone(),
@@ -173,7 +132,7 @@ impl PublisherTask {
     pub(super) fn new(context: &TaskContext) -> Option<Self> {
         context.config.publisher.clone().map(|publisher| Self {
             history: Arc::clone(&context.history),
-            compactors: Compactors::new(context),
+            compactors: context.compactors.clone(),
             publisher,
             schema: Arc::clone(&context.config.schema),
             routing: context.resources.routing.clone(),

@@ -13,7 +13,7 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Size limit of one commit, in bytes of blocks. The rest goes into the next one.
-const COMMIT_BYTES: u64 = 64 << 20;
+pub(crate) const COMMIT_BYTES: u64 = 64 << 20;
 
 /// Uncommitted blocks of a bucket in one shard.
 pub(super) struct UncommittedShard {

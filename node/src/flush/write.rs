@@ -22,9 +22,9 @@ use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
 /// Number of events from which a table ends, which bounds the memory of a flush. Further blocks go into the next commit.
-const TABLE_EVENTS: usize = 1 << 19;
+pub(crate) const TABLE_EVENTS: usize = 1 << 19;
 /// Largest number of events in a row group. A reader of one site fetches whole groups, and each group repeats dictionaries.
-const GROUP_EVENTS: usize = 1 << 17;
+pub(crate) const GROUP_EVENTS: usize = 1 << 17;
 
 /// Repeated events by shard and site.
 pub(super) type Duplicates = Vec<(ShardId, BTreeMap<String, u64>)>;

@@ -15,7 +15,7 @@ use tidemark_model::cluster::member::{Member, NodeId, Role};
 use tidemark_model::cluster::placement::Placement;
 use tidemark_model::data::shard::ShardRules;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time::{BucketStart, Clock};
+use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
@@ -42,8 +42,17 @@ impl Inner {
         }
     }
 
-    /// Gives up a node that failed, on this node only.
+    /// Gives up a node that failed, or a region that is unreachable, on this node only.
     pub(super) async fn give_up(&self, node: &NodeId) -> Result<(), Status> {
+        if let Some(is_given_up) = self.regions.give_up(node.as_str()) {
+            if !is_given_up {
+                return Err(Status::failed_precondition(format!(
+                    "region {node} answers: to leave it, remove it from --region-nodes"
+                )));
+            }
+            tracing::warn!(region = %node, "gave up an unreachable region");
+            return Ok(());
+        }
         if self.anti_entropy.give_up(node).await {
             tracing::warn!(%node, "gave up the events of a missing node");
             return Ok(());
@@ -65,6 +74,20 @@ impl Inner {
         .await;
         let others = view.nodes().filter(|node| node.id != self.id);
         Ok(others.zip(told).filter(|(_, told)| told.is_none()).map(|(node, _)| node.id.to_string()).collect())
+    }
+
+    /// Adds what senders of events and other regions need to know.
+    fn with_rules(&self, placement: v1::PlacementReply) -> v1::PlacementReply {
+        let ShardRules { schema, times, .. } = &self.rules;
+        v1::PlacementReply {
+            // 0 would mean that it is not known.
+            accepted_since_ms: self.clock.now().minus(times.oldest()).as_unix_ms().max(1),
+            dimensions: schema.dimensions().to_vec(),
+            measures: schema.measures().iter().map(ToString::to_string).collect(),
+            region: self.regions.name().to_owned(),
+            bindings: self.regions.bindings().to_wire(),
+            ..placement
+        }
     }
 
     async fn status_of(&self, node: &Member) -> Option<v1::StatusReply> {
@@ -104,7 +127,7 @@ impl Inner {
             self.router.local_shards.iter().filter(|handle| is_asked(handle.id().get())).cloned().collect();
         let ids: Vec<ShardId> = shards.iter().map(|handle| handle.id()).collect();
         let range = [(from.time(), to.time())];
-        let mut gaps = self.completeness.gaps(&routing, &ids, &range, self.clock.now());
+        let mut gaps = self.gaps(&routing, site, &ids, &range);
         gaps.extend(self.resources.unreadable.gap(&ids, &range, &self.history.committed()));
         let view = Arc::clone(&self.view.borrow());
         if !ids.iter().all(|&shard| routing.is_ready(shard, &view)) {
@@ -113,6 +136,9 @@ impl Inner {
         let receipts = self.queries.receipts(&shards, site, from, to, &self.rules.schema).await;
         let mut reply = receipts.map_err(|error| Status::unavailable(error.to_string()))?;
         reply.gaps.extend(gaps);
+        if request.without_bound_sites {
+            reply.receipts.retain(|receipt| !self.regions.bindings().is_bound(&receipt.site));
+        }
         Ok(reply)
     }
 }
@@ -141,7 +167,7 @@ impl v1::admin_server::Admin for Services {
         let routing = Arc::clone(&self.0.router.routing.borrow());
         Ok(Response::new(v1::PlacementReply {
             store: self.0.history.identity().map(|store| store.to_string()).unwrap_or_default(),
-            ..with_rules(routing.placement.to_wire(), &*self.0.clock, &self.0.rules)
+            ..self.0.with_rules(routing.placement.to_wire())
         }))
     }
 
@@ -157,9 +183,8 @@ impl v1::admin_server::Admin for Services {
             let placement = next_placement(&mut routing, last.as_ref()).await?;
             Some((placement.to_wire(), (routing, Some(placement))))
         });
-        let clock = Arc::clone(&self.0.clock);
-        let rules = self.0.rules.clone();
-        let placements = placements.map(move |placement| Ok(with_rules(placement, &*clock, &rules)));
+        let inner = Arc::clone(&self.0);
+        let placements = placements.map(move |placement| Ok(inner.with_rules(placement)));
         let stopped = self.0.shutdown.clone().cancelled_owned();
         Ok(Response::new(caller.while_allowed(placements.take_until(stopped)).boxed()))
     }
@@ -173,17 +198,6 @@ impl v1::admin_server::Admin for Services {
         tracing::info!(node = %self.0.id, "drain requested");
         self.0.drain.cancel();
         Ok(Response::new(v1::DrainReply {}))
-    }
-}
-
-/// Adds what senders of events need to know.
-fn with_rules(placement: v1::PlacementReply, clock: &dyn Clock, rules: &ShardRules) -> v1::PlacementReply {
-    v1::PlacementReply {
-        // 0 would mean that it is not known.
-        accepted_since_ms: clock.now().minus(rules.times.oldest()).as_unix_ms().max(1),
-        dimensions: rules.schema.dimensions().to_vec(),
-        measures: rules.schema.measures().iter().map(ToString::to_string).collect(),
-        ..placement
     }
 }
 

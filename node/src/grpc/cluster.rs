@@ -77,7 +77,7 @@ impl Inner {
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
         let ranges: Vec<_> = ranges_of(&query).collect();
         let asked: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
-        let gaps = self.completeness.gaps(&routing, &asked, &ranges, now);
+        let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);
         query.add_canonical_urls(&self.keep_params);
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
         // Half of the limit for the shards' memory, half for the node's history.

@@ -35,7 +35,7 @@ impl Inner {
         let search = self.event_search(request.search)?;
         let range = [(search.from, search.to)];
         let allowed = Duration::from_millis(request.time_ms.into()).min(self.timeout);
-        let gaps = self.completeness.gaps(&routing, &shards, &range, self.clock.now());
+        let gaps = self.gaps(&routing, search.site.only(), &shards, &range);
         let mut local = self.events.find(&shards, search, allowed).await;
         local.ask_another_owner |= !gaps.is_empty();
         local.gaps.extend(gaps);

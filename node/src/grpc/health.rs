@@ -18,7 +18,9 @@ impl Services {
 
 impl Inner {
     pub(super) fn status(&self) -> v1::StatusReply {
-        v1::StatusReply { health: Some(self.health()), ..self.anti_entropy.status() }
+        let status = self.anti_entropy.status();
+        let flow = status.flow.map(|flow| v1::NodeFlow { regions: self.regions.flows(), ..flow });
+        v1::StatusReply { health: Some(self.health()), flow, ..status }
     }
 
     fn health(&self) -> v1::NodeHealth {

@@ -73,6 +73,11 @@ impl Inner {
             self.keep_refused(&ack, sealed_at, permitted.refused_rows());
             return v1::BatchAck { rejected: permitted.refused, ..ack };
         }
+        if !self.regions.foreign_sites().is_empty()
+            && let Err(refusal) = self.check_region(events_by_site(&batch).keys().map(|site| &**site))
+        {
+            return refuse_batch(refusal);
+        }
         if self.quotas.are_set()
             && let Err(over) = self.quotas.take(&events_by_site(&batch), size_bytes, self.clock.now())
         {
@@ -250,19 +255,31 @@ impl Inner {
         })
     }
 
-    /// Checks that the sender may write all sites of a block. Only a token with a list of sites makes it necessary to read the block.
+    /// Checks that the sender may write all sites of a block, and that this region may have them. Reads the block only if a token has a
+    /// list of sites, or sites are bound to other regions.
     fn check_sites(&self, block: &v1::Block, caller: &Caller) -> Result<(), v1::Refusal> {
-        let Some(sites) = caller.only_sites() else { return Ok(()) };
+        if caller.only_sites().is_none() && self.regions.foreign_sites().is_empty() {
+            return Ok(());
+        }
         let mut decoded = DecodedBlock::default();
         if let Err(error) = decoded.read(block, self.rules.shards) {
             return Err(refusal(RefusalReason::Malformed, error.to_string()));
         }
-        if decoded.sites().all(|site| sites.contains(site)) {
-            Ok(())
-        } else {
+        if caller.only_sites().is_some_and(|sites| !decoded.sites().all(|site| sites.contains(site))) {
             let message = "the block has events of a site that the token is not for".to_owned();
-            Err(refusal(RefusalReason::SiteNotAllowed, message))
+            return Err(refusal(RefusalReason::SiteNotAllowed, message));
         }
+        self.check_region(decoded.sites())
+    }
+
+    /// Refuses events of sites that are bound to another region. Rejecting them would keep copies and receipts here, and give the same
+    /// identity other events than in that region.
+    fn check_region<'a>(&self, mut sites: impl Iterator<Item = &'a str>) -> Result<(), v1::Refusal> {
+        let foreign = sites.find_map(|site| Some((site, self.regions.foreign_sites().region_of(site)?)));
+        let Some((site, region)) = foreign else { return Ok(()) };
+        let message =
+            format!("{site} is bound to region {region}, so no event was counted: send its events there");
+        Err(refusal(RefusalReason::SiteNotAllowed, message))
     }
 
     fn log_refusal(&self, refused: &dyn Error) {

@@ -173,7 +173,7 @@ impl FlowMeter {
         self.series.newest_committed_timestamp_seconds.set(newest_end_s);
     }
 
-    /// Returns all values for coordinators.
+    /// Returns all values for coordinators, except for the progress with other regions.
     pub(crate) fn to_wire(&self, journal: &Journal, committed: &CommitSnapshot) -> v1::NodeFlow {
         let rejected = self.rejected.iter().map(|(reason, count)| (reason.name(), count.since_start()));
         let rejected = rejected.filter(|(_, count)| *count > 0);
@@ -201,6 +201,7 @@ impl FlowMeter {
                 .unwrap_or_default(),
             verifies: self.verifies.load(Ordering::Relaxed),
             destinations: self.lock_destinations().iter().map(|destination| destination.to_wire()).collect(),
+            regions: Vec::new(),
         }
     }
 }

@@ -173,3 +173,20 @@ tidemark_server::metrics! {
         waiting_since_timestamp_seconds: Gauge,
     }
 }
+
+tidemark_server::metrics! {
+    /// Metrics of the exchange with another region on one node.
+    pub struct RegionSeries { prefix: "tidemark_region", from: "node", scope: [node, region] }
+    "Regions" {
+        /// Committed buckets of that region in which this node may lack events.
+        buckets_lacking: Gauge,
+        /// Events pulled from that region, without those of old days.
+        events_pulled: Counter,
+        /// Failed attempts to pull; they are retried.
+        failures: Counter,
+        /// This node has all events that the region had acknowledged this long ago. At most the time since the node started.
+        lag_seconds: TimeGauge,
+        /// Replies to that region, compressed. `--region-bandwidth` limits their rate.
+        sent_bytes: Counter,
+    }
+}

@@ -7,6 +7,7 @@ use crate::quarantine::Quarantine;
 use crate::routing::ShardRouting;
 use crate::unreadable::UnreadableBlocks;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use tidemark_journal::Journal;
 use tidemark_model::data::shard::{ScratchPool, ShardRules};
@@ -30,6 +31,8 @@ pub struct ShardResources {
     pub(crate) routing: watch::Receiver<Arc<ShardRouting>>,
     /// Limits concurrent rebuilds to one per core.
     pub rebuild_slots: Semaphore,
+    /// Number of completed rebuilds of shards.
+    pub(crate) rebuilds: AtomicU64,
     /// Blocks that the shards lack because the journal cannot read them.
     pub(crate) unreadable: UnreadableBlocks,
     /// Limits log messages about unreadable blocks.

@@ -314,6 +314,7 @@ impl ShardState {
             self.resources.unreadable.note(unreadable);
         }
         self.shard = shard;
+        self.resources.rebuilds.fetch_add(1, Ordering::Relaxed);
         self.is_rebuilding = false;
         self.refresh_committed();
         self.compare_all_with_commits();

@@ -7,7 +7,7 @@ use super::storage::Storage;
 use super::{NodeParts, StartError};
 use crate::admission::Admission;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyParts};
-use crate::background::{BackgroundTasks, TaskContext};
+use crate::background::{BackgroundTasks, Compactors, TaskContext};
 use crate::config::NodeConfig;
 use crate::grpc::{Inner, Services};
 use crate::http;
@@ -15,6 +15,7 @@ use crate::peers::{Peers, SendSettings};
 use crate::quarantine::Quarantine;
 use crate::query::QueryExecutor;
 use crate::quotas::QuotaTracker;
+use crate::regions::{Exchange, ExchangeParts};
 use crate::router::Router;
 use crate::routing::ShardRouting;
 use crate::serve::{limits, routes, serve};
@@ -22,7 +23,7 @@ use crate::shard::{ShardHandle, ShardResources, Supervisor};
 use crate::stored_events::EventFinder;
 use crate::unreadable::UnreadableBlocks;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 use tidemark_model::data::shard::{ScratchPool, ShardRules};
 use tidemark_refused::CopyTask;
@@ -95,8 +96,26 @@ impl RunningParts {
         let changes = Arc::clone(&resources.changes);
         tokio::spawn(changes.run(storage.history.watch(), resources.routing.clone(), stop.clone()));
 
+        let admission = Arc::new(Admission::new(config.in_flight_bytes, config.memory_budget_bytes));
+        let compactors = Compactors::new(&config, &storage.history, &parts.clock);
+        let exchange = ExchangeParts {
+            config: config.regions.clone(),
+            retention: config.retention,
+            clock: Arc::clone(&parts.clock),
+            view,
+            resources: Arc::clone(&resources),
+            router: Arc::clone(&router),
+            admission: Arc::clone(&admission),
+            history: Arc::clone(&storage.history),
+            compactors: compactors.clone(),
+            completeness: Arc::clone(&storage.completeness),
+            run: parts.seed,
+        };
+        let connect = parts.telemetry.connect(ServerKind::node, Arc::clone(&parts.connect));
         let context = TaskContext {
-            admission: Arc::new(Admission::new(config.in_flight_bytes, config.memory_budget_bytes)),
+            admission,
+            compactors,
+            regions: Arc::new(Exchange::new(exchange, &connect)),
             quotas: Arc::new(QuotaTracker::new(config.site_quotas.clone())),
             config,
             clock: Arc::clone(&parts.clock),
@@ -144,6 +163,7 @@ impl RunningParts {
             history: Arc::clone(history),
             replication: config.replication,
             completeness: storage.completeness,
+            regions: Arc::clone(&self.context.regions),
             recovered: Arc::clone(&self.recovered),
             rules: resources.rules.clone(),
             keep_params: config.keep_params.clone(),
@@ -242,6 +262,7 @@ fn shard_resources(
         committed: storage.history.watch(),
         routing,
         rebuild_slots: Semaphore::new(threads),
+        rebuilds: AtomicU64::new(0),
         unreadable: UnreadableBlocks::default(),
         unreadable_log: LogThrottle::default(),
         rebuild_log: LogThrottle::default(),

@@ -78,7 +78,7 @@ pub fn requirement_of(path: &str) -> Requirement {
         Some("tidemark.v1.Ingest") => Requirement::SomeSite(&[Ingest]),
         Some("tidemark.v1.Analytics") => Requirement::SomeSite(&[Query]),
         Some("tidemark.v1.Admin") => Requirement::AllSites(Admin),
-        Some("tidemark.v1.Cluster" | "tidemark.v1.NoteStore") => Requirement::Member,
+        Some("tidemark.v1.Cluster" | "tidemark.v1.NoteStore" | "tidemark.v1.Regions") => Requirement::Member,
         _ => Requirement::AnyToken,
     }
 }
@@ -148,5 +148,6 @@ mod tests {
         for method in ["Apply", "PullBlocks", "Status", "QueryPartial", "Anything"] {
             assert_eq!(requirement_of(&format!("/tidemark.v1.Cluster/{method}")), Requirement::Member);
         }
+        assert_eq!(requirement_of("/tidemark.v1.Regions/PullJournal"), Requirement::Member);
     }
 }

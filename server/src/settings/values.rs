@@ -88,6 +88,20 @@ pub fn size_text(bytes: u64) -> String {
     }
 }
 
+/// Checks `host:port`.
+pub fn host_port(text: &str) -> Result<String, String> {
+    let error =
+        || format!("{text:?} is not an address: write host:port, like 10.0.0.2:7100 or node-2.example:7100");
+    let (host, port) = text.rsplit_once(':').ok_or_else(error)?;
+    let in_brackets = host.starts_with('[') && host.ends_with(']');
+    let host_is_plain = !host.is_empty() && (in_brackets || !host.contains([':', '/', ' ']));
+    if host_is_plain && port.parse::<u16>().is_ok_and(|port| port > 0) {
+        Ok(text.to_owned())
+    } else {
+        Err(error())
+    }
+}
+
 /// Parses `IP:PORT`.
 pub fn listen(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| {

@@ -248,8 +248,13 @@ impl Cluster {
             }
             let seconds = |time| BucketStart::containing(time).as_unix_seconds();
             let (from, to) = self.settings.range();
-            let request =
-                v1::ReceiptsRequest { site: String::new(), from_s: seconds(from), to_s: seconds(to), shards };
+            let request = v1::ReceiptsRequest {
+                site: String::new(),
+                from_s: seconds(from),
+                to_s: seconds(to),
+                shards,
+                without_bound_sites: false,
+            };
             let address = node.address.clone();
             let reply = self.call(move |context| async move {
                 let link = context.connect().connect(&address).unwrap();

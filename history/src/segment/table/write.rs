@@ -90,6 +90,11 @@ impl TableWriter {
         checksum
     }
 
+    /// Marks events as forgotten, by their positions among all added events. They must be anonymous already.
+    pub fn mark_forgotten(&mut self, events: impl IntoIterator<Item = usize>) {
+        self.forgotten.extend(events);
+    }
+
     /// Adds the events of a table.
     ///
     /// # Panics

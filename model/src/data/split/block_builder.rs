@@ -89,6 +89,7 @@ impl BlockBuilder {
             rejected,
             properties,
             property_lengths,
+            is_reduced: false,
         }
     }
 

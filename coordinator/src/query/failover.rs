@@ -1,0 +1,71 @@
+//! Asks other regions if the own one has a partial answer.
+//!
+//! Owns: the choice among the answers of several regions, and the facts about it.
+//! Does not own: the regions that may be asked (`regions`).
+//!
+//! An answer always comes from one region. Merging shards of several would hide which events it may lack.
+
+use super::{AnswerError, QueryService};
+use crate::fanout::Deadline;
+use crate::peers::Peers;
+use crate::sites::list_sites;
+use std::sync::Arc;
+use tidemark_model::query::SiteSelection;
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+
+/// Returns true if the nodes of another region have answered. They report no changes to this coordinator.
+pub(crate) fn is_from_other_region(answer: &v1::Answer) -> bool {
+    answer.facts.as_ref().is_some_and(|facts| !facts.instead_of.is_empty())
+}
+
+/// Returns a key that is greater for a more complete answer.
+fn completeness(answer: &v1::Answer) -> (bool, u32) {
+    answer.facts.as_ref().map_or((false, 0), |facts| (facts.complete, facts.shards_answered))
+}
+
+impl QueryService {
+    /// Returns the answer of the nearest region that is complete. Without one, it is the nearest of those with the most shards.
+    pub(super) async fn most_complete<F: Future<Output = Result<v1::Answer, AnswerError>>>(
+        &self,
+        own: v1::Answer,
+        sites: &SiteSelection,
+        answer_from: impl Fn(Arc<Peers>) -> F,
+    ) -> v1::Answer {
+        let own_name = &self.regions.own.name;
+        let mut best = own;
+        best.facts.get_or_insert_default().region.clone_from(own_name);
+        let is_complete = |answer: &v1::Answer| completeness(answer).0;
+        if is_complete(&best) {
+            return best;
+        }
+        for region in self.regions.reachable_for(sites) {
+            let Ok(mut answer) = answer_from(region.peers).await else { continue };
+            if completeness(&answer) > completeness(&best) {
+                let facts = answer.facts.get_or_insert_default();
+                facts.region = region.name;
+                facts.instead_of.clone_from(own_name);
+                best = answer;
+            }
+            if is_complete(&best) {
+                break;
+            }
+        }
+        self.metrics.queries_from_other_region.add(is_from_other_region(&best).into());
+        best
+    }
+
+    /// Lists the sites that a caller may see. Other regions add theirs if the own list is incomplete, so that a dashboard still opens.
+    pub(crate) async fn sites(&self, caller: &Caller, deadline: Deadline) -> v1::SitesReply {
+        let timeout = deadline.remaining();
+        let mut reply = list_sites(&self.peers, caller, deadline).await;
+        let others = if reply.complete { Vec::new() } else { self.regions.reachable() };
+        for region in others {
+            let theirs = list_sites(&region.peers, caller, Deadline::after(timeout)).await.sites;
+            reply.sites.extend(theirs.into_iter().filter(|site| !self.regions.bindings().is_bound(site)));
+        }
+        reply.sites.sort_unstable();
+        reply.sites.dedup();
+        reply
+    }
+}

@@ -1,0 +1,292 @@
+//! Days that another region copies as files, because their blocks are gone with their raw events.
+//!
+//! Owns: the days that count as old, their files without bound sites, and adopting them into a store.
+//! Does not own: moving the bytes (`tidemark-node`).
+//!
+//! Invariants:
+//! * A store adopts only days of which it has nothing, because files cannot be merged by identity.
+//! * Days that share a file are adopted together or not at all. A month that had the events of a day in two files would count them twice.
+
+use crate::catalog::{DayHistory, History};
+use crate::cold::ColdWriter;
+use crate::compact::cold_files::ColdFile;
+use crate::compact::replace::ReplaceAttempt;
+use crate::compact::{CompactError, Compactor, ObjectError};
+use crate::day::DayStart;
+use crate::paths::ObjectPath;
+use crate::retention::{GARBAGE_AFTER, Retention};
+use crate::retry::retry;
+use crate::segment::{EncodedSegment, RollupWriter, RowGroup, SegmentError, Selection, is_table};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
+use std::time::Duration;
+use tidemark_model::cluster::region::SiteBindings;
+use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Time before the end of its raw events from which a day is old. A day that expired while its blocks are pulled would stay incomplete.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(2 * 86_400);
+
+/// Returns the record of an old day; `None` for any other day.
+fn record_if_old<'a>(
+    day: &'a DayHistory,
+    retention: &Retention,
+    now: EventTime,
+) -> Option<&'a v1::ReplacedDay> {
+    let record = &day.replacement()?.day;
+    let has_numbers = !(record.five_minutes.is_empty() && record.days.is_empty() && record.cold.is_empty());
+    let lacks_raw = record.buckets.is_empty() || record.buckets.iter().any(|bucket| bucket.raw.is_empty());
+    let expires_soon = day.start().end().plus(retention.raw) <= now.plus(EXPIRY_MARGIN);
+    (has_numbers && (lacks_raw || expires_soon && !record.cold.is_empty())).then_some(record)
+}
+
+/// Returns true if a region without this day copies its files.
+pub fn is_old(day: &DayHistory, retention: &Retention, now: EventTime) -> bool {
+    record_if_old(day, retention, now).is_some()
+}
+
+/// Returns the records of all old days, as they are after their raw events have expired.
+pub fn records(
+    history: &History,
+    bindings: &SiteBindings,
+    retention: &Retention,
+    now: EventTime,
+) -> Vec<v1::ReplacedDay> {
+    let old = history.all_days().filter_map(|day| record_if_old(day, retention, now));
+    let without_raw = old.cloned().map(|mut record| {
+        for bucket in &mut record.buckets {
+            bucket.raw.clear();
+        }
+        if !record.cold.is_empty() {
+            record.five_minutes.clear();
+        }
+        record.sites.retain(|site| !bindings.is_bound(site));
+        record
+    });
+    without_raw.collect()
+}
+
+/// Returns the files of an old day.
+pub fn segments_of(record: &v1::ReplacedDay) -> impl Iterator<Item = &v1::Segment> {
+    record.five_minutes.iter().chain(&record.days).chain(&record.cold).chain(&record.coverage)
+}
+
+/// Returns the offered days that a store with this history may adopt. `is_wanted` excludes further ones.
+pub fn adoptable(
+    offered: Vec<v1::ReplacedDay>,
+    history: &History,
+    is_wanted: impl Fn(DayStart) -> bool,
+) -> Vec<v1::ReplacedDay> {
+    let start_of = |record: &v1::ReplacedDay| DayStart::from_unix_seconds(record.day_start_s);
+    let (mut absent, mut present): (Vec<_>, Vec<_>) = offered
+        .into_iter()
+        .partition(|record| start_of(record).is_some_and(|day| history.day(day).is_none()));
+    absent.retain(|record| start_of(record).is_some_and(&is_wanted));
+    let mut taken = history.referenced_paths();
+    loop {
+        taken.extend(present.iter().flat_map(segments_of).map(|segment| segment.path.clone()));
+        present = absent
+            .extract_if(.., |record| segments_of(record).any(|segment| taken.contains(&segment.path)))
+            .collect();
+        if present.is_empty() {
+            return absent;
+        }
+    }
+}
+
+/// Copies in this store, by path. `None` for a file that had bound sites only.
+pub type CopiedSegments = BTreeMap<String, Option<v1::Segment>>;
+
+impl Compactor {
+    /// Returns a file of an old day without bound sites, with its description; `None` if it has no other sites.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or is a table of single events although sites are bound.
+    pub async fn shared_segment(
+        &self,
+        segment: &v1::Segment,
+        bindings: &SiteBindings,
+    ) -> Result<Option<(v1::Segment, Bytes)>, CompactError> {
+        let store = &self.loader.segment_store;
+        let path = segment.path.parse::<ObjectPath>().ok().filter(|path| path.day().is_some());
+        let unshared = |what: &str| {
+            let error = SegmentError::Unreadable { path: segment.path.clone(), what: what.to_owned() };
+            Err(ObjectError::from(error).into())
+        };
+        let encoded = match path {
+            None => return unshared("it is not a file of a day"),
+            Some(path) if bindings.is_empty() || matches!(path, ObjectPath::Coverage { .. }) => {
+                return Ok(Some((segment.clone(), store.get(&segment.path).await?)));
+            }
+            Some(ObjectPath::ColdDay(_) | ObjectPath::ColdMonth(_)) => {
+                self.unbound_cold(segment, bindings).await?
+            }
+            Some(ObjectPath::DayFiveMinutes(_) | ObjectPath::DayRollup(_)) if !is_table(segment) => {
+                self.unbound_rows(segment, bindings).await?
+            }
+            Some(_) => return unshared("it may have single events of bound sites"),
+        };
+        Ok(encoded.map(|encoded| {
+            (
+                v1::Segment {
+                    expires_with_day_s: segment.expires_with_day_s,
+                    ..encoded.to_segment(&segment.path)
+                },
+                encoded.bytes,
+            )
+        }))
+    }
+
+    async fn unbound_cold(
+        &self,
+        segment: &v1::Segment,
+        bindings: &SiteBindings,
+    ) -> Result<Option<EncodedSegment>, CompactError> {
+        let mut file = ColdFile::open(&self.loader.segment_store, segment).await?;
+        let footer = file.footer.clone();
+        let mut writer = ColdWriter::new(footer.schema(), self.settings.shards)?;
+        for site in footer.sites().filter(|site| !bindings.is_bound(site)) {
+            let Some(mut section) = file.section(site).await? else { continue };
+            let site = site.to_owned();
+            let copy = move || {
+                for position in 0..section.heads().len() {
+                    writer.push(&site, section.slice(position).map_err(ObjectError::from)?)?;
+                }
+                Ok::<_, CompactError>(writer)
+            };
+            writer = work::run_on_own_thread(copy).await?;
+        }
+        let (encoded, days) = work::run_on_own_thread(move || writer.finish()).await?;
+        Ok((!days.is_empty()).then_some(encoded))
+    }
+
+    async fn unbound_rows(
+        &self,
+        segment: &v1::Segment,
+        bindings: &SiteBindings,
+    ) -> Result<Option<EncodedSegment>, CompactError> {
+        let store = &self.loader.segment_store;
+        let footer = store.footer(segment).await?;
+        let sites: Vec<String> =
+            footer.sites().filter(|site| !bindings.is_bound(site)).map(str::to_owned).collect();
+        if sites.is_empty() {
+            return Ok(None);
+        }
+        let selection = Selection { sites: Some(sites), ..Selection::everything(footer.schema()) };
+        let mut writer = RollupWriter::new(footer.schema(), footer.row_seconds(), footer.shard_count())?;
+        for group in 0..footer.row_groups() {
+            let (plan, shards) = footer.plan(&selection).only_group(group);
+            let rows = store.planned_rows(footer.path(), plan).await?;
+            let copy = move || writer.push(RowGroup { shards: &shards, rows: &rows }).map(|()| writer);
+            writer = work::run_on_own_thread(copy).await?;
+        }
+        Ok(Some(writer.finish()?))
+    }
+
+    /// Stores a file of another region under its path.
+    ///
+    /// # Errors
+    /// If the bytes are not those of the description, or cannot be stored.
+    pub async fn put_copy(&self, segment: &v1::Segment, bytes: Bytes) -> Result<(), CompactError> {
+        let is_of_day = segment.path.parse::<ObjectPath>().is_ok_and(|path| path.day().is_some());
+        if !is_of_day || xxhash_rust::xxh3::xxh3_64(&bytes) != segment.checksum {
+            let what = "its copy from another region does not match its checksum".to_owned();
+            return Err(ObjectError::from(SegmentError::Damaged { path: segment.path.clone(), what }).into());
+        }
+        Ok(self.loader.segment_store.put(&segment.path, bytes).await?)
+    }
+
+    /// Brings `copied` in line with the store: adds the files of these days that an earlier run has copied, and removes those that are gone.
+    /// Writes old copies again, because garbage collection deletes them until a record names them.
+    ///
+    /// # Errors
+    /// If the store does not answer.
+    pub async fn renew_copies(
+        &self,
+        days: &[v1::ReplacedDay],
+        copied: &mut CopiedSegments,
+    ) -> Result<(), CompactError> {
+        let store = &self.loader.segment_store;
+        let offered: BTreeMap<&str, &v1::Segment> =
+            days.iter().flat_map(segments_of).map(|segment| (segment.path.as_str(), segment)).collect();
+        let folders: BTreeSet<&str> = offered.keys().filter_map(|path| path.split('/').next()).collect();
+        let mut earlier = std::mem::take(copied);
+        copied.extend(
+            earlier.extract_if(.., |path, copy| copy.is_none() && offered.contains_key(path.as_str())),
+        );
+        for folder in folders {
+            for object in retry(&store.retry(folder), pending(), || store.store.list(folder)).await? {
+                let Some(&original) = offered.get(object.path.as_str()) else { continue };
+                let copy = earlier.remove(&object.path).flatten().unwrap_or_else(|| original.clone());
+                if copy.size_bytes != object.size_bytes {
+                    continue;
+                }
+                if self.clock.now().since(object.modified) > GARBAGE_AFTER / 2 {
+                    store.put(&object.path, store.get(&object.path).await?).await?;
+                }
+                copied.insert(object.path, Some(copy));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes days part of history that were [adoptable] in `then`, and whose files are all in `copied`.
+    ///
+    /// # Errors
+    /// [`CompactError::Busy`] if the store has received any of these days meanwhile, or lacks a file.
+    pub async fn adopt(
+        &self,
+        then: &History,
+        mut days: Vec<v1::ReplacedDay>,
+        copied: &CopiedSegments,
+    ) -> Result<(), CompactError> {
+        if !days.iter().flat_map(segments_of).all(|segment| copied.contains_key(&segment.path)) {
+            return Err(CompactError::Busy);
+        }
+        for day in &mut days {
+            for segments in [&mut day.five_minutes, &mut day.days, &mut day.cold] {
+                *segments = segments.iter().filter_map(|segment| copied[&segment.path].clone()).collect();
+            }
+        }
+        match self.replace(then, &self.replacement("region", days)).await? {
+            ReplaceAttempt::Done(_) => Ok(()),
+            ReplaceAttempt::Raced => Err(CompactError::Busy),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replacement::ReplacementRecord;
+
+    fn day(number: u32, months: &[u32]) -> v1::ReplacedDay {
+        let file = |n: &u32| v1::Segment {
+            path: format!("months/1970-01-31/a-0000000000000001-{n}.cold"),
+            ..v1::Segment::default()
+        };
+        v1::ReplacedDay {
+            day_start_s: number * 86_400,
+            cold: months.iter().map(file).collect(),
+            ..v1::ReplacedDay::default()
+        }
+    }
+
+    #[test]
+    fn a_day_is_not_adopted_if_files_connect_it_with_a_day_that_the_store_has() {
+        let own = v1::Replacement {
+            shard_count: 1,
+            writer: "b".into(),
+            days: vec![day(1, &[9])],
+            ..v1::Replacement::default()
+        };
+        let history = History::default().with_replacement(&ReplacementRecord::new(1, own).unwrap());
+        let offered =
+            vec![day(1, &[1]), day(2, &[1, 2]), day(3, &[2]), day(4, &[3]), day(5, &[9]), day(6, &[3])];
+        assert_eq!(adoptable(offered.clone(), &history, |_| true), [day(4, &[3]), day(6, &[3])]);
+        assert_eq!(adoptable(offered.clone(), &History::default(), |_| true), offered);
+        assert_eq!(adoptable(offered, &history, |day| day.as_unix_seconds() > 4 * 86_400), [day(6, &[3])]);
+    }
+}

@@ -1,0 +1,169 @@
+//! Follows the nodes of another region.
+//!
+//! Owns: polling their placement, checking that the settings of both regions fit together, and the connections to the nodes.
+//! Does not own: any other call to them.
+
+use crate::link::{AddressError, Connect, Link, LinkPool, cause_of};
+use crate::log_throttle::LogThrottle;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tidemark_model::cluster::member::{Member, MemberState, View};
+use tidemark_model::cluster::placement::Replication;
+use tidemark_model::cluster::region::{RegionName, SiteBindings};
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_proto::v1;
+use tidemark_proto::v1::admin_client::AdminClient;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+
+const POLL_EVERY: Duration = Duration::from_millis(500);
+const POLL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time without a reply after which a region is unreachable. It outlasts one node that hangs.
+const REACHABLE_FOR: Duration = Duration::from_secs(5);
+
+/// Last reply of a region.
+#[derive(Clone, Copy, Debug)]
+pub struct RegionContact {
+    /// Number of owners per shard there.
+    pub replication: Replication,
+    /// Time that the call took.
+    pub round_trip: Duration,
+    at: Instant,
+}
+
+#[derive(Debug, Default)]
+struct PollState {
+    contact: Option<RegionContact>,
+    /// Error of the last poll.
+    error: Option<String>,
+}
+
+/// View of another region, and the connections to its nodes.
+#[derive(Debug)]
+pub struct RegionWatcher {
+    name: RegionName,
+    configured: Vec<String>,
+    shards: ShardCount,
+    bindings: SiteBindings,
+    links: LinkPool,
+    view: watch::Sender<Arc<View>>,
+    state: Mutex<PollState>,
+}
+
+impl RegionWatcher {
+    pub(super) fn new(
+        name: RegionName,
+        configured: Vec<String>,
+        shards: ShardCount,
+        bindings: SiteBindings,
+        connect: Arc<dyn Connect>,
+    ) -> Self {
+        let links = LinkPool::new(connect);
+        Self {
+            name,
+            configured,
+            shards,
+            bindings,
+            links,
+            view: watch::Sender::default(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Returns the name of the region.
+    pub fn name(&self) -> &RegionName {
+        &self.name
+    }
+
+    /// Returns the nodes of the region, as one of them last saw them.
+    pub fn view(&self) -> watch::Receiver<Arc<View>> {
+        self.view.subscribe()
+    }
+
+    /// Returns the last reply; `None` if the region is unreachable, or its settings do not fit.
+    pub fn contact(&self) -> Option<RegionContact> {
+        self.lock().contact.filter(|contact| contact.at.elapsed() < REACHABLE_FOR)
+    }
+
+    /// Returns the reason for which there is no [`contact`](Self::contact).
+    pub fn error(&self) -> Option<String> {
+        self.contact().is_none().then(|| self.lock().error.clone())?
+    }
+
+    /// Returns the connection to a node.
+    ///
+    /// # Errors
+    /// If the address is invalid.
+    pub fn link(&self, address: &str) -> Result<Link, AddressError> {
+        self.links.to(address)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, PollState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Polls one node until it fails, and then the next one. Never returns.
+    pub async fn run(&self) {
+        let failures = LogThrottle::default();
+        let mut address = self.configured[0].clone();
+        loop {
+            let began = Instant::now();
+            let polled = self.poll(&address).await.map_err(|error| format!("{address}: {error}"));
+            self.lock().error = polled.clone().err();
+            let addresses = self.addresses();
+            self.links.keep(&addresses.iter().map(String::as_str).collect());
+            if let Err(error) = polled {
+                if let Some(left_out) = failures.due() {
+                    tracing::warn!(region = %self.name, error, left_out, "cannot reach another region");
+                }
+                let next = addresses.iter().position(|other| *other == address).map_or(0, |at| at + 1);
+                address.clone_from(&addresses[next % addresses.len()]);
+            }
+            sleep_until(began + POLL_EVERY).await;
+        }
+    }
+
+    /// Returns the configured addresses and those of the view, each once.
+    fn addresses(&self) -> Vec<String> {
+        let view = Arc::clone(&self.view.borrow());
+        let mut addresses = self.configured.clone();
+        addresses.extend(view.nodes().map(|node| node.address.clone()));
+        addresses.sort_unstable();
+        addresses.dedup();
+        addresses
+    }
+
+    async fn poll(&self, address: &str) -> Result<(), String> {
+        let began = Instant::now();
+        let mut client = AdminClient::new(self.link(address).map_err(|error| error.to_string())?);
+        let reply = timeout(POLL_TIMEOUT, client.placement(v1::PlacementRequest {})).await;
+        let reply = reply.map_err(|_| format!("no answer within {POLL_TIMEOUT:?}"))?;
+        let (view, replication) = self.check(reply.map_err(|status| cause_of(&status))?.get_ref())?;
+        if **self.view.borrow() != view {
+            self.view.send_replace(Arc::new(view));
+        }
+        self.lock().contact =
+            Some(RegionContact { replication, round_trip: began.elapsed(), at: Instant::now() });
+        Ok(())
+    }
+
+    fn check(&self, reply: &v1::PlacementReply) -> Result<(View, Replication), String> {
+        if reply.region != self.name.as_str() {
+            return Err(format!("its region is {:?}: start it with --region {}", reply.region, self.name));
+        }
+        if reply.shard_count != self.shards.get() {
+            return Err(format!("it has {} shards: give all regions the same --shards", reply.shard_count));
+        }
+        if SiteBindings::from_wire(&reply.bindings) != self.bindings {
+            return Err("it binds other sites: give all regions the same --site-region".to_owned());
+        }
+        let nodes: Option<Vec<Member>> = reply.nodes.iter().map(Member::node_from_wire).collect();
+        let view = nodes.and_then(|nodes| View::new(nodes).ok());
+        let replication = u8::try_from(reply.replication).ok().and_then(Replication::new);
+        let (view, replication) = view.zip(replication).ok_or("its placement is malformed")?;
+        if view.nodes().all(|node| node.state == MemberState::Joining) {
+            return Err("it sees no active node yet".to_owned());
+        }
+        Ok((view, replication))
+    }
+}
