@@ -35,6 +35,10 @@ struct Flags {
     #[arg(long, conflicts_with = "bad_disk")]
     absences: bool,
 
+    /// Simulate two regions, with faults of all kinds and those of whole regions
+    #[arg(long, conflicts_with_all = ["bad_disk", "absences"])]
+    regions: bool,
+
     /// Print the schedule and the trace of each seed
     #[arg(long)]
     trace: bool,
@@ -52,9 +56,10 @@ fn main() -> ExitCode {
     let flags = Flags::parse();
     let jobs = flags.jobs.or_else(|| std::thread::available_parallelism().ok()).unwrap_or(NonZeroUsize::MIN);
     let (first, seeds) = flags.seed.map_or((flags.first, flags.seeds), |seed| (seed, 1));
-    let schedule_of = match (flags.bad_disk, flags.absences) {
-        (true, _) => Schedule::with_bad_disk,
-        (_, true) => Schedule::with_absences,
+    let schedule_of = match flags {
+        Flags { bad_disk: true, .. } => Schedule::with_bad_disk,
+        Flags { absences: true, .. } => Schedule::with_absences,
+        Flags { regions: true, .. } => Schedule::with_regions,
         _ => Schedule::of,
     };
     if flags.find {

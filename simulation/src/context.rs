@@ -125,7 +125,7 @@ impl HostContext {
         });
     }
 
-    /// Returns the store that all hosts share, as this host accesses it.
+    /// Returns the store of the host's cluster, as this host accesses it.
     pub fn store(&self) -> Store {
         Store::of(Arc::new(self.store.clone())).with_identity_always_checked()
     }

@@ -3,7 +3,7 @@
 //! Owns: running seeds on several threads, and reports that allow a failed one to be replayed.
 //! Does not own: a simulation (`cluster`).
 
-use crate::cluster::{Options, Outcome, Schedule, simulate};
+use crate::cluster::{Options, Outcome, Scenario, Schedule, simulate};
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -83,10 +83,11 @@ pub fn report(schedule: &Schedule, outcome: &Outcome, with_trace: bool) -> Strin
         "  hash {:016x}; replay: cargo run -p tidemark-simulation --example simulate -- --seed {}{} --trace",
         outcome.hash,
         schedule.seed,
-        match (schedule.has_bad_disk, schedule.absences) {
-            (true, _) => " --bad-disk",
-            (_, true) => " --absences",
-            _ => "",
+        match schedule.scenario {
+            Scenario::AllFaults => "",
+            Scenario::BadDisk => " --bad-disk",
+            Scenario::Absences => " --absences",
+            Scenario::Regions => " --regions",
         }
     );
     text

@@ -1,4 +1,4 @@
-//! Object store that all hosts share.
+//! Object store that hosts share.
 //!
 //! Owns: one store in memory whose objects have simulated times, and each host's access to it, which may fail.
 //! Does not own: the faults (`tidemark_history::faults`).

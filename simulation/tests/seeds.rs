@@ -44,6 +44,12 @@ fn a_complete_answer_has_every_event_while_nodes_return_without_the_others() {
     add_up(Schedule::with_absences, 1..13);
 }
 
+#[test]
+fn every_acknowledged_event_counts_once_in_each_of_two_regions() {
+    // `simulate --regions` runs more.
+    add_up(Schedule::with_regions, 1..7);
+}
+
 /// Simulates the schedules of these seeds, and checks that none fails.
 fn add_up(schedule_of: fn(u64) -> Schedule, seeds: Range<u64>) {
     let first = seeds.start;

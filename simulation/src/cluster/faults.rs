@@ -16,6 +16,9 @@ use tokio_util::sync::CancellationToken;
 /// Time after a cut or a pause in which a node may not yet know that others have replaced it.
 const STALE_MARGIN: Duration = Duration::from_secs(10);
 
+/// Least time that a message takes to another region.
+const REGION_DELAY: Duration = Duration::from_millis(80);
+
 /// Node of a cluster, running or not.
 pub(crate) struct NodeSlot {
     pub(crate) host: HostId,
@@ -100,7 +103,9 @@ impl Cluster {
             Fault::LinksOf(node, quality) => {
                 self.allow_stale_answers(UNKNOWN_DURATION);
                 let host = self.slots[*node].host;
-                let others: Vec<HostId> = self.world.hosts().filter(|&other| other != host).collect();
+                let distant = self.members_outside(self.settings.region_of(*node));
+                let others: Vec<HostId> =
+                    self.world.hosts().filter(|other| *other != host && !distant.contains(other)).collect();
                 for other in others {
                     self.world.set_link(host, other, quality.clone());
                 }
@@ -134,7 +139,56 @@ impl Cluster {
                 }
             }
             Fault::StartCoordinator(one) => self.start_coordinator(*one),
+            // Each region stays whole, so no answer may be stale.
+            Fault::CutRegion(from, to) => {
+                self.world.cut_one_way(&self.members_of(*from), &self.members_of(*to))
+            }
+            Fault::LoseRegion(region) => self.lose_region(*region),
+            Fault::EraseRegion(region) => self.erase_region(*region),
         }
+    }
+
+    /// Gives each further region its own store, and distant links to the others.
+    pub(crate) fn separate_regions(&mut self) {
+        let distant = LinkQuality { latency: REGION_DELAY..REGION_DELAY * 5 / 4, ..LinkQuality::default() };
+        for region in 1..self.settings.regions {
+            let members = self.members_of(region);
+            self.world.give_new_store(&members);
+            for other in self.members_outside(region) {
+                for &member in &members {
+                    self.world.set_link(member, other, distant.clone());
+                }
+            }
+        }
+    }
+
+    /// Returns the numbers of a region's nodes.
+    fn nodes_of(&self, region: usize) -> Vec<usize> {
+        (region..self.slots.len()).step_by(self.settings.regions).collect()
+    }
+
+    fn members_of(&self, region: usize) -> Vec<HostId> {
+        let coordinators = self.coordinators.iter().skip(region).step_by(self.settings.regions).copied();
+        self.nodes_of(region).into_iter().map(|node| self.slots[node].host).chain(coordinators).collect()
+    }
+
+    fn members_outside(&self, region: usize) -> Vec<HostId> {
+        let others = (0..self.settings.regions).filter(|&other| other != region);
+        others.flat_map(|other| self.members_of(other)).collect()
+    }
+
+    fn lose_region(&mut self, region: usize) {
+        for node in self.nodes_of(region) {
+            self.crash(node, true);
+        }
+    }
+
+    fn erase_region(&mut self, region: usize) {
+        self.lose_region(region);
+        for node in self.nodes_of(region) {
+            self.world.erase(self.slots[node].host);
+        }
+        self.world.give_new_store(&self.members_of(region));
     }
 
     /// Ends all faults, and starts all nodes that have not left.
@@ -159,10 +213,10 @@ impl Cluster {
         self.start_crashed();
     }
 
-    /// Returns the nodes that should be members when no fault is active.
-    pub(crate) fn expected(&self) -> Vec<HostId> {
-        let present = self.slots.iter().filter(|slot| slot.has_begun && !slot.has_left(&self.world));
-        present.map(|slot| slot.host).collect()
+    /// Returns the nodes that should be members of a region when no fault is active.
+    pub(crate) fn expected(&self, region: usize) -> Vec<HostId> {
+        let slots = self.nodes_of(region).into_iter().map(|node| &self.slots[node]);
+        slots.filter(|slot| slot.has_begun && !slot.has_left(&self.world)).map(|slot| slot.host).collect()
     }
 
     pub(crate) fn is_any_leaving(&self) -> bool {
@@ -188,14 +242,16 @@ impl Cluster {
         let settings = Arc::clone(&self.settings);
         let leave = slot.leave.clone();
         let drain_millis = Arc::clone(&slot.drain_millis);
-        self.world.start(slot.host, |context| members::node(context, settings, leave, drain_millis));
+        let region = settings.region_of(node);
+        self.world.start(slot.host, |context| members::node(context, settings, region, leave, drain_millis));
     }
 
     pub(crate) fn start_coordinator(&mut self, one: usize) {
         let host = self.coordinators[one];
         let settings = Arc::clone(&self.settings);
+        let region = settings.region_of(one);
         if !self.world.is_running(host) {
-            self.world.start(host, |context| members::coordinator(context, settings));
+            self.world.start(host, |context| members::coordinator(context, settings, region));
         }
     }
 
@@ -213,8 +269,11 @@ impl Cluster {
 
     /// Makes a node leave, if others stay.
     fn leave(&mut self, node: usize) {
-        let stays = |slot: &&NodeSlot| self.world.is_running(slot.host) && !slot.is_leaving;
-        if self.slots.iter().filter(stays).count() < 2 || !self.world.is_running(self.slots[node].host) {
+        let stays =
+            |&node: &usize| self.world.is_running(self.slots[node].host) && !self.slots[node].is_leaving;
+        if self.nodes_of(self.settings.region_of(node)).into_iter().filter(stays).count() < 2
+            || !self.world.is_running(self.slots[node].host)
+        {
             return;
         }
         self.slots[node].is_leaving = true;

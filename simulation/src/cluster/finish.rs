@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::compact::CompactorSettings;
+use tidemark_history::store::Store;
 use tidemark_history::verify::Verifier;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::coverage::Coverage;
@@ -58,14 +59,17 @@ impl Cluster {
             let all = cluster.settings.producers;
             (finished == all).then_some(()).ok_or_else(|| format!("{finished} of {all} producers are done"))
         })?;
-        self.until("every member sees all nodes as active", Self::check_members)?;
-        self.until("all owners have the same blocks", Self::check_coverage)?;
+        self.world.run_for(self.settings.lag());
+        self.until_in_all_regions("every member sees all nodes as active", Self::check_members)?;
+        self.until_in_all_regions("all owners have the same blocks", Self::check_coverage)?;
         self.until("an answer is complete", |cluster| cluster.check_answers())?;
         self.put_clocks_forward();
-        self.until("all journals are trimmed", Self::check_journals)?;
+        self.until_in_all_regions("all journals are trimmed", Self::check_journals)?;
         self.until("an answer is complete after all commits", |cluster| cluster.check_answers())?;
-        self.check_receipts()?;
-        self.check_history()?;
+        for region in 0..self.settings.regions {
+            self.check_receipts(region)?;
+            self.check_history(region)?;
+        }
         for node in 0..self.slots.len() {
             self.crash(node, true);
         }
@@ -93,6 +97,12 @@ impl Cluster {
         }
     }
 
+    fn until_in_all_regions(&mut self, what: &str, check: fn(&mut Self, usize) -> Check) -> Check {
+        self.until(what, |cluster| {
+            (0..cluster.settings.regions).try_for_each(|region| check(cluster, region))
+        })
+    }
+
     fn call<T: Send + 'static, F>(&mut self, what: impl FnOnce(HostContext) -> F) -> Result<T, String>
     where
         F: Future<Output = Result<T, tonic::Status>> + Send + 'static,
@@ -105,8 +115,8 @@ impl Cluster {
         super::run::ip(host.0)
     }
 
-    fn check_members(&mut self) -> Check {
-        let expected = self.expected();
+    fn check_members(&mut self, region: usize) -> Check {
+        let expected = self.expected(region);
         let names: Vec<String> = expected.iter().map(|&host| self.world.name(host).to_owned()).collect();
         for &host in &expected {
             let members = self.members(host, false)?;
@@ -131,16 +141,17 @@ impl Cluster {
         })
     }
 
-    fn placement(&mut self) -> Result<v1::PlacementReply, String> {
-        let address = self.expected().first().map(|&host| self.address(host)).ok_or("no node is left")?;
+    fn placement(&mut self, region: usize) -> Result<v1::PlacementReply, String> {
+        let address =
+            self.expected(region).first().map(|&host| self.address(host)).ok_or("no node is left")?;
         self.call(move |context| async move {
             Ok(admin(&context, &address, NODE_PORT).placement(v1::PlacementRequest {}).await?.into_inner())
         })
     }
 
     /// Checks that all owners of each shard hold the same uncommitted blocks.
-    fn check_coverage(&mut self) -> Check {
-        let placement = self.placement()?;
+    fn check_coverage(&mut self, region: usize) -> Check {
+        let placement = self.placement(region)?;
         let mut held: BTreeMap<u32, Vec<(String, Coverage)>> = BTreeMap::new();
         for (at, node) in (0..).zip(&placement.nodes) {
             let of_node = (0..).zip(&placement.owners).filter(|(_, owners)| owners.writers.contains(&at));
@@ -192,6 +203,9 @@ impl Cluster {
             if !views.facts.complete {
                 return Err(format!("the answer lacks {:?}", views.facts.missing));
             }
+            if !views.facts.instead_of.is_empty() {
+                return Err(format!("the answer of {} is partial", views.facts.instead_of));
+            }
             self.check_answer(&views)?;
         }
         Ok(())
@@ -222,8 +236,8 @@ impl Cluster {
         }
     }
 
-    fn check_journals(&mut self) -> Check {
-        let Some(&first) = self.expected().first() else { return Err("no node is left".to_owned()) };
+    fn check_journals(&mut self, region: usize) -> Check {
+        let Some(&first) = self.expected(region).first() else { return Err("no node is left".to_owned()) };
         let members = self.members(first, true)?;
         for member in members.members.iter().filter(|member| member.role == "node") {
             match &member.status {
@@ -236,9 +250,9 @@ impl Cluster {
     }
 
     /// Checks the sum of the receipts of all first owners.
-    fn check_receipts(&mut self) -> Check {
+    fn check_receipts(&mut self, region: usize) -> Check {
         let mut counted: BTreeMap<u32, u64> = BTreeMap::new();
-        let placement = self.placement()?;
+        let placement = self.placement(region)?;
         for (at, node) in (0..).zip(&placement.nodes) {
             let shards =
                 (0..).zip(&placement.owners).filter(|(_, owners)| owners.writers.first() == Some(&at));
@@ -286,12 +300,12 @@ impl Cluster {
     }
 
     /// Checks history: it equals its raw events, no two commits cover the same block, and it has no event that was not sent.
-    fn check_history(&mut self) -> Check {
+    fn check_history(&mut self, region: usize) -> Check {
         let shards = self.settings.shards;
+        let store = Store::of(Arc::new(self.world.store(self.slots[region].host).clone()));
         let (events, covered_again) = self
             .world
-            .call(self.prober, STEP_TIMEOUT, move |context| async move {
-                let store = context.store();
+            .call(self.prober, STEP_TIMEOUT, move |_| async move {
                 let catalog = Catalog::load(store.clone(), CatalogSettings::new(1)).await;
                 let catalog = Arc::new(catalog.map_err(|error| error.to_string())?);
                 let writer = NodeId::new("verifier").unwrap();

@@ -96,12 +96,18 @@ async fn finished(context: &HostContext, tracker: &SharedTracker) {
 }
 
 async fn connect(context: &HostContext, settings: &ClusterSettings, life: u64) -> Producer {
-    let mut addresses = settings.nodes.iter().map(|node| format!("http://{node}:{NODE_PORT}"));
+    let urls_of =
+        |region| settings.nodes_of(region).map(|node| format!("http://{node}:{NODE_PORT}")).collect();
+    let mut regions: Vec<Vec<String>> = (0..settings.receiving_regions).map(urls_of).collect();
+    // Producers prefer the regions in turn.
+    regions.rotate_left(life as usize % settings.receiving_regions);
+    let nearest = regions.remove(0);
     let config = ProducerConfig {
-        more_addresses: addresses.by_ref().skip(1).collect(),
+        more_addresses: nearest[1..].to_vec(),
+        other_regions: regions,
         timeout: TIMEOUT,
         retry_for: FOR_EVER,
-        ..ProducerConfig::new(format!("http://{}:{NODE_PORT}", settings.nodes[0]))
+        ..ProducerConfig::new(&nearest[0])
     };
     let id = ProducerId::from_u128(u128::from(context.seed()) << 64 | u128::from(life));
     loop {
@@ -146,8 +152,10 @@ async fn deliver(
     rows: v1::EventBatch,
     batch: Batch,
 ) {
+    let nodes: Vec<&String> =
+        (0..settings.receiving_regions).flat_map(|region| settings.nodes_of(region)).collect();
     for turn in rows.seq as usize.. {
-        let node = &settings.nodes[turn % settings.nodes.len()];
+        let node = nodes[turn % nodes.len()];
         match timeout(TIMEOUT, send(&context, node, rows.clone())).await {
             Ok(Ok(ack)) if ack.refused.is_none() => {
                 let events = u64::from(ack.accepted) + ack.rejected.len() as u64;

@@ -20,6 +20,7 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 use tidemark_node::{Node, NodeConfig, NodeMetrics};
+use tidemark_server::regions::RegionConfig;
 use tidemark_server::telemetry::Telemetry;
 use tokio_util::sync::CancellationToken;
 
@@ -39,6 +40,9 @@ pub(crate) struct ClusterSettings {
     pub(crate) nodes: Vec<String>,
     /// Addresses of coordinators, without port.
     pub(crate) coordinators: Vec<String>,
+    /// Number of regions, and of the first ones that events are sent to.
+    pub(crate) regions: usize,
+    pub(crate) receiving_regions: usize,
     pub(crate) producers: usize,
     pub(crate) start: EventTime,
 }
@@ -55,11 +59,41 @@ impl ClusterSettings {
         (self.start.minus(hour), self.start.plus(hour))
     }
 
+    /// Returns the region of the node or coordinator with this number.
+    pub(crate) fn region_of(&self, number: usize) -> usize {
+        number % self.regions
+    }
+
+    /// Returns the addresses of the initial nodes of a region, without port.
+    pub(crate) fn nodes_of(&self, region: usize) -> impl Iterator<Item = &String> {
+        self.nodes.iter().skip(region).step_by(self.regions)
+    }
+
+    /// Returns the age up to which a complete answer may lack acknowledged events.
+    pub(crate) fn lag(&self) -> Duration {
+        if self.regions > 1 { RegionConfig::default().region_lag } else { Duration::ZERO }
+    }
+
+    fn region_config(&self, region: usize) -> RegionConfig {
+        if self.regions == 1 {
+            return RegionConfig::default();
+        }
+        let name = |region: usize| format!("r{region}").parse().unwrap();
+        let nodes = self.nodes.iter().enumerate();
+        RegionConfig {
+            region: Some(name(region)),
+            region_nodes: nodes
+                .map(|(at, node)| (name(self.region_of(at)), format!("{node}:{NODE_PORT}")))
+                .collect(),
+            ..RegionConfig::default()
+        }
+    }
+
     fn membership(
         &self,
         context: &HostContext,
         id: &NodeId,
-        role: Role,
+        (role, region): (Role, usize),
         registry: &mut Registry,
     ) -> Membership {
         let port = if role == Role::Node { NODE_PORT } else { COORDINATOR_PORT };
@@ -69,7 +103,7 @@ impl ClusterSettings {
             zone: None,
             address: context.address(port).to_string(),
             gossip: context.address(GOSSIP_PORT),
-            seeds: self.nodes.iter().map(|node| format!("{node}:{GOSSIP_PORT}")).collect(),
+            seeds: self.nodes_of(region).map(|node| format!("{node}:{GOSSIP_PORT}")).collect(),
             cluster: ClusterConfig {
                 name: "simulated".to_owned(),
                 shards: self.shards,
@@ -90,13 +124,14 @@ impl ClusterSettings {
         Membership::start(config, parts, CancellationToken::new()).unwrap()
     }
 
-    fn node(&self, context: &HostContext, id: NodeId) -> NodeConfig {
+    fn node(&self, context: &HostContext, id: NodeId, region: usize) -> NodeConfig {
         let mut config = NodeConfig::new(id, context.address(NODE_PORT), context.folder().join("data"));
         config.shards = self.shards;
         config.replication = self.replication;
         config.settle = self.settle;
         config.backup_flush = self.backup_flush;
         config.keep = self.keep;
+        config.regions = self.region_config(region);
         config.check_every = Duration::from_secs(3);
         config.drain_timeout = DRAIN_TIMEOUT;
         config.compact_after = Duration::from_secs(365 * 86_400);
@@ -113,6 +148,7 @@ pub(crate) type DrainMillis = Arc<AtomicU64>;
 pub(crate) async fn node(
     context: HostContext,
     settings: Arc<ClusterSettings>,
+    region: usize,
     leave: CancellationToken,
     drain_millis: DrainMillis,
 ) {
@@ -124,7 +160,7 @@ pub(crate) async fn node(
         Ok(opened) => opened,
         Err(error) => return context.note(format_args!("does not start: {error}")),
     };
-    let membership = settings.membership(&context, &id, Role::Node, &mut registry);
+    let membership = settings.membership(&context, &id, (Role::Node, region), &mut registry);
     let parts = tidemark_node::NodeParts {
         access: tidemark_server::access::Access::OPEN,
         tls: None,
@@ -140,7 +176,7 @@ pub(crate) async fn node(
         seed: context.seed(),
         resident_bytes: None,
     };
-    let started = Node::start(settings.node(&context, id), parts, leave.clone()).await;
+    let started = Node::start(settings.node(&context, id, region), parts, leave.clone()).await;
     let node = match started {
         Ok(node) => node,
         Err(error) => return context.note(format_args!("does not start: {error}")),
@@ -155,15 +191,16 @@ pub(crate) async fn node(
     drain_millis.store(took, Ordering::Relaxed);
 }
 
-pub(crate) async fn coordinator(context: HostContext, settings: Arc<ClusterSettings>) {
+pub(crate) async fn coordinator(context: HostContext, settings: Arc<ClusterSettings>, region: usize) {
     let id = NodeId::new(context.name()).unwrap();
     let mut registry = Registry::default();
     let metrics = CoordinatorMetrics::new(&mut registry);
-    let membership = settings.membership(&context, &id, Role::Coordinator, &mut registry);
+    let membership = settings.membership(&context, &id, (Role::Coordinator, region), &mut registry);
     let config = CoordinatorConfig {
         http: context.address(COORDINATOR_PORT),
         shards: settings.shards,
         replication: settings.replication,
+        regions: settings.region_config(region),
         ..CoordinatorConfig::default()
     };
     let parts = tidemark_coordinator::CoordinatorParts {

@@ -23,4 +23,4 @@ mod schedule;
 mod tracker;
 
 pub use run::{Options, Outcome, simulate};
-pub use schedule::{Fault, Schedule, Step};
+pub use schedule::{Fault, Scenario, Schedule, Step};

@@ -5,7 +5,7 @@
 
 use super::members::ClusterSettings;
 use super::query;
-use super::tracker::{SharedTracker, format_time};
+use super::tracker::{Counts, SharedTracker, format_time};
 use crate::context::HostContext;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,8 @@ const EVERY: Duration = Duration::from_millis(350);
 
 /// Sends queries until the process ends.
 pub(crate) async fn probe(context: HostContext, settings: Arc<ClusterSettings>, tracker: SharedTracker) {
+    // Acknowledged events at the times of earlier queries.
+    let mut acknowledged: Vec<(Duration, Counts)> = Vec::new();
     for turn in 0_usize.. {
         tokio::time::sleep(EVERY).await;
         if tracker.lock().finished >= settings.producers {
@@ -22,12 +24,14 @@ pub(crate) async fn probe(context: HostContext, settings: Arc<ClusterSettings>, 
         }
         let coordinator = &settings.coordinators[turn % settings.coordinators.len()];
         let sent_at = settings.elapsed(&context);
-        let floor = tracker.lock().floor(sent_at);
+        acknowledged.push((sent_at, tracker.lock().acknowledged.clone()));
+        let floor = acknowledged.iter().rfind(|(at, _)| *at + settings.lag() <= sent_at);
+        let floor = floor.filter(|_| !tracker.lock().may_be_stale(sent_at)).map(|(_, counts)| counts);
         let range = settings.range();
         match query::views(&context, coordinator, range.0, range.1).await {
             Ok(views) => {
                 let held = floor.filter(|_| {
-                    views.facts.complete && tracker.lock().floor(settings.elapsed(&context)).is_some()
+                    views.facts.complete && !tracker.lock().may_be_stale(settings.elapsed(&context))
                 });
                 let total: u64 = views.views.values().sum();
                 let missing = views.facts.missing.iter();
@@ -42,7 +46,7 @@ pub(crate) async fn probe(context: HostContext, settings: Arc<ClusterSettings>, 
                 if !views.facts.complete {
                     tracker.check_partial(sent_at, settings.elapsed(&context), &missing);
                 }
-                tracker.check(&views.views, held.as_ref(), &format_time(settings.elapsed(&context)));
+                tracker.check(&views.views, held, &format_time(settings.elapsed(&context)));
                 for (cell, visitors) in &views.visitors {
                     let views = views.views[cell];
                     if views != *visitors {

@@ -116,11 +116,14 @@ fn start_cluster(schedule: &Schedule, options: Options, tracker: &SharedTracker)
         keep: schedule.keep,
         nodes: (0..schedule.nodes).map(ip).collect(),
         coordinators: (0..coordinators.len()).map(|at| ip(nodes.len() + at)).collect(),
+        regions: schedule.regions,
+        receiving_regions: schedule.receiving_regions,
         producers: PRODUCERS,
         start,
     };
     let hosts = (nodes, coordinators, prober);
     let mut cluster = Cluster::new(world, Arc::new(settings), tracker.clone(), hosts);
+    cluster.separate_regions();
     for node in 0..schedule.nodes {
         cluster.start(node);
     }

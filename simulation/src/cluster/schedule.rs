@@ -57,6 +57,26 @@ pub enum Fault {
     KillCoordinator(usize),
     /// Starts a coordinator again.
     StartCoordinator(usize),
+    /// Drops all traffic from the members of one region to those of another.
+    CutRegion(usize, usize),
+    /// Cuts the power of all nodes of a region.
+    LoseRegion(usize),
+    /// The same, and its store and its disks are empty afterwards.
+    EraseRegion(usize),
+}
+
+/// Kind of a schedule.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scenario {
+    /// See [`Schedule::of`].
+    #[default]
+    AllFaults,
+    /// See [`Schedule::with_bad_disk`].
+    BadDisk,
+    /// See [`Schedule::with_absences`].
+    Absences,
+    /// See [`Schedule::with_regions`].
+    Regions,
 }
 
 /// Fault and its time.
@@ -73,10 +93,12 @@ pub struct Step {
 pub struct Schedule {
     /// Seed that determines everything else.
     pub seed: u64,
-    /// Set by [`with_bad_disk`](Self::with_bad_disk).
-    pub has_bad_disk: bool,
-    /// Set by [`with_absences`](Self::with_absences).
-    pub absences: bool,
+    /// Kind of the faults.
+    pub scenario: Scenario,
+    /// Number of clusters that exchange events. Nodes and coordinators belong to them in turn.
+    pub regions: usize,
+    /// Number of the first regions that events are sent to.
+    pub receiving_regions: usize,
     /// Number of initial nodes.
     pub nodes: usize,
     /// Number of nodes that join later.
@@ -118,8 +140,9 @@ impl Schedule {
         let nodes = 3 + random.up_to(4) as usize;
         let mut schedule = Self {
             seed,
-            has_bad_disk: false,
-            absences: false,
+            scenario: Scenario::AllFaults,
+            regions: 1,
+            receiving_regions: 1,
             nodes,
             joining: if nodes < 7 { random.up_to(1) as usize } else { 0 },
             replication: [1, 2, 2, 2, 3][random.up_to(4) as usize],
@@ -150,8 +173,13 @@ impl Schedule {
     /// Generates a schedule in which one node has a bad disk for a while: full, slow, stalled, dead or lost. Meanwhile other nodes are
     /// killed one at a time, and the store is sometimes unreachable. No acknowledged event may be lost, because each event has two owners.
     pub fn with_bad_disk(seed: u64) -> Self {
-        let quiet =
-            Self { has_bad_disk: true, steps: Vec::new(), joining: 0, replication: 2, ..Self::of(seed) };
+        let quiet = Self {
+            scenario: Scenario::BadDisk,
+            steps: Vec::new(),
+            joining: 0,
+            replication: 2,
+            ..Self::of(seed)
+        };
         let mut schedule = Self { nodes: quiet.nodes.min(4), links: LinkQuality::default(), ..quiet };
         let mut random = Random::new(seed ^ 0xD15C);
         let random = &mut random;
@@ -200,7 +228,13 @@ impl Schedule {
     /// * The same, and the journal of a returning node is damaged. The last node returns last.
     /// * A node restarts and cannot read the store. The others can, so answers stay complete.
     pub fn with_absences(seed: u64) -> Self {
-        let quiet = Self { absences: true, steps: Vec::new(), joining: 0, replication: 2, ..Self::of(seed) };
+        let quiet = Self {
+            scenario: Scenario::Absences,
+            steps: Vec::new(),
+            joining: 0,
+            replication: 2,
+            ..Self::of(seed)
+        };
         let mut schedule = Self { links: LinkQuality::default(), ..quiet };
         let mut random = Random::new(seed ^ 0xAB5E);
         let random = &mut random;
@@ -231,6 +265,59 @@ impl Schedule {
         schedule.add(Fault::Start(last), at);
         schedule.heals_at = at + ms(random, 500, 4_000);
         schedule
+    }
+
+    /// Generates a schedule of two regions. It has faults of all kinds, and those of whole regions: cuts between them and the loss of one.
+    /// In one of three seeds, the second region gets its events only from the first, and is erased.
+    pub fn with_regions(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0x2E61);
+        let random = &mut random;
+        let is_erased = seed.is_multiple_of(3);
+        let mut schedule = Self {
+            scenario: Scenario::Regions,
+            regions: 2,
+            receiving_regions: if is_erased { 1 } else { 2 },
+            nodes: 4 + random.up_to(2) as usize,
+            coordinators: 2,
+            steps: Vec::new(),
+            ..Self::of(seed)
+        };
+        let during_faults = |random: &mut Random| QUIET_TIME + ms(random, 0, FAULT_TIME.as_millis() as u64);
+        if schedule.joining > 0 {
+            schedule.add(Fault::Start(schedule.nodes), during_faults(random));
+        }
+        for _ in 0..random.up_to(5) {
+            let at = during_faults(random);
+            schedule.inject_faults(random, at);
+        }
+        for _ in 0..1 + random.up_to(1) {
+            let at = during_faults(random);
+            schedule.inject_region_fault(random, at);
+        }
+        if is_erased {
+            let at = during_faults(random);
+            schedule.add(Fault::EraseRegion(1), at);
+            schedule.add(Fault::StartAll, at + ms(random, 300, 9_000));
+        }
+        schedule.steps.sort_by_key(|step| step.at);
+        // Answers are checked while the regions catch up.
+        schedule.heals_at = schedule.steps.last().map_or(QUIET_TIME, |step| step.at) + ms(random, 500, 8_000);
+        schedule
+    }
+
+    /// Adds a fault of a whole region, and its end. It may last longer than buckets stay in journals.
+    fn inject_region_fault(&mut self, random: &mut Random, at: Duration) {
+        let region = random.up_to(1) as usize;
+        let after = at + ms(random, 1_000, 20_000);
+        if random.happens(0.4) {
+            self.add(Fault::LoseRegion(region), at);
+            return self.add(Fault::StartAll, after);
+        }
+        self.add(Fault::CutRegion(region, 1 - region), at);
+        if random.happens(0.7) {
+            self.add(Fault::CutRegion(1 - region, region), at);
+        }
+        self.add(Fault::Heal, after);
     }
 
     fn restart_without_store(&mut self, random: &mut Random) {
@@ -394,8 +481,14 @@ impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "seed {}: {} nodes, {} joining later, {} owners of each of {} shards, {} coordinators",
-            self.seed, self.nodes, self.joining, self.replication, self.shards, self.coordinators
+            "seed {}: {} regions, {} nodes, {} joining later, {} owners of each of {} shards, {} coordinators",
+            self.seed,
+            self.regions,
+            self.nodes,
+            self.joining,
+            self.replication,
+            self.shards,
+            self.coordinators
         )?;
         writeln!(
             f,

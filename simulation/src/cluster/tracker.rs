@@ -112,13 +112,13 @@ impl DeliveryTracker {
         }
     }
 
-    /// Returns the smallest correct counts of a complete answer to a query that starts now. Events that an earlier answer contained are not
-    /// included: unacknowledged events may be on a single owner.
-    pub(crate) fn floor(&self, now: Duration) -> Option<Counts> {
-        (now >= self.stale_until).then(|| self.acknowledged.clone())
+    /// Returns true if a complete answer may lack acknowledged events at this time.
+    pub(crate) fn may_be_stale(&self, now: Duration) -> bool {
+        now < self.stale_until
     }
 
-    /// Checks an answer. `floor` has the smallest correct counts, if the answer is complete.
+    /// Checks an answer. `floor` has the smallest correct counts, if the answer is complete. Events that an earlier answer contained are
+    /// not among them: unacknowledged events may be on a single owner.
     pub(crate) fn check(&mut self, views: &Counts, floor: Option<&Counts>, when: &str) {
         self.answers += 1;
         for (cell, &views) in views {

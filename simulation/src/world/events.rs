@@ -6,6 +6,9 @@
 use super::World;
 use crate::disk::{DiskFaults, SimDisk};
 use crate::net::{HostId, HostStatus, LinkQuality};
+use crate::store::SharedStore;
+use std::fs;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::faults::{Faults, FaultyStore};
 
@@ -126,6 +129,26 @@ impl World {
         self.net.note(format_args!("{} loses its disk", at.name));
         at.disk.lose_files().expect("files of a simulation can be deleted");
         at.disk.set(DiskFaults { is_dead: true, ..DiskFaults::default() });
+    }
+
+    /// Deletes all files of a host without a process, as if it were a new machine.
+    ///
+    /// # Panics
+    /// If a file cannot be deleted.
+    pub fn erase(&mut self, host: HostId) {
+        let at = &self.hosts[host.0];
+        self.net.note(format_args!("{} is erased", at.name));
+        at.disk.lose_files().expect("files of a simulation can be deleted");
+        fs::remove_dir_all(&at.folder).expect("files of a simulation can be deleted");
+        fs::create_dir(&at.folder).expect("the world's folder can be written");
+    }
+
+    /// Gives these hosts a new, empty store that only they share, from their next processes on.
+    pub fn give_new_store(&mut self, hosts: &[HostId]) {
+        let store = SharedStore::new(Arc::clone(&self.time));
+        for host in hosts {
+            self.hosts[host.0].store = store.for_host(self.random.next());
+        }
     }
 
     /// Changes a bit of the host's journal.
