@@ -210,6 +210,11 @@ impl ClusterComparison {
                 table.facts.missing.iter().map(|missing| format!("{} {}", missing.node, missing.reason));
             self.missing.extend(reasons.chain(["a part of an answer is missing".to_owned()]).take(1));
         }
+        // Both tables may come from the same region.
+        for Table { instead_of, .. } in tables.iter().filter(|table| !table.instead_of.is_empty()) {
+            self.missing
+                .extend([format!("region {instead_of} lacks events, so another one has answered for it")]);
+        }
         let mut rows: BTreeMap<(i64, &str), [Option<&v1::Row>; 2]> = BTreeMap::new();
         for (side, table) in tables.iter().enumerate() {
             for row in &table.rows {

@@ -416,6 +416,8 @@ pub(crate) struct Table {
     /// Facts of the first page.
     pub(crate) facts: v1::Facts,
     pub(crate) complete: bool,
+    /// The coordinator's region, if another one has answered for it.
+    pub(crate) instead_of: String,
 }
 
 /// Reads the rows of a query that fit into one answer.
@@ -426,7 +428,7 @@ pub(crate) async fn read_page<C: Coordinator>(
     match coordinator.answer(v1::Query { limit: MAX_LIMIT as u32, ..query }).await {
         Ok(v1::Answer { rows, facts, .. }) => {
             let facts = facts.unwrap_or_default();
-            Ok(Table { rows, complete: facts.complete, facts })
+            Ok(Table { rows, complete: facts.complete, instead_of: facts.instead_of.clone(), facts })
         }
         Err(AnswerError::TooLarge) => Err(PageTooLarge.into()),
         Err(AnswerError::Failed(error)) => Err(NumbersError::Failed(error)),
@@ -440,7 +442,7 @@ pub(crate) async fn read_table<C: Coordinator>(
     max_rows: usize,
 ) -> Result<Table, NumbersError<C::Error>> {
     let mut pages = Pages::of(query);
-    let mut table = Table { rows: Vec::new(), facts: v1::Facts::default(), complete: true };
+    let mut table = Table { complete: true, ..Table::default() };
     while let Some(query) = pages.next_query() {
         let answer = match coordinator.answer(query).await {
             Ok(answer) => answer,
@@ -459,6 +461,9 @@ pub(crate) async fn read_table<C: Coordinator>(
             return Err(NumbersError::TooManyRows(max_rows));
         }
         table.complete &= facts.complete;
+        if !facts.instead_of.is_empty() {
+            table.instead_of.clone_from(&facts.instead_of);
+        }
         if table.facts.timezone.is_empty() {
             table.facts = facts;
         }

@@ -15,6 +15,8 @@ struct Fake {
     events: Vec<Event>,
     is_old: bool,
     refuses_urls: bool,
+    /// Its region, if another one answers for it.
+    instead_of: &'static str,
     /// Minutes for which raw events are kept. 0: forever.
     kept: i64,
 }
@@ -64,7 +66,8 @@ impl Coordinator for Fake {
         }
         let timezone = if self.is_old { String::new() } else { "Asia/Tokyo".to_owned() };
         let limit = if self.is_old { 0 } else { 9_999 };
-        let facts = v1::Facts { complete: true, timezone, limit, ..v1::Facts::default() };
+        let instead_of = self.instead_of.to_owned();
+        let facts = v1::Facts { complete: true, timezone, limit, instead_of, ..v1::Facts::default() };
         Ok(v1::Answer { columns: Vec::new(), rows: rows.collect(), facts: Some(facts) })
     }
 }
@@ -224,4 +227,13 @@ async fn a_range_without_a_finished_step_is_an_error() {
     let cluster = Fake::default();
     let error = ClusterComparison::read([&cluster, &cluster], &request, now()).await.unwrap_err();
     assert!(error.to_string().contains("begin earlier"), "{error}");
+}
+
+#[tokio::test]
+async fn answers_of_another_region_do_not_make_two_regions_look_equal() {
+    let comparison = compare(&fake(&SAME), &Fake { instead_of: "us", ..fake(&SAME) }, "").await;
+    assert_eq!(
+        Vec::from_iter(comparison.missing),
+        ["region us lacks events, so another one has answered for it"]
+    );
 }
