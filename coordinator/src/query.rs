@@ -142,7 +142,9 @@ impl QueryService {
         let permits = Arc::new(self.admit_for(query.site.name())?);
         let timeout = if query.is_part() { self.timeout.max(EXPORT_TIMEOUT) } else { self.timeout };
         let timeout = caller_timeout.map_or(timeout, |caller| caller.min(timeout));
-        let own = self.answer_from(&self.peers, &query, timeout, Some(&permits)).await?;
+        let own = self
+            .answer_from(&self.peers, &query, self.own_timeout(&query.site, timeout), Some(&permits))
+            .await?;
         let elsewhere = |peers: Arc<Peers>| {
             let query = &query;
             let permits = &permits;
@@ -205,7 +207,7 @@ impl QueryService {
         cache.answer.set_query(&query);
         cache.probe.set_query(probe.as_ref().unwrap_or(&query));
         let measures = self.measure_definitions(&query);
-        let deadline = self.deadline(None);
+        let deadline = Deadline::after(self.own_timeout(&query.site, self.timeout));
         let answering = self.collector(&self.peers, &query, &measures, deadline, Some(&cache.answer));
         let probing = probe
             .as_ref()

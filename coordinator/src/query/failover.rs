@@ -10,6 +10,7 @@ use crate::fanout::Deadline;
 use crate::peers::Peers;
 use crate::sites::list_sites;
 use std::sync::Arc;
+use std::time::Duration;
 use tidemark_model::query::SiteSelection;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -25,6 +26,12 @@ fn completeness(answer: &v1::Answer) -> (bool, u32) {
 }
 
 impl QueryService {
+    /// Returns the time to wait for the own region: none, if it has no node and another region can answer.
+    pub(super) fn own_timeout(&self, sites: &SiteSelection, timeout: Duration) -> Duration {
+        let has_nodes = self.peers.plan().view().nodes().next().is_some();
+        if has_nodes || self.regions.reachable_for(sites).is_empty() { timeout } else { Duration::ZERO }
+    }
+
     /// Returns the answer of the nearest region that is complete. Without one, it is the nearest of those with the most shards.
     pub(super) async fn most_complete<F: Future<Output = Result<v1::Answer, AnswerError>>>(
         &self,
