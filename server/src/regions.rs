@@ -19,7 +19,7 @@ use tidemark_model::data::canonical;
 use tidemark_model::data::sharding::ShardCount;
 
 const REGIONS: &str = "Regions (the same on all members)";
-/// Smallest bandwidth. With less, a message of a megabyte would delay new events for too long.
+/// Smallest bandwidth. With less, one large block would delay new events for too long.
 const MIN_BANDWIDTH: u64 = 64 << 10;
 
 crate::settings! {

@@ -37,8 +37,6 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 /// Blocks in one listing of the journal.
 const MAX_LISTED: usize = 500_000;
-/// Bytes of a file in one message. Files are compressed already.
-const CHUNK_BYTES: usize = MESSAGE_BYTES / 4;
 /// Erasures in one reply. Each is a request to the store.
 const MAX_ERASURES: usize = 50;
 
@@ -80,12 +78,12 @@ impl<T: Message> Transfer<T> {
     }
 }
 
-/// Splits items into runs of about [`MESSAGE_BYTES`].
-fn messages_of<T>(items: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+/// Splits items into runs of about `size` bytes.
+fn messages_of<T>(items: Vec<T>, size: usize, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut messages: Vec<Vec<T>> = Vec::new();
-    let mut bytes = MESSAGE_BYTES;
+    let mut bytes = size;
     for item in items {
-        if bytes >= MESSAGE_BYTES {
+        if bytes >= size {
             messages.push(Vec::new());
             bytes = 0;
         }
@@ -98,6 +96,11 @@ fn messages_of<T>(items: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> 
 }
 
 impl Exchange {
+    /// Returns the size of a message before compression. New events wait behind it, so it takes half a second at most.
+    fn message_bytes(&self) -> usize {
+        (self.node.config.region_bandwidth / 2).min(MESSAGE_BYTES as u64) as usize
+    }
+
     fn caller(&self, name: &str) -> Result<&Arc<OtherRegion>, Status> {
         let unknown = || format!("region {:?} does not have {name:?} in --region-nodes", self.name());
         self.other(name).ok_or_else(|| Status::permission_denied(unknown()))
@@ -242,12 +245,13 @@ impl Exchange {
         request: v1::PullJournalRequest,
         transfer: &Transfer<v1::PackedBlocks>,
     ) -> Result<(), ExchangeError> {
+        let size = self.message_bytes();
         let wanted = read_coverage(&request.wanted, self.node.resources.rules.shards)?;
         let exchange = Arc::clone(&self);
         let select = move || {
             let mut entries = exchange.entries_after(wanted.keys().copied(), request.after);
             entries.retain(|Entry { id, .. }| wanted[&id.shard].contains(id.producer, id.seq));
-            messages_of(entries, |entry| entry.record_bytes() as usize)
+            messages_of(entries, size, |entry| entry.record_bytes() as usize)
         };
         for entries in work::run(select).await {
             let exchange = Arc::clone(&self);
@@ -312,7 +316,7 @@ impl Exchange {
                 let parts = compactor
                     .shared_parts(&archive, &segment, Arc::clone(&wanted), self.bindings.clone())
                     .await?;
-                for parts in messages_of(parts, |part| part.block.encoded_len()) {
+                for parts in messages_of(parts, self.message_bytes(), |part| part.block.encoded_len()) {
                     transfer
                         .send(v1::PackedBlocks {
                             packed: work::run(move || pack(parts)).await?,
@@ -336,8 +340,10 @@ impl Exchange {
             transfer.send(v1::SegmentChunk::default()).await;
             return Ok(());
         };
-        for start in (request.offset as usize..bytes.len()).step_by(CHUNK_BYTES) {
-            let bytes = bytes.slice(start..bytes.len().min(start + CHUNK_BYTES));
+        // Files are compressed already.
+        let size = self.message_bytes() / 4;
+        for start in (request.offset as usize..bytes.len()).step_by(size) {
+            let bytes = bytes.slice(start..bytes.len().min(start + size));
             transfer.send(v1::SegmentChunk { segment: Some(copy.clone()), bytes }).await;
         }
         Ok(())
