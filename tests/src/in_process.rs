@@ -161,7 +161,7 @@ impl Cluster {
             view,
             connect: Arc::new(Dialer::default()),
             port: Port::Listener(listener),
-            producer: ProducerId::from_u128(0xC0),
+            producer: ProducerId::from_u128(address.port().into()),
             metrics: CoordinatorMetrics::new(&mut registry),
             telemetry: Telemetry::new(&mut registry, VERSION),
             registry: Arc::new(Mutex::new(registry)),

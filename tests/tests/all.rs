@@ -30,6 +30,7 @@ mod one_process;
 mod readiness;
 mod real_processes;
 mod refused;
+mod regions;
 mod repeated_posts;
 mod replication;
 mod rolling_upgrade;

@@ -12,6 +12,8 @@ mod flags;
 mod grow;
 mod links;
 mod markdown;
+mod procedure;
+mod regions;
 mod session;
 mod words;
 

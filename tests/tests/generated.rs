@@ -14,13 +14,14 @@ use tidemark_proto::v1::Severity;
 use tidemark_server::metrics::Table;
 use tidemark_server::{access, telemetry};
 
-const METRICS: [Table; 11] = [
+const METRICS: [Table; 12] = [
     telemetry::process::TABLE,
     telemetry::CallMetrics::TABLE,
     telemetry::HttpMetrics::TABLE,
     access::metrics::AccessMetrics::TABLE,
     tidemark_node::NodeSeries::TABLE,
     tidemark_node::DestinationSeries::TABLE,
+    tidemark_node::RegionSeries::TABLE,
     tidemark_membership::MembershipMeter::TABLE,
     tidemark_coordinator::CoordinatorMetrics::TABLE,
     HealthMetrics::TABLE,

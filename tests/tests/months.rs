@@ -19,24 +19,24 @@ use tidemark_tests::processes::{Process, free_port, program};
 use tidemark_tests::released::released_program;
 
 /// Its days are those of New York, and so is the salt of its visitors.
-const DAILY: &str = "daily.example";
+pub(super) const DAILY: &str = "daily.example";
 /// Its visitors come back.
-const RETURNING: &str = "returning.example";
+pub(super) const RETURNING: &str = "returning.example";
 const NEW_YORK: &str = "America/New_York";
 
-const DAYS: u32 = 6;
+pub(super) const DAYS: u32 = 6;
 
 fn pick<T: Clone>(random: &mut SplitMix64, choices: &[T]) -> T {
     choices[random.next() as usize % choices.len()].clone()
 }
 
 /// Returns midnight in UTC, this many days before `now`.
-fn days_before(now: EventTime, days: u32) -> EventTime {
+pub(super) fn days_before(now: EventTime, days: u32) -> EventTime {
     EventTime::from_unix_ms(now.as_unix_ms() / 86_400_000 * 86_400_000).minus(days * DAY)
 }
 
 /// Posts events of some days. The second day has `large` more events of one site, half of them for one URL.
-async fn post_days(http: &Http, first: EventTime, large: usize) {
+pub(super) async fn post_days(http: &Http, first: EventTime, large: usize) {
     let mut random = SplitMix64::new(1);
     for day in 0..DAYS {
         let event = |at: usize| {
@@ -61,7 +61,7 @@ async fn post_days(http: &Http, first: EventTime, large: usize) {
     }
 }
 
-fn questions(first: EventTime) -> Vec<Value> {
+pub(super) fn questions(first: EventTime) -> Vec<Value> {
     let mut random = SplitMix64::new(2);
     let date = |day: u32| first.plus(day * DAY).to_string()[..10].to_owned();
     let question = |_| {
@@ -91,7 +91,7 @@ fn questions(first: EventTime) -> Vec<Value> {
 }
 
 /// Returns the rows of complete answers, and the tables that have answered.
-async fn ask_all(http: &Http, questions: &[Value]) -> (Vec<Value>, BTreeSet<String>) {
+pub(super) async fn ask_all(http: &Http, questions: &[Value]) -> (Vec<Value>, BTreeSet<String>) {
     let mut rows = Vec::new();
     let mut tables = BTreeSet::new();
     for question in questions {
@@ -104,7 +104,11 @@ async fn ask_all(http: &Http, questions: &[Value]) -> (Vec<Value>, BTreeSet<Stri
     (rows, tables)
 }
 
-async fn assert_same_answers(http: &Http, questions: &[Value], expected: &[Value]) -> BTreeSet<String> {
+pub(super) async fn assert_same_answers(
+    http: &Http,
+    questions: &[Value],
+    expected: &[Value],
+) -> BTreeSet<String> {
     let (rows, tables) = ask_all(http, questions).await;
     for ((question, rows), expected) in questions.iter().zip(&rows).zip(expected) {
         assert_eq!(rows, expected, "{question}");
@@ -113,7 +117,7 @@ async fn assert_same_answers(http: &Http, questions: &[Value], expected: &[Value
 }
 
 /// Waits until a store has this many files in a folder.
-async fn until_files(history: &Path, folder: &str, count: usize) {
+pub(super) async fn until_files(history: &Path, folder: &str, count: usize) {
     let has_too_few = || {
         files(history).iter().filter(|path| path.starts_with(folder) && !path.contains('#')).count() < count
     };

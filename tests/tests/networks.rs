@@ -4,6 +4,9 @@
 //! partition in seconds; the default is 60.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
+#[path = "networks/regions.rs"]
+mod regions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::path::Path;
@@ -123,8 +126,8 @@ fn partition() -> Duration {
     Duration::from_secs(seconds.unwrap_or(60))
 }
 
-fn assert_none_wrong(probes: &Probes) {
-    let wrong = probes.wrong();
+fn assert_none_wrong(probes: &Probes, lag: Duration) {
+    let wrong = probes.wrong_beyond(lag);
     let began = probes.all().first().map(|probe| probe.asked);
     for probe in wrong.iter().take(10) {
         let after = began.map(|began| probe.asked - began).unwrap_or_default();
@@ -216,7 +219,7 @@ async fn a_network_in_two_takes_events_on_both_sides_never_looks_complete_and_co
         looked.len(),
         &looked[..looked.len().min(3)]
     );
-    assert_none_wrong(&probes);
+    assert_none_wrong(&probes, Duration::ZERO);
     cluster.end(folder.path()).await;
 }
 
@@ -234,7 +237,7 @@ async fn on_lossy_links_every_event_counts_once_even_if_a_node_is_killed() {
     let clients = 6;
     let middle = 7;
     let net = Net::new(4, 4);
-    let faults = LinkFaults { lost_per_mille: 50, delay: Duration::from_millis(50) };
+    let faults = LinkFaults { lost_per_mille: 50, delay: Duration::from_millis(50), second_site: None };
     let mut wires = FaultyLinks::lay(&net, middle, faults, 7);
     let mut cluster = Cluster::start(net, FaultyLinks::ip, &nodes, &[coordinator], folder.path()).await;
     cluster.until_settled(clients, "all are started").await;
@@ -263,7 +266,7 @@ async fn on_lossy_links_every_event_counts_once_even_if_a_node_is_killed() {
 
     let finished = load.finish().await;
     probes.stop();
-    assert_none_wrong(&probes);
+    assert_none_wrong(&probes, Duration::ZERO);
     cluster.assert_views(&finished).await;
     let (success, _) = probes.success(&[killed..=killed + complete]);
     let (carried, lost) = wires.traffic.counts();

@@ -84,12 +84,18 @@ impl Load {
 
     /// Starts a producer that sends `rate` events per second to these nodes (`host:port`), whether or not they are acknowledged.
     pub fn add(&mut self, rate: u64, nodes: &[String], spawn: Spawn<'_>) {
+        self.add_for_regions(rate, nodes, &[], spawn);
+    }
+
+    /// Starts a producer that also has the nodes of other regions.
+    pub fn add_for_regions(&mut self, rate: u64, nodes: &[String], others: &[Vec<String>], spawn: Spawn<'_>) {
         let connect = Arc::new(nodes.first().map(|node| dial(node)).unwrap_or_default());
         let mut nodes = nodes.iter().map(|node| url(node));
         let first = nodes.next().expect("a node");
         let config = ProducerConfig {
             more_addresses: nodes.collect(),
-            retry_for: Duration::from_secs(180),
+            other_regions: others.iter().map(|nodes| nodes.iter().map(|node| url(node)).collect()).collect(),
+            retry_for: Duration::from_secs(600),
             // Capacity for the events that arrive before a failed node is detected.
             max_in_flight: 32_768,
             ..ProducerConfig::new(first)

@@ -85,6 +85,14 @@ impl Member {
         self.arguments.extend(arguments.iter().map(|&text| text.to_owned()));
     }
 
+    /// Sets the value of a flag, from the next start on.
+    pub fn set(&mut self, flag: &str, value: &str) {
+        match self.arguments.iter().position(|argument| argument == flag) {
+            Some(at) => value.clone_into(&mut self.arguments[at + 1]),
+            None => self.add(&[flag, value]),
+        }
+    }
+
     /// Starts the member, and waits until it serves.
     pub async fn start(&mut self) {
         let arguments: Vec<&str> = self.arguments.iter().map(String::as_str).collect();

@@ -132,9 +132,19 @@ impl Probes {
 
     /// Returns complete answers that are wrong: with fewer events than were acknowledged before the query, or more than were sent.
     pub fn wrong(&self) -> Vec<Probe> {
-        let is_wrong =
-            |probe: &Probe| probe.complete && !(probe.acknowledged..=probe.sent).contains(&probe.views);
-        self.all().into_iter().filter(is_wrong).collect()
+        self.wrong_beyond(Duration::ZERO)
+    }
+
+    /// Returns complete answers that are wrong, if they may lack the events of this time before the query.
+    pub fn wrong_beyond(&self, lag: Duration) -> Vec<Probe> {
+        let mut all = self.all();
+        all.sort_by_key(|probe| probe.asked);
+        let least = |probe: &Probe| {
+            let earlier = &all[..all.partition_point(|earlier| earlier.asked + lag <= probe.asked)];
+            earlier.last().map_or(0, |earlier| earlier.acknowledged)
+        };
+        let is_wrong = |probe: &&Probe| probe.complete && !(least(probe)..=probe.sent).contains(&probe.views);
+        all.iter().filter(is_wrong).cloned().collect()
     }
 
     /// Returns complete answers of a coordinator with fewer events than an earlier answer had.

@@ -10,7 +10,7 @@ use super::Net;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_history::retry::SplitMix64;
 use tokio::net::UdpSocket;
@@ -30,13 +30,16 @@ pub struct LinkFaults {
     pub lost_per_mille: u64,
     /// Delay of all other packets.
     pub delay: Duration,
+    /// First host of a second site. Links within a site have no faults. With `None`, all links have them.
+    pub second_site: Option<usize>,
 }
 
-/// Packets on all links so far.
+/// Packets on all faulty links so far.
 #[derive(Debug, Default)]
 pub struct Traffic {
     carried: AtomicU64,
     lost: AtomicU64,
+    is_cut: AtomicBool,
 }
 
 impl Traffic {
@@ -82,6 +85,11 @@ impl FaultyLinks {
         format!("10.78.0.{}", at + 1)
     }
 
+    /// Drops all packets on the faulty links, or carries them again.
+    pub fn cut(&self, is_cut: bool) {
+        self.traffic.is_cut.store(is_cut, Ordering::Relaxed);
+    }
+
     /// Returns true if packets are still forwarded.
     pub fn are_up(&mut self) -> bool {
         matches!(self.ended.try_recv(), Err(oneshot::error::TryRecvError::Empty))
@@ -100,6 +108,9 @@ async fn carry(
         (0..hosts).map(|at| format!("{}:{VXLAN_PORT}", Net::plain_ip(at)).parse().unwrap()).collect();
     let mut on_its_way: VecDeque<(Instant, SocketAddr, Vec<u8>)> = VecDeque::new();
     let mut buffer = vec![0; 65_536];
+    let site_of = |end: SocketAddr| {
+        faults.second_site.map(|first| ends[..first].iter().any(|other| other.ip() == end.ip()))
+    };
     loop {
         let due = on_its_way.front().map(|(due, ..)| *due);
         tokio::select! {
@@ -117,7 +128,11 @@ async fn carry(
                 let mut packet = buffer[..length].to_vec();
                 fill_in_checksum(&mut packet);
                 for &to in ends_of(&packet, &ends).iter().filter(|to| to.ip() != from.ip()) {
-                    if random.next() % 1_000 < faults.lost_per_mille {
+                    if site_of(from).is_some() && site_of(from) == site_of(to) {
+                        let _ = socket.try_send_to(&packet, to);
+                    } else if traffic.is_cut.load(Ordering::Relaxed) {
+                        continue;
+                    } else if random.next() % 1_000 < faults.lost_per_mille {
                         traffic.lost.fetch_add(1, Ordering::Relaxed);
                     } else {
                         on_its_way.push_back((Instant::now() + faults.delay, to, packet.clone()));
