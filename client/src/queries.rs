@@ -134,6 +134,8 @@ pub(crate) fn endpoint(address: &str) -> Result<Endpoint, ClientError> {
         // A subscription notices within six seconds that a whole region has gone silent.
         .http2_keep_alive_interval(Duration::from_secs(2))
         .keep_alive_timeout(Duration::from_secs(4))
+        // A connection counts as idle once its client is dropped, even with an open stream.
+        .keep_alive_while_idle(true)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20))
 }
