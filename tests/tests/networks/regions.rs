@@ -1,6 +1,6 @@
 //! Two regions with a slow and lossy link between them, under load, while one of them fails in turn.
 //!
-//! One round of all failures takes two minutes. With `TIDEMARK_REGION_MINUTES=60`, rounds with longer failures follow for an hour.
+//! One round of all failures takes over two minutes. With `TIDEMARK_REGION_MINUTES=60`, rounds with longer failures follow for an hour.
 
 use super::{PORT, RATE, TURN, assert_none_wrong, is_skipped, print_notice, within};
 use serde_json::json;
@@ -38,6 +38,8 @@ const CATCH_UP_WITHIN: Duration = Duration::from_secs(300);
 enum Failure {
     NodesKilled,
     RegionKilled,
+    /// All members stop without closing their connections, as after a power failure.
+    Frozen,
     CutOff,
     StoreEmptied,
 }
@@ -108,24 +110,39 @@ impl Region {
         }
     }
 
+    async fn signal(&self, name: &str) {
+        for member in self.nodes.iter().chain([&self.coordinator]) {
+            member.signal(name).await;
+        }
+    }
+
     async fn fail(&mut self, failure: Failure, outage: Duration, links: &FaultyLinks) {
-        if matches!(failure, Failure::CutOff) {
-            links.cut(true);
-            sleep(outage).await;
-            return links.cut(false);
-        }
-        let has_coordinator = matches!(failure, Failure::NodesKilled);
-        self.kill_nodes().await;
-        if !has_coordinator {
-            self.coordinator.kill().await;
-        }
-        if matches!(failure, Failure::StoreEmptied) {
-            self.empty_store();
-        }
-        sleep(outage).await;
-        self.start_nodes().await;
-        if !has_coordinator {
-            self.coordinator.start().await;
+        match failure {
+            Failure::NodesKilled => {
+                self.kill_nodes().await;
+                sleep(outage).await;
+                self.start_nodes().await;
+            }
+            Failure::RegionKilled | Failure::StoreEmptied => {
+                self.kill_nodes().await;
+                self.coordinator.kill().await;
+                if matches!(failure, Failure::StoreEmptied) {
+                    self.empty_store();
+                }
+                sleep(outage).await;
+                self.start_nodes().await;
+                self.coordinator.start().await;
+            }
+            Failure::Frozen => {
+                self.signal("STOP").await;
+                sleep(outage).await;
+                self.signal("CONT").await;
+            }
+            Failure::CutOff => {
+                links.cut(true);
+                sleep(outage).await;
+                links.cut(false);
+            }
         }
     }
 
@@ -226,7 +243,13 @@ async fn every_event_counts_once_in_two_regions_that_fail_in_turn() {
     }
 
     let begun = Instant::now();
-    let failures = [Failure::NodesKilled, Failure::RegionKilled, Failure::CutOff, Failure::StoreEmptied];
+    let failures = [
+        Failure::NodesKilled,
+        Failure::RegionKilled,
+        Failure::Frozen,
+        Failure::CutOff,
+        Failure::StoreEmptied,
+    ];
     let steps = OUTAGES.iter().cycle().flat_map(|&outage| failures.map(|failure| (failure, outage)));
     for (number, step) in steps.enumerate() {
         if number >= failures.len() && begun.elapsed() >= Duration::from_secs(60 * minutes) {
@@ -234,7 +257,7 @@ async fn every_event_counts_once_in_two_regions_that_fail_in_turn() {
         }
         // Complete answers are checked in this time, and a store is emptied only when the other region has its events.
         sleep(lag).await;
-        fail_and_recover(&mut regions, (number + number / failures.len()) % 2, step, &net, &links).await;
+        fail_and_recover(&mut regions, number % 2, step, &net, &links).await;
     }
 
     let finished = load.finish().await;
@@ -257,11 +280,13 @@ async fn every_event_counts_once_in_two_regions_that_fail_in_turn() {
     ));
     assert!(links.are_up() && lost > 0 && probes.complete() > 50);
     for region in &mut regions {
+        let has_commits = || region.store.join("commits").exists();
+        until("a store has commits", WAIT_TIMEOUT, || async { (!has_commits()).then(String::new) }).await;
         for node in &mut region.nodes {
             node.terminate().await;
         }
         let store = region.store.to_str().unwrap();
-                let verified = run(&["verify", "--store", store, "--shards", "8", "--from", "-3h"]).await;
+        let verified = run(&["verify", "--store", store, "--shards", "8", "--from", "-3h"]).await;
         assert!(verified.status.success(), "{}", String::from_utf8_lossy(&verified.stdout));
     }
 }
