@@ -207,6 +207,24 @@ groups:
           description: "Reduce --verify-every, or check in the log that its raw events can be read."
           runbook: docs/runbook.md#tidemarknotverified
 
+      - alert: TidemarkRegionBehind
+        expr: max by (node) (tidemark_condition{condition=~"region-behind"}) >= 2
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}A node may lack events of another region."
+          description: "Restore that region or the link to it, or wait for the copy. If the lag grows, raise --region-bandwidth there."
+          runbook: docs/runbook.md#tidemarkregionbehind
+
+      - alert: TidemarkRegionsDiffer
+        expr: max by (node) (tidemark_condition{condition=~"regions-differ"}) >= 2
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}Two regions have counted different numbers of a site's events in a bucket of the last two days."
+          description: "The coordinator's log has all differences. `tidemark compare` of both coordinators shows the events."
+          runbook: docs/runbook.md#tidemarkregionsdiffer
+
       - alert: TidemarkMemoryFull
         expr: max by (node) (tidemark_condition{condition=~"memory-near-limit"}) >= 2
         for: 10m

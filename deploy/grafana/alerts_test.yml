@@ -368,6 +368,38 @@ tests:
               description: "Reduce --verify-every, or check in the log that its raw events can be read."
               runbook: docs/runbook.md#tidemarknotverified
 
+  - name: TidemarkRegionBehind
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_condition{condition="region-behind",node="n1",instance="a"}', values: "1x19 2x20" }
+      - { series: 'tidemark_condition{condition="region-behind",node="n1",instance="b"}', values: "1x19 2x20" }
+    alert_rule_test:
+      - { eval_time: 21m, alertname: TidemarkRegionBehind }
+      - eval_time: 22m
+        alertname: TidemarkRegionBehind
+        exp_alerts:
+          - exp_labels: { severity: page, node: n1 }
+            exp_annotations:
+              summary: "n1: A node may lack events of another region."
+              description: "Restore that region or the link to it, or wait for the copy. If the lag grows, raise --region-bandwidth there."
+              runbook: docs/runbook.md#tidemarkregionbehind
+
+  - name: TidemarkRegionsDiffer
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_condition{condition="regions-differ",node="n1",instance="a"}', values: "1x19 2x20" }
+      - { series: 'tidemark_condition{condition="regions-differ",node="n1",instance="b"}', values: "1x19 2x20" }
+    alert_rule_test:
+      - { eval_time: 19m, alertname: TidemarkRegionsDiffer }
+      - eval_time: 20m
+        alertname: TidemarkRegionsDiffer
+        exp_alerts:
+          - exp_labels: { severity: ticket, node: n1 }
+            exp_annotations:
+              summary: "n1: Two regions have counted different numbers of a site's events in a bucket of the last two days."
+              description: "The coordinator's log has all differences. `tidemark compare` of both coordinators shows the events."
+              runbook: docs/runbook.md#tidemarkregionsdiffer
+
   - name: TidemarkMemoryFull
     interval: 1m
     input_series:

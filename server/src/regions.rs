@@ -11,7 +11,7 @@ pub use watcher::{RegionContact, RegionWatcher};
 
 use crate::link::Connect;
 use crate::settings::{Flag, values};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::region::{RegionName, RegionNameError, SiteBindings};
@@ -19,6 +19,8 @@ use tidemark_model::data::canonical;
 use tidemark_model::data::sharding::ShardCount;
 
 const REGIONS: &str = "Regions (the same on all members)";
+/// Most regions. Each node follows all others.
+const MAX_REGIONS: usize = 8;
 /// Smallest bandwidth. With less, one large block would delay new events for too long.
 const MIN_BANDWIDTH: u64 = 64 << 10;
 
@@ -61,6 +63,9 @@ pub enum RegionConfigError {
     /// Name the region.
     #[error("region_nodes and site_region need the name of this cluster's region: give --region")]
     Unnamed,
+    /// Remove regions.
+    #[error("region_nodes names more than {MAX_REGIONS} regions: give all nodes of a region the same name")]
+    TooMany,
     /// Correct the name, or list the region.
     #[error("site_region binds {site} to {region}, which is neither --region nor in --region-nodes")]
     UnknownRegion {
@@ -82,6 +87,9 @@ impl RegionConfig {
     pub fn validate(&self) -> Result<(), RegionConfigError> {
         if self.region.is_none() && !(self.region_nodes.is_empty() && self.site_region.is_empty()) {
             return Err(RegionConfigError::Unnamed);
+        }
+        if self.region_nodes.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len() > MAX_REGIONS {
+            return Err(RegionConfigError::TooMany);
         }
         let bindings = self.bindings();
         for (site, region) in &self.site_region {
@@ -177,6 +185,9 @@ mod tests {
         assert!(
             error(config("eu", &["us=b:1"], &["a.example=eu", "www.a.example=us"])).contains("two regions")
         );
+        let many: Vec<String> = (0..9).map(|region| format!("r{region}=b:1")).collect();
+        let many: Vec<&str> = many.iter().map(String::as_str).collect();
+        assert!(error(config("eu", &many, &[])).contains("more than 8 regions"));
         assert!(region_node("us=https://b:1").unwrap_err().contains("host:port"));
         assert!(site_region("*=eu").unwrap_err().contains("is not a site"));
         assert!(bandwidth("1KiB").unwrap_err().contains("64KiB"));

@@ -333,9 +333,12 @@ async fn what_is_exported_is_documented_and_what_is_documented_is_exported() {
                 "{name}, exported by a {server}, and as documented"
             );
         }
-        // These need --tokens and --forward.
-        let optional = ["tidemark_access_refused_total", "tidemark_edge_requests_forwarded_total"];
-        let is_lacking = |name: &&String| !exported.contains_key(*name) && !optional.contains(&name.as_str());
+        // These need --tokens, --forward and --region-nodes.
+        let optional =
+            ["tidemark_access_refused_total", "tidemark_edge_requests_forwarded_total", "tidemark_region_"];
+        let is_lacking = |name: &&String| {
+            !exported.contains_key(*name) && !optional.iter().any(|start| name.starts_with(start))
+        };
         let lacking: Vec<&String> = documented.keys().filter(is_lacking).collect();
         assert!(lacking.is_empty(), "{lacking:?} are documented, and a {server} does not export them");
         for (label, of) in of_labels {
@@ -352,8 +355,10 @@ async fn what_is_exported_is_documented_and_what_is_documented_is_exported() {
             .collect();
         assert!(others.is_empty(), "{name} has values that are not documented: {others:?}");
     }
-    let unused: Vec<&String> =
-        labels.keys().filter(|label| !values.contains_key(*label) && *label != "product").collect();
+    let unused: Vec<&String> = labels
+        .keys()
+        .filter(|label| !values.contains_key(*label) && !["product", "region"].contains(&label.as_str()))
+        .collect();
     assert!(unused.is_empty(), "{unused:?} are documented as labels, and no metric has them");
 }
 

@@ -162,6 +162,9 @@ async fn both_regions_have_the_union_after_an_outage_of_days() {
     let partial = until_answer(&eu, SITE, 107, json!({ "complete": false })).await;
     assert!(partial["facts"]["missing"][0]["reason"].as_str().unwrap().contains("region us"), "{partial}");
     until_flow_has(&eu, "behind region us").await;
+    let (_, metrics) = eu.http_of(0).get("/metrics").await;
+    let lag = metrics.lines().find(|line| line.starts_with("tidemark_region_lag_seconds{")).unwrap();
+    assert!(lag.rsplit(' ').next().unwrap().parse::<f64>().unwrap() > 1.0, "{lag}");
     for node in 0..2 {
         let forgotten = run(&["members", "--node", &eu.url(node), "--forget", "us"]).await;
         assert!(forgotten.status.success(), "{forgotten:?}");
