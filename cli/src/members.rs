@@ -24,7 +24,7 @@ pub(crate) struct MembersOptions {
 
     /// Give up a node that failed for good, and what only it has: answers no longer name it
     ///
-    /// Also for the lost events of a damaged journal, by the name that answers give.
+    /// Also for the lost events of a damaged journal, and for a region that is unreachable, by the name that answers give.
     #[arg(long, value_name = "NAME")]
     pub(crate) forget: Option<String>,
 }

@@ -266,6 +266,24 @@ fn destinations_are_a_stage_that_names_the_one_in_trouble() {
     assert_eq!((stage.count, stage.parts.len(), stage.lag_ms), (140, 1, Some(0)));
 }
 
+#[test]
+fn regions_are_a_stage_that_names_the_one_that_is_behind() {
+    let behind = |minutes: u64| v1::RegionFlow {
+        name: "us".into(),
+        pulled_events: 70,
+        lag_ms: minutes * 60_000,
+        is_behind: minutes > 0,
+        ..v1::RegionFlow::default()
+    };
+    let check = |region: v1::RegionFlow, condition, says: &str| {
+        check("exchanged", |_, flow| flow.regions = vec![region], condition, says);
+    };
+    check(behind(0), Fine, "70 events were pulled");
+    check(v1::RegionFlow { lacking_buckets: 3, ..behind(2) }, Questionable, "behind region us in 3 buckets");
+    check(v1::RegionFlow { error: "no route".into(), ..behind(61) }, OnFire, "(no route)");
+    check(v1::RegionFlow { is_given_up: true, ..behind(0) }, Questionable, "has given up region us");
+}
+
 /// Returns the conditions and severities that hold for a single node.
 fn findings(
     health: v1::NodeHealth,
@@ -342,8 +360,11 @@ fn failed_calls_and_the_coordinators_own_counters_are_findings_above_their_thres
 
 #[test]
 fn each_condition_has_its_own_name_a_remedy_and_a_stage_that_exists() {
-    let with_destination = node("n1", |_, flow| flow.destinations = vec![v1::DestinationFlow::default()]);
-    let stages = stages(&flow(vec![with_destination]), &RecentChanges::default());
+    let with_all_stages = node("n1", |_, flow| {
+        flow.destinations = vec![v1::DestinationFlow::default()];
+        flow.regions = vec![v1::RegionFlow::default()];
+    });
+    let stages = stages(&flow(vec![with_all_stages]), &RecentChanges::default());
     for condition in CONDITIONS {
         assert_eq!(CONDITIONS.iter().filter(|other| other.name == condition.name).count(), 1);
         assert!(condition.remedy.ends_with('.'), "{}", condition.name);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::query::SiteSelection;
 use tidemark_proto::v1;
+use tidemark_proto::v1::value::Kind;
 use tidemark_server::access::Caller;
 
 /// Returns true if the nodes of another region have answered. They report no changes to this coordinator.
@@ -20,9 +21,12 @@ pub(crate) fn is_from_other_region(answer: &v1::Answer) -> bool {
     answer.facts.as_ref().is_some_and(|facts| !facts.instead_of.is_empty())
 }
 
-/// Returns a key that is greater for a more complete answer.
-fn completeness(answer: &v1::Answer) -> (bool, u32) {
-    answer.facts.as_ref().map_or((false, 0), |facts| (facts.complete, facts.shards_answered))
+/// Returns a key that is greater for a more complete answer. Counts decide between two partial ones: after an outage, each region lacks
+/// events of the other, and readers should keep the numbers of the one that has stayed.
+fn completeness(answer: &v1::Answer) -> (bool, u32, u64) {
+    let count = |value: &v1::Value| if let Some(Kind::Integer(count)) = value.kind { count } else { 0 };
+    let counts = answer.rows.iter().flat_map(|row| &row.values).map(count).fold(0, u64::saturating_add);
+    answer.facts.as_ref().map_or((false, 0, 0), |facts| (facts.complete, facts.shards_answered, counts))
 }
 
 impl QueryService {
@@ -32,7 +36,7 @@ impl QueryService {
         if has_nodes || self.regions.reachable_for(sites).is_empty() { timeout } else { Duration::ZERO }
     }
 
-    /// Returns the answer of the nearest region that is complete. Without one, it is the nearest of those with the most shards.
+    /// Returns the answer of the nearest region that is complete. Without one, it is the answer that lacks the least.
     pub(super) async fn most_complete<F: Future<Output = Result<v1::Answer, AnswerError>>>(
         &self,
         own: v1::Answer,
@@ -74,5 +78,21 @@ impl QueryService {
         reply.sites.sort_unstable();
         reply.sites.dedup();
         reply
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_complete_answer_goes_before_more_shards_and_these_go_before_higher_counts() {
+        let answer = |(complete, shards_answered, views)| v1::Answer {
+            rows: vec![v1::Row { values: vec![v1::Value { kind: Some(Kind::Integer(views)) }] }],
+            facts: Some(v1::Facts { complete, shards_answered, ..v1::Facts::default() }),
+            ..v1::Answer::default()
+        };
+        let ascending = [(false, 7, 900), (false, 8, 100), (false, 8, 101), (true, 8, 5)].map(answer);
+        assert!(ascending.is_sorted_by(|a, b| completeness(a) < completeness(b)));
     }
 }

@@ -7,8 +7,13 @@ import { conditionOf } from "./condition";
 import { compact, exact, lag, rate } from "./format";
 import { RateLine, type RateHistory } from "./rates";
 
-/** Side branches: stages in which events end. */
-const BRANCHES = new Set(["rejected", "duplicate"]);
+/** Classes of stages that are no step on the way: branches in which events end, and stages that only some clusters have. */
+const CLASSES: Record<string, string> = {
+  rejected: "flow-branch",
+  duplicate: "flow-branch",
+  delivered: "flow-aside",
+  exchanged: "flow-aside",
+};
 
 interface Props {
   stages: Stage[];
@@ -27,7 +32,7 @@ export function StageList({ stages, rates, selected, onSelect, children }: Props
       {stages.map((stage) => (
         <Fragment key={stage.name}>
           <li
-            class={BRANCHES.has(stage.name) ? "flow-branch" : "flow-step"}
+            class={CLASSES[stage.name] ?? "flow-step"}
             data-stage={stage.name}
             data-moving={stage.perSecond > 0}
           >
