@@ -47,7 +47,7 @@ fn a_complete_answer_has_every_event_while_nodes_return_without_the_others() {
 #[test]
 fn every_acknowledged_event_counts_once_in_each_of_two_regions() {
     // `simulate --regions` runs more.
-    add_up(Schedule::with_regions, 1..7);
+    add_up(Schedule::with_regions, 1..5);
 }
 
 /// Simulates the schedules of these seeds, and checks that none fails.

@@ -4,8 +4,8 @@
 //! Does not own: answering (`query`), the answer that each subscriber has (`subscriptions::feed`).
 //!
 //! The query is repeated when a node reports a change, when time alone changes the answer (a step begins, or visitors of five minutes
-//! ago no longer count as active), and regularly while data is missing or another region answers. The pause between two answers is four fifths of the interval
-//! that the subscriber asked for. So a change that just missed an answer shows within the interval.
+//! ago no longer count as active), and regularly while data is missing or another region answers. The pause between two answers is
+//! four fifths of the interval that the subscriber asked for. So a change that just missed an answer shows within the interval.
 
 use super::change_notifier::{ChangeListener, ChangeNotifier};
 use super::error::SubscriptionError;
