@@ -59,7 +59,7 @@ def main() -> None:
             pids.append(process.pid)
         wait(lambda: all(request(node.http_port, "GET", "/readyz") is not None for node in nodes), "the nodes are not ready")
         loads = [node.load(options.program, options.rate, options.seconds) for node in (alone, eu)]
-        if any([load.wait() for load in loads]):
+        if any(load.wait() for load in loads):
             raise SystemExit("a load has failed")
         wait(lambda: us.metric("region_events_pulled_total") >= events, "not all events are pulled")
         counted = [cpu_seconds(pid) for pid in pids]

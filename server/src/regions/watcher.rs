@@ -46,6 +46,8 @@ pub struct RegionWatcher {
     shards: ShardCount,
     bindings: SiteBindings,
     links: LinkPool,
+    /// Polls have their own connections. On a slow link they would time out behind a transfer.
+    poll_links: LinkPool,
     view: watch::Sender<Arc<View>>,
     state: Mutex<PollState>,
 }
@@ -58,13 +60,13 @@ impl RegionWatcher {
         bindings: SiteBindings,
         connect: Arc<dyn Connect>,
     ) -> Self {
-        let links = LinkPool::new(connect);
         Self {
             name,
             configured,
             shards,
             bindings,
-            links,
+            links: LinkPool::new(Arc::clone(&connect)),
+            poll_links: LinkPool::new(connect),
             view: watch::Sender::default(),
             state: Mutex::default(),
         }
@@ -111,7 +113,9 @@ impl RegionWatcher {
             let polled = self.poll(&address).await.map_err(|error| format!("{address}: {error}"));
             self.lock().error = polled.clone().err();
             let addresses = self.addresses();
-            self.links.keep(&addresses.iter().map(String::as_str).collect());
+            for links in [&self.links, &self.poll_links] {
+                links.keep(&addresses.iter().map(String::as_str).collect());
+            }
             if let Err(error) = polled {
                 if let Some(left_out) = failures.due() {
                     tracing::warn!(region = %self.name, error, left_out, "cannot reach another region");
@@ -135,7 +139,7 @@ impl RegionWatcher {
 
     async fn poll(&self, address: &str) -> Result<(), String> {
         let began = Instant::now();
-        let mut client = AdminClient::new(self.link(address).map_err(|error| error.to_string())?);
+        let mut client = AdminClient::new(self.poll_links.to(address).map_err(|error| error.to_string())?);
         let reply = timeout(POLL_TIMEOUT, client.placement(v1::PlacementRequest {})).await;
         let reply = reply.map_err(|_| format!("no answer within {POLL_TIMEOUT:?}"))?;
         let (view, replication) = self.check(reply.map_err(|status| cause_of(&status))?.get_ref())?;
