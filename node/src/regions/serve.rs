@@ -131,7 +131,7 @@ impl Exchange {
         let shards: Option<BTreeSet<ShardId>> =
             request.shards.iter().map(|&shard| self.node.resources.rules.shards.shard(shard)).collect();
         let shards = shards.ok_or_else(|| malformed("the shards"))?;
-        // The order matters: the evidence holds for blocks that are in the journal by now, or in the commits that are listed afterwards.
+        // Completeness is checked first. Each block that it covers is then in the journal, or in the commits that are listed last.
         let routing = self.routing();
         let is_complete = |shard: &&ShardId| {
             routing.has_reconciled_with(&request.nodes) && self.is_complete(&routing, **shard)
