@@ -12,7 +12,7 @@
 
 mod earlier;
 mod session;
-pub(in crate::data) mod spelling;
+pub(crate) mod spelling;
 
 pub use earlier::EarlierRelease;
 pub(crate) use earlier::names_of;

@@ -62,7 +62,7 @@ fn escaped_byte(escape: &str) -> Option<u8> {
 }
 
 /// Replaces the escapes of plain characters by the characters, and writes all others in capitals.
-pub(super) fn normal_escapes(text: &str, is_plain: impl Fn(u8) -> bool) -> String {
+pub(crate) fn normal_escapes(text: &str, is_plain: impl Fn(u8) -> bool) -> String {
     let mut normal = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find('%') {
@@ -84,7 +84,7 @@ pub(super) fn normal_escapes(text: &str, is_plain: impl Fn(u8) -> bool) -> Strin
 ///
 /// Encoding a text again changes all of its escapes. They then stand for text in UTF-8, and none for a letter, digit or dot. So `100%25` and
 /// `5%2550` stay as they are.
-pub(super) fn without_layer(text: &str) -> Option<String> {
+pub(crate) fn without_layer(text: &str) -> Option<String> {
     let mut pieces = text.split('%');
     let mut inner = pieces.next()?.to_owned();
     let mut bytes = Vec::new();
@@ -104,7 +104,7 @@ pub(super) fn without_layer(text: &str) -> Option<String> {
 }
 
 /// Replaces the escapes of `&` and `'` in HTML: `&amp;`, `&#38;`, `&#39;`. Addresses that were copied from the source of a page have them.
-pub(in crate::data) fn without_html(text: &str) -> Cow<'_, str> {
+pub(crate) fn without_html(text: &str) -> Cow<'_, str> {
     const AMPERSANDS: [&str; 4] = ["amp;", "#38;", "#038;", "#x26;"];
     const APOSTROPHES: [&str; 3] = ["#39;", "#039;", "#x27;"];
     let is_escape = |(at, _): (usize, &str)| {
