@@ -2,16 +2,27 @@
 
 const MAX_SUGGESTIONS: usize = 3;
 
+/// Longest name that gets suggestions, in bytes. No site, time zone or setting has a longer one.
+const MAX_NAME_BYTES: usize = 256;
+
 /// Returns the candidates that `name` may be a misspelling of, the most similar first.
 pub fn similar<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    if name.len() > MAX_NAME_BYTES {
+        return Vec::new();
+    }
     let name = name.to_lowercase();
-    let max_edits = (name.chars().count() / 4).clamp(1, 3);
+    let letters = name.chars().count();
+    let max_edits = (letters / 4).clamp(1, 3);
     let mut ranked: Vec<(usize, &str)> = Vec::new();
     for candidate in candidates {
         let lower = candidate.to_lowercase();
-        let edits = edit_distance(&name, &lower);
         // A part of a name is a suggestion, too: `example` or `www.example.com` for `example.com`.
         let is_part = name.len() >= 4 && lower.contains(&name) || lower.len() >= 4 && name.contains(&lower);
+        // The distance takes quadratic time, and is at least the difference of the lengths.
+        if !is_part && letters.abs_diff(lower.chars().count()) > max_edits {
+            continue;
+        }
+        let edits = edit_distance(&name, &lower);
         if edits <= max_edits || is_part {
             ranked.push((edits, candidate));
         }
@@ -71,5 +82,11 @@ mod tests {
         assert_eq!(similar("exampel.com", sites), ["example.com", "exmaple.com"]);
         assert_eq!(similar("example", sites), ["example.com", "shop.example.com"]);
         assert_eq!(similar("nothing.net", sites), [""; 0]);
+    }
+
+    #[test]
+    fn a_name_past_the_limit_gets_no_suggestion() {
+        assert_eq!(similar(&"x".repeat(MAX_NAME_BYTES), ["xxxx"]), ["xxxx"]);
+        assert_eq!(similar(&"x".repeat(MAX_NAME_BYTES + 1), ["xxxx"]), [""; 0]);
     }
 }
