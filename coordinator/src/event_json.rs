@@ -245,6 +245,19 @@ mod tests {
     }
 
     #[test]
+    fn a_long_site_of_a_post_is_not_copied_to_each_event() {
+        let site_of = |site: String| {
+            let mut body = body(&format!(r#"{{"site":"{site}","events":[{{"url":"/"}}]}}"#));
+            String::from_utf8(body.events.remove(0).site.to_vec()).unwrap()
+        };
+        assert_eq!(site_of(format!("{}s.de", " ".repeat(100_000))), "s.de");
+        for long in ["x".repeat(100_000), format!("s.de{}x", " ".repeat(100_000))] {
+            let site = site_of(long);
+            assert!(site.len() < 1_000 && canonical::site(&site) == Err(v1::Reason::BadSite), "{site}");
+        }
+    }
+
+    #[test]
     fn every_field_reaches_the_event() {
         let event = event_of(
             r#"{"site":"s.de","url":"/é","time":"2015-05-17T10:05:00.5Z","kind":"share","visitor":"v",

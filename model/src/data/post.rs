@@ -8,12 +8,17 @@
 
 pub mod recent;
 
+use crate::data::canonical;
 use crate::data::json::{self, BrokenArray, Elements, WrongValue};
 use crate::data::sender_clock::SenderClock;
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+
+/// Longest site that is passed on as it was sent, with any spaces around it.
+const MAX_SITE_TEXT_BYTES: usize = 2 * canonical::MAX_SITE_BYTES;
 
 /// Reason for which no element of a body can be read.
 #[derive(Debug, thiserror::Error)]
@@ -234,7 +239,15 @@ fn text(field: &str, raw: &RawValue) -> Result<String, WrongValue> {
 }
 
 fn site(raw: &RawValue) -> Result<String, WrongValue> {
-    string("site", raw, "a host name like example.com")
+    let mut site = string("site", raw, "a host name like example.com")?;
+    // Each event of a post gets a copy. A text that is too long for a site is cut, and stays invalid.
+    if site.len() > MAX_SITE_TEXT_BYTES {
+        site = canonical::site(&site).map_or_else(
+            |_| site[..site.floor_char_boundary(MAX_SITE_TEXT_BYTES)].to_owned() + "*",
+            Cow::into_owned,
+        );
+    }
+    Ok(site)
 }
 
 /// Parses a field for which a number cannot stand.
