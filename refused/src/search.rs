@@ -47,6 +47,9 @@ pub fn merge(
 
 pub(crate) struct Search<'a> {
     request: &'a v1::ListRefusedRequest,
+    /// The lists of the request, which can be long, for lookups.
+    sites: BTreeSet<&'a String>,
+    reasons: BTreeSet<i32>,
     max_events: usize,
     max_bytes: usize,
     bytes: usize,
@@ -61,6 +64,8 @@ impl<'a> Search<'a> {
         let limit = if request.limit == 0 { DEFAULT_EVENTS } else { request.limit.min(MAX_EVENTS) };
         Self {
             request,
+            sites: request.sites.iter().collect(),
+            reasons: request.reasons.iter().copied().collect(),
             max_events: limit as usize,
             max_bytes: MAX_REPLY_BYTES,
             bytes: 0,
@@ -71,7 +76,7 @@ impl<'a> Search<'a> {
     }
 
     fn matches(&self, site: &String, reason: i32) -> bool {
-        let v1::ListRefusedRequest { sites, reasons, .. } = self.request;
+        let Self { sites, reasons, .. } = self;
         (sites.is_empty() || sites.contains(site)) && (reasons.is_empty() || reasons.contains(&reason))
     }
 
