@@ -14,6 +14,7 @@ use crate::subscriptions::{SiteChanges, SubscriptionError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::query::StoredUrls;
 use tidemark_model::query::event_search::{EventCursor, MAX_EVENTS, NewestEvents};
 use tidemark_proto::v1;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -40,6 +41,8 @@ pub(crate) struct EventFeed {
     peers: Arc<Peers>,
     changes: SiteChanges,
     checked: CheckedSearch,
+    /// As of the last search.
+    stored_urls: StoredUrls,
     readers: Readers,
     places: BTreeMap<Peer, v1::JournalPlace>,
     sent: BTreeSet<EventCursor>,
@@ -63,6 +66,7 @@ impl EventFeed {
             peers,
             changes,
             checked,
+            stored_urls: StoredUrls::default(),
             readers: Readers::new(),
             places: BTreeMap::new(),
             sent: BTreeSet::new(),
@@ -118,10 +122,16 @@ impl EventFeed {
     async fn search(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
         self.places.clear();
         self.readers = self.current_readers();
-        let all_replied = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
+        let mut all_replied = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
+        match self.queries.stored_urls_of(&self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
+            Ok((stored_urls, None)) => self.stored_urls = stored_urls,
+            _ => all_replied = false,
+        }
         let mut checked = self.checked.clone();
         if !self.is_first {
-            let since = self.queries.now().minus(CATCH_UP);
+            // The range must stay within that of the search, and must not become empty.
+            let last = checked.search.to.minus(Duration::from_millis(1));
+            let since = self.queries.now().minus(CATCH_UP).clamp(checked.search.from, last);
             (checked.search.from, checked.wire.from) = (since, since.to_string());
             (checked.search.limit, checked.wire.limit) = (MAX_EVENTS, MAX_EVENTS as u32);
         }
@@ -191,6 +201,7 @@ impl EventFeed {
                 shards: shards.clone(),
                 shard_count,
                 after: self.places.get(peer).copied(),
+                stored_urls: self.stored_urls.to_wire(),
             });
             async move { Ok(client?.find_arrivals(request).await?.into_inner()) }
         });
@@ -198,7 +209,12 @@ impl EventFeed {
         let replies: Vec<_> = self.readers.keys().cloned().zip(replies).collect();
         for (peer, reply) in &replies {
             match reply {
-                Ok(reply) => _ = reply.place.map(|place| self.places.insert(peer.clone(), place)),
+                Ok(v1::ArrivalsReply { place: Some(place), .. }) => {
+                    // A node that has restarted between two calls returns no events.
+                    let before = self.places.insert(peer.clone(), *place);
+                    self.needs_search |= before.is_some_and(|before| before.incarnation != place.incarnation);
+                }
+                Ok(_) => {}
                 Err(_) => _ = self.places.remove(peer),
             }
         }

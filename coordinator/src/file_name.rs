@@ -60,7 +60,7 @@ fn condition(field: &str, predicate: &Predicate) -> String {
         Predicate::NotPrefix(text) | Predicate::NotSuffix(text) | Predicate::NotContains(text) => {
             ("not", text.clone())
         }
-        Predicate::Part(_) => return String::new(),
+        Predicate::Part(_) | Predicate::Url(_) => return String::new(),
     };
     let values = if values.is_empty() { "none" } else { &values };
     format!("{field} {not} {values}")

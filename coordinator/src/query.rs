@@ -17,6 +17,7 @@ mod partial_cache;
 mod receipts;
 mod round;
 mod scheduler;
+mod stored_urls;
 
 pub use error::AnswerError;
 pub(crate) use error::BUSY_RETRY;
@@ -117,9 +118,10 @@ impl QueryService {
     ) -> Result<v1::Answer, AnswerError> {
         let start = Instant::now();
         let derived = DerivedQuery::of(query, &self.schema);
-        let inputs = derived.as_ref().map_or(query, |derived| &derived.inputs);
-        let answer = self.try_answer(inputs, caller, caller_timeout).await;
-        let answer = answer.map(|answer| finish(derived.as_ref(), answer));
+        let answer = match self.try_answer(query, caller, caller_timeout).await {
+            Ok(answer) => Ok(finish(derived, answer).await),
+            error => error,
+        };
         let outcome = match &answer {
             Ok(answer) if answer.facts.as_ref().is_some_and(|facts| facts.complete) => {
                 query_outcome::COMPLETE
@@ -162,8 +164,10 @@ impl QueryService {
         permits: Option<&Arc<QueryPermits>>,
     ) -> Result<v1::Answer, AnswerError> {
         let measures = self.measure_definitions(query);
-        let probe = query.versus_probe().map(Arc::new);
         let deadline = Deadline::after(timeout);
+        let (query, unknown_urls) = self.with_stored_urls(peers, query, deadline, None).await?;
+        let query = &query;
+        let probe = query.versus_probe().map(Arc::new);
         let answering = self.collector(peers, query, &measures, deadline, None);
         let probing = probe.as_ref().map(|probe| self.collector(peers, probe, &measures, deadline, None));
         let (collected, probed) = collect(answering, probing).await?;
@@ -175,7 +179,8 @@ impl QueryService {
                 self.clock.now(),
             );
         }
-        let answer = self.merge(peers, collected, Arc::clone(query), permits.cloned()).await?;
+        let mut answer = self.merge(peers, collected, Arc::clone(query), permits.cloned()).await?;
+        merge::add_missing(&mut answer, unknown_urls);
         self.with_probe(peers, answer, query, probe.zip(probed)).await
     }
 
@@ -184,14 +189,18 @@ impl QueryService {
         &self,
         peers: &Peers,
         mut answer: v1::Answer,
-        query: &Query,
+        query: &Arc<Query>,
         probed: Option<(Arc<Query>, CollectedPartials)>,
     ) -> Result<v1::Answer, AnswerError> {
-        if let Some((probe, collected)) = probed {
-            let probed = self.merge(peers, collected, probe, None).await?;
-            merge::add_probe(&mut answer, probed, query);
-        }
-        Ok(answer)
+        let Some((probe, collected)) = probed else { return Ok(answer) };
+        let bytes = collected.bytes();
+        let probed = self.merge(peers, collected, probe, None).await?;
+        let query = Arc::clone(query);
+        let adding = work::run_sized(bytes, move || {
+            merge::add_probe(&mut answer, probed, &query);
+            answer
+        });
+        Ok(adding.await)
     }
 
     /// Answers a query that is repeated. Nodes without changes since the partials in `cache` do not send them again. Returns `None` if
@@ -202,12 +211,14 @@ impl QueryService {
         cache: &mut RefreshCache,
     ) -> Result<Option<v1::Answer>, AnswerError> {
         let derived = DerivedQuery::of(query, &self.schema);
-        let query = Arc::new(self.parse(query)?);
+        let asked = Arc::new(self.parse(query)?);
+        let deadline = Deadline::after(self.own_timeout(&asked.site, self.timeout));
+        let (query, unknown_urls) =
+            self.with_stored_urls(&self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
         let probe = query.versus_probe().map(Arc::new);
         cache.answer.set_query(&query);
         cache.probe.set_query(probe.as_ref().unwrap_or(&query));
         let measures = self.measure_definitions(&query);
-        let deadline = Deadline::after(self.own_timeout(&query.site, self.timeout));
         let answering = self.collector(&self.peers, &query, &measures, deadline, Some(&cache.answer));
         let probing = probe
             .as_ref()
@@ -217,14 +228,19 @@ impl QueryService {
         if let Some(probed) = &probed {
             cache.probe.update(probed, &self.peers.plan());
         }
+        if unknown_urls.is_some() {
+            // The next answer may be complete with the same partials.
+            cache.answer = PartialCache::default();
+        }
         // The earlier numbers of the open bucket grow with time alone.
-        if !can_differ && probed.is_none() {
+        if !can_differ && probed.is_none() && unknown_urls.is_none() {
             return Ok(None);
         }
-        let own = self.merge(&self.peers, collected, Arc::clone(&query), None).await?;
+        let mut own = self.merge(&self.peers, collected, Arc::clone(&query), None).await?;
+        merge::add_missing(&mut own, unknown_urls);
         let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
         let elsewhere = |peers: Arc<Peers>| {
-            let query = &query;
+            let query = &asked;
             async move { self.answer_from(&peers, query, self.timeout, None).await }
         };
         let answer = self.most_complete(own, &query.site, elsewhere).await;
@@ -232,7 +248,7 @@ impl QueryService {
             // Unchanged partials of the own nodes say nothing about this answer.
             *cache = RefreshCache::default();
         }
-        Ok(Some(finish(derived.as_ref(), answer)))
+        Ok(Some(finish(derived, answer).await))
     }
 
     /// Returns the definitions of the query's measures, as the schema spells them. `active` is the same in every schema, and left out.
@@ -272,7 +288,9 @@ impl QueryService {
         self.metrics.query_shards_missing.add(collected.missing.len() as u64);
         let plan = peers.plan();
         let clock = Arc::clone(&self.clock);
-        let merging = work::run_sized(collected.bytes(), move || {
+        // Rows without events have no size in a partial.
+        let bytes = if query.fill { usize::MAX } else { collected.bytes() };
+        let merging = work::run_sized(bytes, move || {
             // Held until the work is done, even if the caller has disconnected.
             let _permits = permits;
             merge::answer(&plan, collected, &query, clock.as_ref())
@@ -292,7 +310,8 @@ impl QueryService {
         let query = with_site_calendar(query, &self.calendars);
         let derived = DerivedQuery::of(&query, &self.schema);
         let inputs = derived.as_ref().map_or(&query, |derived| &derived.inputs);
-        let query = Query::parse(inputs, &self.schema, self.clock.now())?;
+        let mut query = Query::parse(inputs, &self.schema, self.clock.now())?;
+        query.derived_order = derived.and_then(|derived| derived.order);
         self.regions.check_site(&query.site)?;
         Ok(query)
     }
@@ -340,9 +359,12 @@ impl QueryService {
     }
 }
 
-fn finish(derived: Option<&DerivedQuery>, answer: v1::Answer) -> v1::Answer {
+async fn finish(derived: Option<DerivedQuery>, answer: v1::Answer) -> v1::Answer {
     match derived {
-        Some(derived) => derived.finish(answer),
+        Some(derived) => {
+            let bytes = answer.rows.len() * answer.columns.len() * size_of::<v1::Value>();
+            work::run_sized(bytes, move || derived.finish(answer)).await
+        }
         None => answer,
     }
 }

@@ -15,4 +15,6 @@ mod queries;
 mod random_faults;
 mod subscriptions;
 mod test_cluster;
+mod top_lists;
+mod urls;
 mod watch;

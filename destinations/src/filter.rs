@@ -4,10 +4,11 @@
 //! Does not own: the syntax and meaning of a condition (`tidemark_model::query`).
 
 use crate::event::{ArchivedEvent, Field};
+use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::query::Predicate;
 use tidemark_model::query::condition::parse_filter;
 use tidemark_model::query::similar::similar;
+use tidemark_model::query::{self, Predicate, SiteSelection, StoredUrls};
 
 /// Conditions, all of which must hold.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -31,14 +32,32 @@ impl EventFilter {
                     return Err(unknown(name, ["site", "url", "kind"].into_iter().chain(dimensions)));
                 }
             };
-            Ok((field, Predicate::parse(&filter)?))
+            let mut predicate = Predicate::parse(&filter)?;
+            let queried = match &field {
+                Field::Url => Some(query::Field::Url),
+                Field::Dimension(name) => Some(query::Field::Dimension(name.clone())),
+                _ => None,
+            };
+            if let Some(queried) = queried {
+                // Each event is tested alone, so a URL keeps its parameters.
+                predicate.match_urls(
+                    &queried,
+                    &SiteSelection::All,
+                    &KeepParams::all(),
+                    &StoredUrls::default(),
+                );
+            }
+            Ok((field, predicate))
         };
         conditions.iter().map(parse).collect::<Result<_, _>>().map(Self)
     }
 
     /// Returns whether the event goes to the destination. A dimension that is not set is an empty text, as in queries.
     pub(crate) fn passes(&self, event: &ArchivedEvent) -> bool {
-        self.0.iter().all(|(field, predicate)| predicate.passes(&event.text(field).unwrap_or_default()))
+        let site = event.text(&Field::Site).unwrap_or_default();
+        self.0
+            .iter()
+            .all(|(field, predicate)| predicate.passes_on(&site, &event.text(field).unwrap_or_default()))
     }
 }
 
@@ -73,6 +92,16 @@ mod tests {
             (&["country="], true),
         ] {
             assert_eq!(filter(conditions).unwrap().passes(&event), passes, "{conditions:?}");
+        }
+    }
+
+    #[test]
+    fn urls_match_as_in_queries() {
+        let event = event("/caf%C3%A9/1", "view", &[("previous_url", "/a%20b")]);
+        let address = format!("url=https://www.{}/café/1", event.text(&Field::Site).unwrap());
+        for condition in ["url^=/café/", "previous_url=/a b", "url!=https://other.example/café/1", &address]
+        {
+            assert!(filter(&[condition]).unwrap().passes(&event), "{condition}");
         }
     }
 

@@ -10,14 +10,17 @@ pub mod derived;
 pub mod event_search;
 pub mod export;
 mod fill;
+mod limits;
 pub mod partial;
 pub mod scan;
 mod statistic;
 mod steps;
+mod top;
 mod urls;
 pub mod versus;
 mod wire;
 
+pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
 pub use wire::{parse_calendar, with_site_calendar};
 
 use crate::data::active;
@@ -27,6 +30,7 @@ use crate::data::measure::MeasureColumn;
 use crate::data::schema::Aggregate;
 pub use crate::data::similar;
 use crate::data::time::{BucketStart, EventTime, Granularity};
+use derived::DerivedMeasure;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +60,7 @@ pub struct Query {
     pub granularity: Granularity,
     /// Calendar of the time steps.
     pub calendar: Calendar,
-    /// Starts of the steps, if they are not simply computed. See [`steps::starts`].
+    /// Starts of the recent steps, if they are not simply computed. See [`steps::starts`].
     step_starts: Arc<[u32]>,
     /// Measures of the answer, in the order of the request.
     pub measures: Vec<QueryMeasure>,
@@ -66,8 +70,12 @@ pub struct Query {
     pub group_by: Vec<Field>,
     /// Conditions, all of which must hold.
     pub filters: Vec<Filter>,
+    /// URLs of the filters that keep their parameters. They are sent beside the query.
+    pub stored_urls: StoredUrls,
     /// Position in `measures` of the one that orders the rows.
     pub order_by: usize,
+    /// Derived measure that orders the rows in its place. `order_by` is then the sum of its formula.
+    pub derived_order: Option<&'static DerivedMeasure>,
     /// Rows per time step.
     pub limit: usize,
     /// True if time steps without events have rows.
@@ -193,6 +201,8 @@ pub enum Predicate {
     NotContains(String),
     /// Part of all values.
     Part(ValuePart),
+    /// URLs in all their spellings. [`Predicate::match_urls`] makes it from a condition as it was written.
+    Url(Box<UrlPredicate>),
 }
 
 /// One of several disjoint parts of all values, by the hash of the value.
@@ -215,7 +225,15 @@ impl ValuePart {
 }
 
 impl Predicate {
-    /// Returns whether `value` satisfies the condition.
+    /// Returns whether a value of an event of `site` satisfies the condition.
+    pub fn passes_on(&self, site: &str, value: &str) -> bool {
+        match self {
+            Self::Url(urls) => urls.passes(Some(site), value),
+            _ => self.passes(value),
+        }
+    }
+
+    /// Returns whether `value` satisfies the condition on every site. URLs need [`passes_on`](Self::passes_on).
     pub fn passes(&self, value: &str) -> bool {
         match self {
             Self::In(values) => values.contains(value),
@@ -227,6 +245,7 @@ impl Predicate {
             Self::Contains(text) => value.contains(text),
             Self::NotContains(text) => !value.contains(text),
             Self::Part(part) => part.includes(value),
+            Self::Url(urls) => urls.passes(None, value),
         }
     }
 }

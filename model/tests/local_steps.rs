@@ -121,3 +121,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn steps_outside_of_the_listed_years_are_computed() {
+    for granularity in ["1d", "1w", "1month"] {
+        let query = query("1971-01-01", "2105-01-01", granularity, "");
+        for day in (366..49_000).step_by(97).chain(19_400..20_600) {
+            let time = EventTime::from_unix_ms(day * 86_400_000);
+            let start = query.calendar.step_start(query.granularity, BucketStart::containing(time));
+            assert_eq!(query.step_of(time), start.as_unix_seconds(), "{granularity} {time}");
+        }
+    }
+}

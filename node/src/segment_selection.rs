@@ -22,6 +22,9 @@ use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Predicate, Query, SiteSelection};
 use tidemark_proto::v1;
 
+/// Most URLs that a request to a segment lists. The request of each day has 17 pages for each, and a longer list leaves out few rows.
+const MAX_LISTED_URLS: usize = 2_000;
+
 /// A segment, and the part of it that a query reads.
 #[derive(Clone, Debug)]
 pub(crate) struct SelectedSegment {
@@ -300,13 +303,13 @@ fn scan_request(query: &Query, schema: &Schema, from: BucketStart, to: BucketSta
     // Segments are sorted by URL, so only these two conditions select a part of them.
     let urls = of_urls().find_map(|filter| {
         let Predicate::In(urls) = &filter.predicate else { return None };
+        if urls.len() > MAX_LISTED_URLS {
+            return None;
+        }
         let pages: std::collections::BTreeSet<String> = urls.iter().flat_map(|url| pages_of(url)).collect();
         Some(pages.into_iter().collect())
     });
-    let url_prefix = of_urls().find_map(|filter| {
-        let Predicate::Prefix(prefix) = &filter.predicate else { return None };
-        Some(prefix.clone())
-    });
+    let url_prefix = of_urls().find_map(|filter| filter.predicate.common_prefix()).map(str::to_owned);
     let measures = query.columns.iter().filter_map(|column| schema.measure_index(&column.name));
     ScanRequest {
         site: query.site.only().map(str::to_owned),

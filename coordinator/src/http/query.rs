@@ -20,6 +20,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, IntoResponseParts, Response};
 use prost::Message as _;
 use std::sync::Arc;
+use tidemark_model::data::json::shortened;
 use tidemark_model::query::{Query, QueryError};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -28,6 +29,9 @@ use tidemark_server::request_body::RequestBody;
 use tidemark_server::work;
 use tokio::time::timeout_at;
 use tonic::Code;
+
+/// Longest message of the JSON parser that an error has in full.
+const MAX_MESSAGE_BYTES: usize = 600;
 
 pub(super) async fn post(
     State(app): State<Arc<AppState>>,
@@ -49,7 +53,8 @@ async fn read_query(app: &AppState, body: RequestBody) -> Result<v1::Query, ApiE
     let deadline = app.queries.deadline(None);
     let _permit =
         timeout_at(deadline.at(), app.body_permits.acquire()).await.map_err(|_| ApiError::slow_body())?;
-    read(&read_body(body, deadline).await?)
+    let body = read_body(body, deadline).await?;
+    work::run_sized(body.len(), move || read(&body)).await
 }
 
 pub(super) async fn get(
@@ -159,12 +164,17 @@ fn headers_of(query: &Query, is_complete: bool, is_truncated: bool) -> impl Into
 pub(crate) fn read(body: &[u8]) -> Result<v1::Query, ApiError> {
     let mut deserializer = serde_json::Deserializer::from_slice(body);
     let query: v1::Query = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
-        let path = error.path().to_string();
+        let path = shortened(&error.path().to_string()).into_owned();
         let named = error.inner().is_data() && path != ".";
         let message = match error.inner().to_string() {
             // Clients know the word from `GET /v1/query`.
             message if path == "limit" && message.contains("string \"all\"") => {
                 "is a number from 1 to 10000; for all rows, GET /v1/query?limit=all&format=csv".to_owned()
+            }
+            // The parser repeats unknown names and wrong values. The end of its message has the valid ones, and the position.
+            message if message.len() > MAX_MESSAGE_BYTES => {
+                let end = message.ceil_char_boundary(message.len() - MAX_MESSAGE_BYTES / 2);
+                format!("{}{}", shortened(&message), &message[end..])
             }
             message => message,
         };

@@ -195,6 +195,8 @@ impl PartialCollector<'_> {
             measures: self.measures.to_vec(),
             nodes: self.peers.plan().settled_nodes().to_vec(),
             shares_totals,
+            stored_urls: self.query.stored_urls.to_wire(),
+            derived_order: self.query.derived_order_to_wire(),
         });
         let ShardRequest { peer, shards, .. } = request.clone();
         let query = Arc::clone(self.query);

@@ -6,6 +6,7 @@
 use super::collector::refused;
 use super::round::{FanoutRound, NodeReply, ReplyData};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
+use super::stored_urls::UrlQuestion;
 use super::{AnswerError, QueryService, missing};
 use crate::fanout::{Deadline, NodeFailure};
 use crate::plan::ReadPlan;
@@ -15,8 +16,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::event_id::EventId;
-use tidemark_model::query::event_search::{EventCursor, EventSearch, NewestEvents};
-use tidemark_model::query::{SiteSelection, parse_calendar, with_site_calendar};
+use tidemark_model::query::event_search::{EventCursor, EventField, EventSearch, NewestEvents};
+use tidemark_model::query::{SiteSelection, StoredUrls, UrlLookup, parse_calendar, with_site_calendar};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
@@ -71,21 +72,42 @@ impl QueryService {
         let _permits = self.admit_for(checked.search.site.name())?;
         let timeout = self.timeout.max(TIMEOUT);
         let deadline = Deadline::after(caller_timeout.map_or(timeout, |caller| caller.min(timeout)));
+        let (stored_urls, unknown_urls) = self.stored_urls_of(&checked.search, deadline).await?;
         // A search can take seconds, so the latencies of queries say nothing about a slow node.
         let timing = FanoutTiming { hedge_delay: deadline.remaining(), until: deadline.at() };
         let scheduler = |plan: &ReadPlan| FanoutScheduler::for_all_shards(plan, timing);
-        let send = |request: &ShardRequest| self.request_events(request, &checked.wire, deadline);
+        let send =
+            |request: &ShardRequest| self.request_events(request, &checked.wire, &stored_urls, deadline);
         let mut round = FanoutRound::new(&self.peers, &self.metrics, scheduler, send);
         round.run_until(deadline.at()).await;
         let collected = round.finish(deadline);
         match collected.refusal {
             Some(refusal) => Err(refused(refusal)),
             None => {
-                let missing = missing::shard_entries(&self.peers.plan(), &collected.missing);
+                let mut missing = missing::shard_entries(&self.peers.plan(), &collected.missing);
+                missing.extend(unknown_urls);
                 let replies = collected.replies.into_iter().map(|reply| reply.content).collect();
                 Ok(self.merge_events(checked, replies, missing))
             }
         }
+    }
+
+    /// Returns the URLs of a search that keep their parameters, and an entry for the reply if some of them are unknown.
+    pub(crate) async fn stored_urls_of(
+        &self,
+        search: &EventSearch,
+        deadline: Deadline,
+    ) -> Result<(StoredUrls, Option<v1::Missing>), AnswerError> {
+        let conditions = search.filters.iter().filter_map(|(field, predicate)| match field {
+            EventField::Query(field) => Some((field, predicate)),
+            EventField::Kind => None,
+        });
+        let candidates = UrlLookup::candidates(conditions);
+        if candidates.is_empty() {
+            return Ok((StoredUrls::default(), None));
+        }
+        let question = UrlQuestion { site: &search.site, candidates, ranges: vec![(search.from, search.to)] };
+        Box::pin(self.find_stored_urls(&self.peers, question, deadline, None)).await
     }
 
     fn merge_events(
@@ -131,6 +153,7 @@ impl QueryService {
         &self,
         request: &ShardRequest,
         search: &v1::EventsRequest,
+        stored_urls: &StoredUrls,
         deadline: Deadline,
     ) -> BoxFuture<'static, Result<NodeReply<v1::LocalEventsReply>, NodeFailure>> {
         let client = self.peers.cluster(&request.peer.address);
@@ -142,6 +165,7 @@ impl QueryService {
             shard_count: self.shard_count,
             nodes: self.peers.plan().settled_nodes().to_vec(),
             time_ms: allowed.as_millis() as u32,
+            stored_urls: stored_urls.to_wire(),
         });
         let ShardRequest { peer, shards, .. } = request.clone();
         async move {

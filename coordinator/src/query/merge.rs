@@ -26,6 +26,15 @@ pub(super) fn add_probe(answer: &mut v1::Answer, probed: v1::Answer, query: &Que
     }
 }
 
+/// Makes an answer partial if there is a reason.
+pub(super) fn add_missing(answer: &mut v1::Answer, missing: Option<v1::Missing>) {
+    if let Some(missing) = missing {
+        let facts = answer.facts.get_or_insert_default();
+        facts.complete = false;
+        facts.missing.push(missing);
+    }
+}
+
 /// Merges all partials into an answer, with the facts for the current plan.
 pub(super) fn answer(
     plan: &ReadPlan,
@@ -48,6 +57,14 @@ pub(super) fn answer(
         merged.facts.note_gap(
             "the first shard is missing, and with it any totals of whole sites for old days".to_owned(),
         );
+    }
+    if let Some(derived) = query.derived_order {
+        let node_limit = query.to_node_wire().limit as usize;
+        let mut by_sums = replies.iter().filter(|reply| !reply.content.reply.has_derived_order);
+        if let Some(reply) = by_sums.find(|reply| reply.content.partial.has_step_with(node_limit)) {
+            let gap = format!("{} cannot order all rows by {}: upgrade it", reply.peer, derived.name);
+            merged.facts.note_gap(gap);
+        }
     }
     for reply in &replies {
         answered += reply.answered.len();

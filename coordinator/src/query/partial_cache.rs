@@ -10,6 +10,7 @@ use crate::plan::ReadPlan;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidemark_model::cluster::member::View;
+use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::Query;
 use tidemark_proto::v1;
 
@@ -20,6 +21,8 @@ pub struct RefreshCache {
     pub(super) answer: PartialCache,
     /// Partials of its probe (see [`tidemark_model::query::versus`]).
     pub(super) probe: PartialCache,
+    /// Partials of the lookups of its URLs.
+    pub(super) lookups: Vec<PartialCache>,
 }
 
 /// Partials of the last answer to a query, by node address and requested shards.
@@ -42,9 +45,10 @@ struct AnswerInputs {
 impl PartialCache {
     /// Clears the cache if it belongs to another query, for example to an earlier time range.
     pub(super) fn set_query(&mut self, query: &Query) {
-        // `as_of` differs in each repetition, and affects only `active`. Nodes cover that with the version of their reply.
+        // `as_of` differs in each repetition, and a new bucket changes the running step and the filled ones. Within a bucket it affects
+        // only `active`, which nodes cover with the version of their reply.
         let mut query = query.clone();
-        query.as_of = query.from;
+        query.as_of = BucketStart::containing(query.as_of).time();
         if self.query.as_ref() != Some(&query) {
             *self = Self { query: Some(query), ..Self::default() };
         }
@@ -80,5 +84,32 @@ impl PartialCache {
         let can_differ = inputs.is_none() || inputs != self.last_inputs;
         self.last_inputs = inputs;
         can_differ
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidemark_model::data::schema::Schema;
+    use tidemark_model::data::time::EventTime;
+
+    #[test]
+    fn a_new_bucket_changes_the_answer_of_a_fixed_range() {
+        let wire = v1::Query {
+            site: "a.example".to_owned(),
+            from: "today".to_owned(),
+            granularity: "1d".to_owned(),
+            ..v1::Query::default()
+        };
+        let at =
+            |time| Query::parse(&wire, &Schema::default(), EventTime::parse_rfc3339(time).unwrap()).unwrap();
+        let mut cache = PartialCache::default();
+        cache.set_query(&at("2026-03-18T12:01:00Z"));
+        for (time, is_kept) in [("2026-03-18T12:04:59Z", true), ("2026-03-18T12:05:00Z", false)] {
+            cache.last_inputs =
+                Some(AnswerInputs { versions: Vec::new(), view: Arc::new(View::new(Vec::new()).unwrap()) });
+            cache.set_query(&at(time));
+            assert_eq!(cache.last_inputs.is_some(), is_kept, "{time}");
+        }
     }
 }

@@ -12,11 +12,11 @@ use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::split::{SplitRules, split_encoded};
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{
     CardinalityCutoffs, DimensionOfBucket, ScanContext, ScanResult, scan, take_census,
 };
+use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
@@ -58,6 +58,8 @@ pub(super) enum Behavior {
     /// Reports these digests of old days: the first one if it may share totals, otherwise the second one.
     SeesOldDaysAs(u64, u64),
     ReportsMissing(Vec<String>),
+    /// Ignores a derived order, like earlier versions.
+    OrdersBySums,
     /// Sends a partial that matches no query.
     SendsGarbage,
     RefusesRows(v1::RefusalReason),
@@ -168,7 +170,12 @@ impl FakeNodeState {
 
     fn partial(&self, request: &v1::PartialRequest, lacks: &[u32]) -> v1::PartialReply {
         let as_of = EventTime::from_unix_ms(request.as_of_ms);
-        let query = Query::parse(request.query.as_ref().unwrap(), &self.rules.schema, as_of).unwrap();
+        let mut query = Query::parse(request.query.as_ref().unwrap(), &self.rules.schema, as_of).unwrap();
+        if let Some(order) = &request.derived_order {
+            query.set_derived_order(order);
+        }
+        query.stored_urls = StoredUrls::from_wire(request.stored_urls.clone());
+        let removes_parameters = query.match_urls(&KeepParams::default());
         let share = self.rules.dimension_values / self.rules.shards.get();
         let mut folds = CardinalityCutoffs::default();
         for fold in &request.folds {
@@ -184,6 +191,8 @@ impl FakeNodeState {
             .map(|(dimension, at_most)| v1::DistinctValues { of: Some(write_dimension(dimension)), at_most });
         v1::PartialReply {
             distinct_values: distinct_values.collect(),
+            removes_parameters,
+            has_derived_order: query.derived_order.is_some(),
             partial: Some(partial.to_wire()),
             answered,
             not_ready: request.shards.iter().copied().filter(|shard| lacks.contains(shard)).collect(),
@@ -271,6 +280,9 @@ impl Cluster for FakeNodeState {
             Behavior::NotReadyFor(lacks) => self.partial(&request, &lacks),
             Behavior::ReportsMissing(missing_nodes) => {
                 v1::PartialReply { missing_nodes, ..self.partial(&request, &[]) }
+            }
+            Behavior::OrdersBySums => {
+                self.partial(&v1::PartialRequest { derived_order: None, ..request }, &[])
             }
             Behavior::LacksHistory => self.partial_without_history(&request),
             Behavior::SeesOldDaysAs(shared, own) => {

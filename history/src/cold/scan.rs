@@ -252,7 +252,7 @@ impl SiteScan<'_> {
             let count = self.plan.footer.shards();
             let passes = |text: &str| {
                 let value = if field == URL { url_of(text) } else { text };
-                predicates.iter().all(|predicate| predicate.passes(value))
+                predicates.iter().all(|predicate| predicate.passes_on(self.site, value))
                     && shards.is_none_or(|shards| shards.contains(count.shard_of(page_hash(self.site, text))))
             };
             let texts = self.section.texts(field)?;

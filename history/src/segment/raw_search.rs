@@ -18,6 +18,7 @@ use bytes::Bytes;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use serde_json::Value;
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,6 +26,7 @@ use std::rc::Rc;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event_id::EventId;
+use tidemark_model::data::hot_keys::url_of;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
@@ -290,7 +292,7 @@ impl GroupSearch<'_> {
                     self.retain_texts(RawColumn::Site, &mut rows, |site| predicate.passes(site))?;
                 }
                 EventField::Query(Field::Url) => {
-                    self.retain_texts(RawColumn::Url, &mut rows, |url| predicate.passes(url))?;
+                    self.retain_passing(RawColumn::Url, &mut rows, predicate, |url| url_of(url).into())?;
                 }
                 EventField::Query(Field::Dimension(name)) => {
                     self.retain_dimension(name, predicate, &mut rows)?;
@@ -312,13 +314,38 @@ impl GroupSearch<'_> {
         let is_column =
             |column: &&(String, RawColumn)| column.0 == name && matches!(column.1, RawColumn::Dimension(_));
         match self.columns.iter().find(is_column) {
-            Some(&(_, column)) => self.retain_texts(column, rows, |text| predicate.passes(text)),
+            Some(&(_, column)) => self.retain_passing(column, rows, predicate, |text| text.into()),
             // The schema had no such dimension when the segment was written.
-            None => self.retain_texts(RawColumn::More, rows, |more| {
+            None => self.retain_passing(RawColumn::More, rows, predicate, |more| {
                 let more: Value = serde_json::from_str(more).unwrap_or_default();
-                predicate.passes(more["dimensions"][name].as_str().unwrap_or_default())
+                more["dimensions"][name].as_str().unwrap_or_default().to_owned().into()
             }),
         }
+    }
+
+    /// Removes the rows that fail a condition. `value` returns the tested value from the text of the column.
+    fn retain_passing(
+        &self,
+        column: RawColumn,
+        rows: &mut Vec<u32>,
+        predicate: &Predicate,
+        value: impl Fn(&str) -> Cow<'_, str>,
+    ) -> Result<(), FormatError> {
+        if !predicate.depends_on_site() || rows.is_empty() {
+            return self.retain_texts(column, rows, |text| predicate.passes(&value(text)));
+        }
+        let (sites, site_ids) = self.texts(RawColumn::Site, rows)?;
+        let (texts, ids) = self.texts(column, rows)?;
+        retain(rows, |at| predicate.passes_on(sites.get(site_ids[at]), &value(texts.get(ids[at]))));
+        Ok(())
+    }
+
+    /// Returns the distinct texts of these rows, and the id of each row's text.
+    fn texts(&self, column: RawColumn, rows: &[u32]) -> Result<(Dictionary, Vec<u32>), FormatError> {
+        let mut texts = Dictionary::default();
+        texts.intern("");
+        let ids = read_texts(&self.chunk(column)?, &ranges(rows.iter().copied()), &mut texts, 0)?;
+        if ids.len() == rows.len() { Ok((texts, ids)) } else { Err("a column ends early".into()) }
     }
 
     /// Removes the rows whose text fails the test. A missing text is an empty one.
@@ -331,12 +358,7 @@ impl GroupSearch<'_> {
         if rows.is_empty() {
             return Ok(());
         }
-        let mut texts = Dictionary::default();
-        texts.intern("");
-        let ids = read_texts(&self.chunk(column)?, &ranges(rows.iter().copied()), &mut texts, 0)?;
-        if ids.len() != rows.len() {
-            return Err("a column ends early".into());
-        }
+        let (texts, ids) = self.texts(column, rows)?;
         let passing: Vec<bool> = texts.iter().map(passes).collect();
         retain(rows, |at| passing[ids[at] as usize]);
         Ok(())

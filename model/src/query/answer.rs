@@ -45,14 +45,8 @@ pub fn answer(mut partial: Partial, query: &Query, now: EventTime) -> v1::Answer
 /// Returns whether nodes may have more rows than they returned. Nodes return one row more than the limit, but never more than
 /// the largest limit.
 fn may_lack_rows(partial: &Partial, query: &Query) -> bool {
-    if query.limit < query.max_limit() || !query.has_shard_local_groups() {
-        return false;
-    }
-    let mut rows: HashMap<u32, usize> = HashMap::new();
-    for &step in &partial.time {
-        *rows.entry(step).or_default() += 1;
-    }
-    rows.values().any(|&rows| rows >= query.limit)
+    let nodes_truncate = query.has_shard_local_groups() || query.benefits_from_two_passes();
+    nodes_truncate && query.limit >= query.max_limit() && partial.has_step_with(query.limit)
 }
 
 fn columns(query: &Query) -> Vec<String> {
@@ -147,4 +141,31 @@ fn errors(partial: &Partial, query: &Query) -> HashMap<String, f64> {
         }
     }
     errors
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::schema::Schema;
+    use crate::query::MAX_LIMIT;
+
+    #[test]
+    fn a_list_that_a_node_may_have_cut_at_the_largest_limit_is_truncated() {
+        let wire = v1::Query {
+            site: "a.example".to_owned(),
+            measures: vec!["views".to_owned(), "visitors".to_owned()],
+            group_by: vec!["title".to_owned()],
+            limit: MAX_LIMIT as u32,
+            ..v1::Query::default()
+        };
+        let now = EventTime::from_unix_ms(1_700_000_000_000);
+        let query = Query::parse(&wire, &Schema::default(), now).unwrap();
+        for (rows, is_truncated) in [(MAX_LIMIT - 1, false), (MAX_LIMIT, true)] {
+            let mut partial = Partial::new(&query);
+            for title in 0..rows {
+                partial.add_url(0, "", &title.to_string(), 1);
+            }
+            assert_eq!(answer(partial, &query, now).facts.unwrap().truncated, is_truncated);
+        }
+    }
 }

@@ -1,19 +1,20 @@
 //! Measures that are computed from several others at the end of a query.
 //!
 //! Owns: their formulas, the query for the measures that they need, and the answer with their numbers.
-//! Does not own: the measures of the schema (`schema`), the engine, which never sees a derived measure.
+//! Does not own: the measures of the schema (`schema`), ordering and cutting rows (`partial`).
 //!
 //! Differences and ratios do not merge, so nodes send the sums. A schema has a derived measure if it has the sums. A measure of the schema with the
 //! same name takes precedence.
 
-use super::{DEFAULT_LIMIT, MAX_LIMIT, statistic::order_key};
+use super::partial::Partial;
+use super::statistic::order_key;
+use super::{MAX_PARTS, Query, QueryColumn};
 use crate::data::schema::{Aggregate, Schema};
-use std::cmp::Reverse;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Formula of a derived measure: (`sum` - `minus`) / `per`.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct DerivedMeasure {
     /// Name in queries.
     pub name: &'static str,
@@ -63,6 +64,24 @@ impl DerivedMeasure {
         std::iter::once(self.sum).chain(self.minus).chain(self.per)
     }
 
+    /// Returns true if the formula needs a column.
+    pub(super) fn reads(&self, column: &QueryColumn) -> bool {
+        self.inputs().any(|input| input == column.name)
+    }
+
+    /// Returns the sort key of each row of a partial.
+    pub(super) fn order_keys(&self, partial: &Partial, query: &Query) -> Vec<u64> {
+        let columns = query.columns.iter().zip(&partial.measures);
+        let inputs: Vec<_> = columns.filter(|(column, _)| self.reads(column)).collect();
+        let mut keys = Vec::with_capacity(partial.len());
+        for row in 0..partial.len() {
+            keys.push(order_key(self.compute(|name| {
+                inputs.iter().find(|(column, _)| column.name == name).map(|(_, numbers)| numbers.number(row))
+            })));
+        }
+        keys
+    }
+
     /// Computes the number from its inputs; `None` without a number, or if the ratio has no denominator.
     fn compute(&self, input: impl Fn(&str) -> Option<u64>) -> Option<Kind> {
         let minus = self.minus.map_or(Some(0), &input)?;
@@ -77,6 +96,25 @@ impl DerivedMeasure {
     }
 }
 
+impl Query {
+    /// Encodes the derived order for nodes, if the query has one.
+    pub fn derived_order_to_wire(&self) -> Option<v1::DerivedOrder> {
+        let measure = self.derived_order?.name.to_owned();
+        Some(v1::DerivedOrder { measure, limit: self.node_limit(self.limit) })
+    }
+
+    /// Orders the rows as a coordinator asks. Does nothing if the measure is unknown, or the query lacks its inputs.
+    pub fn set_derived_order(&mut self, wire: &v1::DerivedOrder) {
+        let has_input = |name: &str| self.columns.iter().any(|column| column.name == name);
+        let sum = &self.columns[self.order_column()].name;
+        let derived = DERIVED.iter().find(|derived| derived.name == wire.measure);
+        self.derived_order = derived.filter(|derived| derived.sum == sum && derived.inputs().all(has_input));
+        if self.derived_order.is_some() {
+            self.limit = (wire.limit as usize).clamp(1, self.limit);
+        }
+    }
+}
+
 /// Query for derived measures.
 #[derive(Clone, Debug)]
 pub struct DerivedQuery {
@@ -84,14 +122,17 @@ pub struct DerivedQuery {
     pub inputs: v1::Query,
     /// Measures of the answer, in the order of the request.
     measures: Vec<String>,
-    /// Position of the measure that orders the rows.
-    order_by: usize,
-    limit: usize,
+    /// Value for [`Query::derived_order`] of the inputs.
+    pub order: Option<&'static DerivedMeasure>,
 }
 
 impl DerivedQuery {
     /// Returns the query for the inputs; `None` if `query` asks for no derived measure.
     pub fn of(query: &v1::Query, schema: &Schema) -> Option<Self> {
+        // The check of the query refuses so long a list.
+        if query.measures.len() > MAX_PARTS + DERIVED.len() {
+            return None;
+        }
         let find = |name: &str| DerivedMeasure::all_of(schema).find(|derived| derived.name == name);
         query.measures.iter().find_map(|name| find(name))?;
         let mut inputs = v1::Query { measures: Vec::new(), ..query.clone() };
@@ -115,13 +156,11 @@ impl DerivedQuery {
             name => query.measures.iter().position(|measure| measure == name),
         };
         // An unknown name stays in the query, whose check reports it.
-        if let Some(derived) = order_by.and_then(|at| find(&query.measures[at])) {
-            // No difference is larger than its sum, so the rows with the largest sums include those with the largest differences.
+        let order = order_by.and_then(|at| find(&query.measures[at]));
+        if let Some(derived) = order {
             inputs.order_by = derived.sum.to_owned();
-            inputs.limit = query.limit.max(MAX_LIMIT as u32);
         }
-        let limit = if query.limit == 0 { DEFAULT_LIMIT } else { query.limit as usize };
-        Some(Self { inputs, measures: query.measures.clone(), order_by: order_by.unwrap_or_default(), limit })
+        Some(Self { inputs, measures: query.measures.clone(), order })
     }
 
     /// Converts the answer to the query for the inputs.
@@ -148,44 +187,7 @@ impl DerivedQuery {
             row.values.extend(computed);
         }
         answer.columns = columns;
-        self.order(&mut answer, keys);
         answer
-    }
-
-    /// Orders the rows of each time step, and drops those beyond the limit.
-    fn order(&self, answer: &mut v1::Answer, keys: usize) {
-        let has_time = answer.columns.first().is_some_and(|column| column == "time")
-            && keys > self.inputs.group_by.len();
-        let at = keys + self.order_by;
-        let texts = |row: &v1::Row, keys: std::ops::Range<usize>| -> Vec<String> {
-            row.values[keys]
-                .iter()
-                .map(|value| match &value.kind {
-                    Some(Kind::Text(text)) => text.clone(),
-                    _ => String::new(),
-                })
-                .collect()
-        };
-        let groups = usize::from(has_time);
-        answer.rows.sort_by_cached_key(|row| {
-            let number = row.values.get(at).and_then(|value| value.kind.clone());
-            (texts(row, 0..groups), Reverse(order_key(number)), texts(row, groups..keys))
-        });
-        let mut step = None;
-        let mut rows = 0;
-        let rows_before = answer.rows.len();
-        answer.rows.retain(|row| {
-            let time = texts(row, 0..groups);
-            if step.as_ref() != Some(&time) {
-                (step, rows) = (Some(time), 0);
-            }
-            rows += 1;
-            rows <= self.limit
-        });
-        if let Some(facts) = &mut answer.facts {
-            facts.truncated |= answer.rows.len() < rows_before;
-            facts.limit = self.limit as u32;
-        }
     }
 }
 
@@ -262,20 +264,21 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_in_the_order_of_the_derived_measure() {
-        let derived =
-            DerivedQuery::of(&v1::Query { limit: 2, ..query(&["exits", "views"]) }, &Schema::default())
-                .unwrap();
+    fn a_derived_measure_is_replaced_by_its_inputs() {
+        let derived = DerivedQuery::of(&query(&["exits", "views"]), &Schema::default()).unwrap();
         assert_eq!(derived.inputs.measures, ["visit_views", "continued_views", "views"]);
-        assert_eq!((derived.inputs.order_by.as_str(), derived.inputs.limit), ("visit_views", 10_000));
-        let inputs = answer(
-            &["visit_views", "continued_views", "views"],
-            &[("/a", &[9, 8, 10]), ("/b", &[5, 1, 5]), ("/c", &[3, 0, 3]), ("/d", &[1, 2, 1])],
-        );
+        assert_eq!((derived.inputs.order_by.as_str(), derived.order.unwrap().name), ("visit_views", "exits"));
+        let inputs =
+            answer(&["visit_views", "continued_views", "views"], &[("/b", &[5, 1, 5]), ("/d", &[1, 2, 1])]);
         let finished = derived.finish(inputs);
-        let expected = answer(&["exits", "views"], &[("/b", &[4, 5]), ("/c", &[3, 3])]);
+        let expected = answer(&["exits", "views"], &[("/b", &[4, 5]), ("/d", &[0, 1])]);
         assert_eq!((finished.columns, finished.rows), (expected.columns, expected.rows));
-        assert!(finished.facts.unwrap().truncated);
+    }
+
+    #[test]
+    fn a_list_of_measures_past_the_limit_is_not_read() {
+        assert!(DerivedQuery::of(&query(&["exits"; MAX_PARTS + 6]), &Schema::default()).is_some());
+        assert!(DerivedQuery::of(&query(&["exits"; MAX_PARTS + 7]), &Schema::default()).is_none());
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::data::event_id::EventId;
 use crate::data::schema::Schema;
 use crate::data::time::EventTime;
 use crate::query::wire::{parse_field, parse_site};
-use crate::query::{Field, MAX_FILTER_VALUES, MAX_PARTS, Predicate, QueryError, SiteSelection};
+use crate::query::{Field, Predicate, QueryError, SiteSelection, StoredUrls, limits};
 use std::fmt;
 use std::str::FromStr;
 use tidemark_proto::v1;
@@ -93,6 +93,7 @@ impl EventSearch {
         calendar: &Calendar,
         now: EventTime,
     ) -> Result<Self, QueryError> {
+        limits::check_search(wire)?;
         let time = |field: &str, text: &str| {
             EventTime::parse_in(text, now, calendar).map_err(|error| QueryError::new(field, error))
         };
@@ -119,12 +120,12 @@ impl EventSearch {
         Ok(Self { site, from, to, filters, visitors: visitors(&wire.visitor), before, limit })
     }
 
-    /// Adds the canonical form of each URL in the conditions, as queries do.
-    pub fn add_canonical_urls(&mut self, keep: &KeepParams) {
-        let SiteSelection::One(site) = &self.site else { return };
-        let filters = self.filters.iter_mut().filter(|(field, _)| *field == EventField::Query(Field::Url));
-        for (_, predicate) in filters {
-            predicate.add_canonical_urls(site, keep);
+    /// Applies [`Predicate::match_urls`] to all conditions.
+    pub fn match_urls(&mut self, keep: &KeepParams, stored: &StoredUrls) {
+        for (field, predicate) in &mut self.filters {
+            if let EventField::Query(field) = field {
+                predicate.match_urls(field, &self.site, keep, stored);
+            }
         }
     }
 
@@ -159,11 +160,6 @@ fn parse_filters(
     filters: &[v1::Filter],
     schema: &Schema,
 ) -> Result<Vec<(EventField, Predicate)>, QueryError> {
-    let values: usize = filters.iter().map(|filter| filter.r#in.len() + filter.not_in.len()).sum();
-    if filters.len() > MAX_PARTS || values > MAX_FILTER_VALUES {
-        let message = format!("are too many: give at most {MAX_PARTS} with {MAX_FILTER_VALUES} values");
-        return Err(QueryError::new("filters", message));
-    }
     let parse = |(at, filter): (usize, &v1::Filter)| {
         let field = match filter.dimension.as_str() {
             KIND => EventField::Kind,

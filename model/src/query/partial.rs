@@ -192,6 +192,15 @@ impl Partial {
         distinct.into_iter().collect()
     }
 
+    /// Returns whether some time step has at least this many rows.
+    pub fn has_step_with(&self, rows: usize) -> bool {
+        let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
+        for &step in &self.time {
+            *counts.entry(step).or_default() += 1;
+        }
+        counts.values().any(|&count| count >= rows)
+    }
+
     /// Returns whether rows were dropped because of the row limit.
     pub fn is_over_limit(&self) -> bool {
         self.over_limit
@@ -251,11 +260,14 @@ impl Partial {
 
     /// Returns whether each of these time steps has its first rows above a number. Rows of salted URLs do not count, because they are incomplete.
     pub(crate) fn has_first_rows_above(&self, numbers: &BTreeMap<u32, u64>, query: &Query) -> bool {
-        let column = &self.measures[query.order_column()];
+        let keys = self.order_keys(query);
         let mut above: BTreeMap<u32, usize> = numbers.keys().map(|&step| (step, 0)).collect();
         for row in self.rows_by_salted(query).1 {
             let step = self.time[row as usize];
-            if numbers.get(&step).is_some_and(|&number| column.number(row as usize) > number) {
+            if numbers
+                .get(&step)
+                .is_some_and(|&number| keys[row as usize] > order_key(Some(v1::value::Kind::Integer(number))))
+            {
                 *above.entry(step).or_default() += 1;
             }
         }
@@ -359,7 +371,7 @@ impl Partial {
     }
 
     /// Truncates the time steps before `end` as [`truncate_to_limit`](Self::truncate_to_limit) does. Later steps keep all rows.
-    pub fn truncate_steps_before(&mut self, end: u32, query: &Query) {
+    pub(super) fn truncate_steps_before(&mut self, end: u32, query: &Query) {
         let kept = self.top_rows(end, query);
         if kept.len() < self.len() {
             self.select(&kept);
@@ -421,6 +433,9 @@ impl Partial {
 
     /// Sort key of each row in the query's order; the largest comes first.
     pub(crate) fn order_keys(&self, query: &Query) -> Vec<u64> {
+        if let Some(derived) = query.derived_order {
+            return derived.order_keys(self, query);
+        }
         let measure = &query.measures[query.order_by];
         let column = &self.measures[measure.column];
         (0..self.len()).map(|row| order_key(read(column, row, measure.statistic))).collect()

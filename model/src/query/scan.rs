@@ -137,14 +137,17 @@ pub fn scan_winners(buckets: &[&Bucket], winners: &Partial, query: &Query, conte
     partial
 }
 
-/// Returns the query with only the measure that orders its rows, and with `active` if it has that: visitors who are active now add rows.
+/// Returns the query with only the measures that order its rows, and with `active` if it has that: visitors who are active now add rows.
 pub fn order_query(query: &Query) -> Query {
     let mut measure = query.measures[query.order_by].clone();
     let order = measure.column;
-    let is_needed =
-        |&(at, column): &(usize, &QueryColumn)| at != order && column.aggregate == Aggregate::Active;
-    let active = query.columns.iter().enumerate().filter(is_needed).map(|(_, column)| column.clone());
-    let columns = std::iter::once(query.columns[order].clone()).chain(active).collect();
+    let is_needed = |column: &QueryColumn| {
+        column.aggregate == Aggregate::Active
+            || query.derived_order.is_some_and(|derived| derived.reads(column))
+    };
+    let others = query.columns.iter().enumerate().filter(|&(at, column)| at != order && is_needed(column));
+    let columns =
+        std::iter::once(&query.columns[order]).chain(others.map(|(_, column)| column)).cloned().collect();
     measure.column = 0;
     Query { measures: vec![measure], columns, order_by: 0, ..query.clone() }
 }

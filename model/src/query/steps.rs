@@ -13,6 +13,9 @@ use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
+/// Longest time whose steps are listed, so that parsing a range of a century takes no longer than parsing one of three years.
+const LISTED_TIME: Duration = Duration::from_secs(3 * 366 * 86_400);
+
 /// Distances of calendar months, with steps of a month. The lengths are those of the named distances `month` and `year`.
 const MONTHS: [(Duration, i64); 2] =
     [(Duration::from_secs(28 * 86_400), 1), (Duration::from_secs(364 * 86_400), 12)];
@@ -29,12 +32,13 @@ pub(super) fn whole_steps(
     (calendar.step_start(granularity, BucketStart::containing(from)).time(), end)
 }
 
-/// Returns the starts of the days, weeks or months between `from` and `to`, in seconds since the Unix epoch. Looking up a bucket in this list
-/// is faster than computing its date. Other steps are computed.
+/// Returns the starts of the recent days, weeks or months between `from` and `to`, and the end of the last one, in seconds since the Unix epoch.
+/// Looking up a bucket in this list is faster than computing its date. Other steps are computed.
 pub(super) fn starts(
     calendar: &Calendar,
     granularity: Granularity,
     (from, to): (EventTime, EventTime),
+    now: EventTime,
 ) -> Arc<[u32]> {
     let is_listed = match granularity {
         Granularity::FiveMinutes | Granularity::Hour | Granularity::All => false,
@@ -45,7 +49,10 @@ pub(super) fn starts(
         let end = calendar.step_end(granularity, BucketStart::containing(start));
         (end > start).then_some(end)
     };
-    let steps = std::iter::successors(is_listed.then_some(from), next).take_while(|&start| start < to);
+    let to = to.min(calendar.step_end(granularity, BucketStart::containing(now)));
+    let first = calendar.step_start(granularity, BucketStart::containing(to.minus(LISTED_TIME))).time();
+    let steps =
+        std::iter::successors(is_listed.then_some(from.max(first)), next).take_while(|&start| start <= to);
     steps.map(|start| BucketStart::containing(start).as_unix_seconds()).collect()
 }
 
@@ -69,9 +76,9 @@ impl Query {
             Granularity::Hour | Granularity::Day if self.calendar.is_utc() => {
                 seconds - seconds % self.granularity.seconds()
             }
-            _ => match self.step_starts.partition_point(|&start| start <= seconds).checked_sub(1) {
-                Some(step) => self.step_starts[step],
-                None => self.calendar.step_start(self.granularity, bucket).as_unix_seconds(),
+            _ => match self.step_starts.partition_point(|&start| start <= seconds) {
+                next if (1..self.step_starts.len()).contains(&next) => self.step_starts[next - 1],
+                _ => self.calendar.step_start(self.granularity, bucket).as_unix_seconds(),
             },
         }
     }
@@ -86,15 +93,6 @@ impl Query {
                 .filter(|range| is_in(*range))
                 .map(|_| self.step_of(self.compared_with(start))),
         ]
-    }
-
-    /// Returns whether no step has buckets of two UTC days.
-    pub fn has_steps_within_utc_days(&self) -> bool {
-        match self.granularity {
-            Granularity::FiveMinutes => true,
-            Granularity::Hour | Granularity::Day => self.calendar.is_utc(),
-            Granularity::Week | Granularity::Month | Granularity::All => false,
-        }
     }
 
     /// Start of the bucket that is open at [`Query::as_of`].

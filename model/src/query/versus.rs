@@ -8,7 +8,7 @@
 //! [probe](Query::versus_probe), includes the earlier bucket of the open one. [`add_open_bucket`] interpolates between both numbers.
 //! It needs only numbers of answers, so it is the same for sums and estimates.
 
-use super::{Query, Statistic};
+use super::{Query, QueryMeasure, Statistic};
 use crate::data::schema::Aggregate;
 use crate::data::time::{BUCKET_SECONDS, BucketStart, Granularity};
 use std::collections::HashMap;
@@ -36,9 +36,11 @@ impl Query {
             fill: false,
             ..self.clone()
         };
-        for measure in
-            self.measures.iter().filter(|measure| grows_with_time(self, measure.column, measure.statistic))
-        {
+        // With the measure that orders them, the probe has the same rows. `active` would be that of a later time.
+        let order = Some(&self.measures[self.order_by])
+            .filter(|order| self.columns[order.column].aggregate != Aggregate::Active);
+        let is_needed = |measure: &&QueryMeasure| grows_with_time(self, measure) || order == Some(*measure);
+        for measure in self.measures.iter().filter(is_needed) {
             let column = &self.columns[measure.column];
             let existing = probe.columns.iter().position(|candidate| candidate == column);
             let mut measure = measure.clone();
@@ -54,14 +56,14 @@ impl Query {
         // New events can change the order between the two queries.
         let max = self.max_limit();
         probe.limit = order_by.map_or(max, |_| self.limit.saturating_mul(2).min(max));
-        (!probe.measures.is_empty()).then_some(probe)
+        self.measures.iter().any(|measure| grows_with_time(self, measure)).then_some(probe)
     }
 }
 
 /// Returns whether a number of a longer range is larger. Percentiles and means can be compared as they are.
-fn grows_with_time(query: &Query, column: usize, statistic: Statistic) -> bool {
-    query.columns[column].aggregate != Aggregate::Active
-        && match statistic {
+fn grows_with_time(query: &Query, measure: &QueryMeasure) -> bool {
+    query.columns[measure.column].aggregate != Aggregate::Active
+        && match measure.statistic {
             Statistic::Value | Statistic::Count => true,
             Statistic::Quantile(_) | Statistic::Max | Statistic::Mean => false,
         }
@@ -73,11 +75,14 @@ pub fn add_open_bucket(answer: &mut v1::Answer, probed: &v1::Answer, query: &Que
     let open = BucketStart::containing(query.as_of);
     let elapsed = query.as_of.since(open.time()).as_secs_f64() / f64::from(BUCKET_SECONDS);
     let keys = usize::from(query.granularity != Granularity::All) + query.group_by.len();
+    let grows = |name: &str| {
+        query.measures.iter().any(|measure| measure.name == name && grows_with_time(query, measure))
+    };
     let columns: Vec<(usize, usize)> = probed
         .columns
         .iter()
         .enumerate()
-        .filter(|(_, name)| name.starts_with("versus."))
+        .filter(|(_, name)| name.strip_prefix("versus.").is_some_and(grows))
         .filter_map(|(at, name)| Some((answer.columns.iter().position(|column| column == name)?, at)))
         .collect();
     let key = |row: &v1::Row| -> Vec<String> {
@@ -149,11 +154,16 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_has_the_measures_that_grow() {
+    fn a_probe_has_the_measures_that_grow_and_the_order_of_its_query() {
         let measures = ["load_ms.p95", "views", "load_ms.count", "active"];
         let probe = query("-1h", "now", "all", &measures, "10:07:30").versus_probe().unwrap();
         let names: Vec<&str> = probe.measures.iter().map(|measure| measure.name.as_str()).collect();
-        assert_eq!((names, probe.columns.len(), probe.limit), (vec!["views", "load_ms.count"], 2, MAX_LIMIT));
+        assert_eq!((names, probe.columns.len(), probe.limit), (measures[..3].to_vec(), 2, 2_000));
+        assert_eq!(probe.order_by, 0);
+        let by_active = query("-1h", "now", "all", &["active", "load_ms.max", "views"], "10:07:30")
+            .versus_probe()
+            .unwrap();
+        assert_eq!((by_active.measures.len(), by_active.limit), (1, MAX_LIMIT));
         assert_eq!(probe.versus_range().unwrap().1.to_string(), "2015-05-10T10:10:00Z");
         let again = Query::parse(&probe.to_wire(), &Schema::default(), probe.as_of);
         assert_eq!(again, Ok(probe));

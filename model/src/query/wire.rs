@@ -4,8 +4,8 @@
 //! Does not own: the meaning of queries (`query`).
 
 use super::{
-    DEFAULT_LIMIT, Field, Filter, MAX_FILTER_VALUES, MAX_LIMIT, MAX_PART_LIMIT, MAX_PARTS, Predicate, Query,
-    QueryColumn, QueryError, QueryMeasure, SiteSelection, Statistic, UnknownName, ValuePart,
+    DEFAULT_LIMIT, Field, Filter, MAX_LIMIT, MAX_PART_LIMIT, Predicate, Query, QueryColumn, QueryError,
+    QueryMeasure, SiteSelection, Statistic, UnknownName, ValuePart,
 };
 use crate::data::calendar::{ALL_SITES, Calendar, SiteCalendars};
 use crate::data::canonical;
@@ -14,7 +14,7 @@ use crate::data::schema::{ACTIVE, Aggregate, Schema};
 use crate::data::time::{BUCKET_SECONDS, EventTime, Granularity, parse_offset};
 use crate::query::derived::DerivedMeasure;
 use crate::query::similar::did_you_mean;
-use crate::query::steps;
+use crate::query::{StoredUrls, limits, steps};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_proto::v1;
@@ -28,6 +28,7 @@ impl Query {
     /// # Errors
     /// The first invalid field, and the values that would be valid.
     pub fn parse(wire: &v1::Query, schema: &Schema, now: EventTime) -> Result<Self, QueryError> {
+        limits::check_query(wire)?;
         let site = parse_site(&wire.site)?;
         let granularity = match wire.granularity.as_str() {
             "" => Granularity::All,
@@ -38,8 +39,6 @@ impl Query {
         let (measures, columns) = parse_measures(&wire.measures, schema)?;
         check_active(&columns, granularity, to, now)?;
         let order_by = parse_order(&wire.order_by, &measures)?;
-        check_parts("groupBy", wire.group_by.len())?;
-        check_parts("filters", wire.filters.len())?;
         let group_by = wire.group_by.iter().enumerate();
         let group_by: Vec<Field> = group_by
             .map(|(at, name)| parse_field(name, schema, format!("groupBy[{at}]")))
@@ -52,13 +51,15 @@ impl Query {
             from,
             to,
             granularity,
-            step_starts: steps::starts(&calendar, granularity, (from, to)),
+            step_starts: steps::starts(&calendar, granularity, (from, to), now),
             calendar,
             measures,
             columns,
             group_by,
             filters: parse_filters(&wire.filters, schema)?,
+            stored_urls: StoredUrls::default(),
             order_by,
+            derived_order: None,
             limit: parse_limit(wire)?,
             fill: wire.fill.unwrap_or_default(),
             versus: parse_versus(&wire.versus, granularity)?,
@@ -91,7 +92,13 @@ impl Query {
     /// Encodes the query for nodes. They return one more row per time step, so that the coordinator detects that the answer is
     /// truncated. Nodes refuse more than the largest limit.
     pub fn to_node_wire(&self) -> v1::Query {
-        v1::Query { limit: (self.limit + 1).min(self.max_limit()) as u32, fill: None, ..self.to_wire() }
+        // Nodes of earlier versions know no derived order. They send the rows with the largest sums, as many as they can.
+        let limit = if self.derived_order.is_some() { self.limit.max(MAX_LIMIT) } else { self.limit };
+        v1::Query { limit: self.node_limit(limit), fill: None, ..self.to_wire() }
+    }
+
+    pub(super) fn node_limit(&self, limit: usize) -> u32 {
+        (limit + 1).min(self.max_limit()) as u32
     }
 }
 
@@ -113,6 +120,8 @@ pub fn with_site_calendar(query: &v1::Query, calendars: &SiteCalendars) -> v1::Q
 /// # Errors
 /// If the time zone or the first day of weeks is unknown.
 pub fn parse_calendar(wire: &v1::Query) -> Result<Calendar, QueryError> {
+    limits::check_name("timezone", &wire.timezone)?;
+    limits::check_name("weekStart", &wire.week_start)?;
     let mut calendar = Calendar::default();
     if !wire.timezone.is_empty() {
         calendar.timezone = wire.timezone.parse().map_err(|error| QueryError::new("timezone", error))?;
@@ -121,13 +130,6 @@ pub fn parse_calendar(wire: &v1::Query) -> Result<Calendar, QueryError> {
         calendar.week_start = wire.week_start.parse().map_err(|error| QueryError::new("weekStart", error))?;
     }
     Ok(calendar)
-}
-
-fn check_parts(field: &str, len: usize) -> Result<(), QueryError> {
-    match len {
-        0..=MAX_PARTS => Ok(()),
-        _ => Err(QueryError::new(field, format!("has {len} entries; at most {MAX_PARTS} are possible"))),
-    }
 }
 
 pub(super) fn parse_site(text: &str) -> Result<SiteSelection, QueryError> {
@@ -170,7 +172,6 @@ fn parse_measures(
     names: &[String],
     schema: &Schema,
 ) -> Result<(Vec<QueryMeasure>, Vec<QueryColumn>), QueryError> {
-    check_parts("measures", names.len())?;
     let default = [schema.measures()[0].name.clone()];
     let names = if names.is_empty() { &default[..] } else { names };
     let mut measures = Vec::<QueryMeasure>::new();
@@ -286,11 +287,6 @@ pub(super) fn parse_field(name: &str, schema: &Schema, field: String) -> Result<
 }
 
 fn parse_filters(filters: &[v1::Filter], schema: &Schema) -> Result<Vec<Filter>, QueryError> {
-    let values: usize = filters.iter().map(|filter| filter.r#in.len() + filter.not_in.len()).sum();
-    if values > MAX_FILTER_VALUES {
-        let message = format!("have {values} values; at most {MAX_FILTER_VALUES} are possible");
-        return Err(QueryError::new("filters", message));
-    }
     let parsed = filters.iter().enumerate().map(|(at, filter)| {
         let field = parse_field(&filter.dimension, schema, format!("filters[{at}].dimension"))?;
         let predicate =
@@ -359,6 +355,7 @@ fn filter_to_wire(filter: &Filter) -> v1::Filter {
         Predicate::Contains(text) => wire.contains = Some(text.clone()),
         Predicate::NotContains(text) => wire.not_contains = Some(text.clone()),
         Predicate::Part(part) => wire.part = Some(format!("{}/{}", part.index, part.count)),
+        Predicate::Url(_) => unreachable!("a query is encoded before its URLs are matched"),
     }
     wire
 }

@@ -11,15 +11,17 @@ use crate::router::LocalBlock;
 use crate::routing::ShardRouting;
 use crate::shard::{ShardHandle, WriteTargets};
 use futures::future::join_all;
+use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::Query;
 use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
+use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1;
+use tidemark_server::work;
 use tonic::{Request, Response, Status};
 
 /// Dimensions in one census: more than any query needs whose answer is small enough.
@@ -78,7 +80,14 @@ impl Inner {
         let ranges: Vec<_> = ranges_of(&query).collect();
         let asked: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
         let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);
-        query.add_canonical_urls(&self.keep_params);
+        if let Some(order) = &request.derived_order {
+            query.set_derived_order(order);
+        }
+        let has_derived_order = query.derived_order.is_some();
+        query.stored_urls = StoredUrls::from_wire(request.stored_urls);
+        let keep_params = self.keep_params.clone();
+        let matching = work::run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
+        let (removes_parameters, query) = matching.await;
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
         // Half of the limit for the shards' memory, half for the node's history.
         let share = self.rules.dimension_values / (2 * self.rules.shards.get());
@@ -118,6 +127,8 @@ impl Inner {
             not_ready,
             version,
             unchanged,
+            removes_parameters,
+            has_derived_order,
             ..v1::PartialReply::default()
         })
     }

@@ -5,24 +5,35 @@
 
 use super::{Inner, schema_mismatch};
 use crate::shard::ShardHandle;
+use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::sharding::ShardId;
+use tidemark_model::query::StoredUrls;
 use tidemark_model::query::event_search::EventSearch;
 use tidemark_proto::v1;
+use tidemark_server::work;
 use tonic::Status;
 
 impl Inner {
-    fn event_search(&self, wire: Option<v1::EventsRequest>) -> Result<EventSearch, Status> {
+    async fn event_search(
+        &self,
+        wire: Option<v1::EventsRequest>,
+        stored_urls: Vec<v1::Filter>,
+    ) -> Result<EventSearch, Status> {
         let wire = wire.ok_or_else(|| Status::invalid_argument("search: is missing"))?;
         // Times are absolute.
         let schema = &self.rules.schema;
         let now = self.clock.now();
         let mut search = EventSearch::parse(&wire, schema, &Calendar::default(), now)
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
-        search.add_canonical_urls(&self.keep_params);
-        Ok(search)
+        let keep_params = self.keep_params.clone();
+        let matching = work::run_sized(wire.encoded_len(), move || {
+            search.match_urls(&keep_params, &StoredUrls::from_wire(stored_urls));
+            search
+        });
+        Ok(matching.await)
     }
 
     pub(super) async fn find_local_events(
@@ -32,7 +43,7 @@ impl Inner {
         let routing = Arc::clone(&self.router.routing.borrow());
         let (shards, _) = self.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
         let shards: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
-        let search = self.event_search(request.search)?;
+        let search = self.event_search(request.search, request.stored_urls).await?;
         let range = [(search.from, search.to)];
         let allowed = Duration::from_millis(request.time_ms.into()).min(self.timeout);
         let gaps = self.gaps(&routing, search.site.only(), &shards, &range);
@@ -56,7 +67,7 @@ impl Inner {
     ) -> Result<v1::ArrivalsReply, Status> {
         let routing = Arc::clone(&self.router.routing.borrow());
         let (shards, _) = self.shards(&routing, &request.shards, request.shard_count, &[])?;
-        let search = self.event_search(request.search)?;
+        let search = self.event_search(request.search, request.stored_urls).await?;
         let view = Arc::clone(&self.view.borrow());
         let incarnation = view.members().iter().find(|member| member.id == self.id);
         let incarnation = incarnation.map_or(0, |member| member.incarnation.0);

@@ -34,7 +34,7 @@ impl QueryExecutor {
         }
         reading.pass.narrow_cold(&mut request, reading.ctx);
         // Rows of a day are cut to the limit when all pieces of that day are there. Others are never cut while an earlier day is open.
-        if !(query.has_shard_local_groups() && query.has_steps_within_utc_days()) {
+        if !query.has_independent_days() {
             days.truncate(1);
         }
         let mut days: Vec<DayStart> = days.into_iter().map(unit).collect();

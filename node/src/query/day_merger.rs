@@ -8,7 +8,7 @@ use crate::query_context::QueryContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
-use tidemark_model::data::time::Granularity;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::TooManyRows;
 use tidemark_model::query::scan::{DistinctCounts, ScanResult};
@@ -93,18 +93,14 @@ impl DayMerger {
         let Some((_, mut complete)) = self.days.remove(&day) else { return };
         let query = &self.ctx.query;
         let goes_on = self.uncut_from.is_some_and(|from| day >= from);
-        // For steps of up to a UTC day, all rows are there now, so the rows beyond the limit can go.
-        let can_truncate = !goes_on && query.has_shard_local_groups();
-        if can_truncate && query.has_steps_within_utc_days() {
+        if query.has_independent_days() && !goes_on {
             complete.partial.truncate_to_limit(query);
         }
         self.all.merge(&complete);
-        // Other steps are complete once all of their UTC days are. The earlier range of a comparison adds to later steps.
-        let has_long_steps = !query.has_steps_within_utc_days() && query.granularity != Granularity::All;
-        if can_truncate && has_long_steps && query.versus.is_none() {
-            let open = self.days.keys().next().into_iter().chain(&self.uncut_from).min();
-            let first_open = query.step_of(open.map_or(query.to, |day| day.time()).max(query.from));
-            self.all.partial.truncate_steps_before(first_open, query);
+        let unread = self.days.keys().next().into_iter().chain(&self.uncut_from).min();
+        if !query.has_independent_days() && !goes_on {
+            let unread = unread.map_or(EventTime::MAX, |day| day.time());
+            self.all.partial.truncate_finished_steps(unread, query);
         }
     }
 

@@ -129,7 +129,8 @@ impl QueryExecutor {
             (Some(now), Some(then)) => Arc::ptr_eq(now, then),
             _ => false,
         };
-        if ctx.needs_history() && !is_same {
+        // The days of the range may have left the history since.
+        if (ctx.needs_history() || cached.result.partial.facts.rollups_from_history > 0) && !is_same {
             return None;
         }
         let bases = cached.basis.shards.iter();

@@ -18,6 +18,7 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::scan::ScanResult;
 use tokio::time::{Instant, sleep};
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Cached queries.
 const MAX_QUERIES: usize = 512;
@@ -28,8 +29,8 @@ const IDLE: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct CacheKey {
-    /// The query with absolute times.
-    query: String,
+    /// Hash of the query with absolute times. Its filters can have megabytes.
+    query: u128,
     shards: Vec<ShardId>,
 }
 
@@ -39,7 +40,10 @@ impl CacheKey {
         let elapsed = query.versus.map(|_| BucketStart::containing(query.as_of));
         let mut timeless = query.clone();
         timeless.as_of = elapsed.map_or(EventTime::EPOCH, BucketStart::time);
-        Self { query: format!("{timeless:?}"), shards: shards.iter().map(ShardHandle::id).collect() }
+        Self {
+            query: xxh3_128(format!("{timeless:?}").as_bytes()),
+            shards: shards.iter().map(ShardHandle::id).collect(),
+        }
     }
 }
 

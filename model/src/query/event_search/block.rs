@@ -57,7 +57,9 @@ impl EventSearch {
         for (field, predicate) in &self.filters {
             match field {
                 EventField::Query(Field::Site) => retain_pages(&|site, _| predicate.passes(site)),
-                EventField::Query(Field::Url) => retain_pages(&|_, url| predicate.passes(url_of(url))),
+                EventField::Query(Field::Url) => {
+                    retain_pages(&|site, url| predicate.passes_on(site, url_of(url)))
+                }
                 _ => {}
             }
         }
@@ -76,6 +78,10 @@ impl EventSearch {
                 None if predicate.passes("") => {}
                 None => rows.clear(),
                 Some(_) if rows.is_empty() => {}
+                Some(ids) if predicate.depends_on_site() => rows.retain(|&row| {
+                    let site = block.pages[block.page[at(row)] as usize].site;
+                    predicate.passes_on(block.text(site), block.text(ids[at(row)]))
+                }),
                 Some(ids) => {
                     let texts = 0..block.text_count() as u32;
                     let texts: Vec<bool> = texts.map(|id| predicate.passes(block.text(id))).collect();

@@ -49,7 +49,8 @@ impl<'a> SiteScan<'a> {
             match self.site.bucket.schema.dimension_index(name) {
                 Some(dimension) => {
                     let values = self.site.bucket.dictionaries[dimension].iter();
-                    let passes: Vec<bool> = values.map(|value| filter.predicate.passes(value)).collect();
+                    let passes: Vec<bool> =
+                        values.map(|value| filter.predicate.passes_on(self.site.name, value)).collect();
                     groups.filter_by(&self.ids(dimension), &passes);
                 }
                 // The rollup is older than the dimension.

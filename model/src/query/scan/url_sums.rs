@@ -302,7 +302,11 @@ pub fn ranks_urls_by_sums(query: &Query) -> bool {
         groups => groups == [Field::Site, Field::Url],
     };
     match query.columns[query.order_column()].aggregate {
-        Aggregate::Count | Aggregate::Sum(_) => has_pages,
+        Aggregate::Count | Aggregate::Sum(_) => match query.derived_order {
+            None => has_pages,
+            // A difference is at most its sum. A ratio has no such bound.
+            Some(derived) => has_pages && !derived.is_ratio() && !query.is_part(),
+        },
         // A page of an export has all of its rows.
         Aggregate::Unique => has_pages && !query.is_part(),
         Aggregate::Distribution(_) | Aggregate::Active => false,
@@ -311,7 +315,7 @@ pub fn ranks_urls_by_sums(query: &Query) -> bool {
 
 /// Returns whether [`UrlSums`] has only upper bounds of the measure that orders the URLs.
 pub fn ranks_urls_by_bounds(query: &Query) -> bool {
-    query.columns[query.order_column()].aggregate == Aggregate::Unique
+    query.derived_order.is_some() || query.columns[query.order_column()].aggregate == Aggregate::Unique
 }
 
 /// Returns the first ones of the URLs without salts, and all others.

@@ -14,13 +14,14 @@ use crate::query::{Field, Predicate, Query};
 /// Returns the ids of the URLs that pass the filters and can have a row in `out`, ascending; `None` if every URL can.
 pub(super) fn wanted_urls(site: &SiteRows<'_>, query: &Query, out: Option<&Partial>) -> Option<Vec<u32>> {
     let urls = site.urls();
-    let winners = out.and_then(|out| out.only_urls(site.name, query));
-    if let Some(winners) = winners.filter(|winners| winners.len() < urls.len()) {
-        return Some(find_pages(site, winners.into_iter()));
-    }
     let filters = query.filters.iter().filter(|filter| filter.field == Field::Url);
     let predicates: Vec<&Predicate> = filters.map(|filter| &filter.predicate).collect();
-    let passes = |url: &str| predicates.iter().all(|predicate| predicate.passes(url));
+    let passes = |url: &str| predicates.iter().all(|predicate| predicate.passes_on(site.name, url));
+    let winners = out.and_then(|out| out.only_urls(site.name, query));
+    if let Some(winners) = winners.filter(|winners| winners.len() < urls.len()) {
+        // A URL may have won on another site, and fail the filters on this one.
+        return Some(find_pages(site, winners.into_iter().filter(|url| passes(url))));
+    }
     Some(match predicates.first()? {
         Predicate::In(names) if names.len() < urls.len() => {
             find_pages(site, names.iter().map(String::as_str).filter(|url| passes(url)))

@@ -271,3 +271,42 @@ async fn shards_of_a_merged_table_answer_with_their_own_pages_only() {
     let (second, _) = part(&cluster, &all_pages, 4..8).await;
     assert_eq!(first.len() + second.len(), 60);
 }
+
+#[tokio::test]
+async fn the_earlier_numbers_of_a_top_page_are_not_cut_with_their_own_day() {
+    let cluster = TestCluster::of(&["a"], |_| {}).await;
+    for (seq, minutes) in [(1, 30), (2, 30 + 24 * 60)] {
+        cluster.rows(0, vec![batch(seq, visits(minutes))]).await;
+    }
+    let now = EventTime::from_unix_ms(NOW_MS);
+    let mut client = ClusterClient::connect(cluster.url(0)).await.unwrap();
+    for granularity in ["5m", "1h", "1d"] {
+        for live in [false, true] {
+            let wire = v1::Query {
+                granularity: granularity.to_owned(),
+                versus: "1d".to_owned(),
+                limit: 1,
+                ..query(&["views"]).to_wire()
+            };
+            let query = Query::parse(&wire, &Schema::default(), now).unwrap();
+            let shards = (0..8).collect();
+            let request = v1::PartialRequest {
+                query: Some(wire),
+                shards,
+                shard_count: 8,
+                as_of_ms: NOW_MS,
+                live,
+                ..Default::default()
+            };
+            let reply = client.query_partial(request).await.unwrap().into_inner();
+            let rows = answer(Partial::from_wire(reply.partial.unwrap(), &query).unwrap(), &query, now).rows;
+            let values: Vec<_> =
+                rows[0].values[1..].iter().map(|value| value.kind.clone().unwrap()).collect();
+            assert_eq!(
+                values,
+                [Kind::Text("/60".to_owned()), Kind::Integer(60), Kind::Integer(60)],
+                "{granularity} {live}"
+            );
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Filters on URLs with parameters.
+
+use super::fake_node::{Behavior, NodeCall};
+use super::paused_cluster::PausedCluster;
+use super::test_cluster::{config, event, now};
+use serde_json::{Value, json};
+use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::split::{SplitRules, split};
+use tidemark_proto::v1;
+
+/// Returns a cluster whose nodes keep no parameter, with events of a sender that keeps all.
+async fn filled() -> PausedCluster {
+    let cluster = PausedCluster::of(3).await;
+    let view = |url: &str| event("s.de", url, "v", &[("previous_url", url)]);
+    let yesterday = v1::Event { time_ms: now().as_unix_ms() - 86_400_000, ..view("/list?page=3") };
+    let events = [vec![view("/list"); 5], vec![view("/list?page=2"); 2], vec![yesterday]].concat();
+    let batch =
+        v1::EventBatch { producer: ProducerId::from_u128(2).to_wire(), seq: 1, sealed_at_ms: 0, events };
+    let keep_params = &KeepParams::all();
+    let rules =
+        SplitRules { schema: None, keep_params, times: TimeRules::default(), shards: config().shards };
+    for block in &split(&batch, &rules, now()).unwrap().blocks {
+        for node in &cluster.nodes {
+            node.apply(block);
+        }
+    }
+    cluster
+}
+
+fn with_filter(field: &str, how: &str, url: &str) -> Value {
+    json!({"site": "s.de", "filters": [{"dimension": field, how: [url]}]})
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_url_keeps_the_parameters_that_it_is_stored_with() {
+    let cluster = filled().await;
+    for field in ["url", "previous_url"] {
+        for (how, url, rows) in [
+            ("in", "/list?page=2", json!([[2]])),
+            ("notIn", "/list?page=2", json!([[5]])),
+            ("in", "https://www.s.de/list?page=2&utm_source=x", json!([[2]])),
+            ("in", "/list?ref=mail", json!([[5]])),
+            ("in", "/list?page=3", json!([])),
+        ] {
+            let answer = cluster.query(&with_filter(field, how, url)).await;
+            assert_eq!(
+                (&answer["rows"], &answer["facts"]["complete"]),
+                (&rows, &json!(true)),
+                "{field} {how} {url}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_parameter_that_can_be_stored_needs_a_lookup() {
+    let cluster = filled().await;
+    cluster.query(&with_filter("url", "in", "/list?utm_source=x")).await;
+    let calls = cluster.nodes[0].take_calls();
+    assert_eq!(calls.iter().filter(|call| **call == NodeCall::Partial).count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_without_an_answer_is_reported() {
+    let cluster = filled().await;
+    for node in &cluster.nodes {
+        node.set_behavior(Behavior::HangsOn(NodeCall::Partial));
+    }
+    let facts = cluster.query(&with_filter("url", "in", "/list?page=2")).await["facts"].take();
+    assert!(facts["missing"].to_string().contains("stored with its parameters"), "{facts}");
+}
