@@ -40,6 +40,9 @@ const REJECTED: HeaderName = HeaderName::from_static("x-tidemark-rejected");
 /// Header with the reason for the first of them.
 const REASON: HeaderName = HeaderName::from_static("x-tidemark-reason");
 
+/// Most bytes in all copies of the texts that the events of a request share: 8 KiB for each of the most events.
+const MAX_COPIED_BYTES: usize = EdgeConfig::MAX_EVENTS * (8 << 10);
+
 /// Products whose requests the edge accepts.
 const FORMATS: [TrackerFormat; 6] = [
     TrackerFormat {
@@ -125,6 +128,16 @@ impl TrackerRequest<'_> {
         let site = pages.iter().find_map(|page| self.sites.known(&host_of(page)?));
         site.or(self.sites.only()).map(str::to_owned)
     }
+}
+
+/// Checks the size of the texts that each element of a request gets a copy of, before any copy is made.
+fn check_shared(elements: usize, shared_bytes: usize) -> Result<(), String> {
+    if elements > 1 && elements.saturating_mul(shared_bytes) > MAX_COPIED_BYTES {
+        return Err(format!(
+            "the request has {elements} events that share {shared_bytes} bytes: send fewer at a time"
+        ));
+    }
+    Ok(())
 }
 
 fn host_of(page: &str) -> Option<String> {

@@ -6,7 +6,7 @@ use super::fields::{
     add_dimension, add_engaged, add_properties, add_revenue, first, form, parse_json, text, with_campaign,
     wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, order_id};
+use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, order_id};
 use crate::post::PostedEvent;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -20,15 +20,16 @@ const NO_PROPERTIES: [&str; 5] =
 pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String> {
     match request.path {
         "/mp/collect" => parse_protocol(request),
-        _ => Ok(parse_tag(request)),
+        _ => parse_tag(request),
     }
 }
 
 /// Reads a request of `gtag`. The query has what all events share, and the body a line for each event. A single event may be in the query.
-fn parse_tag(request: &TrackerRequest<'_>) -> TrackedEvents {
+fn parse_tag(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String> {
     let shared = form(request.query.as_bytes());
     let lines =
         request.body.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
+    check_shared(lines.clone().count(), request.query.len())?;
     let mut events: TrackedEvents = lines
         .map(|line| {
             let mut fields = shared.clone();
@@ -39,7 +40,7 @@ fn parse_tag(request: &TrackerRequest<'_>) -> TrackedEvents {
     if events.is_empty() {
         events.push(event_of_tag(request, &shared));
     }
-    events
+    Ok(events)
 }
 
 fn event_of_tag(
@@ -75,6 +76,8 @@ fn parse_protocol(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String>
     let events =
         events.ok_or(r#"events is missing: send {"client_id": "1.2", "events": [{"name": "..."}]}"#)?;
     let visitor = first(["user_id", "client_id"].map(|name| text(&posted, name)));
+    let shared = ["user_agent", "ip_override", "timestamp_micros"].map(|name| text(&posted, name).len());
+    check_shared(events.len(), visitor.len() + shared.iter().sum::<usize>())?;
     let parse = |posted_event: &Value| {
         let empty = Value::Object(Map::new());
         let parameters = posted_event.get("params").unwrap_or(&empty);

@@ -5,7 +5,7 @@
 use super::fields::{
     add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, time_ms, wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, order_id};
+use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, order_id};
 use crate::http::pixel_reply;
 use crate::post::PostedEvent;
 use axum::Json;
@@ -28,6 +28,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
     let requests = bulk.get("requests").and_then(Value::as_array);
     let requests =
         requests.ok_or(r#"requests is missing: send {"requests": ["?idsite=1&rec=1&url=..."]}"#)?;
+    check_shared(requests.len(), request.referer.len())?;
     let parse = |one: &Value| match one {
         Value::String(query) => event(request, &form(query_of(query).as_bytes())),
         Value::Object(fields) => event(request, &flat(fields)),

@@ -6,7 +6,7 @@
 use super::fields::{
     add_dimension, add_engaged, add_properties, add_revenue, first, parse_json, text, with_route, wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, text_reply};
+use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, text_reply};
 use crate::post::PostedEvent;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -53,6 +53,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
     };
     // A page can belong to several sites.
     let sites = domains.split(',').map(str::trim).filter(|site| !site.is_empty());
+    check_shared(sites.clone().count(), request.body.len())?;
     Ok(sites
         .map(|site| Ok(TrackedEvent { site: site.to_owned(), event: event(), ..TrackedEvent::default() }))
         .collect())

@@ -5,7 +5,7 @@
 use super::fields::{
     add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, text, wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, order_id, text_reply};
+use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, order_id, text_reply};
 use crate::http::pixel_reply;
 use crate::post::PostedEvent;
 use axum::http::StatusCode;
@@ -25,6 +25,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
     let posted = parse_json(request.body)?;
     let all = posted.get("data").and_then(Value::as_array);
     let all = all.ok_or(r#"data is missing: send {"schema": "...", "data": [{"e": "pv", "url": "..."}]}"#)?;
+    check_shared(all.len(), request.referer.len())?;
     let parse = |one: &Value| match one {
         Value::Object(fields) => event(request, &flat(fields)),
         other => Err(wrong("an element of data", &other.to_string(), r#"an event like {"e": "pv"}"#)),

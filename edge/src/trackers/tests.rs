@@ -347,3 +347,28 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_request_whose_events_share_long_texts_is_refused_before_they_are_copied() {
+    let sites = Sites::default();
+    for (bytes, is_accepted) in [(6_000, true), (9_000, false)] {
+        let long = format!("https://example.com/{}", "x".repeat(bytes));
+        let many = |element: &str, separator: &str| vec![element; EdgeConfig::MAX_EVENTS].join(separator);
+        let query = format!("dl={long}");
+        for (path, body) in [
+            ("/g/collect", many("en=a", "\n")),
+            ("/mp/collect", format!(r#"{{"user_id":"{long}","events":[{}]}}"#, many("{}", ","))),
+            ("/api/event", format!(r#"{{"n":"a","u":"{long}","d":"{}"}}"#, many("a", ","))),
+            ("/matomo.php", format!(r#"{{"requests":[{}]}}"#, many("{}", ","))),
+            ("/i", format!(r#"{{"data":[{}]}}"#, many("{}", ","))),
+        ] {
+            let request =
+                TrackerRequest { path, query: &query, body: body.as_bytes(), referer: &long, sites: &sites };
+            let format = FORMATS.iter().find(|format| format.paths.contains(&path)).unwrap();
+            match (format.parse)(&request) {
+                Ok(events) => assert!(is_accepted && events.len() == EdgeConfig::MAX_EVENTS, "{path}"),
+                Err(message) => assert!(!is_accepted && message.contains("send fewer"), "{path}: {message}"),
+            }
+        }
+    }
+}
