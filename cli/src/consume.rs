@@ -89,7 +89,7 @@ pub(crate) async fn run(options: &ConsumeOptions) -> anyhow::Result<()> {
 }
 
 fn to_text(report: &ConsumeReport) -> String {
-    let ConsumeReport { messages, accepted, duplicate, rejected, refused, first_refused } = report;
+    let ConsumeReport { messages, accepted, duplicate, rejected, refused, first_refused, deleted } = report;
     let mut text = format!(
         "{} messages: {} events accepted, of which {} had counted before\n",
         thousands(*messages),
@@ -105,6 +105,10 @@ fn to_text(report: &ConsumeReport) -> String {
     list("messages refused", refused);
     if let Some(first) = first_refused {
         text += &format!("the first refused one is {first}\n");
+    }
+    if *deleted > 0 {
+        text +=
+            &format!("{} messages were deleted from the topic before they were read\n", thousands(*deleted));
     }
     text
 }
@@ -122,12 +126,14 @@ mod tests {
             rejected: [("too_late".to_owned(), 4)].into(),
             refused: [("bad_seal_time".to_owned(), 6)].into(),
             first_refused: Some("message 0 of partition 1: raise accept_late".to_owned()),
+            deleted: 2,
         };
         let text = to_text(&report);
         for line in [
             "1,200 messages: 1,190 events accepted, of which 3 had counted before",
             "4 events rejected: too_late",
             "6 messages refused: bad_seal_time",
+            "2 messages were deleted from the topic before they were read",
             "the first refused one is message 0 of partition 1: raise accept_late",
         ] {
             assert!(text.lines().any(|found| found == line), "{line:?} is not in\n{text}");

@@ -109,6 +109,8 @@ pub struct ConsumeReport {
     pub refused: BTreeMap<String, u64>,
     /// First refused message, with the explanation.
     pub first_refused: Option<String>,
+    /// Messages that the brokers deleted before they were read.
+    pub deleted: u64,
 }
 
 impl ConsumeReport {
@@ -210,7 +212,8 @@ impl Consumer {
                 }
             }
         };
-        let mut position = self.positions.get(partition).unwrap_or(first).max(first);
+        let mut position =
+            self.skip_deleted(partition, self.positions.get(partition).unwrap_or(first), first);
         if position > end {
             return Err(ConsumeError::Shorter { partition, end, position });
         }
@@ -223,7 +226,8 @@ impl Consumer {
                     tracing::warn!(partition, %error, "cannot read messages: retrying");
                     tokio::time::sleep(RETRY_AFTER).await;
                     // The broker may have deleted old messages meanwhile.
-                    position = client.get_offset(OffsetAt::Earliest).await.unwrap_or(first).max(position);
+                    let first = client.get_offset(OffsetAt::Earliest).await.unwrap_or(first);
+                    position = self.skip_deleted(partition, position, first);
                     continue;
                 }
             };
@@ -241,6 +245,17 @@ impl Consumer {
             self.positions.set(partition, position)?;
         }
         Ok(())
+    }
+
+    /// Returns the position of the next message that exists, and reports the messages before it. `first` is the oldest one of the partition.
+    fn skip_deleted(&self, partition: i32, position: i64, first: i64) -> i64 {
+        if position < first {
+            let messages = first.abs_diff(position);
+            let remedy = "raise the retention of the topic";
+            tracing::error!(partition, messages, remedy, "messages were deleted before they were read");
+            self.report.lock().unwrap_or_else(PoisonError::into_inner).deleted += messages;
+        }
+        position.max(first)
     }
 
     async fn post(

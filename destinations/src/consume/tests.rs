@@ -86,6 +86,19 @@ fn config(broker: &Broker, coordinator: Url, folder: &std::path::Path) -> Consum
 }
 
 #[tokio::test]
+async fn messages_that_were_deleted_before_they_were_read_are_reported() {
+    let broker = Broker::start(&[]).await;
+    let (_, address) = Coordinator::start().await;
+    produce(&broker, 0, (0..3).map(|at| at.to_string())).await;
+    let folder = tempfile::tempdir().unwrap();
+    let consumer = Consumer::new(config(&broker, address, folder.path()), Arc::new(FixedClock)).unwrap();
+    // The first message of this broker always has the offset 0.
+    consumer.positions.set(0, -5).unwrap();
+    consumer.run().await.unwrap();
+    assert_eq!((consumer.report().deleted, consumer.report().messages), (5, 3));
+}
+
+#[tokio::test]
 async fn each_message_counts_once_however_often_the_consumer_is_killed() {
     let broker = Broker::start(&[]).await;
     let (coordinator, address) = Coordinator::start().await;
