@@ -5,13 +5,14 @@
 //!
 //! Invariants:
 //! * Imported numbers have measures of their own, so no number that Tidemark counted includes them.
-//! * The event of a page and day always has the same id and time, so it counts once, however often the export is imported.
+//! * The event of a page and day always has the same id, so a repeated post counts once. Its time depends on the site's time zone, so a later import
+//!   leaves out the pages and days that the cluster has.
 
 use crate::export::{Date, Export};
 use crate::page::Spelling;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 const KIND: &str = "imported";
@@ -28,6 +29,8 @@ pub struct ImportedDays {
     pub range: Option<(Date, Date)>,
     /// Events in the form of `POST /v1/events`, ordered by day.
     pub events: Vec<Value>,
+    /// Day and page of each event.
+    pages: Vec<(Date, String)>,
     /// Views of all events.
     pub views: u64,
 }
@@ -62,8 +65,17 @@ impl ImportedDays {
                 "values": { "imported_views": views, "imported_visitors": visitors },
                 "properties": { "product": export.product },
             }));
+            imported.pages.push((day, url));
         }
         imported
+    }
+
+    /// Removes the events of these days and pages, and returns their number.
+    pub fn leave_out(&mut self, known: &BTreeSet<(Date, String)>) -> u64 {
+        let before = self.events.len();
+        let all = std::mem::take(&mut self.pages).into_iter().zip(std::mem::take(&mut self.events));
+        (self.pages, self.events) = all.filter(|(page, _)| !known.contains(page)).unzip();
+        (before - self.events.len()) as u64
     }
 }
 
@@ -85,5 +97,9 @@ mod tests {
             "values": { "imported_views": 4, "imported_visitors": 0 }, "properties": { "product": "CSV" },
         });
         assert!(imported.events.contains(&first), "{:?}", imported.events);
+
+        let mut imported = imported;
+        assert_eq!(imported.leave_out(&[(Date::constant(2024, 5, 1), "/a".to_owned())].into()), 1);
+        assert!(!imported.events.is_empty() && !imported.events.contains(&first));
     }
 }

@@ -6,9 +6,10 @@
 //! Other products count days in the time zone of their account. `zone` finds it.
 
 use crate::export::{Date, Export};
+use crate::import::MEASURES;
 use crate::zone::{Hours, MIN_DAYS, MIN_HOURLY_DAYS, fits_better, zone_of_hours};
 use jiff::ToSpan as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -19,6 +20,8 @@ use v1::value::Kind;
 
 /// Most rows per query. Each has a page and a day.
 pub(crate) const MAX_ROWS: usize = 1_000_000;
+/// Most pages and days that earlier imports have: those of two of the largest exports.
+const MAX_IMPORTED_ROWS: usize = 4_000_000;
 /// Days whose hours are compared to find the time zone. Hours exist as long as five-minute rows.
 const HOURLY_DAYS: i64 = 8;
 /// Zone that most products use by default.
@@ -190,6 +193,25 @@ impl Numbers {
         }
         let mut days = table.rows.iter().filter(|row| count(row, 1) > 0).filter_map(day);
         Ok(FirstDay { day: days.next(), timezone: table.facts.timezone })
+    }
+
+    /// Returns the days and pages in a range that have imported numbers.
+    ///
+    /// # Errors
+    /// If a query fails, or its answer is not complete.
+    pub async fn imported_pages<C: Coordinator>(
+        coordinator: &C,
+        request: &Request,
+        range: (Date, Date),
+    ) -> Result<BTreeSet<(Date, String)>, NumbersError<C::Error>> {
+        let reader = Reader { coordinator, request, max_rows: MAX_IMPORTED_ROWS };
+        let table =
+            reader.read(reader.query(range, "", "1d", &MEASURES.map(|(name, _)| name), &["url"])).await?;
+        if !table.complete {
+            return Err(NumbersError::Incomplete);
+        }
+        let imported = table.rows.iter().filter(|row| count(row, 2) > 0 || count(row, 3) > 0);
+        Ok(imported.filter_map(|row| Some((day(row)?, text(row, 1).to_owned()))).collect())
     }
 
     /// Queries the numbers for the days of an export.

@@ -53,14 +53,18 @@ pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Ex
         ))
         .into());
     }
-    let imported = choose(&cluster, request, export).await?;
+    let mut imported = choose(&cluster, request, export).await?;
     let Some((first, last)) = imported.range else {
         return Err(UsageError::new(
             "no day of the export is before the site's first view: nothing is imported",
         )
         .into());
     };
-    let posted = post(options, &imported).await?;
+    let known = Numbers::imported_pages(&cluster, request, (first, last)).await.map_err(explain)?;
+    let left_out = imported.leave_out(&known);
+    let mut posted = post(options, &imported).await?;
+    posted.accepted += left_out;
+    posted.duplicate += left_out;
     output::print(&format!(
         "imported from {}, {first} to {last}: {} views, as the measure {}\n",
         export.product,
@@ -85,13 +89,17 @@ pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Ex
     }
 }
 
+fn explain(error: NumbersError<anyhow::Error>) -> anyhow::Error {
+    match error {
+        NumbersError::Failed(error) => error,
+        error => UsageError::new(error.to_string()).into(),
+    }
+}
+
 /// Returns the days before the site's first view.
 async fn choose(cluster: &Cluster, request: &Request, export: &Export) -> anyhow::Result<ImportedDays> {
     let now = Timestamp::from_millisecond(SystemClock.now().as_unix_ms())?;
-    let first = Numbers::first_day(cluster, request, export).await.map_err(|error| match error {
-        NumbersError::Failed(error) => error,
-        error => UsageError::new(error.to_string()).into(),
-    })?;
+    let first = Numbers::first_day(cluster, request, export).await.map_err(explain)?;
     let timezone = TimeZone::get(&first.timezone).unwrap_or(TimeZone::UTC);
     let today = timezone.to_datetime(now).date();
     let end = first.day.unwrap_or(today);
