@@ -74,7 +74,7 @@ impl Extension for Alerts {
         for task in tasks {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(task.run(self.interval)));
         }
-        Ok(route::router(api, statuses)
+        Ok(route::router(statuses)
             .merge(test_route::router(api, &self.configs))
             .merge(most_read::router(api)))
     }

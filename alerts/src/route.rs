@@ -13,7 +13,7 @@ use axum::{Extension, Json, Router, routing};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::sync::Arc;
-use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs, set_once};
+use tidemark_coordinator::{ApiError, Pairs, set_once};
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::canonical;
 use tidemark_server::access::Caller;
@@ -21,23 +21,23 @@ use tidemark_server::access::token::Scope;
 
 const MAX_INCIDENTS: usize = 100;
 
-pub(crate) fn router(api: &CoordinatorApi, statuses: Vec<SharedStatus>) -> Router {
-    Router::new().route("/v1/alerts", routing::get(get)).with_state((api.clone(), Arc::new(statuses)))
+pub(crate) fn router(statuses: Vec<SharedStatus>) -> Router {
+    Router::new().route("/v1/alerts", routing::get(get)).with_state(Arc::new(statuses))
 }
 
 async fn get(
-    State((api, statuses)): State<(CoordinatorApi, Arc<Vec<SharedStatus>>)>,
+    State(statuses): State<Arc<Vec<SharedStatus>>>,
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Result<Json<Value>, ApiError> {
     caller.may_for_some_site(Scope::Query)?;
-    let mut site = parse_site(Pairs::of(&uri)?)?;
-    if let Some(site) = &mut site {
-        api.normalize_site(site, &caller).await;
+    let site = parse_site(Pairs::of(&uri)?)?;
+    if let Some(site) = &site {
         caller.may(Scope::Query, site)?;
     }
     let is_shown = |other: &str| {
-        site.as_ref().is_none_or(|site| site == other) && caller.may(Scope::Query, other).is_ok()
+        site.as_ref().is_none_or(|site| canonical::is_same_site(site, other))
+            && caller.may(Scope::Query, other).is_ok()
     };
     // Each task locks only its own record, so holding all locks cannot deadlock.
     let locked: Vec<_> = statuses.iter().map(SharedStatus::lock).collect();

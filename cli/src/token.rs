@@ -75,7 +75,7 @@ pub(crate) struct RevokeTokenOptions {
 }
 
 fn site(text: &str) -> Result<String, String> {
-    if text == "*" { Ok(text.to_owned()) } else { values::site(text) }
+    if text == "*" { Ok(text.to_owned()) } else { values::site_spelling(text) }
 }
 
 pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {

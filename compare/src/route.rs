@@ -57,7 +57,6 @@ async fn post(
     body: RequestBody,
 ) -> Result<Json<Value>, ApiError> {
     let mut request = parse(Pairs::of(&uri)?)?;
-    api.normalize_site(&mut request.site, &caller).await;
     let has = |measure| api.schema().measure_index(measure).is_some();
     request.lacks_bots = !has("requests") || api.schema().dimension_index("device").is_none();
     request.lacks_visitors = !has("visitors");

@@ -15,7 +15,6 @@ use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
-use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller};
 use tokio_util::sync::CancellationToken;
 
@@ -65,11 +64,6 @@ impl CoordinatorApi {
     ) -> Option<u64> {
         let sums = self.0.queries.receipts(site, buckets, Deadline::after(timeout)).await.ok()?;
         sums.missing.is_empty().then(|| sums.receipts.iter().map(|receipt| receipt.duplicate).sum())
-    }
-
-    /// Replaces the name of a site by the spelling under which its events count, if the caller may query that one.
-    pub async fn normalize_site(&self, site: &mut String, caller: &Caller) {
-        self.0.site_names.normalize_site(site, Scope::Query, caller).await;
     }
 
     /// Returns false if another node does this job now. A coordinator in a process of its own is always on duty.

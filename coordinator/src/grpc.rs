@@ -11,7 +11,7 @@ use crate::peers::Peers;
 use crate::query::QueryService;
 use crate::readiness::Readiness;
 use crate::refused_events::RefusedEventsApi;
-use crate::site_names::SiteNames;
+use crate::similar_sites::SimilarSites;
 use crate::subscriptions::{Feed, SubscriptionError, Subscriptions};
 use axum::Router;
 use axum::http;
@@ -23,7 +23,6 @@ use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_server::{Analytics, AnalyticsServer};
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
-use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller};
 use tidemark_server::listener::{RequestConnection, limit_streams};
 use tidemark_server::telemetry::standard_services::{self, add_standard_services};
@@ -40,7 +39,7 @@ const RESERVE: Duration = Duration::from_millis(100);
 
 /// Implements `Analytics`.
 pub(crate) struct AnalyticsService {
-    pub(crate) site_names: Arc<SiteNames>,
+    pub(crate) similar_sites: Arc<SimilarSites>,
     pub(crate) queries: Arc<QueryService>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) flow: Arc<FlowMonitor>,
@@ -53,10 +52,9 @@ impl Analytics for AnalyticsService {
     async fn query(&self, request: Request<v1::Query>) -> Result<Response<v1::Answer>, Status> {
         let timeout = caller_timeout(request.metadata());
         let caller = Caller::of(request.extensions());
-        let mut query = request.into_inner();
-        self.site_names.normalize_query(&mut query, &caller).await;
+        let query = request.into_inner();
         let mut answer = self.queries.answer(&query, &caller, timeout).await?;
-        self.site_names.suggest_sites(&mut answer, &query.site, &caller).await;
+        self.similar_sites.suggest(&mut answer, &query.site, &caller).await;
         Ok(Response::new(answer))
     }
 
@@ -74,10 +72,7 @@ impl Analytics for AnalyticsService {
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         let caller = Caller::of(request.extensions());
         let connection = request.extensions().get::<RequestConnection>().cloned();
-        let mut subscriptions = request.into_inner().subscriptions;
-        for query in subscriptions.iter_mut().filter_map(|subscription| subscription.query.as_mut()) {
-            self.site_names.normalize_query(query, &caller).await;
-        }
+        let subscriptions = request.into_inner().subscriptions;
         let feeds = self.subscriptions.open(subscriptions, &caller, connection.as_ref())?;
         let updates = feeds.into_iter().enumerate().map(|(at, feed)| updates(at as u32, feed));
         Ok(Response::new(caller.while_allowed(stream::select_all(updates)).boxed()))
@@ -93,8 +88,7 @@ impl Analytics for AnalyticsService {
     ) -> Result<Response<v1::EventsReply>, Status> {
         let timeout = caller_timeout(request.metadata());
         let caller = Caller::of(request.extensions());
-        let mut search = request.into_inner();
-        self.site_names.normalize_site(&mut search.site, Scope::Events, &caller).await;
+        let search = request.into_inner();
         let checked = self.queries.check_search(&search, &caller)?;
         Ok(Response::new(self.queries.find_events(&checked, timeout).await?))
     }
@@ -107,8 +101,7 @@ impl Analytics for AnalyticsService {
     ) -> Result<Response<Self::FollowEventsStream>, Status> {
         let caller = Caller::of(request.extensions());
         let connection = request.extensions().get::<RequestConnection>().cloned();
-        let mut search = request.into_inner();
-        self.site_names.normalize_site(&mut search.site, Scope::Events, &caller).await;
+        let search = request.into_inner();
         let checked = self.queries.check_search(&search, &caller)?;
         let changes = self.subscriptions.listen(&checked.search.site, connection.as_ref())?;
         let feed = EventFeed::new(Arc::clone(&self.queries), Arc::clone(&self.peers), changes, checked);

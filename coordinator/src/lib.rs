@@ -64,7 +64,7 @@ mod readiness;
 mod record_batches;
 mod refused_events;
 mod regions;
-mod site_names;
+mod similar_sites;
 mod sites;
 mod stored_event_csv;
 mod stored_event_json;
@@ -94,7 +94,7 @@ use crate::query::QueryService;
 use crate::readiness::Readiness;
 use crate::refused_events::{RefusedEventService, RefusedEventsApi};
 use crate::regions::Regions;
-use crate::site_names::SiteNames;
+use crate::similar_sites::SimilarSites;
 use crate::subscriptions::Subscriptions;
 use axum::Router;
 use futures::future::{BoxFuture, Either};
@@ -230,18 +230,17 @@ impl Coordinator {
             shutdown.clone(),
         ));
         let schema = Arc::clone(&config.schema);
-        let site_names = Arc::new(SiteNames::new(Arc::clone(&peers)));
+        let similar_sites = Arc::new(SimilarSites::new(Arc::clone(&peers)));
         let events = EventForwarder::new(&config, Arc::clone(&regions), parts.clock, parts.producer);
         let events = Arc::new(events);
-        let refused =
-            RefusedEventService::new(Arc::clone(&peers), Arc::clone(&events), Arc::clone(&site_names));
+        let refused = RefusedEventService::new(Arc::clone(&peers), Arc::clone(&events));
         let refused = Arc::new(refused);
         let sending = CopyTask::start({
             let refused = Arc::clone(&refused);
             async move |stop| refused.run(stop).await
         });
         let service = grpc::AnalyticsService {
-            site_names: Arc::clone(&site_names),
+            similar_sites: Arc::clone(&similar_sites),
             queries: Arc::clone(&queries),
             subscriptions: Arc::clone(&subscriptions),
             flow: Arc::clone(&flow),
@@ -254,7 +253,7 @@ impl Coordinator {
         let grpc = grpc::routes(services, Arc::clone(&readiness), &telemetry, &access)?;
         let scheme = if parts.tls.is_some() { "https" } else { "http" };
         let app = Arc::new(AppState {
-            site_names,
+            similar_sites,
             queries,
             subscriptions,
             flow,

@@ -8,7 +8,6 @@ use crate::event_json::{self, EventBody};
 use crate::fanout::{Deadline, NodeFailure, call_all};
 use crate::peers::Peers;
 use crate::plan::Peer;
-use crate::site_names::SiteNames;
 use futures::StreamExt as _;
 use futures::stream;
 use prost::Message as _;
@@ -36,13 +35,12 @@ const BATCHES_AT_A_TIME: usize = 16;
 pub(crate) struct RefusedEventService {
     peers: Arc<Peers>,
     forwarder: Arc<EventForwarder>,
-    site_names: Arc<SiteNames>,
     queue: CopyQueue,
 }
 
 impl RefusedEventService {
-    pub(crate) fn new(peers: Arc<Peers>, forwarder: Arc<EventForwarder>, site_names: Arc<SiteNames>) -> Self {
-        Self { peers, forwarder, site_names, queue: CopyQueue::new(DEFAULT_SPACE_BYTES) }
+    pub(crate) fn new(peers: Arc<Peers>, forwarder: Arc<EventForwarder>) -> Self {
+        Self { peers, forwarder, queue: CopyQueue::new(DEFAULT_SPACE_BYTES) }
     }
 
     /// Passes copies on to nodes until `stop`.
@@ -123,8 +121,7 @@ impl RefusedEventService {
     }
 
     async fn send(&self, batch: ResentBatch) -> (Vec<bytes::Bytes>, Result<v1::BatchAck, String>) {
-        let ResentBatch { ids, identity, sealed_at, mut events } = batch;
-        self.site_names.normalize_events(&mut events).await;
+        let ResentBatch { ids, identity, sealed_at, events } = batch;
         let identity = BatchIdentity { producer: identity.producer, seq: identity.seq, sealed_at };
         let deadline = Deadline::after(self.forwarder.timeout);
         let sent = self.forwarder.send_events(events, identity, deadline).await;

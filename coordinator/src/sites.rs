@@ -7,6 +7,7 @@ use crate::fanout::{Deadline, NodeFailure, call_all};
 use crate::peers::Peers;
 use crate::plan::{Peer, ReadPlan};
 use std::collections::BTreeSet;
+use tidemark_model::data::canonical::site_name;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
@@ -27,7 +28,8 @@ pub(crate) async fn list_sites(peers: &Peers, caller: &Caller, deadline: Deadlin
     };
     let replies = call_all(calls, deadline, enough).await;
     let complete = covers_all_shards(&plan, &nodes, replies.iter().map(|reply| reply.as_ref().ok()));
-    let sites: BTreeSet<String> = replies.into_iter().flatten().flat_map(|reply| reply.sites).collect();
+    let spellings = replies.into_iter().flatten().flat_map(|reply| reply.sites);
+    let sites: BTreeSet<String> = spellings.map(|site| site_name(&site).into_owned()).collect();
     let may_see =
         |site: &String| caller.may(Scope::Query, site).is_ok() || caller.may(Scope::Events, site).is_ok();
     v1::SitesReply { sites: sites.into_iter().filter(may_see).collect(), complete }

@@ -38,6 +38,9 @@ impl EventFilter {
                 Field::Dimension(name) => Some(query::Field::Dimension(name.clone())),
                 _ => None,
             };
+            if field == Field::Site {
+                predicate = predicate.with_site_names();
+            }
             if let Some(queried) = queried {
                 // Each event is tested alone, so a URL keeps its parameters.
                 predicate.match_urls(
@@ -86,6 +89,7 @@ mod tests {
             (&[][..], true),
             (&["kind=signup,view"], true),
             (&["kind=view"], false),
+            (&["site=www.example.com"], true),
             (&["kind=signup", "url^=/news/"], true),
             (&["kind=signup", "url^=/sport/"], false),
             (&["device!=mobile"], false),

@@ -12,6 +12,7 @@ use tidemark_history::export::RawSegment;
 use tidemark_history::segment::{ArchivedBlocks, SegmentError};
 use tidemark_history::store::{Store, StoreError};
 use tidemark_model::data::block::{BlockError, DecodedBlock};
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::hot_keys::url_of;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
@@ -113,6 +114,10 @@ impl SegmentEvents {
                 let mut fields = fields.clone();
                 // Shards have parts of viral URLs, under names of their own.
                 fields.url.truncate(url_of(text(&fields.url)).len());
+                let site = site_name(text(&fields.site));
+                if site.as_bytes() != fields.site {
+                    fields.site = site.into_owned().into();
+                }
                 return Ok(Some(ArchivedEvent { id, fields }));
             }
             self.block += 1;

@@ -43,7 +43,7 @@ pub(crate) async fn get(
 }
 
 fn admit(app: &AppState, site: &str, origin: Option<&str>) -> Result<(), ApiError> {
-    let site = canonical::site(site)
+    let site = canonical::site_spelling(site)
         .map_err(|_| refusal::malformed("`site` is invalid: give a host name, like example.com"))?;
     let site = app.sites.known(&site).ok_or_else(refusal::unknown_site)?;
     if origin.is_some_and(|origin| !app.sites.allow(site, origin)) {

@@ -59,7 +59,7 @@ impl Collector {
     }
 
     fn events(&self, post: Post<'_>) -> Option<Vec<CollectedEvent>> {
-        let site = canonical::site(&post.site).ok()?;
+        let site = canonical::site_spelling(&post.site).ok()?;
         let hints = ClientHints::default();
         let context = RequestContext {
             site: &site,

@@ -329,9 +329,9 @@ impl AppState {
         }
     }
 
-    /// Returns the name under which events of a site are counted.
+    /// Returns a site as `--sites` spells it. The hashes of its visitors depend on the spelling.
     fn site(&self, site: &str) -> Result<&str, ApiError> {
-        let site = canonical::site(site).map_err(|reason| {
+        let site = canonical::site_spelling(site).map_err(|reason| {
             refusal::malformed(format!(
                 "`site` is invalid ({}): give a host name, like example.com",
                 reason.name()

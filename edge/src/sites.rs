@@ -52,7 +52,7 @@ impl Sites {
                 Some((site, origin)) => (site, Some(origin.trim())),
                 None => (line, None),
             };
-            let site = canonical::site(site.trim()).map_err(|_| error())?.into_owned();
+            let site = canonical::site_spelling(site.trim()).map_err(|_| error())?.into_owned();
             let origins = sites.entry(site).or_insert(AllowedOrigins::Own);
             match (origin, &mut *origins) {
                 (None, _) | (Some(_), AllowedOrigins::Any) => {}

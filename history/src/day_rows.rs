@@ -14,6 +14,7 @@ use crate::cold::Span;
 use crate::day::DayStart;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::calendar::{ALL_SITES, Calendar, SiteCalendars, WeekStart};
+use tidemark_model::data::canonical::site_spellings;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 
@@ -113,9 +114,13 @@ impl DayRows {
         self
     }
 
-    /// Returns the rows of a site.
+    /// Returns the rows of a site. Records of earlier releases may name another spelling.
     pub fn of_site(&self, site: &str) -> &ZoneRows {
-        self.sites.get(site).unwrap_or(&self.others)
+        let other_spelling = || site_spellings(site).iter().find_map(|spelling| self.sites.get(spelling));
+        if self.sites.is_empty() {
+            return &self.others;
+        }
+        self.sites.get(site).or_else(other_spelling).unwrap_or(&self.others)
     }
 
     /// Returns the different rows of all sites.

@@ -11,6 +11,7 @@ use crate::store::{Store, StoreError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use std::collections::HashMap;
+use tidemark_model::data::canonical::site_spellings;
 use tidemark_proto::v1::Note;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -42,14 +43,19 @@ pub async fn read(store: &Store, site: &str, cached: &[Note]) -> Result<Vec<Note
     let cached: HashMap<&str, &Note> = cached.iter().map(|note| (note.id.as_str(), note)).collect();
     let mut notes = Vec::new();
     let mut reads = Vec::new();
-    for object in store.list(&folder(site)).await? {
-        match object.path.rsplit('/').next().and_then(|id| cached.get(id)) {
-            Some(&note) => notes.push(note.clone()),
-            None => reads.push(read_one(store, object.path)),
+    for spelling in site_spellings(site) {
+        for object in store.list(&folder(&spelling)).await? {
+            match object.path.rsplit('/').next().and_then(|id| cached.get(id)) {
+                Some(&note) => notes.push(note.clone()),
+                None => reads.push(read_one(store, object.path)),
+            }
         }
     }
     let fetched: Vec<Option<Note>> = stream::iter(reads).buffer_unordered(PARALLEL).try_collect().await?;
     notes.extend(fetched.into_iter().flatten());
+    // Earlier releases may have stored a note under two spellings.
+    notes.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+    notes.dedup_by(|a, b| a.id == b.id);
     Ok(notes)
 }
 
@@ -83,7 +89,10 @@ pub async fn write(store: &Store, site: &str, note: &Note) -> Result<(), StoreEr
 /// # Errors
 /// See [`StoreError`].
 pub async fn delete(store: &Store, site: &str, note: &Note) -> Result<(), StoreError> {
-    store.delete(&path_of(site, &id_of(note))).await
+    for spelling in site_spellings(site) {
+        store.delete(&path_of(&spelling, &id_of(note))).await?;
+    }
+    Ok(())
 }
 
 fn path_of(site: &str, id: &str) -> String {

@@ -16,12 +16,13 @@ use crate::compact::day::{
 use crate::compact::day_segments::first_bucket;
 use crate::compact::inputs::{InputGroup, RawInput, RollupInput, RowPick};
 use crate::compact::replace::ReplaceAttempt;
-use crate::compact::{CompactError, Compactor, check_damage};
+use crate::compact::{CompactError, Compactor, check_damage, sites_of};
 use crate::day::DayStart;
 use crate::day_rows::DayRows;
 use crate::replacement::ReplacementRecord;
 use crate::segment::{Selection, is_table};
 use std::sync::Arc;
+use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
@@ -81,13 +82,14 @@ impl RebuildRequest {
     /// Narrows the copied rows of a segment to those that are not recounted.
     fn narrow(&self, rollup: &mut RollupInput) {
         let all = Selection::everything(rollup.footer.schema());
-        let select_site = |site: &Arc<str>| Selection { sites: Some(vec![site.to_string()]), ..all.clone() };
+        let select_site =
+            |site: &Arc<str>| Selection { sites: Some(rollup.footer.spellings(site)), ..all.clone() };
         let mine = self.site.as_ref().map_or_else(|| all.clone(), select_site);
         let before = Selection { to: self.from, ..mine.clone() };
         let after = Selection { from: self.to, ..mine.clone() };
         let within = Selection { from: self.from, to: self.to, rows: false, ..mine };
         let others = self.site.as_ref().map(|site| {
-            let others = rollup.footer.sites().filter(|name| *name != &**site).map(str::to_owned);
+            let others = rollup.footer.sites().filter(|name| !is_same_site(name, site)).map(str::to_owned);
             Selection { sites: Some(others.collect()), ..all.clone() }
         });
         let taken = others.into_iter().chain([before, after]);
@@ -208,7 +210,12 @@ impl Compactor {
         let new = DayRows::new(day.start(), &self.settings.calendars);
         let rows = match &request.site {
             // Copied rows of other sites keep their division.
-            Some(site) => self.day_rows(day, &groups).with_site_of(site, &new),
+            Some(site) => {
+                let stored = sites_of(&groups, |_| true);
+                let spellings = stored.iter().filter(|spelling| is_same_site(spelling, site));
+                let rows = self.day_rows(day, &groups).with_site_of(site, &new);
+                spellings.fold(rows, |rows, spelling| rows.with_site_of(spelling, &new))
+            }
             None => new,
         };
         let made = self.make(&rows, &groups, !is_expired(day)).await?;

@@ -13,6 +13,7 @@ use crate::segment::Selection;
 use crate::store::Store;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::table::SiteFacts;
@@ -58,7 +59,7 @@ pub async fn receipts(
             let footer = segment_store.footer(&segment).await?;
             let everything = Selection::everything(footer.schema());
             let (from, to) = if of_day { (everything.from, everything.to) } else { (from, to) };
-            let sites = site.map(|site| vec![site.to_owned()]);
+            let sites = site.map(|site| footer.spellings(site));
             let selection = Selection { sites, rows: false, from, to, ..everything };
             Ok::<_, ObjectError>((segment_store.rows(&footer, &selection).await?, of_day))
         }
@@ -77,7 +78,11 @@ pub async fn receipts(
         let footer = segment_store.cold_footer(segment).await?;
         for rollup in segment_store.cold_rows(&footer, request).await?.rollups {
             for (site, facts) in rollup.sites().filter_map(|site| Some((site, rollup.facts(site)?))) {
-                receipts.entry((rollup.start(), site.to_owned())).or_default().facts.merge(facts);
+                receipts
+                    .entry((rollup.start(), site_name(site).into_owned()))
+                    .or_default()
+                    .facts
+                    .merge(facts);
             }
         }
     }
@@ -111,7 +116,8 @@ fn add(receipts: &mut Receipts, rows: &SegmentRows, of_day: bool) {
     for row in &rows.facts {
         let start =
             if of_day { BucketStart::containing(DayStart::of(row.bucket).time()) } else { row.bucket };
-        let receipt = receipts.entry((start, rows.sites[row.site as usize].clone())).or_default();
+        let receipt =
+            receipts.entry((start, site_name(&rows.sites[row.site as usize]).into_owned())).or_default();
         receipt.facts.merge(&row.facts);
         receipt.of_day |= of_day;
     }

@@ -85,12 +85,14 @@ pub struct Query {
     /// Time at which the query is asked. Relative times, `active` and the end of past steps depend on it. All nodes that answer a
     /// part of the query get the same time.
     pub as_of: EventTime,
+    /// True if a site is stored in several spellings, so that a URL has rows in several shards.
+    pub has_spread_urls: bool,
 }
 
 /// One site, or all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SiteSelection {
-    /// This site.
+    /// The site of this name, in all its spellings.
     One(String),
     /// All sites.
     All,
@@ -304,7 +306,7 @@ impl Query {
     /// URLs (see [`hot_keys`](crate::data::hot_keys)) are an exception: shards list them, and keep their rows.
     pub fn has_shard_local_groups(&self) -> bool {
         let one_site = self.site != SiteSelection::All || self.group_by.contains(&Field::Site);
-        one_site && self.group_by.contains(&Field::Url)
+        one_site && self.group_by.contains(&Field::Url) && !self.has_spread_urls
     }
 
     /// Returns whether the query is a page of an export.

@@ -7,10 +7,13 @@
 //! A node starts even if its store does not answer. It accepts events, keeps them in its journal, and reports in each answer that history
 //! cannot be read.
 
+mod sites;
+
 use crate::commit_snapshot::CommitSnapshot;
 use crate::hand_over::HandOver;
 use crate::metrics::NodeMeter;
 use crate::peers::store_discovery::StoreDiscovery;
+use sites::UnlistedSites;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -99,14 +102,6 @@ pub(crate) struct NodeHistory {
     unlisted_sites: Mutex<UnlistedSites>,
     metrics: NodeMeter,
     shutdown: CancellationToken,
-}
-
-/// Sites of compacted days whose records do not list them.
-#[derive(Debug, Default)]
-struct UnlistedSites {
-    names: BTreeSet<String>,
-    /// Days that were read, with the number of their replacement.
-    days: BTreeSet<(DayStart, u64)>,
 }
 
 impl NodeHistory {
@@ -362,56 +357,6 @@ impl NodeHistory {
             }
             new_attempt = new_attempt.saturating_add(1);
             tokio::time::sleep(BACKOFF.delay(new_attempt, random.next_share())).await;
-        }
-    }
-
-    /// Returns the known sites of all commits.
-    pub(crate) async fn sites(&self) -> BTreeSet<String> {
-        let committed = self.committed_after_hand_over().await;
-        let mut sites = committed.history().map(|history| history.sites().named).unwrap_or_default();
-        let in_tables: BTreeSet<&str> =
-            committed.tables().iter().flat_map(|(_, tables)| tables.sites()).collect();
-        sites.extend(in_tables.into_iter().map(str::to_owned));
-        sites.extend(self.lock_unlisted_sites().names.iter().cloned());
-        sites.remove("");
-        sites
-    }
-
-    fn lock_unlisted_sites(&self) -> MutexGuard<'_, UnlistedSites> {
-        self.unlisted_sites.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Finds the sites that records do not list, until the node stops. The first time may take a minute.
-    pub(crate) async fn find_unlisted_sites(&self) {
-        while self.shutdown.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_some() {
-            self.read_unlisted_sites().await;
-        }
-    }
-
-    /// Reads the names of sites from the segments of days whose records do not list them.
-    async fn read_unlisted_sites(&self) {
-        let committed = self.committed();
-        for day in committed.history().into_iter().flat_map(|history| history.all_days()) {
-            let Some(holds) = day.replacement().filter(|holds| holds.day.sites.is_empty()) else { continue };
-            let key = (day.start(), holds.number);
-            if self.lock_unlisted_sites().days.contains(&key) {
-                continue;
-            }
-            let reads = holds.day.days.iter().map(|segment| self.reader.sites(segment));
-            let footers = holds.day.cold.iter().map(|segment| self.reader.cold_footer(segment));
-            match tokio::try_join!(
-                futures::future::try_join_all(reads),
-                futures::future::try_join_all(footers)
-            ) {
-                Ok((names, footers)) => {
-                    let mut sites = self.lock_unlisted_sites();
-                    sites.names.extend(names.into_iter().flatten());
-                    sites.names.extend(footers.iter().flat_map(|footer| footer.sites()).map(str::to_owned));
-                    sites.days.insert(key);
-                }
-                // The next round reads them again.
-                Err(error) => tracing::debug!(%error, "cannot read the sites of a day"),
-            }
         }
     }
 

@@ -14,6 +14,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::day_rows::DayRows;
 use tidemark_history::reader::{ScanRequest, ShardFilter};
 use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::canonical::has_site;
 use tidemark_model::data::hot_keys::pages_of;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardId;
@@ -126,7 +127,7 @@ fn days_of(history: &History, (from, to): (EventTime, EventTime)) -> impl Iterat
 
 fn may_have_site(query: &Query, commit: &v1::Commit) -> bool {
     match &query.site {
-        SiteSelection::One(site) => commit.sites.is_empty() || commit.sites.contains(site),
+        SiteSelection::One(site) => commit.sites.is_empty() || has_site(&commit.sites, site),
         SiteSelection::All => true,
     }
 }

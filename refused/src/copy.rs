@@ -168,7 +168,7 @@ pub(crate) fn with_unacceptable_times(
 
 /// Returns the canonical name of a site, or an empty text if it is not valid.
 pub(crate) fn site_of(site: &[u8]) -> String {
-    let site = std::str::from_utf8(site).ok().and_then(|site| canonical::site(site).ok());
+    let site = std::str::from_utf8(site).ok().and_then(|site| canonical::site_spelling(site).ok());
     site.unwrap_or_default().into_owned()
 }
 

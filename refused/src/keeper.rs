@@ -202,5 +202,5 @@ fn is_valid(event: &v1::RefusedEvent) -> bool {
 
 /// Checks that a site is canonical, or empty.
 fn is_site(site: &str) -> bool {
-    site.is_empty() || canonical::site(site).is_ok_and(|canonical| canonical == site)
+    site.is_empty() || canonical::site_spelling(site).is_ok_and(|canonical| canonical == site)
 }

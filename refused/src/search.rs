@@ -5,8 +5,10 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use tidemark_model::data::canonical::site_name;
 use tidemark_proto::v1;
 
 /// Largest number of events that are listed, or sent again, at a time.
@@ -48,7 +50,7 @@ pub fn merge(
 pub(crate) struct Search<'a> {
     request: &'a v1::ListRefusedRequest,
     /// The lists of the request, which can be long, for lookups.
-    sites: BTreeSet<&'a String>,
+    sites: BTreeSet<Cow<'a, str>>,
     reasons: BTreeSet<i32>,
     max_events: usize,
     max_bytes: usize,
@@ -64,7 +66,7 @@ impl<'a> Search<'a> {
         let limit = if request.limit == 0 { DEFAULT_EVENTS } else { request.limit.min(MAX_EVENTS) };
         Self {
             request,
-            sites: request.sites.iter().collect(),
+            sites: request.sites.iter().map(|site| site_name(site)).collect(),
             reasons: request.reasons.iter().copied().collect(),
             max_events: limit as usize,
             max_bytes: MAX_REPLY_BYTES,
@@ -75,9 +77,10 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn matches(&self, site: &String, reason: i32) -> bool {
+    fn matches(&self, site: &str, reason: i32) -> bool {
         let Self { sites, reasons, .. } = self;
-        (sites.is_empty() || sites.contains(site)) && (reasons.is_empty() || reasons.contains(&reason))
+        (sites.is_empty() || sites.contains(&*site_name(site)))
+            && (reasons.is_empty() || reasons.contains(&reason))
     }
 
     /// Adds the copies of a record, which is older than the previous ones, and has its newest copy last. Returns `false` once there are enough.

@@ -66,7 +66,7 @@ impl MostReadQuestion {
                 }
             }
         }
-        let site = canonical::site(&site).ok().filter(|site| pages::link(site, "/").is_some());
+        let site = canonical::site_spelling(&site).ok().filter(|site| pages::link(site, "/").is_some());
         let site =
             site.ok_or_else(|| ApiError::invalid_field("site", "is no host: give one like example.com"))?;
         let window = parse_offset(if since.is_empty() { "1h" } else { &since }).ok();

@@ -16,7 +16,6 @@ use serde_json::json;
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_proto::v1;
-use tidemark_server::access::Caller;
 
 const PUBLISHED_AT: &str = "published_at";
 /// Pages that are read beyond the limit, in place of those that are left out.
@@ -27,10 +26,8 @@ const READERS_PER_STORY_READER: u64 = 10;
 
 pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> Result<Ranking, AnswerError> {
     let now = api.now();
-    let mut site = question.site.clone();
-    api.normalize_site(&mut site, &Caller::Member).await;
     let readers = |window: Duration| v1::Query {
-        site: site.clone(),
+        site: question.site.clone(),
         from: now.minus(window).to_string(),
         measures: vec![VISITORS.to_owned()],
         filters: question.filters.iter().map(|(_, filter)| filter.clone()).collect(),

@@ -19,7 +19,7 @@ use tidemark_proto::v1;
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ForgetOptions {
     /// Site of the events
-    #[arg(long, value_name = "SITE", value_parser = values::site)]
+    #[arg(long, value_name = "SITE", value_parser = values::site_spelling)]
     site: String,
 
     /// Visitor, as in the field `visitor` of the events

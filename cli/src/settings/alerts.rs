@@ -138,7 +138,8 @@ impl NamedAlert {
                         .to_owned());
                 }
             };
-        let site = values::site_or_all(&fields.site)?;
+        let site =
+            if fields.site == ALL_SITES { fields.site.clone() } else { values::site_spelling(&fields.site)? };
         let default_watch = || match site.as_str() {
             ALL_SITES => vec!["site".to_owned()],
             _ => DEFAULT_WATCH.map(str::to_owned).to_vec(),

@@ -21,7 +21,7 @@ pub(crate) struct MostReadOptions {
     file: TokenFileOptions,
 
     /// Site of the list
-    #[arg(long, value_name = "SITE", value_parser = values::site)]
+    #[arg(long, value_name = "SITE", value_parser = values::site_spelling)]
     site: String,
 
     /// Time in which readers count, from 5m to 7d [default: 1h]

@@ -51,11 +51,10 @@ enum Update {
 /// If the request is invalid or forbidden, or the coordinator has no room for another subscription.
 pub(crate) async fn reports(
     app: Arc<AppState>,
-    mut request: CheckRequest,
+    request: CheckRequest,
     caller: Caller,
     connection: Option<&RequestConnection>,
 ) -> Result<(Report, BoxStream<'static, Result<Report, ApiError>>), ApiError> {
-    app.site_names.normalize_site(&mut request.site, Scope::Events, &caller).await;
     let path = checked_path(&request)?;
     let checked = app.queries.check_search(&search(&request, path.clone()), &caller)?;
     let site = checked.search.site.name().to_owned();

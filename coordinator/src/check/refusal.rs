@@ -99,7 +99,7 @@ impl Refusal {
         let named_site = canonical::site(&sent.site).unwrap_or_default();
         let address = Url::parse(&sent.url).ok();
         let is_own_page = address.as_ref().and_then(Url::host_str).is_some_and(|host| is_within(host, site));
-        let names_site = copy.site == site || is_host_of(&named_site, site);
+        let names_site = canonical::is_same_site(&copy.site, site) || is_host_of(&named_site, site);
         let is_related = names_site
             || is_own_page
             || if named_site.is_empty() {

@@ -8,7 +8,7 @@ use crate::peers::Peers;
 use crate::query::{CheckedSearch, QueryService};
 use crate::readiness::Readiness;
 use crate::refused_events::RefusedEventService;
-use crate::site_names::SiteNames;
+use crate::similar_sites::SimilarSites;
 use crate::subscriptions::{SubscriptionError, Subscriptions};
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex};
@@ -19,7 +19,7 @@ use tidemark_server::listener::RequestConnection;
 use tokio::sync::Semaphore;
 
 pub(crate) struct AppState {
-    pub(crate) site_names: Arc<SiteNames>,
+    pub(crate) similar_sites: Arc<SimilarSites>,
     pub(crate) queries: Arc<QueryService>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) flow: Arc<FlowMonitor>,

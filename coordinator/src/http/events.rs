@@ -113,7 +113,6 @@ async fn accept(
         app.refused.add_post(&body, given.identity_without_events(app, caller, &bytes), caller);
         return Ok(reply(v1::BatchAck::default(), &body));
     }
-    app.site_names.normalize_events(&mut body.events).await;
     let (key, sealed_at) = match given {
         GivenIdentity::Batch(given) => {
             let identity = given.identity(app.events.now());

@@ -42,7 +42,7 @@ pub(super) async fn get(
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Result<Json<Value>, ApiError> {
-    let site = permitted_site(&app, Pairs::of(&uri)?.into_iter().collect(), &caller).await?;
+    let site = permitted_site(Pairs::of(&uri)?.into_iter().collect(), &caller)?;
     reply(&app, site, None).await
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn post(
     uri: Uri,
     body: RequestBody,
 ) -> Result<Json<Value>, ApiError> {
-    let site = permitted_site(&app, Pairs::of(&uri)?.into_iter().collect(), &caller).await?;
+    let site = permitted_site(Pairs::of(&uri)?.into_iter().collect(), &caller)?;
     let body = read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?;
     let note = parse_note(&app, &site, &body)?;
     // Otherwise a token for all sites could fill the store with the notes of made-up ones.
@@ -69,18 +69,14 @@ pub(super) async fn delete(
     uri: Uri,
 ) -> Result<Json<Value>, ApiError> {
     let (ids, others): (Vec<_>, Vec<_>) = Pairs::of(&uri)?.into_iter().partition(|(name, _)| name == "id");
-    let site = permitted_site(&app, others, &caller).await?;
+    let site = permitted_site(others, &caller)?;
     let [(_, id)] = ids.as_slice() else {
         return Err(ApiError::invalid_field("id", "is needed once: give the id of a note"));
     };
     reply(&app, site, Some(Change::Delete(id.clone()))).await
 }
 
-async fn permitted_site(
-    app: &AppState,
-    pairs: Vec<(String, String)>,
-    caller: &Caller,
-) -> Result<String, ApiError> {
+fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> Result<String, ApiError> {
     let mut site = String::new();
     for (name, value) in pairs {
         if name != "site" {
@@ -89,8 +85,7 @@ async fn permitted_site(
         set_once(&mut site, name, value)?;
     }
     let invalid = |_| ApiError::invalid_field("site", "is not a site: give one, like example.com");
-    let mut site = canonical::site(&site).map_err(invalid)?.into_owned();
-    app.site_names.normalize_site(&mut site, Scope::Query, caller).await;
+    let site = canonical::site(&site).map_err(invalid)?.into_owned();
     caller.may(Scope::Query, &site)?;
     Ok(site)
 }

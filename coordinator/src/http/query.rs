@@ -87,7 +87,6 @@ pub(super) async fn get(
         return Err(ApiError::invalid_field("limit", message));
     };
     query.fill = query.fill.or(Some(true));
-    app.site_names.normalize_query(&mut query, &caller).await;
     let parsed = parse(&app, &query)?;
     let (body, is_complete) = export(app, with_fixed_range(query, &parsed), caller, csv).await?;
     let is_truncated = false;
@@ -105,12 +104,11 @@ fn with_fixed_range(query: v1::Query, parsed: &Query) -> v1::Query {
 /// Answers in Arrow or Parquet. A query without a limit gets all rows.
 async fn answer_typed(
     app: Arc<AppState>,
-    mut query: v1::Query,
+    query: v1::Query,
     caller: Caller,
     method: &Method,
     typed: TypedRequest,
 ) -> Result<Response, ApiError> {
-    app.site_names.normalize_query(&mut query, &caller).await;
     let parsed = Arc::new(parse(&app, &query)?);
     app.queries.authorize(&parsed, &caller)?;
     let pages = if query.limit == 0 {
@@ -135,9 +133,8 @@ async fn answer(
     if csv.is_some() {
         query.fill = query.fill.or(Some(true));
     }
-    app.site_names.normalize_query(&mut query, caller).await;
     let mut answer = app.queries.answer(&query, caller, None).await?;
-    app.site_names.suggest_sites(&mut answer, &query.site, caller).await;
+    app.similar_sites.suggest(&mut answer, &query.site, caller).await;
     let bytes = answer.encoded_len();
     if let Some(csv) = csv {
         let facts = answer.facts.as_ref();

@@ -65,7 +65,6 @@ pub(super) async fn get(
             }
         }
     }
-    app.site_names.normalize_query(&mut wire, &caller).await;
     // Site, range and permission follow the rules of queries.
     let query = app.queries.parse(&wire).map_err(AnswerError::from)?;
     app.queries.authorize(&query, &caller)?;

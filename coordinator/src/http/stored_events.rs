@@ -28,7 +28,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
-use tidemark_server::access::token::Scope;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::listener::RequestConnection;
 use tidemark_server::work;
@@ -42,8 +41,7 @@ pub(super) async fn get(
 ) -> Result<Response, ApiError> {
     let (typed, mut pairs) = TypedRequest::take(Pairs::of(&uri)?, &headers)?;
     let export = typed.map(|_| ExportParameters::take(&mut pairs)).transpose()?;
-    let (mut request, csv) = parse(pairs, &headers)?;
-    app.site_names.normalize_site(&mut request.site, Scope::Events, &caller).await;
+    let (request, csv) = parse(pairs, &headers)?;
     let checked = app.queries.check_search(&request, &caller)?;
     if let Some((typed, export)) = typed.zip(export) {
         let pages = event_pages(Arc::clone(&app), caller.clone(), &checked, &export)?;
@@ -79,11 +77,10 @@ async fn open(
     connection: Option<&RequestConnection>,
     uri: &Uri,
 ) -> Result<Body, ApiError> {
-    let (mut request, csv) = parse(Pairs::of(uri)?, &HeaderMap::new())?;
+    let (request, csv) = parse(Pairs::of(uri)?, &HeaderMap::new())?;
     if csv.is_some() {
         return Err(ApiError::invalid_field("format", "a stream has no CSV: leave it out"));
     }
-    app.site_names.normalize_site(&mut request.site, Scope::Events, caller).await;
     let checked = app.queries.check_search(&request, caller)?;
     let feed = app.follow_events(checked, connection)?;
     let events = stream::unfold(Some(feed), |feed| async move {

@@ -80,9 +80,6 @@ async fn open(
     if let Some(last) = headers.get(LAST_EVENT_ID).and_then(|last| last.to_str().ok()) {
         last.clone_into(&mut subscription.resume);
     }
-    if let Some(query) = &mut subscription.query {
-        app.site_names.normalize_query(query, caller).await;
-    }
     let feeds = app.subscriptions.open(vec![subscription], caller, connection)?;
     let events = stream::unfold(feeds.into_iter().next(), |feed| async move {
         let mut feed: Feed = feed?;

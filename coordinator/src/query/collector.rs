@@ -34,7 +34,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::query::Query;
-use tidemark_model::query::partial::Partial;
+use tidemark_model::query::partial::{Partial, PartialFacts};
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -63,6 +63,13 @@ impl PartialCollector<'_> {
             }
         }
         let mut collected = collected(first)?;
+        if self.has_spread_urls(collected.replies.iter()) {
+            // A row that one node has dropped may be large together with that of the other spelling.
+            let mut query = Query::clone(self.query);
+            query.has_spread_urls = true;
+            let query = Arc::new(query);
+            return Box::pin(PartialCollector { query: &query, cache: None, ..*self }.run()).await;
+        }
         if self.shares_totals() && !collected.agree_on_history() {
             let CollectedPartials { replies, missing } =
                 self.last_round(&[], &readers_of(&collected.replies)).await?;
@@ -92,6 +99,12 @@ impl PartialCollector<'_> {
         Ok(collected)
     }
 
+    /// Returns true if nodes took the rows of a URL for those of one shard, although a site is stored in several spellings.
+    fn has_spread_urls<'a>(&self, replies: impl Iterator<Item = &'a NodeReply<NodePartial>>) -> bool {
+        self.query.has_shard_local_groups()
+            && PartialFacts::have_several_spellings(replies.map(|reply| &reply.content.partial.facts))
+    }
+
     /// Nodes keep the partials of a repeated query, so these must not depend on what other nodes have read.
     fn shares_totals(&self) -> bool {
         self.cache.is_none()
@@ -105,7 +118,9 @@ impl PartialCollector<'_> {
         let send = |request: &ShardRequest| self.request_partial(request, &[], self.shares_totals());
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
         round.run_until(half.at()).await;
-        if !round.is_over() && !self.contested(round.replies()).is_empty() {
+        if !round.is_over()
+            && (!self.contested(round.replies()).is_empty() || self.has_spread_urls(round.replies()))
+        {
             return round.finish(half);
         }
         round.run_until(self.deadline.at()).await;
@@ -197,6 +212,7 @@ impl PartialCollector<'_> {
             shares_totals,
             stored_urls: self.query.stored_urls.to_wire(),
             derived_order: self.query.derived_order_to_wire(),
+            has_spread_urls: self.query.has_spread_urls,
         });
         let ShardRequest { peer, shards, .. } = request.clone();
         let query = Arc::clone(self.query);

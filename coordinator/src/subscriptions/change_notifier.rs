@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tidemark_model::cluster::site_mask::SiteMask;
+use tidemark_model::data::canonical::site_spellings;
 use tidemark_model::query::SiteSelection;
 use tidemark_proto::v1;
 use tokio::sync::Notify;
@@ -39,11 +40,8 @@ impl ChangeNotifier {
 
     /// Registers a listener for changes of these sites.
     pub(super) fn listen(&self, sites: &SiteSelection) -> Arc<ChangeListener> {
-        let site = match sites {
-            SiteSelection::One(site) => Some(site.clone()),
-            SiteSelection::All => None,
-        };
-        let listener = Arc::new(ChangeListener { site, notify: Notify::new() });
+        let spellings = sites.only().map(site_spellings);
+        let listener = Arc::new(ChangeListener { spellings, notify: Notify::new() });
         let mut listeners = self.listeners.0.lock().unwrap_or_else(PoisonError::into_inner);
         listeners.retain(|listener| listener.strong_count() > 0);
         listeners.push(Arc::downgrade(&listener));
@@ -53,7 +51,7 @@ impl ChangeNotifier {
 
 pub(super) struct ChangeListener {
     /// `None` listens to all sites.
-    site: Option<String>,
+    spellings: Option<Vec<String>>,
     notify: Notify,
 }
 
@@ -71,7 +69,7 @@ impl ChangeListeners {
     fn notify(&self, sites: &SiteMask) {
         let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for listener in listeners.iter().filter_map(Weak::upgrade) {
-            if listener.site.as_ref().is_none_or(|site| sites.may_hold(site)) {
+            if listener.spellings.as_ref().is_none_or(|own| own.iter().any(|site| sites.may_hold(site))) {
                 listener.notify.notify_one();
             }
         }

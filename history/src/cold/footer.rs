@@ -14,6 +14,7 @@ use prost::Message;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use tidemark_model::data::canonical::spellings_in;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
@@ -412,11 +413,21 @@ impl ColdFooter {
         self.0.size_bytes + self.0.sites.capacity() * size_of::<(SiteMessage, Range<u64>)>()
     }
 
-    /// Returns the position of a site if the table has it, or those of all sites.
-    pub(crate) fn positions(&self, site: Option<&str>) -> Range<usize> {
-        let Some(name) = site else { return 0..self.0.sites.len() };
-        let position = self.0.sites.binary_search_by(|(site, _)| site.name.as_str().cmp(name));
-        position.map_or(0..0, |position| position..position + 1)
+    /// Returns the positions of all spellings of a site, or those of all sites. They ascend.
+    pub(crate) fn positions(&self, site: Option<&str>) -> std::vec::IntoIter<usize> {
+        let mut positions: Vec<usize> = match site {
+            Some(site) => {
+                spellings_in(site, || self.sites()).iter().filter_map(|site| self.position(site)).collect()
+            }
+            None => (0..self.0.sites.len()).collect(),
+        };
+        positions.sort_unstable();
+        positions.into_iter()
+    }
+
+    /// Returns the position of the site with exactly this spelling.
+    pub(crate) fn position(&self, spelling: &str) -> Option<usize> {
+        self.0.sites.binary_search_by(|(site, _)| site.name.as_str().cmp(spelling)).ok()
     }
 
     pub(crate) fn has_index(&self, position: usize) -> bool {

@@ -13,6 +13,7 @@ use crate::segment::{SegmentError, merge_ranges};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::{Aggregate, Measure};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::{Field, Predicate};
@@ -196,7 +197,7 @@ impl ColdPlan {
     pub(super) fn sites(&self) -> impl Iterator<Item = usize> {
         let filters = || self.request.filters.iter().filter(|filter| filter.field == Field::Site);
         let passes = move |position: &usize| {
-            filters().all(|filter| filter.predicate.passes(&self.footer.site(*position).name))
+            filters().all(|filter| filter.predicate.passes(&site_name(&self.footer.site(*position).name)))
         };
         self.footer.positions(self.request.site.as_deref()).filter(passes)
     }

@@ -55,7 +55,7 @@ impl<'a> ColdFile<'a> {
 
     /// Returns the section of a site, if the table has one.
     pub(crate) async fn section(&mut self, site: &str) -> Result<Option<SectionReader>, ObjectError> {
-        let Some(position) = self.footer.positions(Some(site)).next() else { return Ok(None) };
+        let Some(position) = self.footer.position(site) else { return Ok(None) };
         let range = self.footer.section(position);
         let bytes = if range.end - range.start > READ_AHEAD_BYTES {
             self.store.range(self.footer.path(), range).await?
@@ -72,11 +72,10 @@ impl<'a> ColdFile<'a> {
 
     /// Returns the heads of a site's slices. Fetches only a small section.
     pub(crate) async fn heads(&mut self, site: &str) -> Result<Vec<SliceHead>, ObjectError> {
-        let section =
-            match self.footer.positions(Some(site)).find(|&position| self.footer.has_index(position)) {
-                Some(position) => Some(SectionReader::of_bytes(&self.footer, position, Bytes::new())?),
-                None => self.section(site).await?,
-            };
+        let section = match self.footer.position(site).filter(|&position| self.footer.has_index(position)) {
+            Some(position) => Some(SectionReader::of_bytes(&self.footer, position, Bytes::new())?),
+            None => self.section(site).await?,
+        };
         Ok(section.map(|section| section.heads()).unwrap_or_default())
     }
 }

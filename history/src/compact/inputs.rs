@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::rows::{FactsRow, RollupPart, SegmentRows};
@@ -330,13 +331,18 @@ fn part_of_site(raw: &RawInput, recount: Recount) -> Result<LoadedPart, CompactE
     for (shard, bucket) in made {
         let laid_out = RollupPart { shard, bucket: &bucket, start: raw.bucket };
         let rows = SegmentRows::of(&rules.schema, &[laid_out], &CardinalityCutoffs::default());
-        let rows = match &raw.site {
-            None => rows,
-            Some(site) => of_site(&rows, site),
+        let selected = match &raw.site {
+            None => vec![rows],
+            Some(site) => {
+                let spellings = rows.sites.iter().filter(|spelling| is_same_site(spelling, site));
+                spellings.map(|spelling| of_site(&rows, spelling)).collect()
+            }
         };
-        part.facts.extend(named(&rows));
-        let buckets = rows.to_buckets(rules.shards, Some(rules.dimension_values), None);
-        part.buckets.extend(buckets.into_iter().map(Arc::new));
+        for rows in selected {
+            part.facts.extend(named(&rows));
+            let buckets = rows.to_buckets(rules.shards, Some(rules.dimension_values), None);
+            part.buckets.extend(buckets.into_iter().map(Arc::new));
+        }
     }
     Ok(part)
 }

@@ -215,7 +215,10 @@ fn source_of(queried: InputGroup, day: &DayHistory) -> ColdSource {
     ColdSource { raw: queried.rollups.iter().filter_map(raw_of).collect(), queried }
 }
 
-fn sites_of(groups: &[InputGroup], is_included: impl Fn(&RollupInput) -> bool) -> BTreeSet<String> {
+pub(crate) fn sites_of(
+    groups: &[InputGroup],
+    is_included: impl Fn(&RollupInput) -> bool,
+) -> BTreeSet<String> {
     let rollups = groups.iter().flat_map(|group| &group.rollups).filter(|rollup| is_included(rollup));
     rollups.flat_map(|rollup| rollup.footer.sites()).map(str::to_owned).collect()
 }

@@ -13,6 +13,7 @@ use crate::compact::{CompactError, Compactor, ObjectError};
 use crate::segment::SegmentError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tidemark_model::data::canonical::{is_same_site, spellings_in};
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -67,7 +68,7 @@ impl Compactor {
         let footer = file.footer.clone();
         for site in footer.sites() {
             let Some(mut section) = file.section(site).await? else { continue };
-            let visitor = (site == request.site).then_some(request.visitor);
+            let visitor = is_same_site(site, &request.site).then_some(request.visitor);
             let schema = Arc::clone(footer.schema());
             let rewrite = move |position| {
                 let changed = visitor
@@ -96,14 +97,19 @@ async fn events_by_slice(file: &mut ColdFile<'_>, request: &ForgetRequest) -> Re
     if !file.footer.has_hashes(&request.site) {
         return Ok(Vec::new());
     }
-    let Some(mut section) = file.section(&request.site).await? else { return Ok(Vec::new()) };
+    let mut sections = Vec::new();
+    for spelling in spellings_in(&request.site, || file.footer.sites()) {
+        sections.extend(file.section(&spelling).await?);
+    }
     let schema = Arc::clone(file.footer.schema());
     let visitor = request.visitor;
     let count = move || {
         let mut counts = Vec::new();
-        for position in 0..section.heads().len() {
-            counts
-                .extend(without_visitor(&mut section, position, &schema, visitor)?.map(|(_, events)| events));
+        for mut section in sections {
+            for position in 0..section.heads().len() {
+                let changed = without_visitor(&mut section, position, &schema, visitor)?;
+                counts.extend(changed.map(|(_, events)| events));
+            }
         }
         Ok(counts)
     };

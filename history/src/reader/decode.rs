@@ -93,7 +93,8 @@ impl OpenSegment {
         let mine = |filter: &RowShardFilter| -> Vec<ShardId> {
             self.footer.shards().filter(|&shard| filter.shards().contains(shard)).collect()
         };
-        let plan = self.footer.plan(&request.selection(filter, filter.map(mine)));
+        let sites = request.site.as_ref().map(|site| self.footer.spellings(site));
+        let plan = self.footer.plan(&request.selection(sites, filter, filter.map(mine)));
         match filter {
             _ if !request.reads_whole_sites() => plan,
             None => plan.with_totals(None),

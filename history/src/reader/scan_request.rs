@@ -45,14 +45,15 @@ impl ScanRequest {
         !self.with_urls && self.urls.is_none() && self.url_prefix.is_none() && self.dimensions.is_empty()
     }
 
-    /// Converts the request to a selection. With a `filter`, rows keep their URL, because it determines their shard.
+    /// Converts the request to a selection of `sites`, the spellings of its site. With a `filter`, rows keep their URL, because it determines their shard.
     pub(super) fn selection(
         &self,
+        sites: Option<Vec<String>>,
         filter: Option<&RowShardFilter>,
         shards: Option<Vec<ShardId>>,
     ) -> Selection {
         Selection {
-            sites: self.site.clone().map(|site| vec![site]),
+            sites,
             urls: self.urls.clone(),
             url_prefix: self.url_prefix.clone(),
             from: self.from,

@@ -19,6 +19,7 @@ use parquet::schema::types::SchemaDescriptor;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
+use tidemark_model::data::canonical::{is_same_site, spellings_in};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
@@ -123,10 +124,15 @@ impl Footer {
         shards.into_iter()
     }
 
+    /// Returns the spellings of a site that a [`Selection`](super::Selection) needs for all its rows.
+    pub(crate) fn spellings(&self, site: &str) -> Vec<String> {
+        spellings_in(site, || self.sites())
+    }
+
     /// Returns the number of rows of a site, or of all sites.
     pub fn count_rows(&self, site: Option<&str>) -> u64 {
         let sites = self.0.groups.iter().flat_map(|group| &group.sites);
-        let sites = sites.filter(|site_rows| site.is_none_or(|site| site_rows.site == site));
+        let sites = sites.filter(|site_rows| site.is_none_or(|site| is_same_site(&site_rows.site, site)));
         sites.map(|site_rows| u64::from(site_rows.rows)).sum()
     }
 

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
+use tidemark_model::data::canonical::{is_same_site, site_name, site_spellings};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event_id::EventId;
 use tidemark_model::data::hot_keys::url_of;
@@ -263,9 +264,10 @@ impl GroupSearch<'_> {
         };
         let has_site = match (site, sites) {
             // Long texts are cut in the statistics, and then compare as their beginning.
-            (SiteSelection::One(site), Some((least, most))) => {
-                let site = site.as_bytes();
-                least.data() <= site && &site[..site.len().min(most.data().len())] <= most.data()
+            (SiteSelection::One(site), Some((least, most))) if site.is_ascii() => {
+                site_spellings(site).iter().map(String::as_bytes).any(|site| {
+                    least.data() <= site && &site[..site.len().min(most.data().len())] <= most.data()
+                })
             }
             _ => true,
         };
@@ -281,7 +283,7 @@ impl GroupSearch<'_> {
             retain(&mut rows, |at| search.has_visitor(visitors[at]));
         }
         if let SiteSelection::One(name) = &search.site {
-            self.retain_texts(RawColumn::Site, &mut rows, |site| site == name)?;
+            self.retain_texts(RawColumn::Site, &mut rows, |site| is_same_site(site, name))?;
         }
         for (field, predicate) in &search.filters {
             match field {
@@ -289,7 +291,7 @@ impl GroupSearch<'_> {
                     self.retain_texts(RawColumn::Kind, &mut rows, |kind| predicate.passes(kind))?;
                 }
                 EventField::Query(Field::Site) => {
-                    self.retain_texts(RawColumn::Site, &mut rows, |site| predicate.passes(site))?;
+                    self.retain_texts(RawColumn::Site, &mut rows, |site| predicate.passes(&site_name(site)))?;
                 }
                 EventField::Query(Field::Url) => {
                     self.retain_passing(RawColumn::Url, &mut rows, predicate, |url| url_of(url).into())?;

@@ -5,6 +5,7 @@
 
 use crate::cluster::member::NodeId;
 use crate::data::block::DecodedBlock;
+use crate::data::canonical::site_name;
 use crate::data::slice::BlockPart;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -41,17 +42,13 @@ impl fmt::Display for RegionName {
 #[error("{0:?} is not a region name: use 1 to 64 letters, digits, -, _, . and :")]
 pub struct RegionNameError(String);
 
-/// Sites whose events stay in one region. A site is bound with and without `www.`.
+/// Sites whose events stay in one region. A site is bound in all its spellings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SiteBindings(BTreeMap<String, RegionName>);
 
-fn without_www(site: &str) -> &str {
-    site.strip_prefix("www.").unwrap_or(site)
-}
-
 impl FromIterator<(String, RegionName)> for SiteBindings {
     fn from_iter<I: IntoIterator<Item = (String, RegionName)>>(bindings: I) -> Self {
-        Self(bindings.into_iter().map(|(site, region)| (without_www(&site).to_owned(), region)).collect())
+        Self(bindings.into_iter().map(|(site, region)| (site_name(&site).into_owned(), region)).collect())
     }
 }
 
@@ -61,9 +58,9 @@ impl SiteBindings {
         self.0.is_empty()
     }
 
-    /// Returns the region that a site is bound to. `site` is canonical.
+    /// Returns the region that a site is bound to.
     pub fn region_of(&self, site: &str) -> Option<&RegionName> {
-        self.0.get(without_www(site))
+        self.0.get(&*site_name(site))
     }
 
     /// Returns true if a site is bound to any region.

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a [`DecodedBlock`] holds only valid ids and positions, so code that counts it needs no further checks.
 
-use crate::data::canonical::{MAX_SITE_BYTES, MAX_URL_BYTES, site as canonical_site};
+use crate::data::canonical::{MAX_SITE_BYTES, MAX_URL_BYTES, is_same_site, site_spelling};
 use crate::data::dictionary::hash_text;
 use crate::data::event::{MAX_KIND_BYTES, MAX_VALUE};
 use crate::data::properties::PropertiesColumn;
@@ -308,7 +308,8 @@ impl DecodedBlock {
             .zip(&self.visitor)
             .zip(&self.page)
             .filter(|((_, event_visitor), _)| **event_visitor == visitor);
-        let of_site = of_visitor.filter(|(_, page)| self.text(self.pages[**page as usize].site) == site);
+        let of_site =
+            of_visitor.filter(|(_, page)| is_same_site(self.text(self.pages[**page as usize].site), site));
         of_site.map(|((at, _), _)| at).collect()
     }
 
@@ -319,7 +320,7 @@ impl DecodedBlock {
 
     /// Returns the positions of the marks of visits at these times.
     pub fn marks_at(&self, site: &str, times: &BTreeSet<i64>) -> Vec<u32> {
-        let is_site = |at: &usize| self.text(self.pages[self.page[*at] as usize].site) == site;
+        let is_site = |at: &usize| is_same_site(self.text(self.pages[self.page[*at] as usize].site), site);
         let at_times = (0..self.len()).filter(|&at| times.contains(&self.time_ms[at]));
         at_times.filter(|&at| is_mark(self.text(self.kind[at]))).filter(is_site).map(|at| at as u32).collect()
     }
@@ -409,7 +410,7 @@ impl DecodedBlock {
             let site_text = self.text(site);
             let url_text = self.text(url);
             let fits = |text: &str, max| (1..=max).contains(&text.len());
-            let canonical = || canonical_site(site_text).is_ok_and(|canonical| canonical == site_text);
+            let canonical = || site_spelling(site_text).is_ok_and(|canonical| canonical == site_text);
             if !fits(url_text, MAX_URL_BYTES) || (known_site != Some(site) && !canonical()) {
                 return Err(error);
             }

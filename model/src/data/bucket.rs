@@ -224,6 +224,12 @@ impl Bucket {
         Some(SiteRows::new(self, id, self.table.rows_of(id)))
     }
 
+    /// Returns the rows of each spelling of a site.
+    pub(crate) fn rows_by_spelling(&self, site: &str) -> Vec<SiteRows<'_>> {
+        let ids = self.ids_of(Some(site)).into_iter();
+        ids.map(|id| SiteRows::new(self, id, self.table.rows_of(id))).collect()
+    }
+
     pub(crate) fn rows_by_site(&self) -> Vec<SiteRows<'_>> {
         let rows = self.table.rows_by_site(self.sites.len());
         (0..).zip(rows).map(|(id, rows)| SiteRows::new(self, id, rows)).collect()

@@ -12,6 +12,7 @@
 use super::excerpt::quoted;
 use super::similar::did_you_mean;
 use super::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
+use crate::data::canonical::site_name;
 use jiff::civil::{Date, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp};
@@ -373,7 +374,7 @@ impl SiteCalendars {
 }
 
 fn of_site<'a, T>(settings: &'a BTreeMap<String, T>, site: &str) -> Option<&'a T> {
-    settings.get(site).or_else(|| settings.get(ALL_SITES))
+    settings.get(&*site_name(site)).or_else(|| settings.get(ALL_SITES))
 }
 
 #[cfg(test)]

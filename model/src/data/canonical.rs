@@ -1,7 +1,7 @@
 //! Canonical form of sites and URLs.
 //!
-//! Owns: the normalization of sites and URLs.
-//! Does not own: events (`event`), the meaning of analytics parameters (`enrich`).
+//! Owns: the normalization of URLs.
+//! Does not own: the names of sites (`site`), events (`event`), the meaning of analytics parameters (`enrich`).
 //!
 //! A URL of the site itself, with or without `www.`, is reduced to its path (`/a`). A URL of another host stays complete
 //! (`https://cdn.example.net/a`). Paths have one spelling, without dot segments and session ids. The fragment and the user information
@@ -12,10 +12,14 @@
 
 mod earlier;
 mod session;
+mod site;
 pub(crate) mod spelling;
 
 pub use earlier::EarlierRelease;
 pub(crate) use earlier::names_of;
+pub use site::{
+    MAX_SITE_BYTES, has_site, is_same_site, site, site_name, site_spelling, site_spellings, spellings_in,
+};
 
 use crate::data::enrich::{LinkTags, Sources};
 use spelling::{Part, parameters, without_html};
@@ -28,34 +32,13 @@ use url::{ParseError, Url, form_urlencoded};
 pub const MAX_URL_BYTES: usize = 2048;
 /// Longest URL as sent, in bytes. Links of advertisements have long parameters, which are removed.
 pub const MAX_RAW_URL_BYTES: usize = 16 * 1024;
-/// Longest site, in bytes.
-pub const MAX_SITE_BYTES: usize = 253;
-
-/// Returns the canonical site: in lower case, without spaces around it.
-///
-/// # Errors
-/// `missing_site` if it is empty, `bad_site` if it is not a host name.
-pub fn site(raw: &str) -> Result<Cow<'_, str>, Reason> {
-    let raw = raw.trim_matches([' ', '\t', '\u{a0}']);
-    if raw.is_empty() {
-        return Err(Reason::MissingSite);
-    }
-    let bad = |c: char| c.is_control() || c.is_whitespace() || matches!(c, '/' | '*' | '?' | '#' | '@');
-    if raw.len() > MAX_SITE_BYTES || raw.contains(bad) {
-        return Err(Reason::BadSite);
-    }
-    Ok(if raw.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        Cow::Owned(raw.to_ascii_lowercase())
-    } else {
-        Cow::Borrowed(raw)
-    })
-}
 
 /// Meaning of the query parameters of URLs: those that stay, by site, and the sources that `utm_source` can name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeepParams {
     by_site: BTreeMap<String, BTreeSet<String>>,
     sources: Sources,
+    has_spelled_sites: bool,
 }
 
 impl KeepParams {
@@ -73,7 +56,8 @@ impl KeepParams {
             if site.is_empty() || parameter.is_empty() {
                 return Err(error());
             }
-            keep.by_site.entry(site.to_ascii_lowercase()).or_default().insert(parameter.to_owned());
+            let name = site_name(&site.to_ascii_lowercase()).into_owned();
+            keep.by_site.entry(name).or_default().insert(parameter.to_owned());
         }
         Ok(keep)
     }
@@ -81,7 +65,7 @@ impl KeepParams {
     /// Keeps every parameter, for producers that choose their URLs themselves. `utm_*` parameters still become dimensions.
     pub fn all() -> Self {
         let by_site = BTreeMap::from([("*".to_owned(), BTreeSet::from(["*".to_owned()]))]);
-        Self { by_site, sources: Sources::default() }
+        Self { by_site, ..Self::default() }
     }
 
     /// Replaces the table of sources.
@@ -90,13 +74,25 @@ impl KeepParams {
         Self { sources, ..self }
     }
 
+    /// Returns rules that put events under their site as it is spelled, like earlier releases. A batch that such a release has split gets the same
+    /// blocks again.
+    #[must_use]
+    pub fn with_sites_as_spelled(&self) -> Self {
+        Self { has_spelled_sites: true, ..self.clone() }
+    }
+
+    /// Returns the site that blocks have for an event.
+    pub(crate) fn site<'a>(&self, raw: &'a str) -> Result<Cow<'a, str>, Reason> {
+        if self.has_spelled_sites { site_spelling(raw) } else { site(raw) }
+    }
+
     /// Returns the table of sources.
     pub const fn sources(&self) -> &Sources {
         &self.sources
     }
 
     fn keeps(&self, site: &str, parameter: &str) -> bool {
-        [site, "*"]
+        [&*site_name(site), "*"]
             .iter()
             .filter_map(|site| self.by_site.get(*site))
             .any(|kept| kept.contains(parameter) || kept.contains("*"))

@@ -6,6 +6,7 @@
 //! Invariant: blocks that are converted to a table and back have the same identities, events and rejections as before.
 
 use crate::data::block::{BlockError, BlockId, DecodedBlock, DimensionColumn, Page, ProducerId, ValueColumn};
+use crate::data::canonical::is_same_site;
 use crate::data::dictionary::Dictionary;
 use crate::data::hot_keys::{salted_page, unsalted_url};
 use crate::data::schema::Schema;
@@ -324,7 +325,7 @@ impl EventTable {
         let is_their_mark =
             move |at: usize| marks_at.contains(&self.time_ms[at]) && is_mark(text(self.kind[at]));
         (0..self.visitor.len()).filter(move |&at| {
-            (self.visitor[at] == visitor || is_their_mark(at)) && text(self.site[at]) == site
+            (self.visitor[at] == visitor || is_their_mark(at)) && is_same_site(text(self.site[at]), site)
         })
     }
 

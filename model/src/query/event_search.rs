@@ -165,7 +165,10 @@ fn parse_filters(
             KIND => EventField::Kind,
             name => EventField::Query(parse_field(name, schema, format!("filters[{at}].dimension"))?),
         };
-        let predicate = Predicate::parse(filter);
+        let mut predicate = Predicate::parse(filter);
+        if field == EventField::Query(Field::Site) {
+            predicate = predicate.map(Predicate::with_site_names);
+        }
         Ok((field, predicate.map_err(|message| QueryError::new(format!("filters[{at}]"), message))?))
     };
     filters.iter().enumerate().map(parse).collect()

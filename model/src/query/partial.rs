@@ -6,6 +6,7 @@
 //! Invariant: merging is commutative and associative. The same parts give the same answer in any order.
 
 use crate::data::bucket::MAX_MISSED_NAMES;
+use crate::data::canonical::site_name;
 use crate::data::dictionary::{Dictionary, hash_text, mix};
 use crate::data::hot_keys::pages_of;
 use crate::data::measure::unique::PendingHashes;
@@ -86,9 +87,26 @@ pub struct PartialFacts {
     pub from_tables: BTreeSet<String>,
     /// Digest of the parts of history that all nodes must see in the same form: totals without shards, and anonymous visitors.
     pub history_digest: u64,
+    /// Spellings of the sites that were read, as bits: 1 for names, 2 for names with `www.`, both for any other.
+    pub spellings: u32,
 }
 
 impl PartialFacts {
+    /// Notes that rows of a site were read, which are stored under this spelling.
+    pub(crate) fn note_spelling(&mut self, site: &str) {
+        let name = site_name(site);
+        self.spellings |= match site.strip_suffix(&*name) {
+            Some("") => 1,
+            Some("www.") => 2,
+            _ => 3,
+        };
+    }
+
+    /// Returns true if these parts may have a site in several spellings. Each spelling has its URLs in other shards.
+    pub fn have_several_spellings<'a>(parts: impl Iterator<Item = &'a Self>) -> bool {
+        parts.fold(0, |spellings, part| spellings | part.spellings).count_ones() > 1
+    }
+
     /// Notes a day whose rows follow another time zone than the query.
     pub fn note_other_day(&mut self, timezone: &str, end_s: u32) {
         let until = self.other_days.entry(timezone.to_owned()).or_default();
@@ -128,6 +146,7 @@ impl PartialFacts {
     /// Adds the facts of another part.
     pub fn merge(&mut self, other: &Self) {
         self.from_tables.extend(other.from_tables.iter().cloned());
+        self.spellings |= other.spellings;
         self.history_digest = self.history_digest.wrapping_add(other.history_digest);
         self.newest_event_ms = self.newest_event_ms.max(other.newest_event_ms);
         self.rollups_from_memory += other.rollups_from_memory;
@@ -502,6 +521,7 @@ impl Partial {
                 ask_another_owner: self.facts.ask_another_owner,
                 from_tables: self.facts.from_tables.iter().cloned().collect(),
                 history_digest: self.facts.history_digest,
+                spellings: self.facts.spellings,
             }),
         }
     }
@@ -554,6 +574,7 @@ impl Partial {
             ask_another_owner: facts.ask_another_owner,
             from_tables: facts.from_tables.into_iter().collect(),
             history_digest: facts.history_digest,
+            spellings: facts.spellings,
         };
         Some(partial)
     }

@@ -64,6 +64,7 @@ impl Query {
             fill: wire.fill.unwrap_or_default(),
             versus: parse_versus(&wire.versus, granularity)?,
             as_of: now,
+            has_spread_urls: false,
         })
     }
 
@@ -291,6 +292,7 @@ fn parse_filters(filters: &[v1::Filter], schema: &Schema) -> Result<Vec<Filter>,
         let field = parse_field(&filter.dimension, schema, format!("filters[{at}].dimension"))?;
         let predicate =
             parse_predicate(filter).map_err(|message| QueryError::new(format!("filters[{at}]"), message))?;
+        let predicate = if field == Field::Site { predicate.with_site_names() } else { predicate };
         Ok(Filter { field, predicate })
     });
     parsed.collect()
@@ -303,6 +305,16 @@ impl Predicate {
     /// If the filter does not have exactly one condition.
     pub fn parse(filter: &v1::Filter) -> Result<Self, String> {
         parse_predicate(filter)
+    }
+
+    /// Replaces the sites of a list by their names.
+    #[must_use]
+    pub fn with_site_names(mut self) -> Self {
+        if let Self::In(sites) | Self::NotIn(sites) = &mut self {
+            let names = sites.iter().map(|site| canonical::site(site).unwrap_or(site.into()).into_owned());
+            *sites = names.collect();
+        }
+        self
     }
 }
 

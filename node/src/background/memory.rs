@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_model::data::active;
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::event::GRACE;
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 use tokio::time::Instant;
@@ -110,7 +111,7 @@ impl MemoryMonitor {
         let mut answered: Vec<ShardUsage> = join_all(measured).await.into_iter().flatten().collect();
         let mut by_site: BTreeMap<(BucketStart, String), SiteUsage> = BTreeMap::new();
         for (bucket, site, usage) in answered.iter_mut().flat_map(|usage| usage.by_site.drain(..)) {
-            by_site.entry((bucket, site)).or_default().add(usage);
+            by_site.entry((bucket, site_name(&site).into_owned())).or_default().add(usage);
         }
         self.quotas.measured(by_site);
         // A busy shard that does not reply is left out: an estimate that is low for a second is better than refusing events.

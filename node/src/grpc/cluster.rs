@@ -15,6 +15,7 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -77,6 +78,7 @@ impl Inner {
         let as_of = if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { now };
         let mut query = Query::parse(&wire, &self.rules.schema, as_of)
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
+        query.has_spread_urls = request.has_spread_urls;
         let ranges: Vec<_> = ranges_of(&query).collect();
         let asked: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
         let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);
@@ -175,8 +177,10 @@ impl Inner {
         for shard_sites in join_all(shards.iter().map(|shard| shard.sites(self.timeout))).await {
             sites.extend(shard_sites.map_err(|error| Status::unavailable(error.to_string()))?);
         }
-        sites.extend(self.history.sites().await);
-        Ok(v1::SitesReply { sites: sites.into_iter().collect(), complete })
+        let committed = self.history.sites().await;
+        let names: BTreeSet<_> = sites.iter().chain(&committed.named).map(|site| site_name(site)).collect();
+        let sites = names.into_iter().map(String::from).collect();
+        Ok(v1::SitesReply { sites, complete: complete && committed.complete })
     }
 }
 

@@ -243,7 +243,10 @@ impl Inner {
         if self.quotas.are_set()
             && let Some(site_events) = SiteEvents::of(block)
         {
-            let by_site = site_events.iter().map(|(site, events)| (site.into(), events)).collect();
+            let mut by_site = BTreeMap::new();
+            for (site, events) in site_events.iter() {
+                *by_site.entry(canonical::site_name(site)).or_default() += events;
+            }
             self.quotas.take(&by_site, size_bytes, self.clock.now()).map_err(|over| {
                 self.log_refusal(&over);
                 v1::Refusal::from(over)
@@ -265,7 +268,10 @@ impl Inner {
         if let Err(error) = decoded.read(block, self.rules.shards) {
             return Err(refusal(RefusalReason::Malformed, error.to_string()));
         }
-        if caller.only_sites().is_some_and(|sites| !decoded.sites().all(|site| sites.contains(site))) {
+        if caller
+            .only_sites()
+            .is_some_and(|sites| !decoded.sites().all(|site| sites.contains(&*canonical::site_name(site))))
+        {
             let message = "the block has events of a site that the token is not for".to_owned();
             return Err(refusal(RefusalReason::SiteNotAllowed, message));
         }

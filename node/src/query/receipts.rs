@@ -13,6 +13,7 @@ use tidemark_history::cold::ColdRequest;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::canonical::{is_same_site, site_name};
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::schema::Schema;
 
@@ -44,7 +45,7 @@ impl QueryExecutor {
         let mut gaps = BTreeSet::new();
         let (committed, of_shards) = self.receipts_of_shards(shards, from, to).await?;
         for (start, name, facts) in of_shards {
-            receipts.entry((start, name)).or_default().merge(&facts);
+            receipts.entry((start, site_name(&name).into_owned())).or_default().merge(&facts);
         }
         match committed.history() {
             None => _ = gaps.insert(HistoryError::NotLoaded.to_string()),
@@ -96,7 +97,7 @@ impl QueryExecutor {
                 }
             }
         }
-        receipts.retain(|(_, name), _| site.is_none_or(|site| site == name));
+        receipts.retain(|(_, name), _| site.is_none_or(|site| is_same_site(site, name)));
         Ok(v1::ReceiptsReply {
             receipts: receipts
                 .into_iter()
@@ -205,7 +206,7 @@ fn add(receipts: &mut Receipts, rollup: &Bucket, from: BucketStart, to: BucketSt
     }
     for site in rollup.sites() {
         if let Some(facts) = rollup.facts(site) {
-            receipts.entry((rollup.start(), site.to_owned())).or_default().merge(facts);
+            receipts.entry((rollup.start(), site_name(site).into_owned())).or_default().merge(facts);
         }
     }
 }

@@ -11,6 +11,7 @@ use tidemark_history::catalog::DayHistory;
 use tidemark_history::export::{RawSegment, raw_segments_of};
 use tidemark_history::segment::FlushId;
 use tidemark_journal::{Entry, Journal};
+use tidemark_model::data::canonical;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::SiteSelection;
 use tidemark_model::query::event_search::EventSearch;
@@ -119,7 +120,7 @@ fn segments_of(day: &DayHistory, search: &EventSearch) -> Vec<CommittedSegment> 
         let commit = commits.iter().find(|commit| commit.number() == number).map(|commit| commit.message());
         let has_site = match (&search.site, commit) {
             (SiteSelection::One(site), Some(commit)) => {
-                commit.sites.is_empty() || commit.sites.contains(site)
+                commit.sites.is_empty() || canonical::has_site(&commit.sites, site)
             }
             _ => true,
         };

@@ -24,11 +24,11 @@ pub enum Sites {
 }
 
 impl Sites {
-    /// Returns whether `site` is included. It has to be in canonical form.
+    /// Returns whether `site` is included, in any spelling.
     pub fn include(&self, site: &str) -> bool {
         match self {
             Self::All => true,
-            Self::Named(names) => names.contains(site),
+            Self::Named(names) => names.contains(&*canonical::site_name(site)),
         }
     }
 }
@@ -87,7 +87,7 @@ impl Caller {
         extensions.get::<Self>().cloned().unwrap_or(Self::Unauthenticated)
     }
 
-    /// Checks the permission for a scope and a site, in canonical form.
+    /// Checks the permission for a scope and a site.
     ///
     /// # Errors
     /// If the permission is missing.

@@ -7,6 +7,7 @@
 //! events after it.
 
 use super::{Bucket, BucketOrigin, Site};
+use crate::data::canonical::spellings_in;
 use crate::data::column::RowSet;
 use crate::data::coverage::Coverage;
 use crate::data::table::SiteFacts;
@@ -59,10 +60,13 @@ impl Bucket {
         })
     }
 
-    /// Returns the id of a site, or all without a name.
+    /// Returns the ids of all spellings of a site, or of all sites without a name.
     pub(super) fn ids_of(&self, site: Option<&str>) -> Vec<u32> {
         match site {
-            Some(name) => self.site_names.find(name).into_iter().collect(),
+            Some(name) => {
+                let spellings = spellings_in(name, || self.sites());
+                spellings.iter().filter_map(|spelling| self.site_names.find(spelling)).collect()
+            }
             None => (0..self.sites.len() as u32).collect(),
         }
     }

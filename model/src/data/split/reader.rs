@@ -4,7 +4,7 @@
 //! Does not own: the blocks that are made of them (`split`, `block_builder`).
 
 use super::names::{ColumnName, ColumnNames};
-use crate::data::canonical::{self, CanonicalUrl, KeepParams};
+use crate::data::canonical::{CanonicalUrl, KeepParams};
 use crate::data::derived_id::DerivedId;
 use crate::data::dictionary::{Dictionary, mix};
 use crate::data::event::{MAX_DIMENSION_BYTES, MAX_KIND_BYTES, MAX_VALUE, TimeRules, visitor_hash};
@@ -152,7 +152,8 @@ impl<'a> BatchReader<'a> {
 
     pub(super) fn reject(&mut self, index: u32, event: &EventRef<'_>, reason: Reason) {
         self.rejected.push(v1::Rejection { index, reason: reason.into(), ..v1::Rejection::default() });
-        let site = std::str::from_utf8(event.site).ok().and_then(|site| canonical::site(site).ok());
+        let site =
+            std::str::from_utf8(event.site).ok().and_then(|site| self.rules.keep_params.site(site).ok());
         let bucket = self.rules.times.receipt_bucket(self.time_of(event), self.sealed_at);
         let key = (site.unwrap_or_default().into_owned(), bucket, reason.into());
         *self.rejected_by.entry(key).or_default() += 1;
@@ -332,7 +333,7 @@ fn read_page<'a>(
 ) -> Result<CanonicalPage, Reason> {
     let site = match last_site {
         Some((last, canonical)) if *last == site => canonical,
-        _ => &last_site.insert((site, canonical::site(as_text(site)?)?)).1,
+        _ => &last_site.insert((site, rules.keep_params.site(as_text(site)?)?)).1,
     };
     let url = url_rule(site, as_text(url)?, rules.keep_params)?;
     let shard = rules.shards.shard_of(page_hash(site, &url.url));

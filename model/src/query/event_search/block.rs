@@ -2,6 +2,7 @@
 
 use super::{EventCursor, EventField, EventSearch, NewestEvents};
 use crate::data::block::{BlockId, DecodedBlock};
+use crate::data::canonical::{is_same_site, site_name};
 use crate::data::event::GRACE;
 use crate::data::event_id::EventId;
 use crate::data::hot_keys::url_of;
@@ -52,11 +53,11 @@ impl EventSearch {
             rows.retain(|&row| pages[block.page[at(row)] as usize]);
         };
         if let SiteSelection::One(name) = &self.site {
-            retain_pages(&|site, _| site == name);
+            retain_pages(&|site, _| is_same_site(site, name));
         }
         for (field, predicate) in &self.filters {
             match field {
-                EventField::Query(Field::Site) => retain_pages(&|site, _| predicate.passes(site)),
+                EventField::Query(Field::Site) => retain_pages(&|site, _| predicate.passes(&site_name(site))),
                 EventField::Query(Field::Url) => {
                     retain_pages(&|site, url| predicate.passes_on(site, url_of(url)))
                 }
@@ -103,6 +104,8 @@ pub fn stored_event(
     // Shards have parts of viral URLs, under names of their own.
     let url = std::str::from_utf8(&event.url).map_or(event.url.len(), |url| url_of(url).len());
     event.url.truncate(url);
+    let name = site_name(&String::from_utf8_lossy(&event.site)).into_owned();
+    let event = v1::Event { site: name.into(), ..event };
     v1::StoredEvent {
         id: place.id.to_string(),
         event: Some(event),

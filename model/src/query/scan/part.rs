@@ -6,6 +6,7 @@
 use super::result::{ScanContext, ScanResult};
 use crate::data::active::first_interval;
 use crate::data::bucket::{Bucket, BucketOrigin, SiteRows};
+use crate::data::canonical::site_name;
 use crate::data::cardinality::ValueSet;
 use crate::data::cutoffs::DimensionOfBucket;
 use crate::data::schema::Aggregate;
@@ -112,11 +113,13 @@ pub(super) fn parts_of<'a>(buckets: &[&'a Bucket], query: &Query) -> Vec<Part<'a
 
 pub(super) fn selected_sites<'a>(bucket: &'a Bucket, query: &Query) -> Vec<SiteRows<'a>> {
     let mut sites = match &query.site {
-        SiteSelection::One(site) => bucket.rows_of(site).into_iter().collect(),
+        SiteSelection::One(site) => bucket.rows_by_spelling(site),
         SiteSelection::All => bucket.rows_by_site(),
     };
     let filters: Vec<&Filter> = query.filters.iter().filter(|filter| filter.field == Field::Site).collect();
-    sites.retain(|site| !site.is_empty() && filters.iter().all(|filter| filter.predicate.passes(site.name)));
+    sites.retain(|site| {
+        !site.is_empty() && filters.iter().all(|filter| filter.predicate.passes(&site_name(site.name)))
+    });
     sites
 }
 
@@ -139,6 +142,7 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
     }
     for site in sites {
         scanned.partial.facts.rows_scanned += site.len() as u64;
+        scanned.partial.facts.note_spelling(site.name);
         for name in query.dimensions() {
             let Some(dimension) = bucket.schema.dimension_index(name) else { continue };
             let values = site.value_set(dimension);

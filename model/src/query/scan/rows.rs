@@ -8,6 +8,7 @@
 use super::groups::Groups;
 use super::result::ScanContext;
 use crate::data::bucket::SiteRows;
+use crate::data::canonical::site_name;
 use crate::data::cardinality::{OTHER_ID, UNSET_ID};
 use crate::data::dictionary::hash_text;
 use crate::data::hot_keys::url_of;
@@ -101,7 +102,10 @@ impl<'a> SiteScan<'a> {
         let mut key = Vec::with_capacity(self.query.group_by.len());
         for (group, field) in self.query.group_by.iter().enumerate() {
             let id = match field {
-                Field::Site => out.intern(group, self.site.name, hash_text(self.site.name)),
+                Field::Site => {
+                    let name = site_name(self.site.name);
+                    out.intern(group, &name, hash_text(&name))
+                }
                 Field::Url => {
                     // The page's hash depends on the site, so it does not identify a URL of several sites.
                     let url = url_of(self.site.urls().get(url));

@@ -14,6 +14,7 @@ use super::result::{ScanContext, ScanResult};
 use super::rows::SiteScan;
 use super::urls::wanted_urls;
 use crate::data::bucket::{Bucket, SiteRows};
+use crate::data::canonical::site_name;
 use crate::data::dictionary::id_index::IdIndex;
 use crate::data::dictionary::{Dictionary, mix};
 use crate::data::hot_keys::{salted_urls, unsalted_url};
@@ -232,26 +233,27 @@ impl UrlSums {
     fn add_pages(&self, step: u32, site: &SiteRows<'_>, sums: Vec<PageSum>) {
         let urls = site.urls();
         let has_salts = urls.may_have_salts();
+        let own_name = site_name(site.name);
+        // The stored hash of a page depends on its salt, and on the spelling of its site.
+        let has_hashes = !has_salts && own_name == site.name;
         let url_of = |page: u32| {
             let name = urls.get(page);
-            match has_salts.then(|| unsalted_url(name)).flatten() {
-                Some(url) => (page_hash(site.name, url), url),
-                None => (urls.hash_of(page), name),
-            }
+            has_salts.then(|| unsalted_url(name)).flatten().unwrap_or(name)
         };
-        let page_hash_of = |page: u32| if has_salts { url_of(page).0 } else { urls.hash_of(page) };
+        let page_hash_of =
+            |page: u32| if has_hashes { urls.hash_of(page) } else { page_hash(&own_name, url_of(page)) };
         let hashes: Vec<u64> =
             sums.iter().map(|page_sum| hash_of(page_hash_of(page_sum.page), step)).collect();
         let mut by_part: Vec<u32> = (0..sums.len() as u32).collect();
         by_part.sort_unstable_by_key(|&at| part_of(hashes[at as usize]));
-        let site = lock(&self.sites).intern(site.name);
+        let site = lock(&self.sites).intern(&own_name);
         for same in by_part.chunk_by(|&a, &b| part_of(hashes[a as usize]) == part_of(hashes[b as usize])) {
             let mut part = lock(&self.parts[part_of(hashes[same[0] as usize])]);
             for &at in same {
                 let PageSum { page, sum } = sums[at as usize];
                 self.insert(
                     &mut part,
-                    UrlKey { hash: hashes[at as usize], step, site, url: url_of(page).1 },
+                    UrlKey { hash: hashes[at as usize], step, site, url: url_of(page) },
                     sum,
                 );
             }
@@ -301,6 +303,7 @@ pub fn ranks_urls_by_sums(query: &Query) -> bool {
         [Field::Url] => query.site.only().is_some(),
         groups => groups == [Field::Site, Field::Url],
     };
+    let has_pages = has_pages && !query.has_spread_urls;
     match query.columns[query.order_column()].aggregate {
         Aggregate::Count | Aggregate::Sum(_) => match query.derived_order {
             None => has_pages,

@@ -6,6 +6,7 @@
 //! A few wanted names are looked up among those of the site. Other filters test each distinct URL once.
 
 use crate::data::bucket::SiteRows;
+use crate::data::canonical::site_name;
 use crate::data::hot_keys::{pages_of, url_of};
 use crate::data::sharding::page_hash;
 use crate::query::partial::Partial;
@@ -17,7 +18,7 @@ pub(super) fn wanted_urls(site: &SiteRows<'_>, query: &Query, out: Option<&Parti
     let filters = query.filters.iter().filter(|filter| filter.field == Field::Url);
     let predicates: Vec<&Predicate> = filters.map(|filter| &filter.predicate).collect();
     let passes = |url: &str| predicates.iter().all(|predicate| predicate.passes_on(site.name, url));
-    let winners = out.and_then(|out| out.only_urls(site.name, query));
+    let winners = out.and_then(|out| out.only_urls(&site_name(site.name), query));
     if let Some(winners) = winners.filter(|winners| winners.len() < urls.len()) {
         // A URL may have won on another site, and fail the filters on this one.
         return Some(find_pages(site, winners.into_iter().filter(|url| passes(url))));

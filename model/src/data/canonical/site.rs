@@ -1,0 +1,145 @@
+//! Names of sites.
+//!
+//! Owns: the one name of a site, and the spellings under which its events can be stored.
+//! Does not own: URLs (`canonical`), the list of sites.
+//!
+//! The *name* of a site has no `www.`, and its international letters are in Unicode. Events count under the name. Blocks and tables of earlier releases
+//! can have any *spelling*, and keep it, because their shards follow from it. So whatever selects stored events by site compares names.
+
+use std::borrow::Cow;
+use tidemark_proto::v1::Reason;
+use url::quirks::{domain_to_ascii, domain_to_unicode};
+
+/// Longest site, in bytes.
+pub const MAX_SITE_BYTES: usize = 253;
+
+const WWW: &str = "www.";
+
+/// Returns the name of a site: `WWW.Example.com` is `example.com`, and `xn--bcher-kva.example` is `bücher.example`.
+///
+/// # Errors
+/// `missing_site` if it is empty, `bad_site` if it is not a host name.
+pub fn site(raw: &str) -> Result<Cow<'_, str>, Reason> {
+    Ok(match site_spelling(raw)? {
+        Cow::Borrowed(spelling) => site_name(spelling),
+        Cow::Owned(spelling) => Cow::Owned(site_name(&spelling).into_owned()),
+    })
+}
+
+/// Returns a site as it is spelled: in lower case, without spaces around it. Links and the hashes of visitors need the spelling.
+///
+/// # Errors
+/// Same as [`site`].
+pub fn site_spelling(raw: &str) -> Result<Cow<'_, str>, Reason> {
+    let raw = raw.trim_matches([' ', '\t', '\u{a0}']);
+    if raw.is_empty() {
+        return Err(Reason::MissingSite);
+    }
+    let bad = |c: char| c.is_control() || c.is_whitespace() || matches!(c, '/' | '*' | '?' | '#' | '@');
+    if raw.len() > MAX_SITE_BYTES || raw.contains(bad) {
+        return Err(Reason::BadSite);
+    }
+    Ok(if raw.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        Cow::Owned(raw.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(raw)
+    })
+}
+
+/// Returns the name for a [spelling](site_spelling). Any other text stays as it is.
+pub fn site_name(spelling: &str) -> Cow<'_, str> {
+    // `www.com` is a domain of its own. `www.www.a.com` stays too, so that a name is its own name.
+    let bare = spelling.strip_prefix(WWW).filter(|bare| bare.contains('.') && !bare.starts_with(WWW));
+    let bare = bare.unwrap_or(spelling);
+    if !is_international(bare) || bare.len() > MAX_SITE_BYTES {
+        return Cow::Borrowed(bare);
+    }
+    let unicode = domain_to_unicode(bare);
+    let is_name = !unicode.is_ascii()
+        && !unicode.starts_with(WWW)
+        && site_spelling(&unicode).is_ok_and(|valid| valid == unicode);
+    if is_name { Cow::Owned(unicode) } else { Cow::Borrowed(bare) }
+}
+
+/// Returns true if two spellings have the same name.
+pub fn is_same_site(one: &str, other: &str) -> bool {
+    one == other || site_name(one) == site_name(other)
+}
+
+/// Returns the usual spellings of a site, its name first. Only an international name has further ones, such as `bÜcher.example`.
+pub fn site_spellings(site: &str) -> Vec<String> {
+    let name = site_name(site);
+    let mut spellings = vec![name.to_string(), format!("{WWW}{name}")];
+    if !name.is_ascii() {
+        let ascii = domain_to_ascii(&name);
+        spellings.extend([format!("{WWW}{ascii}"), ascii]);
+    }
+    spellings.retain(|spelling| site_name(spelling) == name);
+    spellings
+}
+
+/// Returns the spellings of a site to look up in a table. `stored` lists the sites of the table, and is called only for an international name.
+pub fn spellings_in<'a, I>(site: &str, stored: impl FnOnce() -> I) -> Vec<String>
+where
+    I: Iterator<Item = &'a str>,
+{
+    if !is_international(site) {
+        return site_spellings(site);
+    }
+    let name = site_name(site);
+    stored().filter(|spelling| site_name(spelling) == name).map(str::to_owned).collect()
+}
+
+/// Returns true if a list has some spelling of a site.
+pub fn has_site(stored: &[String], site: &str) -> bool {
+    spellings_in(site, || stored.iter().map(String::as_str)).iter().any(|spelling| stored.contains(spelling))
+}
+
+fn is_international(site: &str) -> bool {
+    !site.is_ascii() || site.contains("xn--")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn all_spellings_of_a_site_have_one_name() {
+        for (name, texts) in [
+            ("a.example", &["a.example", " WWW.A.example", "www.a.example"][..]),
+            ("bücher.example", &["www.bücher.example", "www.XN--bcher-kva.example", "BÜCHER.example"]),
+            ("www.com", &["www.com"]),
+            ("www.www.a.example", &["www.www.a.example"]),
+            ("xn--.example", &["www.xn--.example"]),
+            ("bücher.example:8080", &["www.bücher.example:8080"]),
+        ] {
+            for text in texts {
+                assert_eq!(site(text).as_deref(), Ok(name), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_stored_spelling_is_found() {
+        let stored = ["bÜcher.example", "www.a.example", "www.xn--bcher-kva.example"].map(str::to_owned);
+        let found = spellings_in("bücher.example", || stored.iter().map(String::as_str));
+        assert_eq!(found, ["bÜcher.example", "www.xn--bcher-kva.example"]);
+        assert!(has_site(&stored, "a.example") && !has_site(&stored, "b.a.example"));
+        assert_eq!(site_spellings("www.a.example"), ["a.example", "www.a.example"]);
+        assert_eq!(site_spellings("localhost"), ["localhost"]);
+        assert_eq!(site_spellings("xn--bcher-kva.example").len(), 4);
+    }
+
+    proptest! {
+        #[test]
+        fn a_name_is_its_own_name_and_finds_its_spellings(
+            text in "(www\\.|ｗｗｗ\\.|xn--|xn--bcher-kva|[aA.。ßüÜ\u{308}\u{ad}:1-]|%41){1,8}",
+        ) {
+            let spelling = site_spelling(&text).unwrap().into_owned();
+            let name = site(&text).unwrap().into_owned();
+            prop_assert_eq!(site(&name).map(Cow::into_owned), Ok(name.clone()));
+            prop_assert!(has_site(&[spelling], &name));
+        }
+    }
+}
