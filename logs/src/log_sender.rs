@@ -3,12 +3,14 @@
 //! Owns: the producers of both, and the size of a batch.
 //! Does not own: finding visits (`visits`), delivery and retries (`tidemark-client`).
 
+use crate::import::ChunkBatches;
 use crate::visits::LogVisits;
 use std::sync::Arc;
-use tidemark_client::{ClientError, Dialer, Producer, ProducerConfig, ProducerParts, Totals};
+use tidemark_client::{ClientError, Producer, ProducerConfig, ProducerParts, Totals};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
+use tidemark_server::link::Connect;
 
 /// Events that are put into blocks together: enough to justify the overhead of a block on each of 64 shards.
 ///
@@ -25,14 +27,18 @@ pub(crate) struct LogSender {
 
 impl LogSender {
     /// Connects to a node. The sender of other events needs another id.
-    pub(crate) async fn connect(to: &str, dial: &Dialer, id: ProducerId) -> Result<Self, ClientError> {
+    pub(crate) async fn connect(
+        config: ProducerConfig,
+        dial: &Arc<dyn Connect>,
+        id: ProducerId,
+    ) -> Result<Self, ClientError> {
         let connect = |id| {
-            let parts = ProducerParts { connect: Arc::new(dial.clone()), ..ProducerParts::of(id) };
-            Producer::connect_with(ProducerConfig::new(to.to_owned()), id, parts)
+            let parts = ProducerParts { connect: Arc::clone(dial), ..ProducerParts::of(id) };
+            Producer::connect_with(config.clone(), id, parts)
         };
         let marks_id = ProducerId::from_u128(id.as_u128().wrapping_add(1));
         let (events, marks) = tokio::try_join!(connect(id), connect(marks_id))?;
-        Ok(Self { events, marks, waiting: Vec::with_capacity(2 * BATCH_EVENTS) })
+        Ok(Self { events, marks, waiting: Vec::new() })
     }
 
     /// Sends a batch of events after finding their visits.
@@ -48,6 +54,22 @@ impl LogSender {
             let marks = std::mem::replace(&mut self.waiting, Vec::with_capacity(2 * BATCH_EVENTS));
             self.marks.send(marks, sealed_at).await?;
         }
+        Ok(())
+    }
+
+    /// Sends batches whose visits were found before. The same batches of the same producer make the same blocks.
+    pub(crate) async fn send_batches(
+        &mut self,
+        batches: ChunkBatches,
+        sealed_at: EventTime,
+    ) -> Result<(), ClientError> {
+        let mut marks = batches.marks.into_iter();
+        for batch in batches.events {
+            self.events.send(batch.events, sealed_at).await?;
+            // There are no more marks than events.
+            self.marks.send(marks.next().unwrap_or_default().events, sealed_at).await?;
+        }
+        debug_assert_eq!(marks.len(), 0);
         Ok(())
     }
 

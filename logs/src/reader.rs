@@ -39,6 +39,10 @@ pub struct LogReader {
     bytes_read: Arc<AtomicU64>,
     total_bytes: u64,
     line: Vec<u8>,
+    previous: Vec<u8>,
+    /// True if the latest line has no line feed.
+    is_unterminated: bool,
+    has_half_line: bool,
 }
 
 impl LogReader {
@@ -52,7 +56,16 @@ impl LogReader {
         let bytes_read = Arc::new(AtomicU64::new(0));
         let counted = Counted { file, bytes: Arc::clone(&bytes_read) };
         let text = in_utf8(unpacked(BufReader::with_capacity(BUFFER_BYTES, counted))?)?;
-        Ok(Self { text, bytes_read, total_bytes, line: Vec::new() })
+        let (line, previous) = (Vec::new(), Vec::new());
+        Ok(Self {
+            text,
+            bytes_read,
+            total_bytes,
+            line,
+            previous,
+            is_unterminated: false,
+            has_half_line: false,
+        })
     }
 
     /// Returns the next line without its line feed, [`LineFault::LineTooLong`] in place of one that is longer than
@@ -61,7 +74,9 @@ impl LogReader {
     /// # Errors
     /// If the file cannot be read, or is compressed and damaged or truncated. Earlier lines have been returned by then.
     pub fn next_line(&mut self) -> io::Result<Option<Result<&[u8], LineFault>>> {
+        std::mem::swap(&mut self.line, &mut self.previous);
         self.line.clear();
+        self.is_unterminated = false;
         let limit = MAX_LINE_BYTES as u64 + 1;
         if self.text.by_ref().take(limit).read_until(b'\n', &mut self.line)? == 0 {
             return Ok(None);
@@ -71,8 +86,30 @@ impl LogReader {
         } else if self.line.len() > MAX_LINE_BYTES {
             self.text.skip_until(b'\n')?;
             return Ok(Some(Err(LineFault::LineTooLong)));
+        } else {
+            self.is_unterminated = true;
         }
         Ok(Some(Ok(&self.line)))
+    }
+
+    /// Same as [`next_line`](Self::next_line), but the log ends at its first line without a line feed, and before that line if it is half written.
+    /// A server may append the rest at any moment.
+    pub(crate) fn next_whole_line(&mut self) -> io::Result<Option<Result<&[u8], LineFault>>> {
+        if self.is_unterminated {
+            return Ok(None);
+        }
+        match self.next_line()? {
+            None => return Ok(None),
+            Some(Err(fault)) => return Ok(Some(Err(fault))),
+            Some(Ok(_)) => {}
+        }
+        self.has_half_line = self.is_unterminated && is_half_written(&self.line, &self.previous);
+        Ok((!self.has_half_line).then_some(Ok(&self.line)))
+    }
+
+    /// Returns true if [`next_whole_line`](Self::next_whole_line) has left out the last line.
+    pub(crate) fn has_half_line(&self) -> bool {
+        self.has_half_line
     }
 
     /// Returns the number of bytes read from the file so far; of a compressed file, the bytes on disk. It is slightly ahead of the returned
@@ -85,6 +122,37 @@ impl LogReader {
     pub fn total_bytes(&self) -> u64 {
         self.total_bytes
     }
+}
+
+/// Returns true if a line lacks fields that the previous one has. Many beginnings of a line are valid in another format, so a parser cannot tell.
+fn is_half_written(line: &[u8], previous: &[u8]) -> bool {
+    let line = line.trim_ascii();
+    if line.is_empty() || line.ends_with(b"}") {
+        return false;
+    }
+    let previous = if previous.starts_with(b"#") { &[] } else { previous.trim_ascii() };
+    match (count_quotes(line), count_quotes(previous)) {
+        (0, 0) => count_words(line) < count_words(previous),
+        (quotes, previous_quotes) => quotes % 2 == 1 || quotes < previous_quotes,
+    }
+}
+
+/// Counts the quotation marks that are not escaped.
+fn count_quotes(line: &[u8]) -> usize {
+    let mut quotes = 0;
+    let mut bytes = line.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => quotes += 1,
+            _ => {}
+        }
+    }
+    quotes
+}
+
+fn count_words(line: &[u8]) -> usize {
+    line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).count()
 }
 
 fn unpacked(mut packed: BufReader<Counted>) -> io::Result<Box<dyn BufRead + Send>> {
@@ -222,6 +290,30 @@ mod tests {
         let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
         assert_eq!((lines_of(&little), lines_of(&gzip(&big))), (expected.to_vec(), expected.to_vec()));
+    }
+
+    #[test]
+    fn a_last_line_without_a_line_feed_is_left_out_only_if_it_is_half_written() {
+        let whole_lines = |text: String| {
+            let file = file_of(text.as_bytes());
+            let mut reader = LogReader::open(file.path()).unwrap();
+            let lines = std::iter::from_fn(|| reader.next_whole_line().unwrap().map(drop)).count();
+            (lines, reader.has_half_line())
+        };
+        let combined = r#"192.0.2.1 - - [12/Mar/2024:10:00:00 +0000] "GET / HTTP/1.1" 200 5 "-" "a \" b""#;
+        for cut in 1..combined.len() {
+            assert_eq!(whole_lines(format!("{combined}\n{}", &combined[..cut])), (1, true), "{cut}");
+        }
+        let w3c = "2024-03-12 10:00:00 GET / 200";
+        assert_eq!(whole_lines(format!("{w3c}\n{}", &w3c[..24])), (1, true));
+        for (previous, line) in [
+            (combined, combined),
+            (w3c, w3c),
+            ("#Fields: date time cs-method cs-uri-stem sc-status", w3c),
+            (r#"{"a":"b","c":"d"}"#, r#"{"a":"b"}"#),
+        ] {
+            assert_eq!(whole_lines(format!("{previous}\n{line}")), (2, false), "{line}");
+        }
     }
 
     #[test]

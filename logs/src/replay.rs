@@ -13,12 +13,15 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
+use tidemark_client::ProducerConfig;
 use tidemark_client::{Dialer, Totals};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock;
 use tidemark_model::data::visitor::Salt;
 use tidemark_proto::v1;
+use tidemark_server::link::Connect;
 use tokio::time::Instant;
 
 /// Longest time between two batches, if a speed is set.
@@ -224,8 +227,10 @@ struct BatchSender {
 
 impl BatchSender {
     async fn connect(options: &ReplayOptions) -> anyhow::Result<Self> {
+        let dial: Arc<dyn Connect> = Arc::new(options.dial.clone());
         Ok(Self {
-            sender: LogSender::connect(&options.to, &options.dial, options.producer).await?,
+            sender: LogSender::connect(ProducerConfig::new(options.to.clone()), &dial, options.producer)
+                .await?,
             visits: LogVisits::new(),
             site: Bytes::copy_from_slice(options.site.as_bytes()),
             batch: Vec::new(),

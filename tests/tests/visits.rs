@@ -49,7 +49,7 @@ impl CountedLog {
         let options = ImportOptions {
             lines: ParseOptions::new(LogFormat::Combined, SITE),
             to: cluster.url(0),
-            dial: Default::default(),
+            dial: std::sync::Arc::new(tidemark_client::Dialer::default()),
             known: self.folder.path().join("known"),
             again: false,
             accepted_since: None,

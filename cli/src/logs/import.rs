@@ -13,9 +13,12 @@ use crate::random;
 use anyhow::Context as _;
 use clap::Args;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{Dialer, open};
-use tidemark_logs::import::{AnotherTimezone, ImportOptions, ImportReport, TooOld, import};
+use tidemark_logs::import::{
+    AnotherTimezone, ChangedLog, ImportOptions, ImportReport, TooOld, find_own_host, import,
+};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::data::visits::PAUSE;
 use tidemark_node::clock::SystemClock;
@@ -59,19 +62,25 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
     let since = Some(placement.accepted_since_ms).filter(|&since_ms| since_ms > 0);
     let mut lines = logs.parse_options()?;
     lines.salt = Some(state::salt(logs)?);
-    // A node of the released version does not name its store.
-    let cluster =
-        if placement.store.is_empty() { logs.node.address.replace(['/', ':'], "_") } else { placement.store };
+    let imports = state::folder(logs.state.as_deref())?.join("imports");
+    let known = state::site_folder(&imports, &logs.node.address, &placement.store, &logs.site)?;
+    // Hashes of visitors depend on the spelling of the site, so that of the first import stays.
+    if let Some(spelling) = known.file_name().and_then(|name| name.to_str()) {
+        spelling.clone_into(&mut lines.site);
+    }
     let options = ImportOptions {
         lines,
         to: logs.node.address.clone(),
-        dial,
-        known: state::folder(logs.state.as_deref())?.join("imports").join(cluster).join(&logs.site),
+        dial: Arc::new(dial),
+        known,
         again: command.again,
         accepted_since: since.map(EventTime::from_unix_ms),
         skip_older: command.skip_old,
         producer: random::producer_id,
     };
+    if logs.files.len() > 1 {
+        find_own_host(&options, &logs.files)?;
+    }
     let mut unreadable = Vec::new();
     let mut imported = Vec::new();
     for (at, name) in logs.files.iter().enumerate() {
@@ -88,6 +97,12 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
         let hints = [
             proxy_hint(&report.tally),
             host_hint(&logs.site, &report.hosts),
+            report.has_half_line.then(|| {
+                format!(
+                    "hint: the last line of {} is half written, and counts in a later import. If it is whole, end it with a line feed",
+                    name.display()
+                )
+            }),
             too_old.map(|oldest| old_hint(report.too_old, oldest, SystemClock.now())),
         ];
         for hint in hints.into_iter().flatten() {
@@ -136,6 +151,11 @@ async fn import_file(options: &ImportOptions, name: &Path, is_hidden: bool) -> a
                 let remedy = "name the time zone of the server, like --timezone Europe/Berlin";
                 return UsageError::new(format!("{error}: {remedy}")).into();
             }
+            if error.is::<ChangedLog>() {
+                let remedy =
+                    "import its new lines as a file of their own, or count all lines once more with --again";
+                return anyhow::anyhow!("{error}: {remedy}");
+            }
             name_remedy(error, &options.to)
         })
         .with_context(|| format!("cannot import {}", name.display()))
@@ -150,9 +170,14 @@ async fn placement(to: &str, dial: &Dialer) -> anyhow::Result<v1::PlacementReply
         let reply =
             reply.map_err(|status| anyhow::anyhow!("{to} is not a node: {}", status.message()))?.into_inner();
         let is_old = reply.accepted_since_ms == 0;
-        if is_old || !reply.store.is_empty() || Instant::now() >= deadline {
+        if is_old || !reply.store.is_empty() {
             return Ok(reply);
         }
+        // Without the store's name, all logs would seem new.
+        anyhow::ensure!(
+            Instant::now() < deadline,
+            "{to} has not reached its store, so the lines that it has are unknown: import again when `tidemark doctor` finds the store"
+        );
         sleep(ASK_EVERY).await;
     }
 }

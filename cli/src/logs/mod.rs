@@ -77,6 +77,12 @@ fn host_hint(site: &str, hosts: &LogHosts) -> Option<String> {
         let listed = hosts.by_lines().into_iter().filter(|&(.., counts)| is_listed(counts)).take(MOST_HOSTS);
         listed.map(|(host, lines, _)| format!("{host} ({})", thousands(lines))).collect::<Vec<_>>().join(", ")
     };
+    if hosts.counted_too_early() > 0 {
+        return Some(format!(
+            "hint: {} lines of other hosts count for {site}, because they came long before its first line. Name the hosts of this site, each with --host",
+            thousands(hosts.counted_too_early())
+        ));
+    }
     if hosts.left_out() > 0 {
         return Some(format!(
             "hint: {} lines of other hosts do not count for {site}: {}. Import the log for their own sites too, like --site shop.example; \

@@ -18,7 +18,7 @@ pub(super) struct LogOptions {
     pub(super) files: Vec<PathBuf>,
 
     /// Site of the logs
-    #[arg(long, value_name = "SITE", value_parser = values::site)]
+    #[arg(long, value_name = "SITE", value_parser = values::site_spelling)]
     pub(super) site: String,
 
     #[command(flatten)]

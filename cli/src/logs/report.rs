@@ -109,6 +109,9 @@ pub(super) fn import_text(file: &Path, report: &ImportReport) -> String {
     let mut lines = ReportTable::new(file);
     lines.add("lines", thousands(report.known + report.tally.lines));
     lines.add("  imported before", thousands(report.known));
+    if report.resumed > 0 {
+        lines.add("    of these interrupted, sent again", thousands(report.resumed));
+    }
     lines.add_tally(&report.tally, &report.formats);
     if report.too_old > 0 {
         lines.add("  too old, left out", thousands(report.too_old));

@@ -10,6 +10,7 @@ use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use tidemark_logs::import::folders_of_site;
 use tidemark_model::data::visitor::{Salt, salt_of_key};
 
 /// Returns the folder for persistent state.
@@ -21,6 +22,25 @@ pub(crate) fn folder(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     let of_home = || Some(variable("HOME")?.join(".local/state"));
     let parent = || Some(variable("XDG_STATE_HOME").or_else(of_home)?.join("tidemark"));
     given.map(Path::to_owned).or_else(parent).context("there is no home folder: name a folder with --state")
+}
+
+/// Returns the folder in `imports` for the logs of a site in a cluster. It has the spelling of the site's first import.
+///
+/// `store` is empty for a node of the first release, which does not name it. Such a cluster is known by the address of the node.
+///
+/// # Errors
+/// If the folders cannot be read or renamed.
+pub(super) fn site_folder(imports: &Path, address: &str, store: &str, site: &str) -> anyhow::Result<PathBuf> {
+    let failed = || format!("cannot store the state of imports in {}", imports.display());
+    let by_address = imports.join(address.replace(['/', ':'], "_"));
+    let cluster = if store.is_empty() { by_address.clone() } else { imports.join(store) };
+    // The node was upgraded since the last import.
+    if by_address.exists() && !cluster.exists() {
+        fs::rename(&by_address, &cluster).with_context(failed)?;
+    }
+    let folder = cluster.join(site);
+    let existing = folders_of_site(&folder).with_context(failed)?;
+    Ok(if existing.contains(&folder) { folder } else { existing.into_iter().next().unwrap_or(folder) })
 }
 
 /// Returns the salt for hashing visitors, derived from the given key or from one that this machine keeps.
@@ -56,6 +76,16 @@ fn kept_key(file: &Path) -> anyhow::Result<String> {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn the_state_of_a_site_is_found_under_another_spelling_and_after_an_upgrade_of_the_node() {
+        let imports = tempfile::tempdir().unwrap();
+        let folder = |store, site| site_folder(imports.path(), "http://n:1", store, site).unwrap();
+        fs::create_dir_all(folder("", "www.a.example").join("log")).unwrap();
+        assert_eq!(folder("s1", "a.example"), imports.path().join("s1/www.a.example"));
+        assert!(folder("s1", "a.example").join("log").exists());
+        assert_eq!(folder("s2", "a.example"), imports.path().join("s2/a.example"));
+    }
 
     #[test]
     fn a_key_is_generated_once_and_readable_by_its_owner_alone() {

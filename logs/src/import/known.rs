@@ -1,27 +1,42 @@
 //! Recognizes logs that were imported before, by their lines and not by their names.
 //!
-//! Owns: the fingerprint of a log, the files that store it, and the lock that allows one import at a time.
+//! Owns: the fingerprint of a log, the files that store it and its pending events, and the lock that allows one import at a time.
 //! Does not own: reading and sending (`import`).
 //!
 //! A log grows, is renamed and compressed, but its first lines stay the same. A log is therefore identified by hashes of its beginning: one
 //! after each of the first 1,024 lines, and one after every further 1,024 lines. A file whose lines have these hashes is the same log, and
 //! only its further lines are new.
 
+use super::batches::ChunkBatches;
 use crate::reader::LogReader;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use xxhash_rust::xxh3::Xxh3;
+use tidemark_model::data::canonical::is_same_site;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 const FORMAT: u32 = 1;
 /// Number of first lines that have a hash each; also the distance between later hashes.
 const DENSE_LINES: u64 = 1_024;
+/// Two logs with this many first lines in common are one log that was changed. Fewer can be the headers of different ones.
+const SAME_LOG_FROM: u64 = 100;
 
 /// Empty file beside the states of logs: one of them had lines of the site's host.
 const OWN_HOST: &str = "own-host";
+
+/// Error: a log has the beginning of an imported one, and other lines after it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the log begins like one that was imported, but differs after line {same_lines}, so its new lines are unknown"
+)]
+pub struct ChangedLog {
+    /// Number of first lines that are known to be the same.
+    pub same_lines: u64,
+}
 
 /// Running hash of a log's lines.
 #[derive(Clone, Default)]
@@ -52,7 +67,16 @@ impl Fingerprint {
         self.lines <= DENSE_LINES || self.lines.is_multiple_of(DENSE_LINES)
     }
 
-    /// Returns the position of that hash.
+    /// Returns the length of the beginning of the next line that results in this hash.
+    fn length_of_half_line(&self, line: &[u8], hash: u64) -> Option<usize> {
+        (1..line.len()).find(|&length| {
+            let mut lines = self.clone();
+            lines.add(&line[..length]);
+            lines.hash() == hash
+        })
+    }
+
+    /// Returns the position of that hash, or of the last one before it.
     fn mark(&self) -> usize {
         let place = match self.lines {
             ..=DENSE_LINES => self.lines,
@@ -70,6 +94,9 @@ pub(super) struct Pending {
     /// Id of the producer that sends the lines, in hexadecimal.
     pub(super) producer: String,
     pub(super) sealed_at_ms: i64,
+    /// Checksum of the file with their events. Earlier releases wrote no such file.
+    #[serde(default)]
+    pub(super) events_checksum: Option<u64>,
 }
 
 /// Persisted state of an imported log.
@@ -85,6 +112,9 @@ pub(super) struct KnownLog {
     /// Hashes of the log's beginnings.
     hashes: Vec<u64>,
     pub(super) pending: Option<Pending>,
+    /// Length that the last known line had when it was imported, if it has grown since.
+    #[serde(skip)]
+    pub(super) half_line: Option<usize>,
     #[serde(skip)]
     file: PathBuf,
 }
@@ -97,63 +127,144 @@ impl KnownLog {
         }
     }
 
-    /// Marks the lines so far as pending.
-    pub(super) fn begin(&mut self, lines: &Fingerprint, pending: Pending) -> anyhow::Result<()> {
-        (self.extent, self.last, self.pending) = (lines.lines(), lines.hash(), Some(pending));
+    /// Marks the lines so far as pending, and stores their events. Must end before any of them is sent.
+    pub(super) fn begin(
+        &mut self,
+        lines: &Fingerprint,
+        pending: Pending,
+        batches: &ChunkBatches,
+    ) -> anyhow::Result<()> {
+        let bytes = batches.to_bytes()?;
+        write_durably(&self.events_file(), &bytes)?;
+        self.pending = Some(Pending { events_checksum: Some(xxh3_64(&bytes)), ..pending });
+        self.extend_to(lines);
         self.save()
     }
 
-    /// Marks the pending lines as counted.
+    /// Marks the lines so far as counted, although they have no events to send.
+    pub(super) fn pass(&mut self, lines: &Fingerprint) -> anyhow::Result<()> {
+        self.extend_to(lines);
+        self.settle()
+    }
+
+    fn extend_to(&mut self, lines: &Fingerprint) {
+        (self.extent, self.last) = (lines.lines(), lines.hash());
+        self.hashes.truncate(lines.mark() + 1);
+    }
+
+    /// Returns the events of the pending lines; `None` if none are stored.
+    pub(super) fn pending_batches(&self) -> anyhow::Result<Option<ChunkBatches>> {
+        let Some(checksum) = self.pending.as_ref().and_then(|pending| pending.events_checksum) else {
+            return Ok(None);
+        };
+        let file = self.events_file();
+        let bytes = fs::read(&file).and_then(|bytes| {
+            if xxh3_64(&bytes) == checksum { Ok(bytes) } else { Err(io::Error::other("it is damaged")) }
+        });
+        bytes.and_then(|bytes| ChunkBatches::from_bytes(&bytes)).map(Some).with_context(|| {
+            format!(
+                "cannot read {}, the events of an interrupted import: restore it, or delete {} to count all lines again",
+                file.display(),
+                self.file.display()
+            )
+        })
+    }
+
+    /// Marks the pending lines as counted, and deletes their events.
     pub(super) fn settle(&mut self) -> anyhow::Result<()> {
         (self.lines, self.pending) = (self.extent, None);
-        self.save()
+        self.save()?;
+        // A file that stays is never read, and the next chunk replaces it.
+        let _ = fs::remove_file(self.events_file());
+        Ok(())
     }
 
-    /// Writes the file durably and atomically.
-    fn save(&self) -> anyhow::Result<()> {
-        let failed = || format!("cannot store the state of imports in {}", self.file.display());
-        let write = || -> io::Result<()> {
-            let new = self.file.with_extension("new");
-            let mut file = File::create(&new)?;
-            file.write_all(&serde_json::to_vec(self)?)?;
-            file.sync_all()?;
-            fs::rename(new, &self.file)
-        };
-        write().with_context(failed)
+    /// Returns the site as it was spelled when the log was first imported.
+    pub(super) fn site_spelling(&self) -> Option<&str> {
+        self.file.parent()?.file_name()?.to_str()
+    }
+
+    pub(super) fn save(&self) -> anyhow::Result<()> {
+        write_durably(&self.file, &serde_json::to_vec(self)?)
+    }
+
+    fn events_file(&self) -> PathBuf {
+        self.file.with_extension("events")
     }
 
     fn agrees(&self, lines: &Fingerprint) -> bool {
         !lines.is_marked() || self.hashes.get(lines.mark()) == Some(&lines.hash())
     }
+
+    /// Takes the hash of the whole last line, if only its beginning was imported. `before` has the other lines.
+    fn complete_last_line(&mut self, before: &Fingerprint, line: &[u8]) {
+        let mut whole = before.clone();
+        whole.add(line);
+        if whole.hash() == self.last {
+            return;
+        }
+        self.half_line = before.length_of_half_line(line, self.last);
+        if self.half_line.is_some() {
+            self.last = whole.hash();
+            if let Some(hash) = self.hashes.get_mut(whole.mark()).filter(|_| whole.is_marked()) {
+                *hash = whole.hash();
+            }
+        }
+    }
+}
+
+/// Writes a file durably and atomically. Only its owner can read it, because events have hashes of visitors.
+fn write_durably(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    let write = || -> io::Result<()> {
+        let new = path.with_extension("new");
+        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(new, path)?;
+        // Some file systems cannot sync a folder.
+        let _ = path.parent().map(|folder| File::open(folder)?.sync_all());
+        Ok(())
+    };
+    write().with_context(|| format!("cannot store the state of imports in {}", path.display()))
 }
 
 /// Imported logs of one site in one cluster.
 pub(super) struct KnownLogs {
     folder: PathBuf,
-    _lock: File,
+    /// This folder, and those beside it for other spellings of the site.
+    folders: Vec<PathBuf>,
+    _locks: Vec<File>,
 }
 
 impl KnownLogs {
-    /// Opens the folder and locks it.
+    /// Opens the folder, which is named after the site, and locks it.
     ///
     /// # Errors
     /// If the folder cannot be written, or another import has locked it.
     pub(super) fn open(folder: &Path) -> anyhow::Result<Self> {
         let failed = || format!("cannot store the state of imports in {}", folder.display());
         fs::create_dir_all(folder).with_context(failed)?;
-        let lock =
-            OpenOptions::new().create(true).append(true).open(folder.join("lock")).with_context(failed)?;
-        match lock.try_lock() {
-            Err(fs::TryLockError::WouldBlock) => {
-                anyhow::bail!("another import for this site is running: wait for it")
+        let folders = folders_of_site(folder).with_context(failed)?;
+        let mut locks = Vec::new();
+        for folder in &folders {
+            let lock = OpenOptions::new()
+                .create(true)
+                .append(true)
+                .open(folder.join("lock"))
+                .with_context(failed)?;
+            match lock.try_lock() {
+                Err(fs::TryLockError::WouldBlock) => {
+                    anyhow::bail!("another import for this site is running: wait for it")
+                }
+                Err(fs::TryLockError::Error(error)) => return Err(error).with_context(failed),
+                Ok(()) => locks.push(lock),
             }
-            Err(fs::TryLockError::Error(error)) => Err(error).with_context(failed),
-            Ok(()) => Ok(Self { folder: folder.to_owned(), _lock: lock }),
         }
+        Ok(Self { folder: folder.to_owned(), folders, _locks: locks })
     }
 
     pub(super) fn has_own_host(&self) -> bool {
-        self.folder.join(OWN_HOST).exists()
+        self.folders.iter().any(|folder| folder.join(OWN_HOST).exists())
     }
 
     pub(super) fn note_own_host(&self) -> anyhow::Result<()> {
@@ -178,23 +289,34 @@ impl KnownLogs {
     /// Finds the imported log that a file continues. Reads only as many lines as have hashes.
     ///
     /// # Errors
-    /// If the file cannot be read.
+    /// If the file cannot be read, or is an imported log that was changed ([`ChangedLog`]).
     pub(super) fn find(&self, path: &Path, first_line: &[u8]) -> anyhow::Result<Option<KnownLog>> {
         let mut candidates = self.beginning_with(first_line)?;
-        let mut longest = None;
+        let mut longest: Option<KnownLog> = None;
+        let mut same_lines = 0;
         let mut lines = Fingerprint::default();
         let mut reader = LogReader::open(path)?;
         while !candidates.is_empty() {
-            let Some(line) = reader.next_line()? else {
+            let Some(line) = reader.next_whole_line()? else {
                 // The file is an older copy of a log that has grown since.
                 return Ok(candidates.pop().or(longest));
             };
-            lines.add(line.unwrap_or_default());
+            let line = line.unwrap_or_default();
+            for log in candidates.iter_mut().filter(|log| log.extent == lines.lines() + 1) {
+                log.complete_last_line(&lines, line);
+            }
+            lines.add(line);
             candidates.retain(|log| log.agrees(&lines));
+            if lines.is_marked() && !candidates.is_empty() {
+                same_lines = lines.lines();
+            }
             while let Some(at) = candidates.iter().position(|log| log.extent == lines.lines()) {
                 let log = candidates.swap_remove(at);
                 longest = (log.last == lines.hash()).then_some(log).or(longest);
             }
+        }
+        if same_lines >= SAME_LOG_FROM && longest.as_ref().is_none_or(|log| log.extent < same_lines) {
+            return Err(ChangedLog { same_lines }.into());
         }
         Ok(longest)
     }
@@ -202,7 +324,8 @@ impl KnownLogs {
     fn beginning_with(&self, first_line: &[u8]) -> anyhow::Result<Vec<KnownLog>> {
         let name = name_of(first_line);
         let mut logs = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
+        let folders: Vec<fs::ReadDir> = self.folders.iter().map(fs::read_dir).collect::<io::Result<_>>()?;
+        for entry in folders.into_iter().flatten() {
             let file = entry?.path();
             let is_of_line = file.file_name().is_some_and(|file| file.to_string_lossy().starts_with(&name));
             if !is_of_line || file.extension().is_none_or(|ending| ending != "json") {
@@ -216,6 +339,26 @@ impl KnownLogs {
         }
         Ok(logs)
     }
+}
+
+/// Returns the existing folders for all spellings of the site that a folder is named after, ascending.
+///
+/// # Errors
+/// If the folder above cannot be read.
+pub fn folders_of_site(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let site = folder.file_name().and_then(|name| name.to_str());
+    let Some((parent, site)) = folder.parent().filter(|parent| parent.is_dir()).zip(site) else {
+        return Ok(Vec::from_iter(folder.is_dir().then(|| folder.to_owned())));
+    };
+    let mut folders = Vec::new();
+    for entry in fs::read_dir(parent)? {
+        let name = entry?.file_name();
+        if name.to_str().is_some_and(|name| is_same_site(name, site)) {
+            folders.push(parent.join(name));
+        }
+    }
+    folders.sort_unstable();
+    Ok(folders)
 }
 
 fn name_of(first_line: &[u8]) -> String {
@@ -239,9 +382,7 @@ mod tests {
                 fingerprint.add(line.as_bytes());
                 log.note(&fingerprint);
             }
-            let pending = Pending { lines: fingerprint.lines(), producer: String::new(), sealed_at_ms: 0 };
-            log.begin(&fingerprint, pending).unwrap();
-            log.settle().unwrap();
+            log.pass(&fingerprint).unwrap();
         }
         path
     }
@@ -261,10 +402,49 @@ mod tests {
         assert_eq!(known_lines(&lines[..10]), Some(3_000), "an older copy has no further lines");
         assert_eq!(known_lines(&lines[1..]), None);
         let mut other = lines.clone();
-        other[500] = "another line".to_owned();
+        other[50] = "another line".to_owned();
         assert_eq!(known_lines(&other), None);
         let ends: Vec<String> = lines.iter().map(|line| format!("{line}\r")).collect();
         assert_eq!(known_lines(&ends), Some(3_000), "line ends make no difference");
+    }
+
+    #[test]
+    fn a_log_is_recognized_when_its_last_line_has_grown() {
+        // Only the first of these lines has a hash of its own.
+        for count in [20, 1_500] {
+            let folder = tempfile::tempdir().unwrap();
+            let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
+            let mut lines: Vec<String> = (0..count).map(|number| format!("line {number}")).collect();
+            let half = lines[count - 1].len();
+            log(folder.path(), &logs, &lines, count);
+            lines[count - 1].push_str(" and its end");
+            let known = logs.find(&log(folder.path(), &logs, &lines, 0), b"line 0").unwrap().unwrap();
+            assert_eq!((known.lines, known.half_line), (count as u64, Some(half)));
+        }
+    }
+
+    #[test]
+    fn a_log_that_was_changed_is_refused_until_it_is_imported_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
+        let mut lines: Vec<String> = (0..3_000).map(|number| format!("line {number}")).collect();
+        log(folder.path(), &logs, &lines, 3_000);
+        lines.remove(2_500);
+        lines.push("line 3000".to_owned());
+        let error = logs.find(&log(folder.path(), &logs, &lines, 0), b"line 0").unwrap_err();
+        assert_eq!(error.downcast_ref(), Some(&ChangedLog { same_lines: 2_048 }));
+        let path = log(folder.path(), &logs, &lines, 3_000);
+        assert_eq!(logs.find(&path, b"line 0").unwrap().map(|log| log.lines), Some(3_000));
+    }
+
+    #[test]
+    fn a_log_is_known_under_each_spelling_of_its_site() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = |site: &str| KnownLogs::open(&folder.path().join(site)).unwrap();
+        let path = log(folder.path(), &open("www.a.example"), &["line 0".to_owned()], 1);
+        let known = open("a.example").find(&path, b"line 0").unwrap().unwrap();
+        assert_eq!((known.lines, known.site_spelling()), (1, Some("www.a.example")));
+        assert!(open("b.example").find(&path, b"line 0").unwrap().is_none());
     }
 
     #[test]
@@ -289,12 +469,16 @@ mod tests {
             fingerprint.add(line.as_bytes());
             log.note(&fingerprint);
         }
-        let pending = Pending { lines: 30, producer: "1".to_owned(), sealed_at_ms: 7 };
-        log.begin(&fingerprint, pending.clone()).unwrap();
+        let pending = Pending { lines: 30, producer: "1".to_owned(), sealed_at_ms: 7, events_checksum: None };
+        let batches = ChunkBatches { has_spelled_site: true, ..ChunkBatches::default() };
+        log.begin(&fingerprint, pending, &batches).unwrap();
         let path = folder.path().join("grown.log");
         fs::write(&path, lines.join("\n")).unwrap();
         let recognized = logs.find(&path, b"line 0").unwrap().unwrap();
-        assert_eq!((recognized.lines, recognized.pending), (0, Some(pending)));
+        assert_eq!((recognized.lines, &recognized.pending), (0, &log.pending));
+        assert_eq!(recognized.pending_batches().unwrap(), Some(batches));
+        fs::write(log.events_file(), "other").unwrap();
+        assert!(format!("{:#}", recognized.pending_batches().unwrap_err()).contains("damaged"));
     }
 
     #[test]

@@ -1,39 +1,48 @@
 //! Imports access logs. Events keep their times, and each line counts once.
 //!
-//! Owns: the chunks in which a log is sent, and their identities; which of their lines count.
-//! Does not own: the lines that are imported already (`known`), parsing (`log`), the visits of lines (`visits`), sending (`log_sender`).
+//! Owns: the chunks in which a log is sent, and their identities.
+//! Does not own: the lines that are imported already (`known`), the lines that count (`selection`), sending (`log_sender`).
 //!
-//! Before a chunk is sent, its extent and its identity are written to disk. An interrupted import sends the same lines under the same
-//! identity again, and nodes count them once.
+//! A line is known by its place in its log. Its event is decided once: before a chunk is sent, its extent, its identity and its events are written to
+//! disk. An interrupted import sends these events under the same identity again, and nodes count them once.
 
+mod batches;
 mod chunk;
 mod known;
+mod selection;
+mod source;
 
-use crate::log::{LineParser, LogEvent, LogHosts, ParseOptions};
-use crate::log_sender::{BATCH_EVENTS, LogSender};
+pub(crate) use batches::ChunkBatches;
+pub use known::{ChangedLog, folders_of_site};
+pub use selection::{AnotherTimezone, TooOld};
+
+use crate::log::{LineParser, LogHosts, ParseOptions};
+use crate::log_sender::LogSender;
+use crate::reader::LogReader;
 use crate::replay::Progress;
 use crate::tally::{LineSample, Tally};
-use crate::visits::LogVisits;
 use anyhow::Context as _;
-use bytes::Bytes;
-use chunk::{LogChunk, LogSource};
+use chunk::LogChunk;
 use known::{Fingerprint, KnownLog, KnownLogs, Pending};
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::RangeInclusive;
+use selection::LineSelector;
+use source::LogSource;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
-use tidemark_client::{Dialer, Totals};
+use tidemark_client::{ClientError, ProducerConfig, Totals};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_proto::v1;
+use tidemark_proto::v1::RefusalReason;
+use tidemark_server::link::Connect;
 use tokio::time::Instant;
 
 /// Lines in a chunk. After a crash, at most this many are sent again.
 const CHUNK_LINES: usize = 65_536;
 /// Largest text of a chunk in memory.
 const CHUNK_BYTES: usize = 32 << 20;
-/// Distance from the clock at which times without a zone are in another one. Server clocks differ by less.
-const ANOTHER_ZONE_MS: RangeInclusive<i64> = 10 * 60_000..=14 * 3_600_000;
+/// A log without a host in this many first lines has a format without hosts.
+const LINES_WITHOUT_HOST: usize = 1_000;
 
 /// Source format, target and limits of an import.
 pub struct ImportOptions {
@@ -42,8 +51,8 @@ pub struct ImportOptions {
     /// Address of a node, `http://host:port`.
     pub to: String,
     /// Connection settings.
-    pub dial: Dialer,
-    /// Folder with the state of imported logs of this site.
+    pub dial: Arc<dyn Connect>,
+    /// Folder with the state of imported logs of this site. It is named after the site.
     pub known: PathBuf,
     /// Imports lines again that were imported before.
     pub again: bool,
@@ -55,29 +64,15 @@ pub struct ImportOptions {
     pub producer: fn() -> anyhow::Result<ProducerId>,
 }
 
-/// Error: the times have no time zone, and are not in UTC.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the times of the log have no time zone, and are up to {} minutes ahead of the clock", .ahead.as_secs().div_ceil(60))]
-pub struct AnotherTimezone {
-    /// Time from now to the newest line.
-    pub ahead: Duration,
-}
-
-/// Error: most lines are older than nodes accept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the log has lines of {oldest}, but the node accepts none before {since}")]
-pub struct TooOld {
-    /// Oldest time in the chunk that was read.
-    pub oldest: EventTime,
-    /// Oldest time that nodes accept.
-    pub since: EventTime,
-}
-
 /// Outcome of an import.
 #[derive(Clone, Debug, Default)]
 pub struct ImportReport {
     /// Lines that were imported before, and were not sent.
     pub known: u64,
+    /// Lines of an interrupted import, whose events were sent again as they were recorded. They are among the known ones.
+    pub resumed: u64,
+    /// True if the last line is half written. It counts in a later import, when it is whole.
+    pub has_half_line: bool,
     /// Counts of all other lines.
     pub tally: Tally,
     /// Lines skipped because nodes do not accept their age.
@@ -101,8 +96,8 @@ pub struct ImportReport {
 /// Lines of a pipe are sent as they arrive.
 ///
 /// # Errors
-/// If the log cannot be read, the cluster does not accept its events, most lines are too old ([`TooOld`]), or their times are not in UTC
-/// ([`AnotherTimezone`]).
+/// If the log cannot be read or [was changed](ChangedLog), the cluster does not accept its events, most lines are too old ([`TooOld`]), or their
+/// times are not in UTC ([`AnotherTimezone`]).
 pub async fn import(
     options: &ImportOptions,
     path: &Path,
@@ -115,278 +110,230 @@ pub async fn import(
     let mut source = LogSource::open(path).with_context(|| format!("cannot open {shown}"))?;
     let mut chunk = LogChunk::default();
     let failed = || format!("cannot read {shown}");
-    chunk.fill(&mut source, |chunk| chunk.len() == 1).with_context(failed)?;
+    while !source.fill(&mut chunk, |chunk| chunk.len() == 1).with_context(failed)? && chunk.len() == 0 {}
     let Some(first_line) = chunk.lines().next().map(|line| line.unwrap_or_default().to_vec()) else {
-        return Ok(ImportReport::default());
+        return Ok(ImportReport { has_half_line: source.has_half_line(), ..ImportReport::default() });
     };
     let may_be_known = !options.again && logs.has_beginning(&first_line)?;
     // A pipe can be read only once, so known lines are searched in a copy.
     let copy = if may_be_known && source.is_pipe() {
-        Some(chunk.copy_with(&mut source).with_context(failed)?)
+        Some(source.copy_after(std::mem::take(&mut chunk)).with_context(failed)?)
     } else {
         None
     };
+    let copy_lacks_line = source.has_half_line();
     let file = copy.as_ref().map_or(path, |copy| copy.path());
     if copy.is_some() {
-        (source, chunk) = (LogSource::open(file).with_context(failed)?, LogChunk::default());
+        source = LogSource::open(file).with_context(failed)?;
     }
     let known_log = if may_be_known { logs.find(file, &first_line)? } else { None };
-    let mut hosts = LogHosts::new(&options.lines);
-    if logs.has_own_host() {
-        hosts.note_earlier_own();
-    }
     let mut import = Import {
         options,
-        parser: LineParser::new(options.lines.clone())?,
+        clock,
+        selector: LineSelector::new(options, logs.has_own_host())?,
         log: known_log.unwrap_or_else(|| logs.new_log(&first_line)),
         read: Fingerprint::default(),
-        visits: LogVisits::new(),
-        latest_known: VecDeque::new(),
-        report: ImportReport { hosts, ..ImportReport::default() },
+        in_flight: None,
     };
+    import.resume().await?;
     loop {
-        let has_ended = chunk.fill(&mut source, |chunk| import.is_full(chunk)).with_context(failed)?;
-        let is_full = import.is_full(&chunk);
+        let has_ended = source.fill(&mut chunk, |chunk| import.is_full(chunk)).with_context(failed)?;
+        import.selector.report.has_half_line = copy_lacks_line || source.has_half_line();
         if import.skip(&mut chunk) == 0 && chunk.len() > 0 {
-            if is_full || import.log.pending.is_none() {
-                import.send(&mut chunk, clock).await?;
-                if import.report.hosts.has_own() && !logs.has_own_host() {
-                    logs.note_own_host()?;
-                }
-            } else {
+            if import.lacks_pending_lines(&chunk) {
                 // An older copy of a log whose import was interrupted. The newer copy has these lines as well.
-                import.report.known += chunk.len() as u64;
+                import.selector.report.known += chunk.len() as u64;
                 break;
             }
+            import.selector.recall_visits(file).with_context(failed)?;
+            import.send(&chunk, &mut source).await?;
+            chunk.clear();
+            if import.selector.report.hosts.has_own() && !logs.has_own_host() {
+                logs.note_own_host()?;
+            }
         }
-        let lines = import.report.known + import.report.tally.lines;
+        let lines = import.selector.report.known + import.selector.report.tally.lines;
         on_progress(Progress { bytes_read: source.bytes_read(), total_bytes: source.total_bytes(), lines });
         if has_ended && chunk.len() == 0 {
             break;
         }
     }
-    import.report.formats = import.parser.formats().clone();
-    import.report.took = started.elapsed();
-    Ok(import.report)
+    import.settle().await?;
+    Ok(ImportReport { took: started.elapsed(), ..import.selector.into_report() })
+}
+
+/// Records if one of these new files has lines of the site's host. Then the order of their imports does not decide which hosts count.
+///
+/// # Errors
+/// If the state cannot be read or written. A file that cannot be read is left to its import.
+pub fn find_own_host(options: &ImportOptions, paths: &[PathBuf]) -> anyhow::Result<()> {
+    let logs = KnownLogs::open(&options.known)?;
+    if logs.has_own_host() || !options.lines.hosts.is_empty() {
+        return Ok(());
+    }
+    let hosts = LogHosts::new(&options.lines);
+    for path in paths.iter().filter(|path| path.is_file()) {
+        let Ok(mut reader) = LogReader::open(path) else { continue };
+        let mut parser = LineParser::new(options.lines.clone())?;
+        let mut has_hosts = false;
+        for number in 0.. {
+            let Ok(Some(line)) = reader.next_whole_line() else { break };
+            let line = line.unwrap_or_default();
+            if (number == 0 && logs.has_beginning(line)?) || (number == LINES_WITHOUT_HOST && !has_hosts) {
+                break;
+            }
+            let Ok(Some(event)) = parser.parse(line) else { continue };
+            if hosts.is_own_host(&event.host) {
+                return logs.note_own_host();
+            }
+            has_hosts |= !event.host.is_empty();
+        }
+    }
+    Ok(())
 }
 
 struct Import<'a> {
     options: &'a ImportOptions,
-    parser: LineParser,
+    clock: &'a dyn Clock,
+    selector: LineSelector<'a>,
     log: KnownLog,
     /// Lines of the log that were read so far.
     read: Fingerprint,
-    visits: LogVisits,
-    /// Latest lines that were imported before, up to [`CHUNK_LINES`]. Their visits may continue in new lines.
-    latest_known: VecDeque<Vec<u8>>,
-    report: ImportReport,
+    /// Sender of the pending lines. It waits for their acknowledgements while the next chunk is parsed.
+    in_flight: Option<(LogSender, EventTime)>,
 }
 
 impl Import<'_> {
-    /// Returns true if a chunk is complete. A chunk whose import was interrupted gets the same lines again.
+    /// Returns the pending lines of an earlier release, whose events are not stored.
+    fn unrecorded(&self) -> Option<&Pending> {
+        self.log.pending.as_ref().filter(|pending| pending.events_checksum.is_none())
+    }
+
+    /// Returns true if a chunk is complete. A chunk without stored events gets the same lines again.
     fn is_full(&self, chunk: &LogChunk) -> bool {
         let lines = self.read.lines() + chunk.len() as u64;
-        match &self.log.pending {
+        match self.unrecorded() {
             Some(pending) if self.read.lines() >= self.log.lines => lines >= pending.lines,
+            // Reads no line beyond the known ones, so that the next chunk can end where the pending lines do.
+            Some(_) if lines >= self.log.lines => true,
             _ => chunk.len() >= CHUNK_LINES || chunk.bytes() >= CHUNK_BYTES,
         }
     }
 
+    fn lacks_pending_lines(&self, chunk: &LogChunk) -> bool {
+        // Earlier releases took a half-written line for a line.
+        let lines = self.read.lines() + chunk.len() as u64 + u64::from(self.selector.report.has_half_line);
+        self.unrecorded().is_some_and(|pending| lines < pending.lines)
+    }
+
     /// Removes lines that are counted already from the beginning of a chunk, and returns their number.
     fn skip(&mut self, chunk: &mut LogChunk) -> usize {
-        let counted_lines =
-            usize::try_from(self.log.lines.saturating_sub(self.read.lines())).unwrap_or(usize::MAX);
-        let skipped = counted_lines.min(chunk.len());
-        for line in chunk.lines().take(skipped) {
+        let mut skipped = 0;
+        for line in chunk.lines() {
             let line = line.unwrap_or_default();
+            if self.read.lines() + 1 == self.log.lines
+                && self.log.pending.is_none()
+                && let Some(length) = self.log.half_line.take()
+                && !self.selector.has_event(line.get(..length).unwrap_or(line))
+            {
+                self.log.lines -= 1;
+            }
+            if self.read.lines() >= self.log.lines {
+                break;
+            }
             self.read.add(line);
-            // Directives name the columns of later lines.
-            if line.starts_with(b"#") {
-                let _ = self.parser.parse(line);
-            }
-            if self.latest_known.len() == CHUNK_LINES {
-                self.latest_known.pop_front();
-            }
-            self.latest_known.push_back(line.to_vec());
+            self.selector.skip(line);
+            skipped += 1;
         }
         chunk.drop_first(skipped);
-        self.report.known += skipped as u64;
         skipped
     }
 
-    /// Finds the visits of the latest lines that were imported before.
-    fn recall_visits(&mut self, site: &Bytes) {
-        // Copies, because the report has only the formats and hosts of new lines.
-        let mut parser = self.parser.clone();
-        let mut hosts = self.report.hosts.clone();
-        let lines = std::mem::take(&mut self.latest_known);
-        let parsed: Vec<LogEvent<'_>> = lines.iter().filter_map(|line| parser.parse(line).ok()?).collect();
-        if parsed.iter().any(|event| hosts.is_own_host(&event.host)) {
-            hosts.note_own();
-            self.report.hosts.note_own();
-        }
-        let mut events: Vec<v1::Event> = Vec::with_capacity(parsed.len());
-        for event in parsed {
-            if hosts.admits(&event.host, |_| false) {
-                events.push(event.to_event(site));
+    /// Decides the events of a chunk, stores them, and sends them.
+    async fn send(&mut self, chunk: &LogChunk, source: &mut LogSource) -> anyhow::Result<()> {
+        let now = self.clock.now();
+        let interrupted = self.unrecorded().cloned();
+        let too_old = self.selector.report.too_old;
+        let batches = match &interrupted {
+            Some(pending) => {
+                let site = self.log.site_spelling().unwrap_or(&self.options.lines.site);
+                let ago = now.since(EventTime::from_unix_ms(pending.sealed_at_ms));
+                self.selector.select_as_before(chunk, self.read.lines(), site, ago)
             }
-        }
-        self.visits.place(&mut events, &mut Vec::new());
-    }
-
-    /// Sends the lines of a chunk, each batch as soon as it is read.
-    async fn send(&mut self, chunk: &mut LogChunk, clock: &dyn Clock) -> anyhow::Result<()> {
-        let site = Bytes::copy_from_slice(self.options.lines.site.as_bytes());
-        self.recall_visits(&site);
-        let earlier = self.read.lines();
+            None => self.selector.select(chunk, self.read.lines(), source, now),
+        };
+        self.settle().await?;
+        let batches = batches?;
         for line in chunk.lines() {
             self.read.add(line.unwrap_or_default());
             self.log.note(&self.read);
         }
-        self.report.hosts.look_ahead_again();
-        let mut events = Vec::with_capacity(BATCH_EVENTS);
-        let mut sender = None;
-        let mut too_old = 0;
-        let mut has_checked_zone = self.log.pending.is_some();
-        for (at, line) in chunk.lines().enumerate() {
-            let number = earlier + at as u64 + 1;
-            let parsed = line.and_then(|line| self.parser.parse(line));
-            if let Ok(Some(event)) = &parsed {
-                let is_of_site = self.report.hosts.admits(&event.host, |hosts| {
-                    events_after(&self.parser, chunk, at, |event| hosts.is_own_host(&event.host))
-                });
-                if !is_of_site {
-                    self.report.tally.add_other_host();
-                    continue;
-                }
-            }
-            self.report.tally.add(number, line.unwrap_or_default(), &parsed);
-            let Ok(Some(event)) = parsed else { continue };
-            if !event.has_zone && !has_checked_zone && self.options.lines.timezone.is_none() {
-                has_checked_zone = true;
-                self.check_timezone(&event, chunk, at, clock.now())?;
-            }
-            match self.options.accepted_since.filter(|since| event.time_ms < since.as_unix_ms()) {
-                None => events.push(event.to_event(&site)),
-                Some(since) => {
-                    if too_old == 0 && !self.options.skip_older {
-                        self.check_age(&event, chunk, at, since)?;
-                    }
-                    too_old += 1;
-                    self.report.too_old_lines.add(number, line.unwrap_or_default());
-                    let time = EventTime::from_unix_ms(event.time_ms);
-                    self.report.oldest = Some(self.report.oldest.map_or(time, |oldest| oldest.min(time)));
-                }
-            }
-            if events.len() == BATCH_EVENTS {
-                let batch = std::mem::replace(&mut events, Vec::with_capacity(BATCH_EVENTS));
-                self.send_batch(batch, &mut sender, clock).await?;
-            }
+        if batches.events.is_empty() {
+            // Unusable lines alone are not marked as imported: the log may have another format, which the user names the next time.
+            let is_decided = self.selector.report.too_old > too_old || interrupted.is_some();
+            return if is_decided { self.log.pass(&self.read) } else { Ok(()) };
         }
-        self.report.too_old += too_old;
-        chunk.clear();
-        if !events.is_empty() {
-            self.send_batch(events, &mut sender, clock).await?;
+        let lines = self.read.lines();
+        if let Some(pending) = interrupted {
+            self.log.begin(&self.read, Pending { lines, ..pending }, &batches)?;
+            return self.send_again(batches).await;
         }
-        match sender {
-            Some((sender, sealed_at)) => add(&mut self.report.totals, &sender.finish(sealed_at).await?),
-            // The lines are not marked as imported: the log may have another format, which the user names the next time.
-            None if too_old == 0 && self.log.pending.is_none() => return Ok(()),
-            None => _ = self.begin(clock)?,
+        let producer = (self.options.producer)()?.to_string();
+        let pending = Pending { lines, producer, sealed_at_ms: now.as_unix_ms(), events_checksum: None };
+        self.log.begin(&self.read, pending, &batches)?;
+        self.start(batches).await?;
+        // The next lines of a pipe may take long.
+        if source.is_pipe() { self.settle().await } else { Ok(()) }
+    }
+
+    /// Completes an interrupted import from its stored events.
+    async fn resume(&mut self) -> anyhow::Result<()> {
+        let Some(batches) = self.log.pending_batches()? else { return Ok(()) };
+        let counted = self.log.lines;
+        self.send_again(batches).await?;
+        self.selector.report.resumed = self.log.lines.saturating_sub(counted);
+        Ok(())
+    }
+
+    /// Sends pending events that nodes may have counted, and settles them.
+    async fn send_again(&mut self, batches: ChunkBatches) -> anyhow::Result<()> {
+        let sent = async { self.start(batches.clone()).await.and(self.settle().await) }.await;
+        let Err(error) = sent else { return Ok(()) };
+        let is_late = matches!(
+            error.downcast_ref(),
+            Some(ClientError::Refused { reason: RefusalReason::BadSealTime, .. })
+        );
+        let Some(pending) = self.log.pending.as_mut().filter(|_| is_late) else { return Err(error) };
+        // The identities stay, and the buckets of the events know them however old they are.
+        pending.sealed_at_ms = self.clock.now().as_unix_ms();
+        self.log.save()?;
+        self.start(batches).await?;
+        self.settle().await
+    }
+
+    /// Hands the pending events to a sender.
+    async fn start(&mut self, batches: ChunkBatches) -> anyhow::Result<()> {
+        let damaged = "the state of an interrupted import is damaged";
+        let pending = self.log.pending.as_ref().context(damaged)?;
+        let producer =
+            u128::from_str_radix(&pending.producer, 16).map(ProducerId::from_u128).context(damaged)?;
+        let sealed_at = EventTime::from_unix_ms(pending.sealed_at_ms);
+        let mut config = ProducerConfig::new(self.options.to.clone());
+        if batches.has_spelled_site {
+            config.keep_params = config.keep_params.with_sites_as_spelled();
         }
+        let mut sender = LogSender::connect(config, &self.options.dial, producer).await?;
+        sender.send_batches(batches, sealed_at).await?;
+        self.in_flight = Some((sender, sealed_at));
+        Ok(())
+    }
+
+    /// Waits until the events in flight are acknowledged, and marks their lines as counted.
+    async fn settle(&mut self) -> anyhow::Result<()> {
+        let Some((sender, sealed_at)) = self.in_flight.take() else { return Ok(()) };
+        add(&mut self.selector.report.totals, &sender.finish(sealed_at).await?);
         self.log.settle()
     }
-
-    /// Checks that the times from this line on are in UTC, before any of them is sent.
-    fn check_timezone(
-        &self,
-        event: &LogEvent<'_>,
-        chunk: &LogChunk,
-        at: usize,
-        now: EventTime,
-    ) -> Result<(), AnotherTimezone> {
-        let mut newest_ms = event.time_ms;
-        events_after(&self.parser, chunk, at, |event| {
-            newest_ms = newest_ms.max(event.time_ms);
-            false
-        });
-        let ahead_ms = newest_ms.saturating_sub(now.as_unix_ms());
-        if ANOTHER_ZONE_MS.contains(&ahead_ms) {
-            return Err(AnotherTimezone { ahead: Duration::from_millis(ahead_ms.unsigned_abs()) });
-        }
-        Ok(())
-    }
-
-    /// Checks that most lines are new enough, up to the end of the chunk. A server whose clock was wrong has written some that are not.
-    fn check_age(
-        &self,
-        event: &LogEvent<'_>,
-        chunk: &LogChunk,
-        at: usize,
-        since: EventTime,
-    ) -> Result<(), TooOld> {
-        let mut requests: u64 = self.report.tally.requests.values().sum();
-        let mut too_old = self.report.too_old + 1;
-        let mut oldest_ms = event.time_ms;
-        events_after(&self.parser, chunk, at, |event| {
-            requests += 1;
-            too_old += u64::from(event.time_ms < since.as_unix_ms());
-            oldest_ms = oldest_ms.min(event.time_ms);
-            false
-        });
-        if too_old * 2 > requests {
-            return Err(TooOld { oldest: EventTime::from_unix_ms(oldest_ms), since });
-        }
-        Ok(())
-    }
-
-    /// Sends events of a chunk. The first ones need a sender. The same events of the same producer and time make the same blocks.
-    async fn send_batch(
-        &mut self,
-        events: Vec<v1::Event>,
-        sender: &mut Option<(LogSender, EventTime)>,
-        clock: &dyn Clock,
-    ) -> anyhow::Result<()> {
-        let (sender, sealed_at) = match sender {
-            Some(sender) => sender,
-            None => {
-                let pending = self.begin(clock)?;
-                let producer = u128::from_str_radix(&pending.producer, 16)
-                    .map(ProducerId::from_u128)
-                    .context("the state of an interrupted import is damaged")?;
-                let connected = LogSender::connect(&self.options.to, &self.options.dial, producer).await?;
-                sender.insert((connected, EventTime::from_unix_ms(pending.sealed_at_ms)))
-            }
-        };
-        Ok(sender.send(events, &mut self.visits, *sealed_at).await?)
-    }
-
-    /// Stores the extent and the identity of the lines that were read, before any of them is sent.
-    fn begin(&mut self, clock: &dyn Clock) -> anyhow::Result<Pending> {
-        let pending = match self.log.pending.take() {
-            Some(pending) => pending,
-            None => Pending {
-                lines: self.read.lines(),
-                producer: (self.options.producer)()?.to_string(),
-                sealed_at_ms: clock.now().as_unix_ms(),
-            },
-        };
-        self.log.begin(&self.read, pending.clone())?;
-        Ok(pending)
-    }
-}
-
-/// Parses the lines of a chunk after this one, and returns true at the first event for which `is_last` is true.
-fn events_after(
-    parser: &LineParser,
-    chunk: &LogChunk,
-    at: usize,
-    mut is_last: impl FnMut(&LogEvent<'_>) -> bool,
-) -> bool {
-    // A copy, because each line counts once in the report.
-    let mut parser = parser.clone();
-    let later = chunk.lines().skip(at + 1);
-    later.filter_map(|line| parser.parse(line.ok()?).ok()?).any(|event| is_last(&event))
 }
 
 fn add(sum: &mut Totals, chunk: &Totals) {

@@ -32,6 +32,8 @@ pub struct LogHosts {
     has_looked_ahead: bool,
     lines: BTreeMap<String, u64>,
     left_out: u64,
+    /// Lines that count although their host is not the site's.
+    of_others: u64,
 }
 
 impl LogHosts {
@@ -59,6 +61,7 @@ impl LogHosts {
         }
         let is_admitted = self.counts(&host);
         self.left_out += u64::from(!is_admitted);
+        self.of_others += u64::from(is_admitted && !is_own);
         let has_room = self.lines.len() < MAX_HOSTS && host.len() <= MAX_HOST_BYTES;
         let name = if has_room || self.lines.contains_key(&host) { host } else { FURTHER.to_owned() };
         *self.lines.entry(name).or_default() += 1;
@@ -101,6 +104,11 @@ impl LogHosts {
     /// Returns the number of lines that do not count, because they belong to other hosts.
     pub fn left_out(&self) -> u64 {
         self.left_out
+    }
+
+    /// Returns the number of lines of other hosts that were counted before the first line of the site's host was known.
+    pub fn counted_too_early(&self) -> u64 {
+        if self.has_own { self.of_others } else { 0 }
     }
 
     /// Returns true if lines of several hosts count, although none of them is the site's and the user has not named them.

@@ -1,0 +1,269 @@
+//! Decides which lines of a log count, and as which events.
+//!
+//! Owns: the choice of lines by host and by age, the visits that new lines continue, and the numbers of lines in the report.
+//! Does not own: parsing and the rule for hosts (`log`), the lines that are imported already (`known`), sending (`import`).
+
+use super::batches::ChunkBatches;
+use super::chunk::LogChunk;
+use super::source::LogSource;
+use super::{ImportOptions, ImportReport};
+use crate::log::{LineParser, LogEvent, LogHosts};
+use crate::log_sender::BATCH_EVENTS;
+use crate::reader::LogReader;
+use crate::visits::LogVisits;
+use bytes::Bytes;
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::time::Duration;
+use tidemark_model::data::time::EventTime;
+
+/// Distance from the clock at which times without a zone are in another one. Server clocks differ by less.
+const ANOTHER_ZONE_MS: RangeInclusive<i64> = 10 * 60_000..=14 * 3_600_000;
+
+/// Error: the times have no time zone, and are not in UTC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the times of the log have no time zone, and are up to {} minutes ahead of the clock", .ahead.as_secs().div_ceil(60))]
+pub struct AnotherTimezone {
+    /// Time from now to the newest line.
+    pub ahead: Duration,
+}
+
+/// Error: most lines are older than nodes accept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the log has lines of {oldest}, but the node accepts none before {since}")]
+pub struct TooOld {
+    /// Oldest time in the chunk that was read.
+    pub oldest: EventTime,
+    /// Oldest time that nodes accept.
+    pub since: EventTime,
+}
+
+pub(super) struct LineSelector<'a> {
+    options: &'a ImportOptions,
+    parser: LineParser,
+    visits: LogVisits,
+    has_recalled_visits: bool,
+    /// True if the whole log was searched for the site's host.
+    has_searched_host: bool,
+    pub(super) report: ImportReport,
+}
+
+/// Circumstances in which the lines of a chunk are chosen.
+struct ChunkRules<'a> {
+    site: &'a str,
+    accepted_since: Option<EventTime>,
+    /// Present time, and the source of the later lines. `None` if an earlier release has checked the chunk, and has seen no later line.
+    new: Option<(EventTime, &'a mut LogSource)>,
+}
+
+impl<'a> LineSelector<'a> {
+    pub(super) fn new(options: &'a ImportOptions, had_own_host: bool) -> anyhow::Result<Self> {
+        let mut hosts = LogHosts::new(&options.lines);
+        if had_own_host {
+            hosts.note_earlier_own();
+        }
+        Ok(Self {
+            options,
+            parser: LineParser::new(options.lines.clone())?,
+            visits: LogVisits::new(),
+            has_recalled_visits: false,
+            has_searched_host: false,
+            report: ImportReport { hosts, ..ImportReport::default() },
+        })
+    }
+
+    pub(super) fn into_report(self) -> ImportReport {
+        ImportReport { formats: self.parser.formats().clone(), ..self.report }
+    }
+
+    /// Passes a line that was imported before.
+    pub(super) fn skip(&mut self, line: &[u8]) {
+        // Directives name the columns of later lines.
+        if line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line).starts_with(b"#") {
+            let _ = self.parser.parse(line);
+        }
+        self.report.known += 1;
+    }
+
+    /// Returns true if this text, as the next line, is a request.
+    pub(super) fn has_event(&self, line: &[u8]) -> bool {
+        matches!(self.parser.clone().parse(line), Ok(Some(_)))
+    }
+
+    /// Finds the visits of the lines that were imported before, because new lines continue them. Reads the file at the first call only.
+    pub(super) fn recall_visits(&mut self, file: &Path) -> anyhow::Result<()> {
+        if std::mem::replace(&mut self.has_recalled_visits, true) || self.report.known == 0 {
+            return Ok(());
+        }
+        let site = Bytes::copy_from_slice(self.options.lines.site.as_bytes());
+        // The report has only the formats and hosts of new lines.
+        let mut parser = LineParser::new(self.options.lines.clone())?;
+        let mut hosts = self.report.hosts.clone();
+        let mut reader = LogReader::open(file)?;
+        let mut events = Vec::with_capacity(BATCH_EVENTS);
+        for _ in 0..self.report.known {
+            let Some(line) = reader.next_line()? else { break };
+            let Ok(Some(event)) = line.and_then(|line| parser.parse(line)) else { continue };
+            if hosts.admits(&event.host, |_| false) {
+                events.push(event.to_event(&site));
+            }
+            if events.len() == BATCH_EVENTS {
+                self.visits.place(&mut events, &mut Vec::new());
+                events.clear();
+            }
+        }
+        self.visits.place(&mut events, &mut Vec::new());
+        if hosts.has_own() {
+            self.report.hosts.note_own();
+        }
+        Ok(())
+    }
+
+    /// Returns the events of new lines. The log has `earlier` lines before them, and `source` has the later ones.
+    pub(super) fn select(
+        &mut self,
+        chunk: &LogChunk,
+        earlier: u64,
+        source: &mut LogSource,
+        now: EventTime,
+    ) -> anyhow::Result<ChunkBatches> {
+        let ImportOptions { lines, accepted_since, .. } = self.options;
+        let rules =
+            ChunkRules { site: &lines.site, accepted_since: *accepted_since, new: Some((now, source)) };
+        self.select_by(chunk, earlier, rules)
+    }
+
+    /// Returns the events that an earlier release has made of these lines some time `ago`. It has recorded no decision, so this assumes the same
+    /// flags and settings.
+    pub(super) fn select_as_before(
+        &mut self,
+        chunk: &LogChunk,
+        earlier: u64,
+        site: &str,
+        ago: Duration,
+    ) -> anyhow::Result<ChunkBatches> {
+        let accepted_since = self.options.accepted_since.map(|since| since.minus(ago));
+        let batches = self.select_by(chunk, earlier, ChunkRules { site, accepted_since, new: None })?;
+        Ok(ChunkBatches { has_spelled_site: true, ..batches })
+    }
+
+    fn select_by(
+        &mut self,
+        chunk: &LogChunk,
+        earlier: u64,
+        mut rules: ChunkRules<'_>,
+    ) -> anyhow::Result<ChunkBatches> {
+        let site = Bytes::copy_from_slice(rules.site.as_bytes());
+        self.report.hosts.look_ahead_again();
+        let mut events = Vec::with_capacity(chunk.len());
+        let mut has_checked_zone = self.options.lines.timezone.is_some();
+        let mut has_checked_age = self.options.skip_older || rules.new.is_none();
+        for (at, line) in chunk.lines().enumerate() {
+            let number = earlier + at as u64 + 1;
+            let parsed = line.and_then(|line| self.parser.parse(line));
+            if let Ok(Some(event)) = &parsed
+                && !self.admits_host(event, chunk, at, &mut rules)?
+            {
+                self.report.tally.add_other_host();
+                continue;
+            }
+            self.report.tally.add(number, line.unwrap_or_default(), &parsed);
+            let Ok(Some(event)) = parsed else { continue };
+            if !event.has_zone
+                && let Some((now, _)) = rules.new
+                && !std::mem::replace(&mut has_checked_zone, true)
+            {
+                self.check_timezone(&event, chunk, at, now)?;
+            }
+            let Some(since) = rules.accepted_since.filter(|since| event.time_ms < since.as_unix_ms()) else {
+                events.push(event.to_event(&site));
+                continue;
+            };
+            if !std::mem::replace(&mut has_checked_age, true) {
+                self.check_age(&event, chunk, at, since)?;
+            }
+            self.report.too_old += 1;
+            self.report.too_old_lines.add(number, line.unwrap_or_default());
+            let time = EventTime::from_unix_ms(event.time_ms);
+            self.report.oldest = Some(self.report.oldest.map_or(time, |oldest| oldest.min(time)));
+        }
+        Ok(ChunkBatches::new(events, &mut self.visits))
+    }
+
+    /// Returns true if the host of a line counts for the site. That depends on whether any line of the log has the site's own host.
+    fn admits_host(
+        &mut self,
+        event: &LogEvent<'_>,
+        chunk: &LogChunk,
+        at: usize,
+        rules: &mut ChunkRules<'_>,
+    ) -> io::Result<bool> {
+        let mut failure = None;
+        let is_admitted = self.report.hosts.admits(&event.host, |hosts| {
+            let mut parser = self.parser.clone();
+            let mut is_own =
+                |line: &[u8]| matches!(parser.parse(line), Ok(Some(event)) if hosts.is_own_host(&event.host));
+            if chunk.lines().skip(at + 1).flatten().any(&mut is_own) {
+                return true;
+            }
+            let Some((_, source)) = &mut rules.new else { return false };
+            source.can_search_after(chunk)
+                && !std::mem::replace(&mut self.has_searched_host, true)
+                && source.search(is_own).map_err(|error| failure = Some(error)).unwrap_or(false)
+        });
+        failure.map_or(Ok(is_admitted), Err)
+    }
+
+    /// Checks that the times from this line on are in UTC, before any of them is sent.
+    fn check_timezone(
+        &self,
+        event: &LogEvent<'_>,
+        chunk: &LogChunk,
+        at: usize,
+        now: EventTime,
+    ) -> Result<(), AnotherTimezone> {
+        let mut newest_ms = event.time_ms;
+        events_after(&self.parser, chunk, at, |event| {
+            newest_ms = newest_ms.max(event.time_ms);
+        });
+        let ahead_ms = newest_ms.saturating_sub(now.as_unix_ms());
+        if ANOTHER_ZONE_MS.contains(&ahead_ms) {
+            return Err(AnotherTimezone { ahead: Duration::from_millis(ahead_ms.unsigned_abs()) });
+        }
+        Ok(())
+    }
+
+    /// Checks that most lines are new enough, up to the end of the chunk. A server whose clock was wrong has written some that are not.
+    fn check_age(
+        &self,
+        event: &LogEvent<'_>,
+        chunk: &LogChunk,
+        at: usize,
+        since: EventTime,
+    ) -> Result<(), TooOld> {
+        let mut requests: u64 = self.report.tally.requests.values().sum();
+        let mut too_old = self.report.too_old + 1;
+        let mut oldest_ms = event.time_ms;
+        events_after(&self.parser, chunk, at, |event| {
+            requests += 1;
+            too_old += u64::from(event.time_ms < since.as_unix_ms());
+            oldest_ms = oldest_ms.min(event.time_ms);
+        });
+        if too_old * 2 > requests {
+            return Err(TooOld { oldest: EventTime::from_unix_ms(oldest_ms), since });
+        }
+        Ok(())
+    }
+}
+
+/// Passes the events of a chunk's lines after this one to `take`.
+fn events_after(parser: &LineParser, chunk: &LogChunk, at: usize, mut take: impl FnMut(&LogEvent<'_>)) {
+    // A copy, because each line counts once in the report.
+    let mut parser = parser.clone();
+    for line in chunk.lines().skip(at + 1).flatten() {
+        if let Ok(Some(event)) = parser.parse(line) {
+            take(&event);
+        }
+    }
+}
