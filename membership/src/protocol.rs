@@ -111,6 +111,8 @@ pub(crate) struct Protocol {
     greet_until: Instant,
     /// Another member knows this one by its current identity.
     is_connected: bool,
+    /// No member has answered the last announcement of the current identity.
+    is_unanswered: bool,
     /// Time of the first contact with another member.
     established: Option<Instant>,
     lifecycle: Lifecycle,
@@ -184,6 +186,7 @@ impl Protocol {
             greet_at: now,
             greet_until: now + GREET_FOR,
             is_connected: false,
+            is_unanswered: false,
             established: None,
             lifecycle: Lifecycle::Running,
             forgotten: BTreeSet::new(),
@@ -264,6 +267,9 @@ impl Protocol {
 
     /// Announces this member to a seed, or to all seeds while it is not connected, and to one absent node, which may be back.
     fn announce(&mut self, now: Instant) {
+        if std::mem::replace(&mut self.is_unanswered, !self.is_connected) && !self.is_connected {
+            self.resume_probes(now);
+        }
         let interval = if self.is_connected {
             self.announce_every
         } else {
@@ -299,6 +305,15 @@ impl Protocol {
             let ids = ids.map(|(id, _)| id.clone()).collect();
             self.send(present[self.announcements % present.len()], Message::WhoLeft(ids));
         }
+    }
+
+    /// Makes `foca` probe the members that it knows. After a change of identity it waits for their answer, so it would never notice that all of
+    /// them have failed.
+    fn resume_probes(&mut self, now: Instant) {
+        if let Err(error) = self.foca.apply_many(std::iter::empty(), false, &mut self.runtime) {
+            tracing::debug!(%error, "cannot resume probes");
+        }
+        self.process_foca_output(now);
     }
 
     /// Announces this member to whichever member is at an address.
@@ -398,6 +413,7 @@ impl Protocol {
     fn identity_changed(&mut self, identity: Identity) {
         self.urgent.push(Action::PersistIncarnation(identity.incarnation));
         self.roster.set_own(identity);
+        self.is_unanswered = false;
     }
 
     /// Returns everything that has to be done now, in order.

@@ -70,6 +70,23 @@ async fn a_new_identity_is_persisted_and_published_before_anything_is_sent_under
     assert!(at(|action| matches!(action, Action::Publish(_))) < sent);
 }
 
+#[tokio::test]
+async fn a_member_that_falls_silent_while_the_only_other_one_changes_its_state_is_declared_failed() {
+    let mut now = Now { instant: Instant::now(), unix_ms: 1 };
+    let mut a = protocol("a", 1, &["10.0.0.1:2"], now.instant);
+    let mut b = protocol("b", 2, &[], now.instant);
+    a.tick(now);
+    exchange(&mut a, &mut b, now);
+    assert!(a.set_state(MemberState::Active, None, now.instant));
+    let deadline = now.instant + Duration::from_secs(15);
+    while a.view().members().len() == 2 {
+        assert!(now.instant < deadline, "b is still present");
+        now.instant += Duration::from_millis(50);
+        a.tick(now);
+        a.take_actions(now.instant);
+    }
+}
+
 proptest::proptest! {
     #[test]
     fn arbitrary_packets_never_panic(kind in 0_u8..9, bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..300)) {
