@@ -207,22 +207,32 @@ async fn after_an_outage_old_and_new_blocks_are_sent_together_and_the_spool_is_e
 
 #[tokio::test]
 async fn a_permanently_refused_block_is_reported_and_deleted_from_disk() {
+    assert_eq!(events_left_after(RefusalReason::Malformed).await, 0);
+}
+
+#[tokio::test]
+async fn a_block_that_has_waited_too_long_is_reported_and_left_for_the_next_producer() {
+    assert_eq!(events_left_after(RefusalReason::BadSealTime).await, 5);
+}
+
+/// Returns the events that a spool has after nodes refused its five for good.
+async fn events_left_after(refusal: RefusalReason) -> u64 {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::of(&["a:1"]);
     let mut producer = start(&cluster, &config(dir.path()), 1).await;
     cluster.set("a:1", NodeBehavior::Down);
     let ticket = producer.try_send(events_of(0, 5), NOW).unwrap();
     spooled(&mut producer, 5).await;
-    cluster.set("a:1", NodeBehavior::Refuse(RefusalReason::BadSealTime, 0));
+    cluster.set("a:1", NodeBehavior::Refuse(refusal, 0));
     let outcome = ticket.await;
     assert!(matches!(
         outcome.undelivered[0].why,
-        DeliveryError::Refused { reason: RefusalReason::BadSealTime, .. }
+        DeliveryError::Refused { reason, .. } if reason == refusal
     ));
     let totals = producer.close(WAIT_TIMEOUT).await;
     assert_eq!((totals.refused, totals.spooled), (5, 0));
     assert_sum(&totals);
-    assert_eq!(start(&cluster, &config(dir.path()), 1).await.found().blocks, 0);
+    start(&cluster, &config(dir.path()), 1).await.found().events
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use crate::ticket::DeliveryError;
 use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_proto::v1::RefusalReason;
 use tokio::time::Instant;
 
 impl DeliveryScheduler {
@@ -104,11 +105,17 @@ impl DeliveryScheduler {
         self.complete(key, BlockOutcome::Undelivered(DeliveryError::GivenUp { waited, last }));
     }
 
-    /// Removes a block from memory and disk, and reports its outcome.
+    /// Removes a block from memory and disk, and reports its outcome. A block that has waited too long stays on disk: its sender was told that it
+    /// is safe, and the next producer delivers it if nodes then accept its age.
     pub(super) fn complete(&mut self, key: BlockKey, outcome: BlockOutcome) {
         self.batches.remove(&(key.shard, key.seq));
+        let stays = matches!(
+            outcome,
+            BlockOutcome::Undelivered(DeliveryError::Refused { reason: RefusalReason::BadSealTime, .. })
+        );
+        let unspool = (!stays).then_some(Action::Unspool { key });
         if let Some(events) = self.only_on_disk.remove(&key) {
-            self.actions.push(Action::Unspool { key });
+            self.actions.extend(unspool);
             return self.actions.push(Action::Completed { key, events, bytes: 0, on_disk: true, outcome });
         }
         self.detach(key);
@@ -118,7 +125,7 @@ impl DeliveryScheduler {
         let on_disk = pending.on_disk == OnDisk::Yes;
         if on_disk {
             self.also_on_disk -= 1;
-            self.actions.push(Action::Unspool { key });
+            self.actions.extend(unspool);
         }
         let events = pending.block.event_count;
         let bytes = pending.bytes;
