@@ -15,7 +15,7 @@ const CODEC: &str = "crate::codec::FastCodec";
 /// Folder of the generated servers, in the build's output folder.
 const SERVERS: &str = "servers";
 const QUERY_TYPES: [&str; 2] = ["Query", "Filter"];
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "events.proto",
     "query.proto",
     "partial.proto",
@@ -27,6 +27,7 @@ const FILES: [&str; 11] = [
     "refused.proto",
     "notes.proto",
     "regions.proto",
+    "acceptance.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -86,6 +86,7 @@ impl Columns<'_> {
             properties: Bytes::copy_from_slice(self.properties),
             property_lengths: self.property_lengths.to_bytes(self.events),
             is_reduced: false,
+            is_timed_by_receiver: false,
         }
     }
 }

@@ -10,7 +10,8 @@
 //! coordinator, or is a new one of this coordinator. A post without an acknowledgement may be counted in part. The next post with the
 //! same content resumes its identity (`unacknowledged`).
 //!
-//! A repeated post must put its events into the same buckets. So it keeps its seal time, which is the time of events without a time.
+//! A resumed post keeps its seal time, which is the time of events without a time. Other repetitions have a new one, so nodes learn which
+//! times come from this coordinator's clock.
 //!
 //! # Choice of the node
 //!
@@ -41,8 +42,9 @@ use tidemark_model::cluster::member::{Member, MemberState, View};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::canonical;
 use tidemark_model::data::derived_id::DerivedId;
+use tidemark_model::data::sender_clock::ReceiverClock;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_proto::v1;
+use tidemark_proto::{CLOCK_OFFSET_METADATA, SEALED_ON_RECEIPT_METADATA, v1};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout_at};
 use unacknowledged::UnacknowledgedPosts;
@@ -89,6 +91,12 @@ impl FailedPost {
     pub(crate) fn is_sealed_too_long_ago(&self) -> bool {
         matches!(&self.error, PostError::Refused(refusal) if refusal.reason() == v1::RefusalReason::BadSealTime)
     }
+}
+
+/// Batch, and the part of this coordinator's clock in its times.
+struct Post {
+    batch: v1::EventBatch,
+    clock: ReceiverClock,
 }
 
 pub(crate) struct EventForwarder {
@@ -154,38 +162,43 @@ impl EventForwarder {
         self.unacknowledged.forget(key, identity);
     }
 
-    /// Sends the events of a body: see [`send_events`](Self::send_events).
+    /// Converts the times of a body and sends its events. `is_sealed_on_receipt`: a repetition may have this identity with another seal time.
     pub(crate) async fn send(
         &self,
         body: &mut EventBody,
         identity: BatchIdentity,
+        is_sealed_on_receipt: bool,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, FailedPost> {
-        self.send_events(std::mem::take(&mut body.events), identity, deadline).await
+        let offset_ms = body.convert_times(identity.sealed_at);
+        let clock = ReceiverClock { is_seal_time: is_sealed_on_receipt, offset_ms };
+        self.send_post(&Post { batch: identity.batch(std::mem::take(&mut body.events)), clock }, deadline)
+            .await
     }
 
-    /// Sends events to one node after another until one acknowledges or refuses them.
+    /// Sends events whose seal time is the same for each attempt.
     pub(crate) async fn send_events(
         &self,
         events: Vec<v1::Event>,
         identity: BatchIdentity,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, FailedPost> {
-        let batch = v1::EventBatch {
-            producer: identity.producer.to_wire(),
-            seq: identity.seq,
-            sealed_at_ms: identity.sealed_at.as_unix_ms(),
-            events,
-        };
-        let others = if self.has_bound_site(&batch.events) { Vec::new() } else { self.regions.reachable() };
+        self.send_post(&Post { batch: identity.batch(events), clock: ReceiverClock::default() }, deadline)
+            .await
+    }
+
+    /// Sends a post to one node after another until one acknowledges or refuses it.
+    async fn send_post(&self, post: &Post, deadline: Deadline) -> Result<v1::BatchAck, FailedPost> {
+        let others =
+            if self.has_bound_site(&post.batch.events) { Vec::new() } else { self.regions.reachable() };
         let share = |regions_left: usize| Deadline::after(deadline.remaining() / regions_left as u32);
         let own_deadline = if others.is_empty() { deadline } else { share(others.len() + 1) };
-        let mut failed = match self.send_to_region(&self.regions.own.peers, &batch, own_deadline).await {
+        let mut failed = match self.send_to_region(&self.regions.own.peers, post, own_deadline).await {
             Err(failed) if failed.error.is_outage() => failed,
             outcome => return outcome,
         };
         for (tried, region) in others.iter().enumerate() {
-            match self.send_to_region(&region.peers, &batch, share(others.len() - tried)).await {
+            match self.send_to_region(&region.peers, post, share(others.len() - tried)).await {
                 Ok(ack) => return Ok(ack),
                 Err(elsewhere) => failed.may_be_counted |= elsewhere.may_be_counted,
             }
@@ -205,7 +218,7 @@ impl EventForwarder {
     async fn send_to_region(
         &self,
         peers: &Peers,
-        batch: &v1::EventBatch,
+        post: &Post,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, FailedPost> {
         let first = self.next_node.fetch_add(1, Ordering::Relaxed);
@@ -213,7 +226,7 @@ impl EventForwarder {
         let mut may_be_counted = false;
         loop {
             let nodes = nodes_in_order(peers.plan().view(), first);
-            let error = match self.send_to_each(peers, &nodes, batch, deadline, &mut may_be_counted).await {
+            let error = match self.send_to_each(peers, &nodes, post, deadline, &mut may_be_counted).await {
                 // Members may agree in the next round, and the view may have changed.
                 Err(PostError::Refused(refusal))
                     if is_transient(&refusal) && deadline.remaining() > RETRY_PAUSE =>
@@ -235,7 +248,7 @@ impl EventForwarder {
         &self,
         peers: &Peers,
         nodes: &[Peer],
-        batch: &v1::EventBatch,
+        post: &Post,
         deadline: Deadline,
         may_be_counted: &mut bool,
     ) -> Result<v1::BatchAck, PostError> {
@@ -243,7 +256,7 @@ impl EventForwarder {
         for (tried, node) in nodes.iter().enumerate() {
             // Each node gets an equal share of the remaining time, so that one that hangs does not use it up.
             let share = Deadline::after(deadline.remaining() / (nodes.len() - tried) as u32);
-            match self.send_to(peers, node, batch, share).await {
+            match self.send_to(peers, node, post, share).await {
                 Ok(v1::BatchAck { refused: Some(refusal), nothing_counted, .. }) => {
                     *may_be_counted |= !nothing_counted;
                     if !is_transient(&refusal) {
@@ -271,11 +284,17 @@ impl EventForwarder {
         &self,
         peers: &Peers,
         node: &Peer,
-        batch: &v1::EventBatch,
+        post: &Post,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, NodeFailure> {
         let mut client = peers.ingest(&node.address)?;
-        let request = deadline.request(tokio_stream::once(batch.clone()));
+        let mut request = deadline.request(tokio_stream::once(post.batch.clone()));
+        if post.clock.is_seal_time {
+            request.metadata_mut().insert(SEALED_ON_RECEIPT_METADATA, 1.into());
+        }
+        if let Some(offset_ms) = post.clock.offset_ms {
+            request.metadata_mut().insert(CLOCK_OFFSET_METADATA, offset_ms.into());
+        }
         let sending = async {
             let mut acks = client.send_rows(request).await?.into_inner();
             let ack = acks.message().await?;

@@ -139,12 +139,13 @@ impl EventBody {
         }
     }
 
-    /// Converts the times of events to this coordinator's clock, if the post has the time at which it was sent.
-    pub(crate) fn convert_times(&mut self, now: EventTime) {
-        let Some(sent_ms) = self.clock.sent_ms() else { return };
+    /// Converts the times of events to this coordinator's clock, if the post has the time at which it was sent. Returns the difference of the clocks.
+    pub(crate) fn convert_times(&mut self, now: EventTime) -> Option<i64> {
+        let sent_ms = self.clock.sent_ms()?;
         for event in self.events.iter_mut().filter(|event| event.time_ms != 0) {
             event.time_ms = time_by_receiver(Some(event.time_ms), Some(sent_ms), now);
         }
+        Some(now.as_unix_ms().saturating_sub(sent_ms))
     }
 
     /// Removes the events of sites that the caller may not send to.

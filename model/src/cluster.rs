@@ -2,6 +2,8 @@
 //!
 //! Depends on `data` only for shard numbers, times, replies, and the sites of blocks.
 
+pub mod acceptance;
+pub mod binding_log;
 pub mod member;
 pub mod ownership;
 pub mod placement;

@@ -375,6 +375,7 @@ proptest! {
             properties: next(),
             property_lengths: next(),
             is_reduced: false,
+            is_timed_by_receiver: false,
         };
         let block = v1::Block { producer: vec![0; 16].into(), event_count, columns: columns.encode_to_vec().into(), ..Default::default() };
         apply_twice(&block);

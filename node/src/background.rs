@@ -65,8 +65,8 @@ impl BackgroundTasks {
             tokio::spawn(merge::TableMerger::new(context).run(stop.clone())),
             tokio::spawn({
                 let (history, clock) = (Arc::clone(history), Arc::clone(clock));
-                let dedup_window = config.times.dedup_window();
-                async move { history.follow_commits(clock.as_ref(), dedup_window).await }
+                let acceptance = Arc::clone(&context.acceptance);
+                async move { history.follow_commits(clock.as_ref(), &acceptance).await }
             }),
             tokio::spawn({
                 let history = Arc::clone(history);
@@ -84,6 +84,12 @@ impl BackgroundTasks {
                 ReadOnlySwitch { resources, anti_entropy, min_owners: config.min_owners }.run(stop.clone())
             }),
         ];
+        let acceptance = Arc::clone(&context.acceptance);
+        others.push(tokio::spawn(acceptance.run(
+            Arc::clone(&context.peers),
+            context.view.clone(),
+            Arc::clone(clock),
+        )));
         others.push(tokio::spawn(Arc::clone(&context.regions).run()));
         let tables = maintenance::PublisherTask::new(context);
         others.extend(tables.map(|tables| tokio::spawn(tables.run(stop.clone()))));

@@ -8,25 +8,36 @@
 use crate::closed_tables::ClosedTables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::catalog::{BucketHistory, History};
+use tidemark_history::catalog::{BucketHistory, DayReplacement, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::replacement::DayCoverage;
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::time::BucketStart;
 
-/// Days with loaded coverage. Beyond this number the earliest days are dropped.
-const MAX_DAYS: usize = 64;
+/// Days with loaded coverage, apart from those with blocks in the journal. Beyond this number the days that were loaded first are dropped.
+const MAX_SPARE_DAYS: usize = 64;
+
+/// Coverage of the replaced commits of a day.
+#[derive(Clone, Debug)]
+struct LoadedDay {
+    /// Number of the replacement.
+    replacement: u64,
+    coverage: Arc<DayCoverage>,
+    /// Version of the snapshot before it was loaded.
+    loaded_at: u64,
+}
+
+/// Compacted day whose coverage is not loaded. It may cover any block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnloadedDay(pub DayStart);
 
 /// Snapshot of the known commits.
 #[derive(Clone, Debug, Default)]
 pub struct CommitSnapshot {
     history: Option<Arc<History>>,
-    /// Loaded coverage of days with replaced commits, and the number of the replacement.
-    days: BTreeMap<DayStart, (u64, Arc<DayCoverage>)>,
-    /// Blocks of replaced commits by shard, for all days that were loaded once.
-    replaced: BTreeMap<DayStart, Arc<BTreeMap<ShardId, Coverage>>>,
+    days: BTreeMap<DayStart, LoadedDay>,
     /// Committed buckets in memory.
     tables: ClosedTables,
     /// True once all commits that existed at the start are loaded.
@@ -80,8 +91,8 @@ impl CommitSnapshot {
                 );
             }
         }
-        for (&day, (replacement, _)) in &self.days {
-            if !before.has_day(day, *replacement) {
+        for (&day, loaded) in &self.days {
+            if before.days.get(&day).is_none_or(|earlier| earlier.replacement != loaded.replacement) {
                 changed.extend(day.buckets());
             }
         }
@@ -95,7 +106,7 @@ impl CommitSnapshot {
             let replacement = history.day(*day).and_then(|day| day.replacement().cloned());
             replacement.is_some_and(|replacement| replacement.number == number)
         };
-        let days = self.days.iter().filter(|(day, (number, _))| holds(day, *number));
+        let days = self.days.iter().filter(|(day, loaded)| holds(day, loaded.replacement));
         let days = days.map(|(day, entry)| (*day, entry.clone())).collect();
         Self { history: Some(history), days, ..self.next_version() }
     }
@@ -106,59 +117,63 @@ impl CommitSnapshot {
         Self { is_loaded: true, ..self.next_version() }
     }
 
-    /// Returns a copy with the coverage of a day, as of this replacement.
+    /// Returns a copy with the coverage of a day, as of this replacement; `None` if the day has another replacement. `journaled` returns the
+    /// days with blocks in the journal: flushes and queries need all of them at once, so they are never dropped.
     #[must_use]
-    pub fn with_day(&self, day: DayStart, replacement: u64, coverage: Arc<DayCoverage>) -> Self {
-        let mut blocks: BTreeMap<ShardId, Coverage> = BTreeMap::new();
-        for (_, packed) in coverage.buckets() {
-            for shard in packed.shards() {
-                blocks.entry(shard).or_default().merge(&packed.of(shard));
+    pub fn with_day(
+        &self,
+        day: DayStart,
+        replacement: u64,
+        coverage: Arc<DayCoverage>,
+        journaled: impl FnOnce() -> BTreeSet<DayStart>,
+    ) -> Option<Self> {
+        if self.replacement_of(day)?.number != replacement {
+            return None;
+        }
+        let mut days = self.days.clone();
+        days.insert(day, LoadedDay { replacement, coverage, loaded_at: self.version });
+        if days.len() > MAX_SPARE_DAYS {
+            let journaled = journaled();
+            let spare = days.iter().filter(|(day, _)| !journaled.contains(day));
+            let mut spare: Vec<(u64, DayStart)> =
+                spare.map(|(&day, loaded)| (loaded.loaded_at, day)).collect();
+            spare.sort_unstable();
+            for (_, day) in spare.into_iter().rev().skip(MAX_SPARE_DAYS) {
+                days.remove(&day);
             }
         }
-        let mut replaced = self.replaced.clone();
-        replaced.insert(day, Arc::new(blocks));
-        let mut days = self.days.clone();
-        days.insert(day, (replacement, coverage));
-        while days.len() > MAX_DAYS {
-            days.pop_first();
-        }
-        Self { days, replaced, ..self.next_version() }
+        Some(Self { days, ..self.next_version() })
     }
 
-    /// Returns a copy without the coverage of days that were compacted before `before`: their blocks cannot be repeated any more. Returns
-    /// `None` if there are no such days. The coverage can be loaded again.
+    /// Returns a copy with the coverage of these days only; `None` if it has no others. The coverage can be loaded again.
     #[must_use]
-    pub fn without_old_days(&self, before: EventTime) -> Option<Self> {
-        let is_young = |day: &DayStart| {
-            let day = self.history.as_ref().and_then(|history| history.day(*day));
-            let replacement = day.and_then(|day| day.replacement());
-            replacement.is_some_and(|replacement| replacement.committed_at_ms >= before.as_unix_ms())
-        };
+    pub fn with_only_days(&self, kept: &BTreeSet<DayStart>) -> Option<Self> {
         let mut days = self.days.clone();
-        let mut replaced = self.replaced.clone();
-        days.retain(|day, _| is_young(day));
-        replaced.retain(|day, _| is_young(day));
-        let is_less = days.len() + replaced.len() < self.days.len() + self.replaced.len();
-        is_less.then(|| Self { days, replaced, ..self.next_version() })
+        days.retain(|day, _| kept.contains(day));
+        (days.len() < self.days.len()).then(|| Self { days, ..self.next_version() })
     }
 
-    /// Returns whether the coverage of a day is loaded, as of this replacement.
-    pub(crate) fn has_day(&self, day: DayStart, replacement: u64) -> bool {
-        self.days.get(&day).is_some_and(|(number, _)| *number == replacement)
+    fn replacement_of(&self, day: DayStart) -> Option<&Arc<DayReplacement>> {
+        self.history.as_ref()?.day(day)?.replacement()
+    }
+
+    /// Returns the number of the day's replacement if its coverage must be loaded.
+    pub(crate) fn unloaded_replacement(&self, day: DayStart) -> Option<u64> {
+        let replacement =
+            self.replacement_of(day).filter(|replacement| replacement.day.coverage.is_some())?;
+        (!self.days.contains_key(&day)).then_some(replacement.number)
     }
 
     /// Returns the coverage of a shard's bucket.
     ///
     /// # Errors
     /// The day, if its coverage must be loaded first.
-    pub fn coverage(&self, bucket: BucketStart, shard: ShardId) -> Result<Coverage, DayStart> {
+    pub fn coverage(&self, bucket: BucketStart, shard: ShardId) -> Result<Coverage, UnloadedDay> {
         let Some(history) = &self.history else { return Ok(Coverage::default()) };
         let mut covered = history.coverage_of(bucket, shard);
         let day = DayStart::of(bucket);
-        // An expired day has no coverage. Its blocks cannot be repeated.
         if history.bucket(bucket).through > 0 && history.coverage_segment(day).is_some() {
-            let (_, day_coverage) = self.days.get(&day).ok_or(day)?;
-            covered.merge(&day_coverage.of(bucket, shard));
+            covered.merge(&self.days.get(&day).ok_or(UnloadedDay(day))?.coverage.of(bucket, shard));
         }
         Ok(covered)
     }
@@ -167,32 +182,19 @@ impl CommitSnapshot {
     ///
     /// # Errors
     /// The day, if its coverage must be loaded first.
-    pub fn covers(&self, bucket: BucketStart, id: BlockId) -> Result<bool, DayStart> {
+    pub fn covers(&self, bucket: BucketStart, id: BlockId) -> Result<bool, UnloadedDay> {
         Ok(self.coverage(bucket, id.shard)?.contains(id.producer, id.seq))
-    }
-
-    /// Returns all blocks of a shard that known commits cover.
-    pub fn all_blocks(&self, shard: ShardId) -> Coverage {
-        let mut all = Coverage::default();
-        for blocks in self.replaced.values().filter_map(|of_day| of_day.get(&shard)) {
-            all.merge(blocks);
-        }
-        let days = self.history.iter().flat_map(|history| history.all_days());
-        for commit in days.flat_map(|day| day.commits()) {
-            all.merge(&commit.coverage(shard));
-        }
-        all
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
     use tidemark_history::paths::ObjectPath;
     use tidemark_history::replacement::ReplacementRecord;
     use tidemark_model::data::block::ProducerId;
     use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::time::EventTime;
     use tidemark_proto::v1;
 
     const SHARDS: u32 = 4;
@@ -202,7 +204,12 @@ mod tests {
     }
 
     /// Adds a compacted day with one block, from a producer of its own.
-    fn with_compacted(committed: &CommitSnapshot, number: u64, day: DayStart) -> CommitSnapshot {
+    fn with_compacted(
+        committed: &CommitSnapshot,
+        number: u64,
+        day: DayStart,
+        journaled: &[DayStart],
+    ) -> CommitSnapshot {
         let mut block = Coverage::default();
         block.insert(producer(day), 1);
         let shards = vec![v1::ShardCoverage { shard: 0, coverage: Some(block.to_wire()) }];
@@ -225,25 +232,49 @@ mod tests {
         let record = ReplacementRecord::new(number, record).unwrap();
         let history = committed.history().map(|history| History::clone(history)).unwrap_or_default();
         let committed = committed.with_history(Arc::new(history.with_replacement(&record)));
-        committed.with_day(day, number, Arc::new(DayCoverage::decode(SHARDS, &segment, &bytes).unwrap()))
+        assert_eq!(committed.unloaded_replacement(day), Some(number));
+        let coverage = Arc::new(DayCoverage::decode(SHARDS, &segment, &bytes).unwrap());
+        committed.with_day(day, number, coverage, || journaled.iter().copied().collect()).unwrap()
+    }
+
+    /// Returns days from the newest to the oldest.
+    fn days(count: usize) -> Vec<DayStart> {
+        let newest = DayStart::containing(EventTime::from_unix_ms(1_773_144_000_000));
+        std::iter::successors(Some(newest), |day| day.previous()).take(count).collect()
+    }
+
+    fn loaded(days: &[DayStart], journaled: &[DayStart]) -> CommitSnapshot {
+        let mut committed = CommitSnapshot::default();
+        for (number, &day) in (1..).zip(days) {
+            committed = with_compacted(&committed, number, day, journaled);
+        }
+        committed
+    }
+
+    fn covers_own_block(committed: &CommitSnapshot, day: DayStart) -> Result<bool, UnloadedDay> {
+        let shard = ShardCount::new(SHARDS).unwrap().shard(0).unwrap();
+        committed
+            .covers(BucketStart::containing(day.time()), BlockId { producer: producer(day), shard, seq: 1 })
     }
 
     #[test]
-    fn blocks_of_days_that_were_compacted_long_ago_are_dropped_and_others_stay_known() {
-        let first = DayStart::containing(EventTime::from_unix_ms(1_773_144_000_000));
-        let second = DayStart::containing(first.end());
-        let committed = with_compacted(&with_compacted(&CommitSnapshot::default(), 1, first), 2, second);
-        let shard = ShardCount::new(SHARDS).unwrap().shard(0).unwrap();
-        let bucket = |day: DayStart| BucketStart::containing(day.time());
-        let knows = |committed: &CommitSnapshot, day| committed.all_blocks(shard).contains(producer(day), 1);
-        assert!(knows(&committed, first) && knows(&committed, second));
-        assert!(committed.without_old_days(first.end()).is_none(), "nothing is old yet");
+    fn one_day_past_the_limit_drops_the_day_that_was_loaded_first() {
+        let days = days(MAX_SPARE_DAYS + 1);
+        let committed = loaded(&days, &[]);
+        assert_eq!(covers_own_block(&committed, days[0]), Err(UnloadedDay(days[0])));
+        assert!(days[1..].iter().all(|&day| covers_own_block(&committed, day) == Ok(true)));
+    }
 
-        let less = committed.without_old_days(first.end().plus(Duration::from_millis(1))).unwrap();
-        assert!(!knows(&less, first) && knows(&less, second));
+    #[test]
+    fn days_with_blocks_in_the_journal_stay_loaded_beyond_the_limit() {
+        let days = days(2 * MAX_SPARE_DAYS + 1);
+        let committed = loaded(&days, &days);
+        assert!(days.iter().all(|&day| covers_own_block(&committed, day) == Ok(true)));
+        assert!(committed.with_only_days(&days.iter().copied().collect()).is_none());
+
+        let less = committed.with_only_days(&[days[0]].into()).unwrap();
         assert!(less.version() > committed.version());
-        // A lookup requests to load the coverage again.
-        assert_eq!(less.coverage(bucket(first), shard), Err(first));
-        assert!(less.coverage(bucket(second), shard).unwrap().contains(producer(second), 1));
+        assert_eq!(covers_own_block(&less, days[0]), Ok(true));
+        assert_eq!(covers_own_block(&less, days[1]), Err(UnloadedDay(days[1])));
     }
 }

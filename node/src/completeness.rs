@@ -15,9 +15,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_journal::Damage;
+use tidemark_model::cluster::acceptance::RuleHistory;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::ownership::LostJournal;
-use tidemark_model::data::event::{MAX_AHEAD, TimeRules};
+use tidemark_model::data::event::MAX_AHEAD;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 
@@ -85,7 +86,6 @@ impl Record {
 pub(crate) struct Completeness {
     data: PathBuf,
     journal: Option<NodeId>,
-    accept_late: Duration,
     state: Mutex<State>,
     /// Held while the file is written. Answers need only `state`, so they do not wait for the disk.
     writing: Mutex<()>,
@@ -107,7 +107,7 @@ impl Completeness {
         me: &NodeId,
         damaged: &[Damage],
         oldest: Option<BucketStart>,
-        times: TimeRules,
+        rules: &RuleHistory,
         now: EventTime,
     ) -> Self {
         let text = match fs::read_to_string(data.join(FILE)) {
@@ -120,8 +120,7 @@ impl Completeness {
             }
         };
         let before = Record::parse(&text);
-        let accept_late = times.oldest();
-        let from = oldest.map_or(now, |oldest| oldest.time().min(now)).minus(accept_late);
+        let from = rules.oldest_event_since(oldest.map_or(now, |oldest| oldest.time().min(now)));
         let lost_times = (from.as_unix_ms(), now.plus(MAX_AHEAD).as_unix_ms());
         let mut record = before.clone();
         // Parts that the journal no longer has stay missing, unless they are settled.
@@ -135,7 +134,6 @@ impl Completeness {
         let completeness = Self {
             data: data.to_owned(),
             journal: LostJournal::name_of(me),
-            accept_late,
             state: Mutex::new(State { record, lacking: Arc::default(), changed_at: None, written_at: None }),
             writing: Mutex::default(),
         };
@@ -145,7 +143,7 @@ impl Completeness {
         completeness
     }
 
-    /// Returns true if the data folder has the file. Releases before this one did not write it.
+    /// Returns true if the data folder has the file. Releases before 0.3.0 did not write it.
     pub(crate) fn is_recorded(data: &Path) -> bool {
         data.join(FILE).exists()
     }
@@ -223,6 +221,7 @@ impl Completeness {
         routing: &ShardRouting,
         shards: &[ShardId],
         ranges: &[(EventTime, EventTime)],
+        rules: &RuleHistory,
         now: EventTime,
     ) -> Vec<String> {
         let is_asked = |(from, to): Times| {
@@ -236,13 +235,13 @@ impl Completeness {
             let may_be_asked = if self.journal.as_ref() == Some(node) {
                 self.lock().record.lost().any(is_asked)
             } else {
-                routing.view.member(node).is_some() || is_asked(self.missed_times())
+                routing.view.member(node).is_some() || is_asked(self.missed_times(rules))
             };
             if may_be_asked {
                 gaps.push(reason(node, routing.view.member(node).is_some()));
             }
         }
-        let recent = (now.minus(self.accept_late).as_unix_ms(), i64::MAX);
+        let recent = (rules.oldest_event_since(now).as_unix_ms(), i64::MAX);
         if is_asked(recent) {
             let missing =
                 routing.cut_off_from().iter().filter(|node| !routing.may_lack().contains_key(*node));
@@ -252,10 +251,10 @@ impl Completeness {
     }
 
     /// Returns the times of events that are in blocks which this node may lack.
-    fn missed_times(&self) -> Times {
+    fn missed_times(&self, rules: &RuleHistory) -> Times {
         let state = self.lock();
         let complete_until = state.record.complete_until;
-        let from = complete_until.map_or(i64::MIN, |until| until.minus(self.accept_late).as_unix_ms());
+        let from = complete_until.map_or(i64::MIN, |until| rules.oldest_event_since(until).as_unix_ms());
         let to = state.changed_at.map_or(i64::MAX, |at| at.plus(MAX_AHEAD).as_unix_ms());
         (from, to)
     }

@@ -13,6 +13,7 @@
 
 mod block_reader;
 mod format;
+mod repetitions;
 mod rows_and_raw;
 mod schedule;
 mod uncommitted;
@@ -56,6 +57,9 @@ const FLUSHES: usize = 4;
 const ROUND: Duration = Duration::from_secs(2);
 /// Timeout for a shard to return a bucket.
 const HAND_OUT_WITHIN: Duration = Duration::from_secs(30);
+
+/// Age of the buckets in which each new commit starts a search for repetitions with other times. In older ones the flush finds them.
+const REPETITIONS_WITHIN: Duration = Duration::from_secs(600);
 
 /// Time for which a flush waits for a comparison with other owners.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
@@ -203,23 +207,27 @@ impl Flusher {
                 shutdown.run_until_cancelled(self.history.refresh_buckets(&closed)).await;
                 refreshed_at = Instant::now();
             }
-            self.trim_committed(&mut trimmed_at);
+            self.trim_committed(&mut trimmed_at).await;
             shutdown.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await;
         }
     }
 
     /// Removes committed blocks from the journal if there are new commits, whichever node made them.
-    fn trim_committed(&self, trimmed_at: &mut Option<u64>) {
+    async fn trim_committed(&self, trimmed_at: &mut Option<u64>) {
         let committed = self.history.committed();
         if trimmed_at.replace(committed.version()) == Some(committed.version()) {
             return;
         }
+        let recent = self.clock.now().minus(REPETITIONS_WITHIN);
         for (bucket, shard, _) in self.resources.journal.buckets() {
             // Days without loaded coverage are trimmed when their buckets are flushed.
             if let Ok(covered) = committed.coverage(bucket, shard)
                 && !covered.is_empty()
             {
                 self.resources.journal.trim(shard, bucket, &covered);
+            }
+            if bucket.end() > recent {
+                self.drop_repetitions(bucket, shard).await;
             }
         }
     }
@@ -263,7 +271,11 @@ impl Flusher {
         self.anti_entropy.compare_before_flush(shards, CATCH_UP_WITHIN).await;
         loop {
             let committed = self.history.load_day(DayStart::of(bucket)).await?;
-            let uncommitted = self.collect_uncommitted(bucket, shards, &committed).await;
+            for &shard in shards {
+                self.drop_repetitions(bucket, shard).await;
+            }
+            let uncommitted =
+                self.collect_uncommitted(bucket, shards, &committed).await.map_err(HistoryError::from)?;
             if uncommitted.is_empty() {
                 return Ok(());
             }

@@ -3,6 +3,7 @@
 //! Owns: translating messages to calls, results to messages, and errors to status codes, with one file per service.
 //! Does not own: the work behind the calls.
 
+mod acceptance;
 mod admin;
 mod cluster;
 mod events;
@@ -10,6 +11,7 @@ mod health;
 pub(crate) mod ingest;
 mod schema_mismatch;
 
+use crate::acceptance::Acceptance;
 use crate::admission::Admission;
 use crate::anti_entropy::AntiEntropy;
 use crate::completeness::Completeness;
@@ -61,6 +63,7 @@ pub(crate) struct Inner {
     pub(crate) recovered: Arc<AtomicBool>,
     pub(crate) rules: ShardRules,
     pub(crate) keep_params: KeepParams,
+    pub(crate) acceptance: Arc<Acceptance>,
     /// Releases that may have counted batches before the upgrade.
     pub(crate) earlier_releases: EarlierReleases,
     pub(crate) clock: Arc<dyn Clock>,
@@ -86,7 +89,8 @@ impl Inner {
         shards: &[ShardId],
         ranges: &[(EventTime, EventTime)],
     ) -> Vec<String> {
-        let mut gaps = self.completeness.gaps(routing, shards, ranges, self.clock.now());
+        let mut gaps =
+            self.completeness.gaps(routing, shards, ranges, &self.acceptance.rules(), self.clock.now());
         gaps.extend(self.regions.gaps(site, shards, ranges));
         gaps
     }

@@ -7,9 +7,13 @@
 //! A node starts even if its store does not answer. It accepts events, keeps them in its journal, and reports in each answer that history
 //! cannot be read.
 
+mod coverage;
+
 mod sites;
 
-use crate::commit_snapshot::CommitSnapshot;
+use crate::acceptance::Acceptance;
+use crate::commit_snapshot::{CommitSnapshot, UnloadedDay};
+use crate::committed_blocks::CommittedBlocks;
 use crate::hand_over::HandOver;
 use crate::metrics::NodeMeter;
 use crate::peers::store_discovery::StoreDiscovery;
@@ -31,6 +35,7 @@ use tidemark_history::probe::store_facts;
 use tidemark_history::reader::Reader;
 use tidemark_history::retry::{Backoff, RetryError, RetryPolicy, Retryable, SplitMix64, retry};
 use tidemark_history::store::{Store, StoreError, StoreIdentity};
+use tidemark_journal::Journal;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 use tidemark_proto::v1;
@@ -71,6 +76,13 @@ pub(crate) enum HistoryError {
     Coverage(#[from] CoverageError),
 }
 
+impl From<UnloadedDay> for HistoryError {
+    /// The day was replaced after its coverage was loaded.
+    fn from(_: UnloadedDay) -> Self {
+        Self::Outdated
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct StoreOutage {
     /// Last error.
@@ -89,6 +101,9 @@ pub(crate) struct NodeHistory {
     pub(crate) reader: Reader,
     catalog: OnceLock<Arc<Catalog>>,
     pub(crate) hand_over: HandOver,
+    pub(crate) committed_blocks: Arc<CommittedBlocks>,
+    /// Tells the days whose coverage must stay loaded.
+    journal: Journal,
     seed: u64,
     attempts: AtomicU64,
     outage: Mutex<Option<StoreOutage>>,
@@ -104,16 +119,20 @@ pub(crate) struct NodeHistory {
     shutdown: CancellationToken,
 }
 
+pub(crate) struct HistoryParts {
+    pub(crate) store: Store,
+    pub(crate) known_store: KnownStoreFile,
+    pub(crate) journal: Journal,
+    pub(crate) shards: ShardCount,
+    pub(crate) reader: Reader,
+    pub(crate) seed: u64,
+    pub(crate) metrics: NodeMeter,
+    pub(crate) shutdown: CancellationToken,
+}
+
 impl NodeHistory {
-    pub(crate) fn new(
-        store: Store,
-        known_store: KnownStoreFile,
-        shards: ShardCount,
-        reader: Reader,
-        seed: u64,
-        metrics: NodeMeter,
-        shutdown: CancellationToken,
-    ) -> Self {
+    pub(crate) fn new(parts: HistoryParts) -> Self {
+        let HistoryParts { store, known_store, journal, shards, reader, seed, metrics, shutdown } = parts;
         let catalog = OnceLock::new();
         let attempts = AtomicU64::new(0);
         let outage = Mutex::default();
@@ -127,6 +146,8 @@ impl NodeHistory {
             reader,
             catalog,
             hand_over: HandOver::default(),
+            committed_blocks: Arc::new(CommittedBlocks::new(shards)),
+            journal,
             seed,
             attempts,
             outage,
@@ -211,15 +232,14 @@ impl NodeHistory {
         self.joined.load(Ordering::Relaxed) && !self.committed().is_loaded() && self.outage().is_none()
     }
 
-    /// Joins the store and loads the commits. Takes as long as necessary.
+    /// Joins the store and loads the commits, with the blocks of days that were compacted since `repeated_since`. Takes as long as necessary.
     ///
     /// # Errors
     /// If the store must not be used, or the node stops.
     pub(crate) async fn connect(
         &self,
         peers: &StoreDiscovery,
-        now: EventTime,
-        accept_late: Duration,
+        repeated_since: EventTime,
     ) -> Result<(), RetryError<StoreRefused>> {
         let unique = self.new_attempt();
         let settings = RetryPolicy { give_up: None, ..self.retry() };
@@ -251,23 +271,14 @@ impl NodeHistory {
         let catalog =
             self.shutdown.run_until_cancelled(self.load_catalog()).await.ok_or(RetryError::Cancelled)?;
         catalog.expect(&self.read_known_records(timeline).await);
-        let history = catalog.current();
-        for damage in history.damaged() {
+        for damage in catalog.current().damaged() {
             tracing::error!(%damage, "history is damaged");
         }
         let _ = self.catalog.set(catalog);
         self.note_store_up();
         self.publish().await;
-        // Senders may repeat recently committed blocks, and these can be of any day.
-        let sealed_since = now.minus(accept_late).as_unix_ms();
-        for day in history.all_days() {
-            let lately = |at_ms: i64| at_ms >= sealed_since;
-            if day.replacement().is_some_and(|replacement| lately(replacement.committed_at_ms))
-                && let Err(error) = self.load_day(day.start()).await
-            {
-                tracing::warn!(%error, day = %day.start(), "cannot load the coverage of a day");
-            }
-        }
+        let loading = self.load_recent_days(repeated_since);
+        self.shutdown.run_until_cancelled(loading).await.ok_or(RetryError::Cancelled)?;
         self.hand_over.apply_commits(|committed| Some(committed.loaded())).await;
         Ok(())
     }
@@ -360,9 +371,8 @@ impl NodeHistory {
         }
     }
 
-    /// Loads new commits of other nodes until the node stops. Drops the coverage of days that were compacted longer than `known_for` ago:
-    /// it is only needed to recognize repeated blocks.
-    pub(crate) async fn follow_commits(&self, clock: &dyn Clock, known_for: Duration) {
+    /// Loads new commits of other nodes until the node stops. Drops coverage and blocks that are no longer needed.
+    pub(crate) async fn follow_commits(&self, clock: &dyn Clock, acceptance: &Acceptance) {
         for round in 1_u32.. {
             tokio::select! {
                 biased;
@@ -373,14 +383,18 @@ impl NodeHistory {
             let today = DayStart::containing(clock.now());
             let recent: Vec<DayStart> =
                 std::iter::successors(Some(today), |day| day.previous()).take(RECENT_DAYS as usize).collect();
-            if round % LOOK_AT_ALL != 0 {
+            if round % LOOK_AT_ALL == 0 {
+                _ = self.refresh(catalog, RefreshScope::All).await;
+                // Not each time: a transfer between regions would load its day again and again.
+                self.drop_spare_days().await;
+            } else {
                 _ = self.refresh(catalog, RefreshScope::Days(&recent)).await;
-                continue;
             }
-            _ = self.refresh(catalog, RefreshScope::All).await;
-            // Not each time: if memory keeps buckets of these days, queries load the coverage again.
-            let compacted_before = clock.now().minus(known_for);
-            self.hand_over.apply_commits(|committed| committed.without_old_days(compacted_before)).await;
+            let now = clock.now();
+            let window = acceptance.rules().times_since(now).dedup_window();
+            self.committed_blocks.rotate(now, window);
+            // The next round reads the days that fail.
+            _ = self.read_unread_days(now.minus(window)).await;
         }
     }
 
@@ -413,26 +427,13 @@ impl NodeHistory {
     /// Publishes the current commits of the catalog.
     pub(crate) async fn publish(&self) {
         let Some(catalog) = self.catalog.get() else { return };
-        self.hand_over.apply_commits(|committed| Some(committed.with_history(catalog.current()))).await;
-    }
-
-    /// Returns the known commits with the coverage of this day.
-    pub(crate) async fn load_day(&self, day: DayStart) -> Result<Arc<CommitSnapshot>, HistoryError> {
-        let catalog = self.catalog.get().ok_or(HistoryError::NotLoaded)?;
-        let replacement = || catalog.current().day(day).and_then(|day| Some(day.replacement()?.number));
-        let Some(number) = replacement() else { return Ok(self.committed()) };
-        if self.committed().has_day(day, number) {
-            return Ok(self.committed());
-        }
-        let coverage = catalog.day_coverage(day).await?;
-        self.publish().await;
-        // If the day was replaced again meanwhile, this coverage is outdated.
-        let with_day = |committed: &CommitSnapshot| {
-            let coverage = coverage.filter(|_| replacement() == Some(number))?;
-            Some(committed.with_day(day, number, coverage))
+        let with_commits = |committed: &CommitSnapshot| {
+            let history = catalog.current();
+            let next = committed.with_history(Arc::clone(&history));
+            self.committed_blocks.add_commits(committed.history(), &history, next.version());
+            Some(next)
         };
-        self.hand_over.apply_commits(with_day).await;
-        Ok(self.committed())
+        self.hand_over.apply_commits(with_commits).await;
     }
 
     /// Writes an object under a unique name.

@@ -16,6 +16,7 @@
 //! ```
 #![forbid(unsafe_code)]
 
+mod acceptance;
 pub mod admission;
 mod anti_entropy;
 mod background;
@@ -23,6 +24,7 @@ mod change_notifier;
 pub mod clock;
 mod closed_tables;
 mod commit_snapshot;
+mod committed_blocks;
 mod completeness;
 pub mod config;
 mod flush;

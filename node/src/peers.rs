@@ -21,6 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidemark_model::cluster::member::{Member, View};
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1;
+use tidemark_proto::v1::acceptance_client::AcceptanceClient;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_server::link::{AddressError, Connect, Link, LinkPool};
 
@@ -47,6 +48,14 @@ impl Peers {
         Ok(ClusterClient::new(link)
             .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
+    }
+
+    /// Returns a client for a node's rules and known blocks.
+    ///
+    /// # Errors
+    /// If the node's address is invalid.
+    pub(crate) fn acceptance_client(&self, node: &Member) -> Result<AcceptanceClient<Link>, AddressError> {
+        Ok(AcceptanceClient::new(self.links.to(&node.address)?))
     }
 
     /// Sends a block to a node. Returns its acknowledgement.

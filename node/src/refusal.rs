@@ -76,6 +76,8 @@ impl From<&ApplyError> for v1::Refusal {
     fn from(error: &ApplyError) -> Self {
         let reason = match error {
             ApplyError::Shard(_) => RefusalReason::OwnerUnavailable,
+            // Every node asks the same owner, so a coordinator must not try them in turn until its time limit.
+            ApplyError::CommitsUnknown => RefusalReason::Overloaded,
             ApplyError::OwnersDiffer => RefusalReason::OwnersDiffer,
             ApplyError::Quarantined => RefusalReason::Quarantined,
             ApplyError::Journal(AppendError::TooLarge { .. }) => RefusalReason::TooLarge,

@@ -16,6 +16,7 @@
 //! Each region pulls, and `serve` only reads. The progress is kept in memory: after a restart a node compares again. Every step is
 //! idempotent, so a crash of either side, a repetition or a block that comes back changes no number.
 
+mod bindings;
 mod comparison;
 mod erasures;
 mod import;
@@ -28,6 +29,7 @@ mod wire;
 
 pub(crate) use serve::RegionService;
 
+use crate::acceptance::Acceptance;
 use crate::admission::Admission;
 use crate::background::Compactors;
 use crate::commit_snapshot::CommitSnapshot;
@@ -44,10 +46,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_history::compact::{CompactError, Compactor};
+use tidemark_history::regions::bindings::BindingLogError;
 use tidemark_history::retention::Retention;
 use tidemark_history::store::StoreError;
+use tidemark_model::cluster::binding_log::BindingLog;
 use tidemark_model::cluster::member::{Member, MemberState, View};
 use tidemark_model::cluster::region::SiteBindings;
+use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1::regions_client::RegionsClient;
@@ -87,6 +92,8 @@ enum ExchangeError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Shard(#[from] ShardError),
+    #[error(transparent)]
+    Bindings(#[from] BindingLogError),
     /// The message has the remedy.
     #[error("{0}")]
     Refused(String),
@@ -98,6 +105,7 @@ pub(crate) struct ExchangeParts {
     pub(crate) retention: Retention,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) view: watch::Receiver<Arc<View>>,
+    pub(crate) acceptance: Arc<Acceptance>,
     pub(crate) resources: Arc<ShardResources>,
     pub(crate) router: Arc<Router>,
     pub(crate) admission: Arc<Admission>,
@@ -114,6 +122,8 @@ pub(crate) struct Exchange {
     bindings: SiteBindings,
     /// Bindings to other regions.
     foreign_sites: SiteBindings,
+    /// `None` until it is read.
+    binding_log: Mutex<Option<Arc<BindingLog>>>,
     others: Vec<Arc<OtherRegion>>,
     history_transfers: Semaphore,
 }
@@ -153,7 +163,8 @@ impl Exchange {
             node.config.watchers(node.resources.rules.shards, connect).into_iter().map(other).collect();
         let bindings = node.config.bindings();
         let foreign_sites = bindings.outside(node.config.region.as_ref());
-        Self { node, bindings, foreign_sites, others, history_transfers: Semaphore::new(HISTORY_TRANSFERS) }
+        let history_transfers = Semaphore::new(HISTORY_TRANSFERS);
+        Self { node, bindings, foreign_sites, binding_log: Mutex::default(), others, history_transfers }
     }
 
     /// Pulls from all other regions until the task is aborted.
@@ -171,7 +182,7 @@ impl Exchange {
                 self.report(region),
             )
         });
-        tokio::join!(join_all(of_regions), self.follow_erasures());
+        tokio::join!(join_all(of_regions), self.follow_erasures(), self.follow_bindings());
     }
 
     /// Updates the metrics. Notifies live queries when their answers gain or lose a gap, which time alone can cause.
@@ -218,8 +229,9 @@ impl Exchange {
         shards: &[ShardId],
         ranges: &[(EventTime, EventTime)],
     ) -> Vec<String> {
-        if site.is_some_and(|site| self.bindings.is_bound(site)) {
-            return Vec::new();
+        let mut gaps = self.gaps_of_bindings(site, ranges);
+        if site.is_some_and(|site| self.has_arrived(site)) {
+            return gaps;
         }
         let reason = |region: &Arc<OtherRegion>| {
             let name = region.watcher.name();
@@ -232,7 +244,8 @@ impl Exchange {
                 }
             })
         };
-        self.others.iter().filter_map(reason).collect()
+        gaps.extend(self.others.iter().filter_map(reason));
+        gaps
     }
 
     fn gap(
@@ -241,8 +254,12 @@ impl Exchange {
         shards: &[ShardId],
         ranges: &[(EventTime, EventTime)],
     ) -> Option<Gap> {
-        let times = self.node.resources.rules.times;
-        let oldest_accepted = self.node.clock.now().minus(times.accept_late).minus(times.oldest());
+        let now = self.node.clock.now();
+        // The other region may accept older events than this one.
+        let accept_late = region.watcher.accepted_since().map_or(Duration::ZERO, |since| now.since(since));
+        let theirs = TimeRules { accept_late, accept_old: Duration::ZERO };
+        let oldest_accepted =
+            now.minus(self.node.acceptance.rules().times_since(now).or(theirs).oldest_on_arrival());
         region.progress().gap(shards, ranges, oldest_accepted, Instant::now())
     }
 
@@ -288,7 +305,11 @@ impl Exchange {
     fn is_complete(&self, routing: &ShardRouting, shard: ShardId) -> bool {
         routing.is_ready(shard, &self.node.view.borrow())
             && !self.node.resources.unreadable.has_any()
-            && self.node.completeness.gaps(routing, &[shard], &ALL_TIMES, self.node.clock.now()).is_empty()
+            && self
+                .node
+                .completeness
+                .gaps(routing, &[shard], &ALL_TIMES, &self.node.acceptance.rules(), self.node.clock.now())
+                .is_empty()
     }
 
     fn committed(&self) -> Result<Arc<CommitSnapshot>, HistoryError> {

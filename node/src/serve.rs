@@ -8,6 +8,7 @@ use std::future;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
+use tidemark_proto::v1::acceptance_server::AcceptanceServer;
 use tidemark_proto::v1::admin_server::AdminServer;
 use tidemark_proto::v1::cluster_server::ClusterServer;
 use tidemark_proto::v1::ingest_server::IngestServer;
@@ -98,7 +99,7 @@ pub(crate) async fn routes(services: Services) -> Result<Routes, tonic_reflectio
     let routes = Routes::new(ingest).add_service(cluster).add_service(admin).add_service(refused);
     let routes = routes.add_service(NoteStoreServer::new(services.notes()));
     let regions = RegionsServer::new(services.regions()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
-    let routes = routes.add_service(regions);
+    let routes = routes.add_service(regions).add_service(AcceptanceServer::new(services.clone()));
     let routes = add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?;
     Ok(limit_streams(routes.into_axum_router(), stays_open).into())
 }

@@ -216,7 +216,7 @@ fn search_journal(
         }
         match read_block(resources, entry, &mut decoded) {
             Ok(true) => {
-                let events = BlockPart::of(&decoded, bucket, &resources.rules).events;
+                let events = BlockPart::in_bucket(&decoded, bucket).events;
                 job.search.search_block((entry.id, &decoded), bucket, &events, &mut result.newest);
             }
             Ok(false) => result.is_outdated = true,

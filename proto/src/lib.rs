@@ -33,5 +33,11 @@ pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// member may be able to answer, and so may this one after a change of its schema.
 pub const SCHEMA_METADATA: &str = "tidemark-schema";
 
+/// Metadata of a call of `SendRows` whose seal time is that of a coordinator's clock, so that a repetition has another one.
+pub const SEALED_ON_RECEIPT_METADATA: &str = "tidemark-sealed-on-receipt";
+
+/// Metadata of a call of `SendRows` with the milliseconds that a coordinator has added to the times of a sender's clock.
+pub const CLOCK_OFFSET_METADATA: &str = "tidemark-clock-offset-ms";
+
 /// Size limit of a gRPC message between members. Partials of large groups need it.
 pub const MAX_MEMBER_MESSAGE_BYTES: usize = 256 << 20;

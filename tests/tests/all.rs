@@ -5,6 +5,7 @@ mod backup;
 mod compare;
 mod crashes;
 mod damage;
+mod decided_once;
 mod destinations;
 mod disks;
 mod docs;

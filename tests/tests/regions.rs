@@ -1,6 +1,7 @@
 //! Two clusters in one process that are regions of each other.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
+use super::decided_once::blocks_with;
 use super::history::{relax_timeouts, restart};
 use super::months::{
     DAILY, DAYS, RETURNING, ask_all, assert_same_answers, days_before, post_days, questions, until_files,
@@ -25,7 +26,7 @@ use tidemark_server::regions::RegionConfig;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
 use tidemark_tests::history_support::{
-    DAY, MINUTE, SITE, Stream, advance, assert_sound, catalog, event, noon,
+    DAY, MINUTE, SITE, Stream, advance, assert_sound, catalog, event, noon, send_blocks,
 };
 use tidemark_tests::in_process::{Cluster, TestClock};
 use tidemark_tests::processes::{free_port, run};
@@ -342,6 +343,67 @@ async fn a_post_that_is_repeated_in_the_other_region_counts_once() {
     for region in &post_apart(&Regions::new(), keyed.clone(), 6 * MINUTE, keyed).await {
         until_own(region, SITE, 2).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_that_is_repeated_in_the_other_region_hours_later_counts_once() {
+    let order = json!([{ "site": SITE, "url": "/", "id": "order 1" }]);
+    for region in &post_apart(&Regions::new(), order.clone(), 2 * LATE, order).await {
+        until_own(region, SITE, 1).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_that_came_with_a_commit_of_the_other_region_is_known() {
+    let regions = Regions::new();
+    let order = json!([{ "site": SITE, "url": "/", "id": "order 1" }]);
+    let eu = regions.start("eu", 1).await;
+    post(&eu, order.clone()).await;
+    advance(&regions.clock, 20 * MINUTE);
+    eu.until_committed().await;
+    let us = regions.start("us", 1).await;
+    until_own(&us, SITE, 1).await;
+    assert_eq!(us.http.post("/v1/events", order.to_string()).await.1["duplicate"], 1);
+    until_own(&us, SITE, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_keeps_its_events_when_its_binding_is_added_and_removed() {
+    let regions = Regions::new();
+    let mut eu = regions.start("eu", 1).await;
+    let mut us = regions.start("us", 1).await;
+    until_own(&eu, BOUND, 0).await;
+    until_own(&us, BOUND, 0).await;
+    eu.stop_node(0).await;
+    post(&us, json!(regions.views(BOUND, 7, LATE))).await;
+    us.until_committed().await;
+    us.stop_node(0).await;
+    let spooled = blocks_with(
+        vec![v1::Event { site: BOUND.into(), ..event(0, regions.clock.now()) }],
+        1,
+        regions.clock.now(),
+        SHARDS,
+    );
+    advance(&regions.clock, MINUTE);
+
+    let bind = |node: &mut NodeConfig| node.regions.site_region = Regions::with_binding().config.site_region;
+    eu.start_node_with(0, bind).await;
+    until_answer(&eu, BOUND, 0, json!({ "complete": false })).await;
+    us.start_node_with(0, bind).await;
+    until_own(&eu, BOUND, 7).await;
+    until_own(&us, SITE, 0).await;
+    send_blocks(&us.url(0), spooled).await;
+    until_own(&eu, BOUND, 8).await;
+    post(&eu, json!([regions.views(BOUND, 5, LATE), regions.views(SITE, 3, LATE)].concat())).await;
+    until_own(&us, SITE, 3).await;
+
+    for region in [&mut eu, &mut us] {
+        region.stop_node(0).await;
+        region.start_node_with(0, |node| node.regions.site_region.clear()).await;
+    }
+    until_own(&eu, BOUND, 13).await;
+    until_own(&us, SITE, 3).await;
+    until_answer(&us, BOUND, 13, json!({ "complete": true, "insteadOf": "us" })).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -206,10 +206,11 @@ async fn counts_once_after_an_upgrade(release: EarlierRelease, files: &[&str]) {
 
 #[tokio::test]
 async fn a_batch_that_the_first_release_has_counted_counts_once_when_it_is_sent_again() {
-    counts_once_after_an_upgrade(EarlierRelease::First, &["store", "complete-until"]).await;
+    counts_once_after_an_upgrade(EarlierRelease::First, &["store", "complete-until", "acceptance-rules"])
+        .await;
 }
 
 #[tokio::test]
 async fn a_batch_that_the_second_release_has_counted_counts_once_when_it_is_sent_again() {
-    counts_once_after_an_upgrade(EarlierRelease::Second, &["complete-until"]).await;
+    counts_once_after_an_upgrade(EarlierRelease::Second, &["complete-until", "acceptance-rules"]).await;
 }

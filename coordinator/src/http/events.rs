@@ -113,11 +113,11 @@ async fn accept(
         app.refused.add_post(&body, given.identity_without_events(app, caller, &bytes), caller);
         return Ok(reply(v1::BatchAck::default(), &body));
     }
+    let is_sealed_on_receipt = given.is_sealed_on_receipt();
     let (key, sealed_at) = match given {
         GivenIdentity::Batch(given) => {
             let identity = given.identity(app.events.now());
-            body.convert_times(identity.sealed_at);
-            let sent = app.events.send(&mut body, identity, deadline).await;
+            let sent = app.events.send(&mut body, identity, is_sealed_on_receipt, deadline).await;
             let ack = sent.map_err(|post| not_acknowledged(post, identity))?;
             app.events.acknowledged(&DedupKey::Body(caller.clone(), bytes), identity);
             app.refused.add_post(&body, identity, caller);
@@ -131,8 +131,7 @@ async fn accept(
     if running.is_resumed {
         app.metrics.http_posts_resumed.inc();
     }
-    body.convert_times(running.identity.sealed_at);
-    match app.events.send(&mut body, running.identity, deadline).await {
+    match app.events.send(&mut body, running.identity, is_sealed_on_receipt, deadline).await {
         Ok(ack) => {
             app.refused.add_post(&body, running.identity, caller);
             running.settle();

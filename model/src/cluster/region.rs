@@ -68,6 +68,11 @@ impl SiteBindings {
         self.region_of(site).is_some()
     }
 
+    /// Returns the bound sites with their regions.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &RegionName)> {
+        self.0.iter().map(|(site, region)| (site.as_str(), region))
+    }
+
     /// Returns the bindings to all regions except this one.
     #[must_use]
     pub fn outside(&self, region: Option<&RegionName>) -> Self {

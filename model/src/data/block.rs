@@ -159,6 +159,7 @@ pub struct DecodedBlock {
     pub(crate) properties: PropertiesColumn,
     pub(crate) rejected: Vec<RejectedEvents>,
     is_reduced: bool,
+    is_timed_by_receiver: bool,
     /// Per event: milliseconds since the block's base time. A reused buffer.
     offsets: Vec<u64>,
 }
@@ -216,6 +217,7 @@ impl DecodedBlock {
             v1::Columns::decode(block.columns.clone()).map_err(|_| BlockError::Malformed("columns"))?;
         self.sealed_at_ms = block.sealed_at_ms;
         self.is_reduced = columns.is_reduced;
+        self.is_timed_by_receiver = columns.is_timed_by_receiver;
         self.read_dictionary(&columns)?;
         self.read_pages(&columns, block.shard, shards)?;
         self.read_events(&columns, len)?;
@@ -246,6 +248,11 @@ impl DecodedBlock {
         self.is_reduced
     }
 
+    /// Returns true if some times come from the receiver's clock, so that another copy may have its events in other buckets.
+    pub fn is_timed_by_receiver(&self) -> bool {
+        self.is_timed_by_receiver
+    }
+
     /// Returns the sites of events and rejections. A site may occur several times.
     pub fn sites(&self) -> impl Iterator<Item = &str> {
         let of_pages = self.pages.iter().map(|page| self.text(page.site));
@@ -254,6 +261,11 @@ impl DecodedBlock {
 
     /// Returns the number of buckets that may have events or rejections of the block.
     pub fn bucket_count(&self) -> usize {
+        self.buckets().len()
+    }
+
+    /// Returns these buckets, ascending.
+    pub fn buckets(&self) -> Vec<BucketStart> {
         let of_events = (0..self.len()).map(|at| self.bucket_of(at));
         let mut buckets: Vec<BucketStart> = self.rejected.iter().map(|rejected| rejected.bucket).collect();
         // Most events have the bucket of the previous one.
@@ -264,7 +276,7 @@ impl DecodedBlock {
         }
         buckets.sort_unstable();
         buckets.dedup();
-        buckets.len()
+        buckets
     }
 
     pub(crate) fn text_count(&self) -> usize {

@@ -68,6 +68,15 @@ impl KeepParams {
         Self { by_site, ..Self::default() }
     }
 
+    /// Returns the lines that [`parse`](Self::parse) reads, sorted.
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (site, parameters) in &self.by_site {
+            lines.extend(parameters.iter().map(|parameter| format!("{site}:{parameter}")));
+        }
+        lines
+    }
+
     /// Replaces the table of sources.
     #[must_use]
     pub fn with_sources(self, sources: Sources) -> Self {

@@ -52,11 +52,6 @@ impl ProducerId {
         self.has_derived_ids() && (self.as_u128() as u64) < EVENTS_WITH_TIME
     }
 
-    /// Returns true if a retry can put the events of this producer's blocks into other buckets, because they take its seal time.
-    pub const fn may_be_resealed(self) -> bool {
-        self.has_keyed_requests() || self.has_derived_ids() && self.as_u128() as u64 >= EVENTS_WITHOUT_TIME
-    }
-
     /// Returns true if each block of this producer has exactly one event, and so belongs to one bucket.
     pub const fn has_single_events(self) -> bool {
         self.has_derived_ids() && self.as_u128() as u64 >= EVENTS_WITH_TIME

@@ -28,20 +28,23 @@ const MAX_TRANSIT: Duration = Duration::from_secs(3600);
 
 /// Limits on event times, relative to the seal time of the batch or block.
 ///
-/// The limits do not use the current time, because a block that is sent again, or replayed from a journal, must be treated the same.
-#[derive(Clone, Copy, Debug)]
+/// Only the node that receives events from a sender applies its limits. Blocks have the accepted events, and count everywhere as they are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRules {
     /// Longest time between an event and its seal time, and between the seal time of a block and its arrival.
     pub accept_late: Duration,
-    /// Longer limit for events in blocks that were sealed recently, such as those of an imported log. It does not extend the time for which repeated
-    /// blocks are detected.
+    /// Longer limit for events, such as those of an imported log, and for the seal times of blocks, such as those of a spool. It does not extend
+    /// the time for which a batch with a new seal time is recognised as a repetition.
     pub accept_old: Duration,
 }
 
 impl TimeRules {
+    /// Rules that accept events of any age. They depend on no setting.
+    pub const ANY_AGE: Self = Self { accept_late: Duration::MAX, accept_old: Duration::ZERO };
+
     /// Returns the rules of a member that does not know `accept_late` of the nodes, such as a producer or an edge.
     pub fn of_producers() -> Self {
-        Self { accept_late: Duration::MAX, ..Self::default() }
+        Self::ANY_AGE
     }
 
     /// Checks the time of an event that was sealed at `sealed_at`.
@@ -61,6 +64,26 @@ impl TimeRules {
     /// Returns the longest time between an event and its seal time.
     pub fn oldest(self) -> Duration {
         self.accept_late.max(self.accept_old)
+    }
+
+    /// Returns the largest age of an accepted event at its arrival: the oldest event in the block that has waited longest.
+    pub fn oldest_on_arrival(self) -> Duration {
+        self.oldest().saturating_mul(2)
+    }
+
+    /// Returns the rules for blocks. A repeated block has the same times, so commits recognise it at any age.
+    #[must_use]
+    pub fn for_blocks(self) -> Self {
+        Self { accept_late: self.oldest(), ..self }
+    }
+
+    /// Returns rules that accept everything that one of both accepts.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        Self {
+            accept_late: self.accept_late.max(other.accept_late),
+            accept_old: self.accept_old.max(other.accept_old),
+        }
     }
 
     /// Returns the bucket whose receipt lists a rejected event of this time.

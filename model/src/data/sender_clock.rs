@@ -50,6 +50,22 @@ impl SenderClock {
     }
 }
 
+/// Part that the receiver's clock has in the times of a batch. A repetition of the batch has other such times.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReceiverClock {
+    /// True if the seal time is the time of receipt.
+    pub is_seal_time: bool,
+    /// Milliseconds that were added to the sender's times; `None` if these are unchanged.
+    pub offset_ms: Option<i64>,
+}
+
+impl ReceiverClock {
+    /// Returns the time of an event as its sender gave it. Identities depend only on this one.
+    pub fn sender_time(self, time: EventTime) -> EventTime {
+        EventTime::from_unix_ms(time.as_unix_ms().saturating_sub(self.offset_ms.unwrap_or(0)))
+    }
+}
+
 /// Returns a number of a clock that is far off. It is in milliseconds, like all numbers of clocks in browsers: its size shows no other unit.
 fn far_off_ms(time: &Value) -> Option<i64> {
     time.as_i64()

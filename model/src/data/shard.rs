@@ -1,18 +1,18 @@
 //! One shard's buckets in memory.
 //!
 //! Owns: validating the events of a block, assigning them to buckets, and counting a block once.
-//! Does not own: the journal, messages and threads (`node`), commits (`tidemark-history`), the current time (events are compared with the seal time
-//! of their block).
+//! Does not own: the journal, messages and threads (`node`), commits (`tidemark-history`), the accepted age of events (`split`, `time_filter`).
 //!
 //! Invariants:
 //! * The numbers of a shard are a function of the set of applied blocks. Order and repetition do not matter.
+//! * No setting decides if an event counts. That was decided before the block was acknowledged.
 //! * No event of a malformed block is counted. Each event of a valid block is counted, or rejected with a reason.
 //! * A block that is known to be counted, in memory or in commits, is not counted again.
 
 mod known;
 mod scratch_pool;
 
-pub use known::KnownBlocks;
+pub use known::{KnownBlocks, RecentBlocks};
 pub use scratch_pool::ScratchPool;
 
 use crate::data::block::{BlockError, BlockId, DecodedBlock, MissedColumn, is_too_large};
@@ -40,7 +40,7 @@ pub struct ShardRules {
     pub schema: Arc<Schema>,
     /// Number of shards.
     pub shards: ShardCount,
-    /// Accepted event times.
+    /// Times that this node accepts from senders. A shard uses them only for the time for which it remembers blocks.
     pub times: TimeRules,
     /// Limit on distinct values per site, dimension and bucket.
     pub dimension_values: u32,
@@ -276,6 +276,16 @@ impl Shard {
         })
     }
 
+    /// Notes all events of a producer's block as duplicates. The block does not become known: its first copy may still have to be counted here.
+    ///
+    /// # Errors
+    /// If the block is malformed.
+    pub fn apply_repetition(&mut self, block: &v1::Block) -> Result<ApplyOutcome, BlockError> {
+        self.with_decoded(block, |shard, decoded, scratch, id| {
+            shard.apply_to_buckets(decoded, scratch, id, BlockOrigin::Producer, None, &|_| true)
+        })
+    }
+
     /// Marks blocks as counted in all their buckets. Later copies are ignored.
     pub fn add_known(&mut self, blocks: &Coverage) {
         self.known.merge(blocks);
@@ -330,7 +340,7 @@ impl Shard {
         }
         placed.clear();
         for event in 0..block.len() {
-            match assign_bucket(self.rules.times, block, event) {
+            match assign_bucket(block, event) {
                 Ok(bucket) => placed.push((bucket, event as u32)),
                 Err((bucket, reason)) => {
                     *applied.rejected.entry(reason).or_default() += 1;
@@ -431,14 +441,13 @@ fn miss_names(
 
 /// Returns the bucket of an event, or the reason for its rejection and the bucket whose receipt lists it.
 pub(crate) fn assign_bucket(
-    times: TimeRules,
     block: &DecodedBlock,
     event: usize,
 ) -> Result<BucketStart, (BucketStart, Reason)> {
     let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
     let time = EventTime::from_unix_ms(block.time_ms[event]);
     let bucket = block.bucket_of(event);
-    times.check(time, sealed_at).map_err(|reason| {
+    TimeRules::ANY_AGE.check(time, sealed_at).map_err(|reason| {
         let holdable = (EventTime::EPOCH..=EventTime::MAX).contains(&time);
         (if holdable { bucket } else { BucketStart::containing(sealed_at) }, reason)
     })?;

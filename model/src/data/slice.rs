@@ -29,14 +29,14 @@ pub struct BlockPart {
 
 impl BlockPart {
     /// Returns the part of a block that belongs to a bucket.
-    pub fn of(block: &DecodedBlock, bucket: BucketStart, rules: &ShardRules) -> Self {
+    pub fn in_bucket(block: &DecodedBlock, bucket: BucketStart) -> Self {
         let mut events = Vec::new();
         let mut rejected: BTreeMap<(&str, i32), u32> = BTreeMap::new();
         for part in block.rejected.iter().filter(|rejected| rejected.bucket == bucket) {
             *rejected.entry((&part.site, part.reason.into())).or_default() += part.events;
         }
         for event in 0..block.len() {
-            match assign_bucket(rules.times, block, event) {
+            match assign_bucket(block, event) {
                 Ok(assigned) if assigned == bucket => events.push(event as u32),
                 Err((assigned, reason)) if assigned == bucket => {
                     let site = block.pages[block.page[event] as usize].site;
@@ -52,6 +52,12 @@ impl BlockPart {
             events,
         });
         Self { events, rejected: rejected.collect() }
+    }
+
+    /// Earlier form of [`in_bucket`](Self::in_bucket). The part depends on no rules.
+    #[doc(hidden)]
+    pub fn of(block: &DecodedBlock, bucket: BucketStart, _: &ShardRules) -> Self {
+        Self::in_bucket(block, bucket)
     }
 
     /// Returns a whole block as a part.
@@ -162,6 +168,7 @@ impl<'a> Slicer<'a> {
             properties,
             property_lengths,
             is_reduced: false,
+            is_timed_by_receiver: block.is_timed_by_receiver(),
         }
     }
 }

@@ -12,11 +12,13 @@
 
 mod block_builder;
 mod earlier;
+mod first_attempt;
 mod hot_urls;
 mod names;
 mod reader;
 
 pub use earlier::{KnownBlockSizes, choose_split, split_as};
+pub use first_attempt::{KnownParts, ReceivedBatch};
 pub use reader::SplitRules;
 
 use crate::data::block::{MAX_BLOCK_EVENTS, ProducerId};
@@ -24,6 +26,7 @@ use crate::data::canonical;
 use crate::data::derived_id::DerivedId;
 use crate::data::event_ref::{AsEventRef, EventRef};
 use crate::data::hot_keys::HotKeySplitting;
+use crate::data::sender_clock::ReceiverClock;
 use crate::data::sharding::{ShardId, page_hash};
 use crate::data::time::EventTime;
 use block_builder::BlockBuilder;
@@ -83,18 +86,17 @@ pub fn split_encoded(
     rules: &SplitRules<'_>,
     now: EventTime,
 ) -> Result<SplitBatch, BatchError> {
-    split_encoded_by(canonical::url, batch, rules, now)
+    ReceivedBatch { batch, clock: ReceiverClock::default(), now }.split(rules)
 }
 
 fn split_encoded_by(
     url_rule: UrlRule,
-    batch: &EncodedBatch,
+    received: ReceivedBatch<'_>,
     rules: &SplitRules<'_>,
-    now: EventTime,
 ) -> Result<SplitBatch, BatchError> {
-    let EncodedBatch { producer, seq, sealed_at_ms, events } = batch;
-    let header = BatchHeader { producer, seq: *seq, sealed_at_ms: *sealed_at_ms };
-    split_events(header, events, HotKeySplitting::default(), url_rule, rules, now)
+    let EncodedBatch { producer, seq, sealed_at_ms, events } = received.batch;
+    let header = BatchHeader { producer, seq: *seq, sealed_at_ms: *sealed_at_ms, clock: received.clock };
+    split_events(header, events, HotKeySplitting::default(), url_rule, rules, received.now)
 }
 
 /// Same as [`split`], with other thresholds for hot URLs than the default. Only for tests, so that small batches have salted pages.
@@ -108,7 +110,8 @@ pub fn split_with(
     now: EventTime,
 ) -> Result<SplitBatch, BatchError> {
     let v1::EventBatch { producer, seq, sealed_at_ms, events } = batch;
-    let header = BatchHeader { producer, seq: *seq, sealed_at_ms: *sealed_at_ms };
+    let header =
+        BatchHeader { producer, seq: *seq, sealed_at_ms: *sealed_at_ms, clock: ReceiverClock::default() };
     split_events(header, events, splitting, canonical::url, rules, now)
 }
 
@@ -116,6 +119,7 @@ struct BatchHeader<'a> {
     producer: &'a Bytes,
     seq: u64,
     sealed_at_ms: i64,
+    clock: ReceiverClock,
 }
 
 /// Splits events of any form.
@@ -141,7 +145,7 @@ fn split_events(
     };
     rules.times.check_seal_time(sealed_at, now).map_err(BatchError::SealTime)?;
 
-    let mut reader = BatchReader::new(rules, url_rule, sealed_at, events.len());
+    let mut reader = BatchReader::new(rules, url_rule, sealed_at, header.clock, events.len());
     let mut event = EventRef::default();
     for (index, form) in (0..).zip(events) {
         match form.read_into(&mut event) {

@@ -3,13 +3,13 @@
 //! Owns: turning such events into receipts before a shard counts the block.
 //! Does not own: the limits on event times (`event::TimeRules`), writing columns (`slice`).
 //!
-//! A producer does not know `accept_late` of the nodes, so its blocks may have events that every owner rejects. In a shard, each of them would open
-//! the bucket of its own time for one line of a receipt. A bucket of 2028 would then keep its part of the journal until 2028, and events of two
-//! thousand days would cause two thousand commits.
+//! A producer does not know `accept_late` of the nodes. The node that receives its block decides once, and the filtered block is that decision:
+//! owners, journals and other regions count it as it is. Rejected events are listed at the seal time. In their own buckets, an event of 2028 would
+//! keep its part of the journal until 2028, and events of two thousand days would cause two thousand commits.
 
 use crate::data::block::{DecodedBlock, MAX_BLOCK_EVENTS};
 use crate::data::event::TimeRules;
-use crate::data::shard::ShardRules;
+use crate::data::sharding::ShardCount;
 use crate::data::slice::Slicer;
 use crate::data::time::{BucketStart, EventTime};
 use crate::data::wire::UintColumn;
@@ -29,25 +29,24 @@ pub struct FilteredBlock {
 }
 
 /// Returns the block without events of unacceptable times; `None` if it has none, or if it is malformed.
-pub fn filter_by_time(block: &v1::Block, rules: &ShardRules) -> Option<FilteredBlock> {
-    if !may_have_unacceptable_times(block, rules.times) {
+pub fn filter_by_time(block: &v1::Block, times: TimeRules, shards: ShardCount) -> Option<FilteredBlock> {
+    if !may_have_unacceptable_times(block, times) {
         return None;
     }
     let mut decoded = DecodedBlock::default();
-    decoded.read(block, rules.shards).ok()?;
+    decoded.read(block, shards).ok()?;
     let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
     let sealed_in = BucketStart::containing(sealed_at);
     let mut receipts: BTreeMap<(&str, BucketStart, Reason), u32> = BTreeMap::new();
     for receipt in &decoded.rejected {
-        let bucket =
-            if rules.times.may_reach(receipt.bucket, sealed_at) { receipt.bucket } else { sealed_in };
+        let bucket = if times.may_reach(receipt.bucket, sealed_at) { receipt.bucket } else { sealed_in };
         let events = receipts.entry((&receipt.site, bucket, receipt.reason)).or_default();
         *events = events.saturating_add(receipt.events);
     }
     let mut kept = Vec::with_capacity(decoded.len());
     let mut rejected = BTreeMap::new();
     for event in 0..decoded.len() {
-        match rules.times.check(EventTime::from_unix_ms(decoded.time_ms[event]), sealed_at) {
+        match times.check(EventTime::from_unix_ms(decoded.time_ms[event]), sealed_at) {
             Ok(()) => kept.push(event),
             Err(reason) => {
                 let site = decoded.text(decoded.pages[decoded.page[event] as usize].site);
@@ -84,11 +83,17 @@ fn may_have_unacceptable_times(block: &v1::Block, times: TimeRules) -> bool {
     !columns.are_events_timely(times, sealed_at) || !columns.rejected.iter().all(may_reach)
 }
 
+/// Same as [`DecodedBlock::is_timed_by_receiver`], without decoding the block.
+pub fn is_timed_by_receiver(block: &v1::Block) -> bool {
+    TimeColumns::of(block).is_some_and(|columns| columns.is_timed_by_receiver)
+}
+
 /// Part of a block's columns that decides in which buckets its events count.
 pub(crate) struct TimeColumns {
     /// Range that has all event times, in milliseconds since the Unix epoch. `None` if there are no events.
     pub(crate) range_ms: Option<(i64, i64)>,
     pub(crate) rejected: Vec<v1::Rejected>,
+    pub(crate) is_timed_by_receiver: bool,
 }
 
 /// Fields of `Columns` that are read. The others are skipped.
@@ -100,6 +105,8 @@ struct WireColumns {
     time: Bytes,
     #[prost(message, repeated, tag = "12")]
     rejected: Vec<v1::Rejected>,
+    #[prost(bool, tag = "16")]
+    is_timed_by_receiver: bool,
 }
 
 impl TimeColumns {
@@ -110,7 +117,11 @@ impl TimeColumns {
         let offsets = UintColumn::of(columns.time, len).filter(|_| len <= MAX_BLOCK_EVENTS)?;
         let last_ms = columns.base_time_ms.saturating_add_unsigned(offsets.highest(len));
         let range_ms = (len > 0).then_some((columns.base_time_ms, last_ms));
-        Some(Self { range_ms, rejected: columns.rejected })
+        Some(Self {
+            range_ms,
+            rejected: columns.rejected,
+            is_timed_by_receiver: columns.is_timed_by_receiver,
+        })
     }
 
     /// Returns true if all event times are acceptable.
@@ -124,8 +135,7 @@ impl TimeColumns {
 mod tests {
     use super::*;
     use crate::data::canonical::KeepParams;
-    use crate::data::shard::Shard;
-    use crate::data::sharding::ShardCount;
+    use crate::data::shard::{Shard, ShardRules};
     use crate::data::split::{SplitRules, split};
     use std::sync::Arc;
     use std::time::Duration;
@@ -156,6 +166,10 @@ mod tests {
         split(&batch, &rules, NOW).unwrap().blocks.remove(0)
     }
 
+    fn filter(block: &v1::Block) -> Option<FilteredBlock> {
+        filter_by_time(block, rules().times, rules().shards)
+    }
+
     fn counted(block: &v1::Block) -> Shard {
         let mut shard = Shard::new(rules().shards.shard(0).unwrap(), rules());
         shard.apply(block).unwrap();
@@ -167,7 +181,7 @@ mod tests {
         let old = (3..2_003).map(|days| NOW.minus(days * DAY));
         let block = produced(old.chain([NOW, NOW.minus(DAY)]));
         assert_eq!(counted(&block).buckets().count(), 2_003, "which is what a shard does with them");
-        let kept = filter_by_time(&block, &rules()).expect("a block with untimely events");
+        let kept = filter(&block).expect("a block with untimely events");
         assert_eq!(kept.rejected, [(Reason::TooLate, 2_000)].into());
         assert_eq!(kept.block.event_count, 2);
 
@@ -177,7 +191,17 @@ mod tests {
         let facts = shard.bucket(buckets[1]).unwrap().facts("a.example").unwrap();
         assert_eq!(facts.counted, 1);
         assert_eq!(facts.rejected, [(Reason::MissingUrl, 1), (Reason::TooLate, 2_000)].into());
-        assert_eq!(filter_by_time(&kept.block, &rules()), None, "there is nothing left to do");
+        assert_eq!(filter(&kept.block), None, "there is nothing left to do");
+    }
+
+    #[test]
+    fn a_shard_counts_an_accepted_block_whatever_its_own_limit_is() {
+        let block = produced([NOW.minus(10 * DAY)].into_iter());
+        let lenient = TimeRules { accept_late: 30 * DAY, ..TimeRules::default() };
+        let accepted = filter_by_time(&block, lenient, rules().shards).unwrap().block;
+        let shard = counted(&accepted);
+        let bucket = shard.bucket(BucketStart::containing(NOW.minus(10 * DAY))).unwrap();
+        assert_eq!(bucket.facts("a.example").unwrap().counted, 1);
     }
 
     #[test]
@@ -205,12 +229,12 @@ mod tests {
             split(&batch, &SplitRules { schema: None, keep_params: &keep_params, times, shards }, NOW)
                 .unwrap();
         assert_eq!((split.blocks.len(), split.rejected.len()), (1, 2));
-        assert_eq!(filter_by_time(&split.blocks[0], &rules()), None);
+        assert_eq!(filter(&split.blocks[0]), None);
     }
 
     #[test]
     fn a_block_that_claims_more_events_than_it_has_bytes_is_ignored() {
         let block = v1::Block { event_count: u32::MAX, ..produced([NOW].into_iter()) };
-        assert_eq!(filter_by_time(&block, &rules()), None);
+        assert_eq!(filter(&block), None);
     }
 }

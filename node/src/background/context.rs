@@ -1,20 +1,27 @@
 //! Dependencies of the background tasks.
 
 use super::Compactors;
+use crate::acceptance::Acceptance;
 use crate::admission::Admission;
 use crate::anti_entropy::AntiEntropy;
 use crate::config::NodeConfig;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
+use crate::peers::Peers;
 use crate::quotas::QuotaTracker;
 use crate::regions::Exchange;
 use crate::shard::{ShardHandle, ShardResources};
 use std::sync::Arc;
+use tidemark_model::cluster::member::View;
 use tidemark_model::data::time::Clock;
+use tokio::sync::watch;
 
 pub(crate) struct TaskContext {
     pub(crate) config: NodeConfig,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) view: watch::Receiver<Arc<View>>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) acceptance: Arc<Acceptance>,
     pub(crate) resources: Arc<ShardResources>,
     /// All shards of the cluster.
     pub(crate) shards: Vec<ShardHandle>,

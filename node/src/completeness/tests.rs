@@ -1,11 +1,17 @@
 use super::*;
+use tidemark_model::cluster::acceptance::AcceptanceRules;
 use tidemark_model::cluster::member::{Incarnation, Member, MemberState, View};
 use tidemark_model::cluster::ownership::Ownership;
 use tidemark_model::cluster::placement::Replication;
+use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::sharding::ShardCount;
 
 const HOUR: Duration = Duration::from_secs(3600);
-const TIMES: TimeRules = TimeRules { accept_late: HOUR, accept_old: HOUR };
+
+fn rules() -> RuleHistory {
+    let times = TimeRules { accept_late: HOUR, accept_old: HOUR };
+    RuleHistory::new(AcceptanceRules { times, keep_params: Vec::new() }, &[], at(0))
+}
 
 fn id(name: &str) -> NodeId {
     NodeId::new(name).unwrap()
@@ -32,13 +38,13 @@ fn routing_without_b(completeness: &Completeness) -> ShardRouting {
 
 fn gaps(completeness: &Completeness, routing: &ShardRouting, from: u32, to: u32) -> Vec<String> {
     let shards: Vec<ShardId> = routing.placement.shards().collect();
-    completeness.gaps(routing, &shards, &[(at(from), at(to))], at(to))
+    completeness.gaps(routing, &shards, &[(at(from), at(to))], &rules(), at(to))
 }
 
 #[test]
 fn answers_about_the_time_of_an_absence_name_the_missing_node_after_restarts_too() {
     let data = tempfile::tempdir().unwrap();
-    let open = |now| Completeness::open(data.path(), &id("a"), &[], None, TIMES, now);
+    let open = |now| Completeness::open(data.path(), &id("a"), &[], None, &rules(), now);
     open(at(0)).confirm(at(10));
     for back in [20, 30] {
         let completeness = open(at(back));
@@ -50,14 +56,12 @@ fn answers_about_the_time_of_an_absence_name_the_missing_node_after_restarts_too
             gaps(&completeness, &routing, from, to).concat().contains("events of b, which is missing")
         };
         assert!(named(0, 40) && named(9, 11) && named(back - 1, back));
-        assert!(
-            !named(0, 8),
-            "it had these events before it was away, and late ones were an hour late at most"
-        );
+        assert!(named(7, 9), "an event may be an hour late, in a block that has waited for an hour");
+        assert!(!named(0, 7), "it had these events before it was away");
         assert!(!named(back + 1, back + 2), "it gets all later events");
         let other: BTreeSet<ShardId> = BTreeSet::new();
         let other: Vec<ShardId> = other.into_iter().collect();
-        assert!(completeness.gaps(&routing, &other, &[(at(0), at(40))], at(40)).is_empty());
+        assert!(completeness.gaps(&routing, &other, &[(at(0), at(40))], &rules(), at(40)).is_empty());
     }
 }
 
@@ -66,7 +70,8 @@ fn lost_events_of_the_journal_are_missing_until_they_are_given_up() {
     let data = tempfile::tempdir().unwrap();
     let damage = Damage { file: "journal/journal-1.log".into(), offset: 64, bytes: 9, set_aside: None };
     let oldest = Some(BucketStart::containing(at(10)));
-    let open = |damaged: &[Damage]| Completeness::open(data.path(), &id("a"), damaged, oldest, TIMES, at(12));
+    let open =
+        |damaged: &[Damage]| Completeness::open(data.path(), &id("a"), damaged, oldest, &rules(), at(12));
     let is_named = |completeness: &Completeness, from, to| {
         let routing = routing_without_b(completeness);
         gaps(completeness, &routing, from, to).concat().contains("events of a, whose journal is damaged")
@@ -78,7 +83,7 @@ fn lost_events_of_the_journal_are_missing_until_they_are_given_up() {
         let lost = completeness.lost_journal().unwrap();
         assert_eq!((lost.name, lost.companions), (id("a:damaged-journal"), [id("b"), id("c")].into()));
         assert!(is_named(&completeness, 9, 10) && is_named(&completeness, 12, 13));
-        assert!(!is_named(&completeness, 0, 8) && !is_named(&completeness, 13, 20));
+        assert!(!is_named(&completeness, 0, 7) && !is_named(&completeness, 13, 20));
     }
     open(std::slice::from_ref(&damage)).give_up(&id("a:damaged-journal"));
     assert_eq!(open(&[damage]).lost_journal(), None, "the journal still has the damaged part");

@@ -37,7 +37,7 @@ pub(super) fn write_rows_and_raw(
         let rollup = part.bucket.or_else(|| count_blocks(resources, part.shard, name.bucket, &blocks));
         rollups.extend(rollup.map(|rollup| (part.shard, rollup, part.duplicates)));
         for (id, block) in blocks {
-            raw.push_part(id, &block, BlockPart::of(&block, name.bucket, rules))?;
+            raw.push_part(id, &block, BlockPart::in_bucket(&block, name.bucket))?;
         }
         coverage.push((part.shard, part.coverage));
     }

@@ -2,7 +2,7 @@
 
 use super::write::Duplicates;
 use super::{Flusher, HAND_OUT_WITHIN};
-use crate::commit_snapshot::CommitSnapshot;
+use crate::commit_snapshot::{CommitSnapshot, UnloadedDay};
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,12 +34,11 @@ impl Flusher {
         bucket: BucketStart,
         shards: &[ShardId],
         committed: &CommitSnapshot,
-    ) -> Vec<UncommittedShard> {
+    ) -> Result<Vec<UncommittedShard>, UnloadedDay> {
         let mut uncommitted = Vec::new();
         let mut bytes = 0;
         for &shard in shards {
-            // The caller has loaded the coverage of the bucket's day.
-            let covered = committed.coverage(bucket, shard).unwrap_or_default();
+            let covered = committed.coverage(bucket, shard)?;
             if !covered.is_empty() {
                 self.resources.journal.trim(shard, bucket, &covered);
             }
@@ -76,7 +75,7 @@ impl Flusher {
             }
             part
         });
-        asked.buffered(8).collect().await
+        Ok(asked.buffered(8).collect().await)
     }
 
     /// Records duplicates again after a failed commit.

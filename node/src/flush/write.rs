@@ -111,7 +111,7 @@ fn write_table(
                 break;
             }
             let block = reader.read(resources, entry)?;
-            checksum += writer.push_part(entry.id, &block, BlockPart::of(&block, name.bucket, rules));
+            checksum += writer.push_part(entry.id, &block, BlockPart::in_bucket(&block, name.bucket));
             blocks.insert(entry.id.producer, entry.id.seq);
         }
         if part.bucket.is_some_and(|counted| *counted.coverage() == blocks && counted.checksum() != checksum)

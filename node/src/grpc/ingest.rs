@@ -5,6 +5,7 @@
 
 pub(crate) mod earlier_releases;
 mod permitted_events;
+mod repetitions;
 
 use super::{Inner, Services};
 use crate::admission::Permit;
@@ -22,18 +23,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::canonical;
+use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::event_ref::{EventRef, site_of};
 use tidemark_model::data::rejection::{self, MAX_EXPLAINED};
+use tidemark_model::data::sender_clock::ReceiverClock;
 use tidemark_model::data::site_events::SiteEvents;
-use tidemark_model::data::split::{BatchError, SplitBatch, SplitRules, split_encoded};
+use tidemark_model::data::split::{BatchError, ReceivedBatch, SplitBatch, SplitRules};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::time_filter::{FilteredBlock, filter_by_time};
-use tidemark_proto::MAX_BATCH_BYTES;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::{IgnoredWhy, Reason, RefusalReason};
+use tidemark_proto::{CLOCK_OFFSET_METADATA, MAX_BATCH_BYTES, SEALED_ON_RECEIPT_METADATA};
 use tidemark_server::access::Caller;
 use tidemark_server::telemetry::trace::TraceContext;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Idle time after which a stream ends. A sender with new events opens another one, as after a restart.
@@ -50,7 +54,12 @@ const BLOCKS_AT_A_TIME: usize = 1024;
 const MAX_LOGGED_NAMES: usize = 8;
 
 impl Inner {
-    async fn accept_batch(&self, mut batch: EncodedBatch, caller: &Caller) -> v1::BatchAck {
+    async fn accept_batch(
+        &self,
+        mut batch: EncodedBatch,
+        clock: ReceiverClock,
+        caller: &Caller,
+    ) -> v1::BatchAck {
         let ack =
             v1::BatchAck { producer: batch.producer.clone(), seq: batch.seq, ..v1::BatchAck::default() };
         let refuse_batch = |refusal: v1::Refusal| {
@@ -97,12 +106,13 @@ impl Inner {
             times: self.rules.times,
             shards: self.rules.shards,
         };
-        let split = match split_encoded(&batch, &rules, self.clock.now()) {
+        let received = ReceivedBatch { batch: &batch, clock, now: self.clock.now() };
+        let split = match received.split(&rules) {
             Ok(split) => split,
             Err(error) => return refuse_for(refusal_reason(&error), error.to_string()),
         };
         let SplitBatch { blocks, mut rejected, ignored } =
-            match self.split_as_before(&batch, &rules, sealed_at, split).await {
+            match self.split_as_before(received, &rules, sealed_at, split).await {
                 Ok(split) => split,
                 Err(refusal) => return refuse_batch(refusal),
             };
@@ -161,24 +171,30 @@ impl Inner {
         Ok(acks)
     }
 
-    /// Replicates blocks. Returns an acknowledgement for each, in any order. Events with unacceptable times are removed here, so that they
-    /// create no buckets in any shard.
+    /// Replicates blocks. Returns an acknowledgement for each, in any order. Events with unacceptable times are removed here, and
+    /// nowhere else.
     async fn accept_blocks(&self, blocks: Vec<v1::Block>, caller: &Caller) -> Vec<v1::BlockAck> {
         let mut acks = Vec::new();
         let mut admitted = Vec::new();
         let mut removed = Vec::new();
+        let rules = self.acceptance.rules();
+        let now = self.clock.now();
         for block in blocks {
             let event_count = block.event_count;
-            match self.admit(&block, caller) {
+            let times = rules.times_for_block(EventTime::from_unix_ms(block.sealed_at_ms), now);
+            match self.admit(&block, times, caller) {
+                Err(refusal) if refusal.reason() == RefusalReason::BadSealTime => {
+                    acks.push((event_count, self.acknowledge_if_committed(&block, refusal).await));
+                }
                 Err(refusal) => acks.push((event_count, refuse(&block, refusal))),
-                Ok(permit) => match filter_by_time(&block, &self.rules) {
+                Ok(permit) => match filter_by_time(&block, times, self.rules.shards) {
                     None => {
                         admitted.push(AdmittedBlock { block, permit });
                         removed.push((event_count, None));
                     }
                     Some(FilteredBlock { block: filtered, rejected }) => {
                         admitted.push(AdmittedBlock { block: filtered, permit });
-                        removed.push((event_count, Some((block, rejected))));
+                        removed.push((event_count, Some((block, times, rejected))));
                     }
                 },
             }
@@ -192,12 +208,12 @@ impl Inner {
             }
         };
         for (ack, (event_count, removed)) in replicated.into_iter().zip(removed) {
-            let Some((block, rejected)) = removed else {
+            let Some((block, times, rejected)) = removed else {
                 acks.push((event_count, ack));
                 continue;
             };
             if let Some(refused) = self.refused.as_ref().filter(|_| ack.refused.is_none()) {
-                refused.add_block(&block, self.rules.times, self.rules.shards);
+                refused.add_block(&block, times, self.rules.shards);
             }
             acks.push((event_count, self.with_rejected(ack, rejected)));
         }
@@ -227,14 +243,14 @@ impl Inner {
     }
 
     /// Checks size, seal time, identity, sites and quotas of a block, and reserves memory for it.
-    fn admit(&self, block: &v1::Block, caller: &Caller) -> Result<Permit, v1::Refusal> {
+    fn admit(&self, block: &v1::Block, times: TimeRules, caller: &Caller) -> Result<Permit, v1::Refusal> {
         let size_bytes = block.encoded_len();
         if size_bytes > MAX_BATCH_BYTES {
             let message = format!("the block has {size_bytes} bytes; at most {MAX_BATCH_BYTES} are possible");
             return Err(refusal(RefusalReason::TooLarge, message));
         }
         let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
-        if let Err(wrong) = self.rules.times.check_seal_time(sealed_at, self.clock.now()) {
+        if let Err(wrong) = times.check_seal_time(sealed_at, self.clock.now()) {
             return Err(refusal(RefusalReason::BadSealTime, wrong.to_owned()));
         }
         BlockId::of(block, self.rules.shards).map_err(|error| v1::Refusal::from(&ApplyError::from(error)))?;
@@ -275,7 +291,17 @@ impl Inner {
             let message = "the block has events of a site that the token is not for".to_owned();
             return Err(refusal(RefusalReason::SiteNotAllowed, message));
         }
-        self.check_region(decoded.sites())
+        // A spool may have events that its edge acknowledged before their site was bound. The site's region pulls them from here.
+        let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
+        let mut foreign = Vec::new();
+        for site in decoded.sites().filter(|site| self.regions.foreign_sites().is_bound(site)) {
+            let is_earlier = self.regions.was_bound_after(site, sealed_at).ok_or_else(|| {
+                let message = "the node has not read the bindings of sites yet; send the same again";
+                refusal(RefusalReason::OwnerUnavailable, message.to_owned())
+            })?;
+            foreign.extend((!is_earlier).then_some(site));
+        }
+        self.check_region(foreign.into_iter())
     }
 
     /// Refuses events of sites that are bound to another region. Rejecting them would keep copies and receipts here, and give the same
@@ -341,6 +367,15 @@ fn events_by_site(batch: &EncodedBatch) -> BTreeMap<Cow<'_, str>, u32> {
         }
     }
     by_site
+}
+
+/// Reads what a coordinator says about the times of the batches of a call.
+fn receiver_clock(metadata: &MetadataMap) -> ReceiverClock {
+    let offset = metadata.get(CLOCK_OFFSET_METADATA).and_then(|offset| offset.to_str().ok());
+    ReceiverClock {
+        is_seal_time: metadata.contains_key(SEALED_ON_RECEIPT_METADATA),
+        offset_ms: offset.and_then(|offset| offset.parse().ok()),
+    }
 }
 
 fn refusal_reason(error: &BatchError) -> RefusalReason {
@@ -411,6 +446,7 @@ impl v1::ingest_server::Ingest for Services {
         let caller = Caller::of(request.extensions());
         // On shutdown, accepted batches are acknowledged and the stream ends. The sender opens another one elsewhere.
         let trace = TraceContext::current();
+        let clock = receiver_clock(request.metadata());
         let batches = request.into_inner().take_until(self.0.shutdown.clone().cancelled_owned());
         let batches = caller.while_allowed(until_idle(batches));
         let acks = batches.map(move |batch| {
@@ -420,7 +456,7 @@ impl v1::ingest_server::Ingest for Services {
             async move {
                 let batch = batch?;
                 let events = batch.events.len();
-                let ack = trace.attach(inner.accept_batch(batch, &caller)).await;
+                let ack = trace.attach(inner.accept_batch(batch, clock, &caller)).await;
                 inner.metrics.flow().batch(events, &ack);
                 Ok(ack)
             }

@@ -7,7 +7,6 @@
 use super::day_merger::{DayMerger, ScannedPiece};
 use super::partial_cache::{ShardBasis, merge_active};
 use super::{QueryExecutor, QueryRefused, TRIES};
-use crate::commit_snapshot::CommitSnapshot;
 use crate::history::HistoryError;
 use crate::query_context::QueryContext;
 use crate::read_pass::ReadPass;
@@ -289,13 +288,13 @@ impl QueryExecutor {
         let parts = Arc::clone(&self.resources);
         let history = Arc::clone(&self.history);
         let scan = move |ctx: &QueryContext, pass: &ReadPass| {
-            let coverage_in =
-                |committed: &CommitSnapshot| committed.coverage(bucket, shard).unwrap_or_default();
-            let covered = coverage_in(&ctx.committed);
+            let Ok(covered) = ctx.committed.coverage(bucket, shard) else {
+                return Err(ReadStopped::Outdated);
+            };
             let UncommittedBlocks { blocks, unreadable } =
                 uncommitted_blocks(&parts, shard, bucket, &covered);
             // Blocks that were committed since may have left the journal.
-            if coverage_in(&history.committed()) != covered {
+            if history.committed().coverage(bucket, shard) != Ok(covered) {
                 return Err(ReadStopped::Outdated);
             }
             let rollup = build_rollup(&parts, shard, bucket, &blocks);

@@ -23,8 +23,8 @@ use tidemark_server::work;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
-/// Time within which a sender may repeat a post in the other region, with another seal time.
-const RESEALED_WITHIN: Duration = Duration::from_secs(3600);
+/// Distance within which all buckets are searched for a post with other times. Beyond it, the nearest bucket of the post decides.
+const NEARBY: Duration = Duration::from_secs(3600);
 
 /// Returns the number of a bucket's newest commit.
 pub(super) fn newest_commit(committed: &CommitSnapshot, bucket: BucketStart) -> u64 {
@@ -39,8 +39,7 @@ pub(super) fn committed_blocks(
 ) -> Result<CoverageByShard, HistoryError> {
     let mut blocks = CoverageByShard::new();
     for shard in shards.shards() {
-        // The day was replaced after its coverage was loaded.
-        let covered = committed.coverage(bucket, shard).map_err(|_| HistoryError::Outdated)?;
+        let covered = committed.coverage(bucket, shard)?;
         blocks.extend((!covered.is_empty()).then_some((shard, covered)));
     }
     Ok(blocks)
@@ -188,8 +187,8 @@ impl Exchange {
         Ok(self.unknown(owned).await?.into_keys().chain(others.into_keys()).collect())
     }
 
-    /// Returns the missing blocks that count here in a nearby bucket in which the other region lacks them. Both regions have accepted such a
-    /// post under its idempotency key, each with its own time. It must not count in both buckets.
+    /// Returns the missing blocks that count here in another bucket, in which the other region lacks them. Both regions have accepted such a
+    /// post under its key or id, each with its own time. It must not count in both buckets.
     async fn resealed(
         &self,
         client: &mut RegionsClient<Link>,
@@ -197,31 +196,28 @@ impl Exchange {
         bucket: BucketStart,
         missing: &CoverageByShard,
     ) -> Result<CoverageByShard, ExchangeError> {
-        let candidates =
-            missing.iter().map(|(&shard, blocks)| (shard, blocks.partition(ProducerId::may_be_resealed).0));
-        let candidates: CoverageByShard = candidates.filter(|(_, blocks)| !blocks.is_empty()).collect();
+        let candidates = self.counted_elsewhere(missing);
         let mut resealed = CoverageByShard::new();
         if candidates.is_empty() {
             return Ok(resealed);
         }
-        let nearby = std::iter::successors(
-            Some(BucketStart::containing(bucket.time().minus(RESEALED_WITHIN))),
-            |other| Some(other.next()),
-        );
-        for other in nearby
-            .take_while(|other| other.time() <= bucket.time().plus(RESEALED_WITHIN))
-            .filter(|&other| other != bucket)
-        {
-            let mut ours = self.journaled(other, candidates.keys().copied());
+        let mut not_found = candidates.clone();
+        for (distance, other) in self.own_buckets_around(bucket) {
+            let sought = if distance <= NEARBY { &candidates } else { &not_found };
+            if sought.is_empty() {
+                break;
+            }
+            let mut ours = self.journaled(other, sought.keys().copied());
             let committed = self.node.history.load_day(DayStart::of(other)).await?;
-            for (&shard, blocks) in &candidates {
+            for (&shard, blocks) in sought {
                 let own = ours.entry(shard).or_default();
-                own.merge(&committed.coverage(other, shard).map_err(|_| HistoryError::Outdated)?);
+                own.merge(&committed.coverage(other, shard).map_err(HistoryError::from)?);
                 *own = blocks.intersection(own);
             }
             if ours.values().all(Coverage::is_empty) {
                 continue;
             }
+            not_found = without(&not_found, &ours);
             let asked = v1::BucketDigest { bucket_start_s: other.as_unix_seconds(), newest: 0, digest: 0 };
             for theirs in self.their_buckets(client, timeline, vec![asked]).await? {
                 for (shard, blocks) in without(&ours, &theirs.blocks) {
@@ -230,5 +226,41 @@ impl Exchange {
             }
         }
         Ok(resealed)
+    }
+
+    /// Returns those of these blocks that have a key or id, and that the journal or a recent commit has in any bucket.
+    fn counted_elsewhere(&self, missing: &CoverageByShard) -> CoverageByShard {
+        let resources = &self.node.resources;
+        let mut counted = CoverageByShard::new();
+        for (&shard, blocks) in missing {
+            let (derived, _) = blocks.partition(ProducerId::has_derived_ids);
+            if derived.is_empty() {
+                continue;
+            }
+            let journaled: Coverage = resources.journal.blocks(shard).iter().map(|entry| entry.id).collect();
+            let known =
+                derived.without(&resources.committed_blocks.missing(shard, &derived.without(&journaled)));
+            counted.extend((!known.is_empty()).then_some((shard, known)));
+        }
+        counted
+    }
+
+    /// Returns the other buckets with blocks in which a repetition may be, each with its distance, the nearest first.
+    fn own_buckets_around(&self, bucket: BucketStart) -> BTreeSet<(Duration, BucketStart)> {
+        let window = self.node.acceptance.rules().times_since(self.node.clock.now()).dedup_window();
+        let is_in_window = |day: DayStart| {
+            day.end() > bucket.time().minus(window) && day.time() <= bucket.time().plus(window)
+        };
+        let mut buckets: Vec<BucketStart> =
+            self.node.resources.journal.buckets().iter().map(|(other, ..)| *other).collect();
+        let committed = self.node.history.committed();
+        for day in committed.history().into_iter().flat_map(|history| history.all_days()) {
+            if is_in_window(day.start()) {
+                buckets.extend(day.start().buckets().filter(|&other| day.next_number(other) > 1));
+            }
+        }
+        buckets.retain(|&other| other != bucket && is_in_window(DayStart::of(other)));
+        let distance = |other: BucketStart| other.as_unix_seconds().abs_diff(bucket.as_unix_seconds());
+        buckets.into_iter().map(|other| (Duration::from_secs(distance(other).into()), other)).collect()
     }
 }

@@ -174,7 +174,7 @@ impl Exchange {
             return Err(CompactError::Damaged { day, damage: Box::new(damage) }.into());
         }
         for (&shard, blocks) in blocks {
-            if !committed.coverage(bucket, shard).map_err(|_| HistoryError::Outdated)?.is_disjoint(blocks) {
+            if !committed.coverage(bucket, shard).map_err(HistoryError::from)?.is_disjoint(blocks) {
                 return Ok(None);
             }
         }

@@ -20,7 +20,6 @@ use tidemark_model::cluster::member::{Member, NodeId};
 use tidemark_model::cluster::placement::Placement;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time_filter::filter_by_time;
 use tidemark_proto::v1;
 use tidemark_proto::v1::regions_client::RegionsClient;
 use tidemark_server::link::Link;
@@ -201,22 +200,13 @@ impl Exchange {
         let request =
             v1::PullJournalRequest { region: self.name().to_owned(), wanted: write_coverage(wanted), after };
         let mut messages = within(LIST_WITHIN, client.pull_journal(request)).await?.into_inner();
-        let mut has_untimely = false;
         while let Some(message) = within(TRANSFER_WITHIN, messages.message()).await? {
             let parts = work::run_sized(message.packed.len(), move || unpack(&message.packed)).await?;
-            // These rules would reject events that count in the other region. They come with its commit instead.
-            let (timely, untimely): (Vec<_>, Vec<_>) = parts
-                .into_iter()
-                .map(|part| part.block)
-                .partition(|block| filter_by_time(block, &self.node.resources.rules).is_none());
-            has_untimely |= !untimely.is_empty();
-            for blocks in timely.chunks(BLOCKS_AT_A_TIME) {
+            // The other region has accepted these events, so the limits of this one do not apply.
+            let blocks: Vec<v1::Block> = parts.into_iter().map(|part| part.block).collect();
+            for blocks in blocks.chunks(BLOCKS_AT_A_TIME) {
                 region.series.events_pulled.add(self.count(blocks).await?);
             }
-        }
-        if has_untimely {
-            let remedy = "it accepts older events, which come only after their commit: give all regions the same --accept-late";
-            return Err(ExchangeError::Refused(remedy.to_owned()));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! Owns: checking the caller's region, the size of messages, and their pace.
 //! Does not own: removing bound sites from stored data (`tidemark_history::regions`).
 //!
-//! Invariant: no reply has an event of a bound site. Only the identities of its blocks leave the region.
+//! Invariant: no reply has an event of a site that is bound to another region than the caller's. Only the identities of its blocks leave.
 
 use super::comparison::{committed_blocks, newest_commit};
 use super::wire::{
@@ -22,6 +22,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts};
 use tidemark_history::regions::{erasures, old_days};
 use tidemark_journal::{Entry, ReadError};
+use tidemark_model::cluster::region::SiteBindings;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::slice::BlockPart;
@@ -104,6 +105,11 @@ impl Exchange {
     fn caller(&self, name: &str) -> Result<&Arc<OtherRegion>, Status> {
         let unknown = || format!("region {:?} does not have {name:?} in --region-nodes", self.name());
         self.other(name).ok_or_else(|| Status::permission_denied(unknown()))
+    }
+
+    /// Returns the sites whose events a region must not get. It gets those of its own sites, which were accepted here before their binding.
+    fn withheld_from(&self, region: &OtherRegion) -> SiteBindings {
+        self.bindings.outside(Some(region.watcher.name()))
     }
 
     fn timeline(&self) -> String {
@@ -209,7 +215,7 @@ impl Exchange {
     }
 
     /// Reads and compresses blocks of the journal. Blocks the thread.
-    fn pack_journaled(&self, entries: &[Entry]) -> Result<v1::PackedBlocks, Status> {
+    fn pack_journaled(&self, entries: &[Entry], withheld: &SiteBindings) -> Result<v1::PackedBlocks, Status> {
         let mut blocks = Vec::with_capacity(entries.len());
         let mut decoded = DecodedBlock::default();
         for entry in entries {
@@ -230,7 +236,7 @@ impl Exchange {
                 continue;
             }
             let mut part = BlockPart::whole(&decoded);
-            blocks.push(if self.bindings.remove_bound(&decoded, &mut part) {
+            blocks.push(if withheld.remove_bound(&decoded, &mut part) {
                 part.to_reduced_block(&block, &decoded)
             } else {
                 block
@@ -255,7 +261,8 @@ impl Exchange {
         };
         for entries in work::run(select).await {
             let exchange = Arc::clone(&self);
-            transfer.send(work::run(move || exchange.pack_journaled(&entries)).await?).await;
+            let withheld = self.withheld_from(&transfer.region);
+            transfer.send(work::run(move || exchange.pack_journaled(&entries, &withheld)).await?).await;
         }
         Ok(())
     }
@@ -314,7 +321,12 @@ impl Exchange {
             let wanted = Arc::new(WantedParts { bucket: read_bucket(bucket_start_s)?, blocks });
             for segment in wanted.segments(&history) {
                 let parts = compactor
-                    .shared_parts(&archive, &segment, Arc::clone(&wanted), self.bindings.clone())
+                    .shared_parts(
+                        &archive,
+                        &segment,
+                        Arc::clone(&wanted),
+                        self.withheld_from(&transfer.region),
+                    )
                     .await?;
                 for parts in messages_of(parts, self.message_bytes(), |part| part.block.encoded_len()) {
                     transfer
@@ -336,7 +348,9 @@ impl Exchange {
     ) -> Result<(), ExchangeError> {
         let _turn = self.history_transfers.acquire().await;
         let segment = request.segment.ok_or_else(|| malformed("a file"))?;
-        let Some((copy, bytes)) = self.compactor()?.shared_segment(&segment, &self.bindings).await? else {
+        let Some((copy, bytes)) =
+            self.compactor()?.shared_segment(&segment, &self.withheld_from(&transfer.region)).await?
+        else {
             transfer.send(v1::SegmentChunk::default()).await;
             return Ok(());
         };
@@ -357,7 +371,11 @@ impl Exchange {
         for &id in erasures::list(store).await?.requested.difference(ids) {
             // An expired request would come back to the region that has deleted it.
             let erasure = erasures::read(store, id).await?.filter(|erasure| erasure.time_ms > kept_from);
-            reply.erasures.extend(erasure.filter(|erasure| !self.bindings.is_bound(&erasure.site)));
+            let Some(erasure) = erasure else { continue };
+            // Other regions may have events from before the binding of a site.
+            if !self.was_always_bound(&erasure.site).ok_or(HistoryError::NotLoaded)? {
+                reply.erasures.push(erasure);
+            }
             if reply.erasures.len() == MAX_ERASURES {
                 break;
             }
@@ -463,8 +481,9 @@ impl v1::regions_server::Regions for RegionService {
         &self,
         request: Request<v1::ListOldDaysRequest>,
     ) -> Result<Response<v1::ListOldDaysReply>, Status> {
-        let Exchange { node, bindings, .. } = &*self.exchange;
+        let node = &self.exchange.node;
         let region = self.exchange.caller(&request.get_ref().region)?;
+        let bindings = &self.exchange.withheld_from(region);
         let committed = self.exchange.committed().map_err(ExchangeError::from)?;
         let days = committed
             .history()

@@ -43,6 +43,11 @@ pub enum ApplyError {
     /// views of the members agree.
     #[error("members disagree about the owners of the shard; send the block again")]
     OwnersDiffer,
+    /// Nothing was counted here: the block may repeat a committed one with other times. Send it again when the store answers.
+    #[error(
+        "repetitions cannot be recognised until the store answers; send the same again, or give each event a time"
+    )]
+    CommitsUnknown,
     /// Nothing of the block counts: the shard failed while it counted this block. A retry does not help. Report it.
     #[error("the shard failed while counting this block and quarantined it")]
     Quarantined,

@@ -96,6 +96,13 @@ impl ShardHandle {
         self.ask(timeout, move |state| state.unknown_blocks(&blocks)).await
     }
 
+    /// Makes the shard rebuild itself, because the journal has dropped a block that it has counted.
+    pub(crate) fn note_dropped_block(&self) {
+        if let Some(shard) = self.shared() {
+            shard.note_dropped_block();
+        }
+    }
+
     /// Drops the shard from memory: other nodes own it.
     pub(crate) fn release(&self) {
         self.tell(ShardState::release);

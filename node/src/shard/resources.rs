@@ -2,6 +2,7 @@
 
 use crate::change_notifier::ChangeNotifier;
 use crate::commit_snapshot::CommitSnapshot;
+use crate::committed_blocks::CommittedBlocks;
 use crate::metrics::NodeMeter;
 use crate::quarantine::Quarantine;
 use crate::routing::ShardRouting;
@@ -27,6 +28,8 @@ pub struct ShardResources {
     pub quarantines: Vec<Quarantine>,
     /// Known commits. An unknown commit costs work, but never leads to a wrong number.
     pub committed: watch::Receiver<Arc<CommitSnapshot>>,
+    /// Blocks that recent commits cover in any bucket.
+    pub(crate) committed_blocks: Arc<CommittedBlocks>,
     /// Current owners of all shards.
     pub(crate) routing: watch::Receiver<Arc<ShardRouting>>,
     /// Limits concurrent rebuilds to one per core.

@@ -76,6 +76,11 @@ impl SharedShard {
         let _ = self.update(|state| state.hand_over(change, tables));
     }
 
+    /// Makes the actor rebuild the shard before it handles its next message or query.
+    pub(super) fn note_dropped_block(&self) {
+        self.0.read().state.note_dropped_block();
+    }
+
     /// Rebuilds the shard from the journal and the known commits.
     pub(super) async fn rebuild(&self) -> Result<(), Poisoned> {
         let rebuilt = self.build_from_journal().await?;

@@ -1,7 +1,7 @@
 //! State of a shard, and the changes that its actor makes.
 //!
 //! Owns: counting blocks and journaling them, and the buckets in memory.
-//! Does not own: messages (`actor`), the relation of buckets to commits (`commits`), flushing (`crate::flush`).
+//! Does not own: messages (`actor`), the relation of buckets and blocks to commits (`commits`, `repetition`), flushing (`crate::flush`).
 //!
 //! Invariants:
 //! * A block is acknowledged only if the journal has it, or commits cover it.
@@ -12,6 +12,7 @@
 
 pub(super) mod commits;
 mod receipts;
+mod repetition;
 pub(super) mod view;
 
 use super::ack_collector::ApplyReply;
@@ -26,6 +27,7 @@ use crate::quotas::SiteUsage;
 use crate::rebuild::RebuiltShard;
 use commits::PartlyCommitted;
 use ractor::RpcReplyPort;
+use repetition::Repetition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +38,7 @@ use tidemark_model::data::block::BlockId;
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::shard::{ApplyOutcome, BlockOrigin, KnownBlocks, Shard};
+use tidemark_model::data::shard::{ApplyOutcome, BlockOrigin, Shard};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::{DimensionOfBucket, take_census};
@@ -61,7 +63,7 @@ pub(super) struct ShardState {
     partly_committed_buckets: BTreeMap<BucketStart, PartlyCommitted>,
     /// Version of the commits at the last change of these buckets. A query that knows older commits would miss events, or count them twice.
     min_commit_version: u64,
-    /// Counted blocks that the journal failed to store.
+    /// Counted blocks that the journal failed to store, or has dropped as repetitions.
     lost_blocks: Arc<AtomicU64>,
     /// Part of `lost_blocks` that the last rebuild removed, and the time of that rebuild.
     handled_lost_blocks: u64,
@@ -70,13 +72,6 @@ pub(super) struct ShardState {
     is_rebuilding: bool,
     /// Other nodes own the shard: new blocks are journaled, but not kept in memory.
     is_released: bool,
-    /// Blocks that commits covered at least in part when the shard was built. Their events in other buckets may still have to be counted.
-    committed_at_build: KnownBlocks,
-    /// False while `committed_at_build` may be incomplete: a node that starts without its store builds its shards before it has loaded the
-    /// commits.
-    has_loaded_commits: bool,
-    /// Cache of [`CommitSnapshot::all_blocks`], with the version of the commits. Needed when a block with a derived id is repeated.
-    committed_blocks: (u64, Coverage),
 }
 
 /// Block that is counted in memory, and has yet to be journaled.
@@ -105,9 +100,6 @@ impl ShardState {
             handled_lost_blocks: 0,
             lost_blocks_handled_at: None,
             is_released: false,
-            committed_at_build: KnownBlocks::default(),
-            has_loaded_commits: false,
-            committed_blocks: Default::default(),
         }
     }
 
@@ -158,6 +150,10 @@ impl ShardState {
             return Err(ApplyError::OwnersDiffer);
         }
         let id = BlockId::of(block, self.resources.rules.shards)?;
+        // Another owner has accepted a block that is pulled.
+        if targets.is_some() && self.may_repeat_unknown_commit(id, block) {
+            return Err(ApplyError::CommitsUnknown);
+        }
         // This comes first: a counted block that cannot be journaled causes a rebuild of the shard.
         let space = self.resources.journal.reserve(id, block).map_err(ApplyError::Journal)?;
         let origin = match targets {
@@ -174,27 +170,21 @@ impl ShardState {
         block: &v1::Block,
         origin: BlockOrigin,
     ) -> Result<ApplyOutcome, ApplyError> {
-        if !self.has_loaded_commits && self.resources.committed.borrow().is_loaded() {
-            self.refresh_committed();
-        }
         let quarantine = self.resources.quarantine(self.shard.id());
         if !quarantine.begin(id) {
             return Err(ApplyError::Quarantined);
         }
-        let committed =
-            self.committed_at_build.contains(id).then(|| Arc::clone(&self.resources.committed.borrow()));
-        if let Some(committed) = &committed {
-            // The shard leaves out what these commits cover, so queries must know them.
-            self.min_commit_version = self.min_commit_version.max(committed.version());
-        }
-        // Commits cover a block bucket by bucket, so its events in other buckets count. A block with a single event has no others, even if
-        // this copy was sealed in another bucket. Unloaded coverage belongs to a compacted day, whose blocks were committed long ago.
-        let is_committed = |start| {
-            committed.as_ref().is_some_and(|committed| {
-                id.producer.has_single_events() || committed.covers(start, id) != Ok(false)
-            })
+        let repetition = self.find_repetition(id, block, origin);
+        let applied = match &repetition {
+            Repetition::Unknown => self.shard.apply_uncommitted(block, origin, &|_| false),
+            Repetition::SameTimes(committed) => {
+                // The shard leaves out what these commits cover, so queries must know them.
+                self.min_commit_version = self.min_commit_version.max(committed.version());
+                self.shard.apply_uncommitted(block, origin, &|start| committed.covers(start, id) == Ok(true))
+            }
+            Repetition::OtherTimes if origin == BlockOrigin::Producer => self.shard.apply_repetition(block),
+            Repetition::OtherTimes => self.shard.apply_uncommitted(block, origin, &|_| true),
         };
-        let applied = self.shard.apply_uncommitted(block, origin, &is_committed);
         quarantine.end();
         let mut applied = applied?;
         self.resources.unreadable.counted(id);
@@ -206,26 +196,22 @@ impl ShardState {
         if applied.counted > 0 || !applied.repeated {
             self.check_counted(id, &applied.buckets);
         }
-        let is_repeated = applied.repeated && applied.counted == 0;
-        if applied.repeated && self.is_committed(id, &applied.buckets)
-            || is_repeated && self.is_committed_in_another_bucket(id)
-        {
-            applied.buckets.clear();
+        match repetition {
+            Repetition::OtherTimes => {
+                self.min_commit_version =
+                    self.min_commit_version.max(self.resources.committed.borrow().version());
+                applied.buckets.clear();
+            }
+            _ if applied.repeated && self.is_committed(id, &applied.buckets) => applied.buckets.clear(),
+            Repetition::SameTimes(committed)
+                if applied.buckets.iter().all(|&start| committed.covers(start, id) != Ok(false)) =>
+            {
+                // The events stay in the shard until the coverage of their days is loaded. The sender learns now that they are repeated.
+                applied.duplicate += std::mem::take(&mut applied.counted);
+            }
+            Repetition::SameTimes(_) | Repetition::Unknown => {}
         }
         Ok(applied)
-    }
-
-    /// Returns whether commits cover a block with a derived id. If its events have no time, a repeated block falls into a later bucket than
-    /// the first copy, and would be committed a second time there.
-    fn is_committed_in_another_bucket(&mut self, id: BlockId) -> bool {
-        if !id.producer.has_derived_ids() {
-            return false;
-        }
-        let committed = Arc::clone(&self.resources.committed.borrow());
-        if self.committed_blocks.0 != committed.version() {
-            self.committed_blocks = (committed.version(), committed.all_blocks(id.shard));
-        }
-        self.committed_blocks.1.contains(id.producer, id.seq)
     }
 
     fn is_committed(&self, id: BlockId, buckets: &[BucketStart]) -> bool {
@@ -275,6 +261,10 @@ impl ShardState {
         std::mem::take(&mut self.is_released)
     }
 
+    pub(super) fn note_dropped_block(&self) {
+        self.lost_blocks.fetch_add(1, Ordering::SeqCst);
+    }
+
     /// Returns the shard's number if it has counted blocks that the journal failed to store, so that it must be rebuilt. Returns `None`
     /// while the disk fails, because the journal could not be read for the rebuild, and soon after the last such rebuild: a disk that fails
     /// again and again would otherwise cause one for each block.
@@ -316,22 +306,12 @@ impl ShardState {
         self.shard = shard;
         self.resources.rebuilds.fetch_add(1, Ordering::Relaxed);
         self.is_rebuilding = false;
-        self.refresh_committed();
         self.compare_all_with_commits();
         // The rebuilt shard lacks what commits cover, so queries must know these commits.
         self.min_commit_version = self.commits.version();
         if self.is_released {
             self.release();
         }
-    }
-
-    /// Loads the blocks that commits cover at least in part.
-    fn refresh_committed(&mut self) {
-        let committed = Arc::clone(&self.resources.committed.borrow());
-        self.has_loaded_commits = committed.is_loaded();
-        // A new set keeps them for a full deduplication window, however old the shard is.
-        self.committed_at_build = KnownBlocks::default();
-        self.committed_at_build.merge(&committed.all_blocks(self.shard.id()));
     }
 
     pub(super) fn take_census(&self, dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
@@ -398,11 +378,6 @@ impl ShardState {
         );
         let id = self.shard.id();
         self.shard.forget_blocks(eviction.now, || blocks_of(&self.resources.journal, id));
-        self.committed_at_build.rotate(
-            eviction.now,
-            self.resources.rules.times.dedup_window(),
-            Coverage::default,
-        );
         for start in self.bucket_starts().into_iter().take_while(|&start| start < eviction.any_before) {
             self.forget(start);
             self.journal_only.insert(start);

@@ -102,7 +102,8 @@ impl RunningParts {
             config: config.regions.clone(),
             retention: config.retention,
             clock: Arc::clone(&parts.clock),
-            view,
+            view: view.clone(),
+            acceptance: Arc::clone(&storage.acceptance),
             resources: Arc::clone(&resources),
             router: Arc::clone(&router),
             admission: Arc::clone(&admission),
@@ -113,6 +114,9 @@ impl RunningParts {
         };
         let connect = parts.telemetry.connect(ServerKind::node, Arc::clone(&parts.connect));
         let context = TaskContext {
+            view,
+            peers: Arc::clone(&router.peers),
+            acceptance: Arc::clone(&storage.acceptance),
             admission,
             compactors,
             regions: Arc::new(Exchange::new(exchange, &connect)),
@@ -167,6 +171,7 @@ impl RunningParts {
             recovered: Arc::clone(&self.recovered),
             rules: resources.rules.clone(),
             keep_params: config.keep_params.clone(),
+            acceptance: storage.acceptance,
             earlier_releases: storage.earlier_releases,
             clock: Arc::clone(clock),
             metrics: meter.clone(),
@@ -260,6 +265,7 @@ fn shard_resources(
         quarantines: config.shards.shards().map(|_| Quarantine::default()).collect(),
         journal: storage.journal.clone(),
         committed: storage.history.watch(),
+        committed_blocks: Arc::clone(&storage.history.committed_blocks),
         routing,
         rebuild_slots: Semaphore::new(threads),
         rebuilds: AtomicU64::new(0),

@@ -4,10 +4,11 @@
 //! Does not own: the journal (`tidemark-journal`), history (`crate::history`).
 
 use super::{NodeParts, StartError};
+use crate::acceptance::Acceptance;
 use crate::completeness::Completeness;
 use crate::config::NodeConfig;
 use crate::grpc::ingest::earlier_releases::EarlierReleases;
-use crate::history::NodeHistory;
+use crate::history::{HistoryParts, NodeHistory};
 use crate::metrics::NodeMeter;
 use crate::peers::store_discovery::StoreDiscovery;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ const LOAD_WITHIN: Duration = Duration::from_secs(25);
 /// Everything that a node has on its disk and in the store.
 pub(super) struct Storage {
     pub(super) journal: Journal,
+    pub(super) acceptance: Arc<Acceptance>,
     pub(super) completeness: Arc<Completeness>,
     pub(super) earlier_releases: EarlierReleases,
     pub(super) refused: Option<Arc<Keeper>>,
@@ -65,13 +67,32 @@ impl Storage {
             }
         };
         log_recovery(&config.id, &recovered, &meter);
-        let completeness = open_completeness(config, &journal, recovered.damaged, parts.clock.now()).await;
+        let acceptance = open_acceptance(config, parts.clock.now()).await;
+        let completeness =
+            open_completeness(config, &journal, recovered.damaged, &acceptance, parts.clock.now()).await;
         let is_new = known_store.expected().is_none();
         let history_stop = CancellationToken::new();
-        let history =
-            open_history(config, parts.store.take(), known_store, parts.seed, &meter, &history_stop);
+        let history = open_history(
+            config,
+            parts.store.take(),
+            known_store,
+            &journal,
+            parts.seed,
+            &meter,
+            &history_stop,
+        );
         let history = Arc::new(history.await?);
-        Ok(Self { journal, completeness, earlier_releases, refused, history, history_stop, meter, is_new })
+        Ok(Self {
+            journal,
+            acceptance,
+            completeness,
+            earlier_releases,
+            refused,
+            history,
+            history_stop,
+            meter,
+            is_new,
+        })
     }
 
     /// Waits for the store, and joins the cluster.
@@ -89,23 +110,31 @@ impl Storage {
         let connect = Arc::clone(&parts.connect);
         let peers =
             StoreDiscovery::new(config.id.clone(), membership.view(), membership.expects_others(), connect);
-        connect_store(&self.history, peers, config, parts.clock.now(), stop).await?;
+        let now = parts.clock.now();
+        let repeated_since = now.minus(self.acceptance.rules().times_since(now).dedup_window());
+        connect_store(&self.history, peers, repeated_since, stop).await?;
         membership.begin();
         Ok(())
     }
+}
+
+async fn open_acceptance(config: &NodeConfig, now: EventTime) -> Arc<Acceptance> {
+    let config = config.clone();
+    Arc::new(tidemark_server::work::run(move || Acceptance::open(&config, now)).await)
 }
 
 async fn open_completeness(
     config: &NodeConfig,
     journal: &Journal,
     damaged: Vec<Damage>,
+    acceptance: &Acceptance,
     now: EventTime,
 ) -> Arc<Completeness> {
     let data = config.data.clone();
     let id = config.id.clone();
-    let times = config.times;
+    let rules = acceptance.rules();
     let oldest = journal.buckets().first().map(|(bucket, ..)| *bucket);
-    let open = move || Completeness::open(&data, &id, &damaged, oldest, times, now);
+    let open = move || Completeness::open(&data, &id, &damaged, oldest, &rules, now);
     Arc::new(tidemark_server::work::run(open).await)
 }
 
@@ -139,6 +168,7 @@ async fn open_history(
     config: &NodeConfig,
     store: Option<Store>,
     known_store: KnownStoreFile,
+    journal: &Journal,
     seed: u64,
     meter: &NodeMeter,
     stop: &CancellationToken,
@@ -161,22 +191,29 @@ async fn open_history(
         },
     )
     .await;
-    Ok(NodeHistory::new(store, known_store, config.shards, reader, seed, meter.clone(), stop.clone()))
+    Ok(NodeHistory::new(HistoryParts {
+        store,
+        known_store,
+        journal: journal.clone(),
+        shards: config.shards,
+        reader,
+        seed,
+        metrics: meter.clone(),
+        shutdown: stop.clone(),
+    }))
 }
 
 /// Connects to the store. After a timeout this continues in the background: a node accepts events without its store.
 async fn connect_store(
     history: &Arc<NodeHistory>,
     peers: StoreDiscovery,
-    config: &NodeConfig,
-    now: EventTime,
+    repeated_since: EventTime,
     stop: &CancellationToken,
 ) -> Result<(), StartError> {
-    let accept_late = config.times.accept_late;
     let stop = stop.clone();
     let mut connecting = Box::pin({
         let history = Arc::clone(history);
-        async move { history.connect(&peers, now, accept_late).await }
+        async move { history.connect(&peers, repeated_since).await }
     });
     let mut connected = tokio::time::timeout(CONNECT_WITHIN, &mut connecting).await;
     if connected.is_err() && history.is_loading() {

@@ -45,7 +45,7 @@ impl EventFinder {
                 // Blocks that cannot be read are reported by searches.
                 if let Ok(true) = read_block(&resources, &entry, &mut decoded) {
                     for bucket in buckets {
-                        let events = BlockPart::of(&decoded, bucket, &resources.rules).events;
+                        let events = BlockPart::in_bucket(&decoded, bucket).events;
                         matching += search.search_block((entry.id, &decoded), bucket, &events, &mut newest);
                     }
                 }

@@ -78,7 +78,12 @@ pub fn requirement_of(path: &str) -> Requirement {
         Some("tidemark.v1.Ingest") => Requirement::SomeSite(&[Ingest]),
         Some("tidemark.v1.Analytics") => Requirement::SomeSite(&[Query]),
         Some("tidemark.v1.Admin") => Requirement::AllSites(Admin),
-        Some("tidemark.v1.Cluster" | "tidemark.v1.NoteStore" | "tidemark.v1.Regions") => Requirement::Member,
+        Some(
+            "tidemark.v1.Acceptance"
+            | "tidemark.v1.Cluster"
+            | "tidemark.v1.NoteStore"
+            | "tidemark.v1.Regions",
+        ) => Requirement::Member,
         _ => Requirement::AnyToken,
     }
 }

@@ -11,6 +11,7 @@ use tidemark_model::cluster::member::{Member, MemberState, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tokio::sync::watch;
@@ -34,6 +35,8 @@ pub struct RegionContact {
 #[derive(Debug, Default)]
 struct PollState {
     contact: Option<RegionContact>,
+    /// Oldest time of an event that the region accepted at the last contact.
+    accepted_since: Option<EventTime>,
     /// Error of the last poll.
     error: Option<String>,
 }
@@ -85,6 +88,11 @@ impl RegionWatcher {
     /// Returns the last reply; `None` if the region is unreachable, or its settings do not fit.
     pub fn contact(&self) -> Option<RegionContact> {
         self.lock().contact.filter(|contact| contact.at.elapsed() < REACHABLE_FOR)
+    }
+
+    /// Returns the oldest time of an event that the region accepted when it last answered.
+    pub fn accepted_since(&self) -> Option<EventTime> {
+        self.lock().accepted_since
     }
 
     /// Returns the reason for which there is no [`contact`](Self::contact).
@@ -142,7 +150,9 @@ impl RegionWatcher {
         let mut client = AdminClient::new(self.poll_links.to(address).map_err(|error| error.to_string())?);
         let reply = timeout(POLL_TIMEOUT, client.placement(v1::PlacementRequest {})).await;
         let reply = reply.map_err(|_| format!("no answer within {POLL_TIMEOUT:?}"))?;
-        let (view, replication) = self.check(reply.map_err(|status| cause_of(&status))?.get_ref())?;
+        let reply = reply.map_err(|status| cause_of(&status))?.into_inner();
+        self.lock().accepted_since = Some(EventTime::from_unix_ms(reply.accepted_since_ms));
+        let (view, replication) = self.check(&reply)?;
         if **self.view.borrow() != view {
             self.view.send_replace(Arc::new(view));
         }

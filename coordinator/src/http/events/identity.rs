@@ -77,6 +77,11 @@ impl GivenIdentity {
         }))
     }
 
+    /// Returns true if a repetition has this identity, but a seal time of its own.
+    pub(super) fn is_sealed_on_receipt(&self) -> bool {
+        matches!(self, Self::Batch(GivenBatch { sealed_at: None, .. }) | Self::Key { sealed_at: None, .. })
+    }
+
     /// Uses the id in the post if the caller gives no other identity.
     pub(super) fn or_id(self, id: Option<String>) -> Self {
         match (self, id) {

@@ -7,7 +7,7 @@
 //! at most two. A block takes no memory except for its sequence number.
 //!
 //! Requests with an idempotency key have hashes as sequence numbers, which take more memory in each shard. Their periods are shorter, because senders
-//! retry soon. Later retries are detected by the coverage of buckets.
+//! retry soon. Later retries are detected by the coverage of commits.
 
 use crate::data::block::{BlockId, ProducerId};
 use crate::data::coverage::Coverage;
@@ -21,13 +21,13 @@ const KEYED_PERIOD: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Default)]
 pub struct KnownBlocks {
     /// Requests with an idempotency key.
-    keyed: Generations,
-    others: Generations,
+    keyed: RecentBlocks,
+    others: RecentBlocks,
 }
 
-/// Two generations of blocks.
+/// Blocks of one shard, in two generations. Each stays for at least one period, and at most two.
 #[derive(Clone, Debug, Default)]
-struct Generations {
+pub struct RecentBlocks {
     /// Blocks of the current period.
     current: Coverage,
     /// Blocks of the previous period, and those that were retained at its end.
@@ -36,7 +36,30 @@ struct Generations {
     started: Option<EventTime>,
 }
 
-impl Generations {
+impl RecentBlocks {
+    /// Returns true if the block is among these.
+    pub fn contains(&self, id: BlockId) -> bool {
+        self.current.contains(id.producer, id.seq) || self.previous.contains(id.producer, id.seq)
+    }
+
+    /// Returns the blocks of `candidates` that are not among these.
+    #[must_use]
+    pub fn missing(&self, candidates: &Coverage) -> Coverage {
+        candidates.without(&self.current).without(&self.previous)
+    }
+
+    /// Adds blocks.
+    pub fn merge(&mut self, blocks: &Coverage) {
+        self.current.merge(blocks);
+    }
+
+    /// Ends the period if it has lasted for `after`.
+    pub fn rotate(&mut self, now: EventTime, after: Duration) {
+        if self.is_over(now, after) {
+            self.end(now, &Coverage::default());
+        }
+    }
+
     fn is_over(&mut self, now: EventTime, after: Duration) -> bool {
         now.since(*self.started.get_or_insert(now)) >= after
     }
@@ -52,22 +75,18 @@ impl KnownBlocks {
     /// Returns true if this block is known to be counted.
     pub fn contains(&self, id: BlockId) -> bool {
         let generations = if id.producer.has_keyed_requests() { &self.keyed } else { &self.others };
-        generations.current.contains(id.producer, id.seq)
-            || generations.previous.contains(id.producer, id.seq)
+        generations.contains(id)
     }
 
     /// Returns the blocks of `candidates` that are not known to be counted.
     #[must_use]
     pub fn missing(&self, candidates: &Coverage) -> Coverage {
-        let coverages = [&self.others, &self.keyed]
-            .into_iter()
-            .flat_map(|generations| [&generations.current, &generations.previous]);
-        coverages.fold(candidates.clone(), |left, coverage| left.without(coverage))
+        self.keyed.missing(&self.others.missing(candidates))
     }
 
     /// Returns the approximate size on the heap in bytes.
     pub fn heap_bytes(&self) -> usize {
-        let bytes_of = |blocks: &Generations| blocks.current.heap_bytes() + blocks.previous.heap_bytes();
+        let bytes_of = |blocks: &RecentBlocks| blocks.current.heap_bytes() + blocks.previous.heap_bytes();
         bytes_of(&self.keyed) + bytes_of(&self.others)
     }
 

@@ -90,6 +90,7 @@ impl BlockBuilder {
             properties,
             property_lengths,
             is_reduced: false,
+            is_timed_by_receiver: events.iter().any(|&at| batch.events[at as usize].is_timed_by_receiver),
         }
     }
 

@@ -1,12 +1,12 @@
-//! Batches that an earlier release may have counted.
+//! Batches that may have been counted under other rules for URLs: those of an earlier release, or of earlier settings.
 //!
-//! Owns: splitting a batch as an earlier release did, and recognizing from known blocks which release has split it.
+//! Owns: recognizing from the identities of known blocks which rules have split a batch.
 //! Does not own: finding the known blocks (nodes), the names of URLs (`canonical::earlier`).
 
-use super::reader::UrlRule;
-use super::{BatchError, SplitBatch, SplitRules, split_encoded_by};
+use super::{BatchError, ReceivedBatch, SplitBatch, SplitRules};
 use crate::data::block::{BlockId, ProducerId};
 use crate::data::canonical::EarlierRelease;
+use crate::data::sender_clock::ReceiverClock;
 use crate::data::sharding::ShardCount;
 use crate::data::time::EventTime;
 use std::collections::HashMap;
@@ -26,11 +26,7 @@ pub fn split_as(
     rules: &SplitRules<'_>,
     now: EventTime,
 ) -> Result<SplitBatch, BatchError> {
-    let url_rule: UrlRule = match release {
-        EarlierRelease::First => |site, url, keep| EarlierRelease::First.url(site, url, keep),
-        EarlierRelease::Second => |site, url, keep| EarlierRelease::Second.url(site, url, keep),
-    };
-    split_encoded_by(url_rule, batch, rules, now)
+    ReceivedBatch { batch, clock: ReceiverClock::default(), now }.split_as(release, rules)
 }
 
 impl SplitBatch {
@@ -44,7 +40,7 @@ impl SplitBatch {
 
 /// Returns the split whose blocks are known. A batch without known blocks is new: it has the `current` split.
 ///
-/// `earlier` are the splits of earlier releases. Each event with an id is chosen alone, because another batch may have had it.
+/// `earlier` are the splits under other rules. Each event with an id is chosen alone, because another batch may have had it.
 pub fn choose_split(
     current: SplitBatch,
     earlier: Vec<SplitBatch>,
@@ -59,13 +55,17 @@ pub fn choose_split(
     let chosen = sizes.iter().skip(1).position(|split| is_known(split, &sizes[0], &of_batch));
     let chosen = chosen.map_or(0, |at| at + 1);
     let mut split = splits.swap_remove(chosen);
-    let has_block =
-        |block: &&v1::Block| BlockId::of(block, shards).is_ok_and(|id| known_sizes.contains_key(&id));
-    for (at, event) in events[chosen].iter().enumerate() {
-        let same_event = |block: &&v1::Block| (&block.producer, block.seq) == (&event.producer, event.seq);
-        let mut blocks = events.iter().filter_map(|events| events.get(at)).filter(same_event);
-        let new = blocks.clone().next();
-        split.blocks.extend(blocks.find(has_block).or(new).cloned());
+    // The first known block of each event, or else its first one: that of the current rules.
+    let mut by_identity: HashMap<(&[u8], u64), (&v1::Block, bool)> = HashMap::new();
+    for block in events.iter().flatten() {
+        let is_known = BlockId::of(block, shards).is_ok_and(|id| known_sizes.contains_key(&id));
+        let best = by_identity.entry((&block.producer, block.seq)).or_insert((block, is_known));
+        if is_known && !best.1 {
+            *best = (block, true);
+        }
+    }
+    for event in &events[chosen] {
+        split.blocks.push(by_identity[&(&event.producer[..], event.seq)].0.clone());
     }
     split
 }

@@ -10,7 +10,7 @@ use crate::data::time::{BucketStart, EventTime};
 use std::collections::BTreeMap;
 
 impl BatchReader<'_> {
-    /// Assigns the events of each hot URL to its salted pages in turn. Each bucket begins with salt 0.
+    /// Assigns the events of each hot URL to its salted pages in turn. Each bucket of the sender's clock begins with salt 0.
     ///
     /// The threshold counts all events of the batch, including rejected ones, because the rules for rejection may depend on the node or client that
     /// splits the batch.
@@ -33,7 +33,8 @@ impl BatchReader<'_> {
         for (at, event) in self.events.iter_mut().enumerate() {
             let first = first_pages.get(&event.page);
             if let Some(first) = first.filter(|_| !have_ids.get(at).copied().unwrap_or_default()) {
-                let bucket = BucketStart::containing(EventTime::from_unix_ms(event.time_ms));
+                let bucket =
+                    BucketStart::containing(self.clock.sender_time(EventTime::from_unix_ms(event.time_ms)));
                 let turn = turns.entry((event.page, bucket)).or_default();
                 event.page = first + *turn % SALTS;
                 *turn += 1;

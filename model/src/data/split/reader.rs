@@ -11,6 +11,7 @@ use crate::data::event::{MAX_DIMENSION_BYTES, MAX_KIND_BYTES, MAX_VALUE, TimeRul
 use crate::data::event_ref::{EventRef, as_text};
 use crate::data::properties;
 use crate::data::schema::Schema;
+use crate::data::sender_clock::ReceiverClock;
 use crate::data::sharding::{ShardCount, ShardId, page_hash};
 use crate::data::time::{BucketStart, EventTime};
 use hashbrown::HashTable;
@@ -44,6 +45,8 @@ pub(super) type UrlRule = for<'a> fn(&str, &'a str, &KeepParams) -> Result<Canon
 pub(super) struct ValidEvent {
     pub(super) page: u32,
     pub(super) time_ms: i64,
+    /// True if a repetition of the event may have another time.
+    pub(super) is_timed_by_receiver: bool,
     pub(super) kind: u32,
     pub(super) visitor: u64,
     /// End of its entries in `BatchReader::dimensions` and `BatchReader::values`. They begin at the end of the previous event's.
@@ -75,6 +78,7 @@ pub(super) struct BatchReader<'a> {
     pub(super) rules: &'a SplitRules<'a>,
     url_rule: UrlRule,
     pub(super) sealed_at: EventTime,
+    pub(super) clock: ReceiverClock,
     pub(super) texts: Dictionary,
     /// Last site, as received and in canonical form.
     last_site: Option<(&'a [u8], Cow<'a, str>)>,
@@ -105,6 +109,7 @@ impl<'a> BatchReader<'a> {
         rules: &'a SplitRules<'a>,
         url_rule: UrlRule,
         sealed_at: EventTime,
+        clock: ReceiverClock,
         events: usize,
     ) -> Self {
         let mut texts = Dictionary::default();
@@ -125,6 +130,7 @@ impl<'a> BatchReader<'a> {
             rules,
             url_rule,
             sealed_at,
+            clock,
             texts,
             last_site: None,
             last_kind: None,
@@ -181,7 +187,7 @@ impl<'a> BatchReader<'a> {
         if !event.id.is_empty()
             && let Ok(page) = &self.pages[page as usize].read
         {
-            let time = (event.time_ms != 0).then_some(time);
+            let time = (event.time_ms != 0).then(|| self.clock.sender_time(time));
             let identity = DerivedId::of_event(self.texts.get(page.site), event.id, time);
             self.with_ids.push((self.events.len() as u32, identity));
         }
@@ -192,9 +198,13 @@ impl<'a> BatchReader<'a> {
             }
         }
         let visitor = if event.visitor.is_empty() { event.visitor_hash } else { visitor_hash(event.visitor) };
+        // An event with an id may be repeated in any other batch.
+        let has_other_seal_times = self.clock.is_seal_time || !event.id.is_empty();
+        let follows_seal_time = event.time_ms == 0 || self.clock.offset_ms.is_some();
         self.events.push(ValidEvent {
             page,
             time_ms: time.as_unix_ms(),
+            is_timed_by_receiver: follows_seal_time && has_other_seal_times,
             kind,
             visitor,
             dimensions_end: self.dimensions.len() as u32,

@@ -120,7 +120,7 @@ impl ShardState {
         self.min_commit_version = self.commits.version();
     }
 
-    /// Returns the committed blocks of a bucket, as far as they are loaded.
+    /// Returns the blocks that a rebuilt bucket may leave out. While the coverage is not loaded it keeps all, and stays [`PartlyCommitted::Unknown`].
     pub(in crate::shard) fn committed_blocks_of(&self, start: BucketStart) -> Coverage {
         self.commits.coverage(start, self.shard.id()).unwrap_or_default()
     }

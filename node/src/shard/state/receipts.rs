@@ -4,7 +4,7 @@
 //! Does not own: receipts of commits (`crate::query`), reading the journal without the shard's lock (`shared`).
 
 use super::ShardState;
-use crate::commit_snapshot::CommitSnapshot;
+use crate::commit_snapshot::{CommitSnapshot, UnloadedDay};
 use crate::rebuild::UncommittedBlocks;
 use crate::shard::message::Receipts;
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ impl ShardState {
         for start in starts.filter(|start| (from..to).contains(start)) {
             let coverage = match committed.coverage(start, self.shard.id()) {
                 Ok(coverage) => coverage,
-                Err(day) => {
+                Err(UnloadedDay(day)) => {
                     unknown.push(day);
                     continue;
                 }

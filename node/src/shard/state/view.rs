@@ -72,7 +72,8 @@ impl ShardState {
         view: &mut ShardView,
     ) -> Result<Vec<&Arc<Bucket>>, ViewError> {
         let QueryContext { query, committed, days, unreadable_days, .. } = ctx;
-        let unloaded_day = |start: BucketStart| committed.coverage(start, self.shard.id()).err();
+        let unloaded_day =
+            |start: BucketStart| committed.coverage(start, self.shard.id()).err().map(|day| day.0);
         // The answer reports an unreadable day as a gap.
         let is_readable = |day: &DayStart| !unreadable_days.contains_key(day);
         for &start in self.journal_only.iter().filter(|&&start| needs_bucket(query, start)) {

@@ -1,0 +1,56 @@
+//! Removes blocks from the journal whose committed copy has other times.
+//!
+//! Owns: finding them, and telling their shard.
+//! Does not own: repetitions that arrive after the commit (`shard::state::repetition`).
+//!
+//! Two owners can each accept one attempt of a post while the other one is away. If the times come from the receiver, the copies are in
+//! different buckets, and no commit of one bucket conflicts with the other. The copy that is committed first counts.
+
+use super::Flusher;
+use std::sync::Arc;
+use tidemark_journal::Entry;
+use tidemark_model::data::block::DecodedBlock;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::BucketStart;
+use tidemark_server::work;
+
+impl Flusher {
+    /// Removes such blocks of a bucket.
+    pub(super) async fn drop_repetitions(&self, bucket: BucketStart, shard: ShardId) {
+        let mut entries = self.resources.journal.blocks_of(shard, bucket);
+        entries.retain(|entry| {
+            entry.id.producer.has_derived_ids() && self.resources.committed_blocks.contains(entry.id)
+        });
+        if entries.is_empty() {
+            return;
+        }
+        let committed = self.history.committed_after_hand_over().await;
+        entries.retain(|entry| committed.covers(bucket, entry.id) == Ok(false));
+        for entry in entries {
+            let Some(buckets) = self.buckets_of_repetition(entry).await else { continue };
+            for bucket in buckets {
+                self.resources.journal.trim(shard, bucket, &Coverage::from_iter([entry.id]));
+            }
+            self.shards[shard.index()].note_dropped_block();
+            tracing::info!(block = %entry.id, "dropped a repetition with other times");
+        }
+    }
+
+    /// Returns the buckets of a block if it repeats a committed one with other times.
+    async fn buckets_of_repetition(&self, entry: Entry) -> Option<Vec<BucketStart>> {
+        let resources = Arc::clone(&self.resources);
+        let read = move || {
+            // The flush reports a block that cannot be read.
+            let mut decoded = DecodedBlock::default();
+            decoded.read(&resources.journal.read(&entry).ok()?, resources.rules.shards).ok()?;
+            decoded.is_timed_by_receiver().then(|| decoded.buckets())
+        };
+        let buckets = work::run(read).await?;
+        let _pause = self.history.hand_over.pause().await;
+        self.resources
+            .committed_blocks
+            .is_covered_elsewhere(entry.id, &buckets, &self.history.committed())
+            .then_some(buckets)
+    }
+}

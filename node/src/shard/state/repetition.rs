@@ -1,0 +1,57 @@
+//! Blocks that arrive although a commit covers them.
+//!
+//! Owns: deciding if such a copy has the times of the committed one.
+//! Does not own: the identities of committed blocks (`crate::committed_blocks`), counting the copy (`state`).
+//!
+//! Commits cover a block bucket by bucket. A copy with the same times may have events that are not committed yet, and these count. A copy
+//! with other times has the same events in other buckets, and none of them may count.
+
+use super::ShardState;
+use crate::commit_snapshot::CommitSnapshot;
+use std::sync::Arc;
+use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::shard::BlockOrigin;
+use tidemark_model::data::time_filter::is_timed_by_receiver;
+use tidemark_proto::v1;
+
+/// Relation of a block to recent commits.
+pub(super) enum Repetition {
+    /// None of them covers the block. Older ones may, in the buckets of its events.
+    Unknown,
+    /// These commits tell the buckets in which it is covered.
+    SameTimes(Arc<CommitSnapshot>),
+    /// No event of this copy counts, whatever its buckets are.
+    OtherTimes,
+}
+
+impl ShardState {
+    /// Returns true if only the commits could tell that a key or id is repeated, and they are not loaded. Repetitions with the same times can
+    /// wait for that: a flush leaves them out.
+    pub(super) fn may_repeat_unknown_commit(&self, id: BlockId, block: &v1::Block) -> bool {
+        id.producer.has_derived_ids()
+            && !self.resources.committed.borrow().is_loaded()
+            && !self.shard.known_blocks().contains(id)
+            && is_timed_by_receiver(block)
+    }
+
+    pub(super) fn find_repetition(&self, id: BlockId, block: &v1::Block, origin: BlockOrigin) -> Repetition {
+        if !self.resources.committed_blocks.contains(id) {
+            return Repetition::Unknown;
+        }
+        let committed = Arc::clone(&self.resources.committed.borrow());
+        let mut decoded = DecodedBlock::default();
+        if decoded.read(block, self.resources.rules.shards).is_err() {
+            // Counting reports the error.
+            return Repetition::Unknown;
+        }
+        // Copies from other members may be the first one, of which a commit has only a part.
+        let has_new_times = decoded.is_timed_by_receiver() && origin == BlockOrigin::Producer;
+        let is_covered_elsewhere =
+            self.resources.committed_blocks.is_covered_elsewhere(id, &decoded.buckets(), &committed);
+        if id.producer.has_single_events() || has_new_times || is_covered_elsewhere {
+            Repetition::OtherTimes
+        } else {
+            Repetition::SameTimes(committed)
+        }
+    }
+}
