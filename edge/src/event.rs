@@ -44,6 +44,8 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) now: EventTime,
     /// Accepted times of events, as far as they are known.
     pub(crate) times: TimeRules,
+    /// True if the events are built only for the reply to a retry. `now` is then in the past, whose salt for visitors may be gone.
+    pub(crate) is_retry: bool,
 }
 
 pub(crate) struct EventBuilder {
@@ -137,7 +139,7 @@ impl EventBuilder {
         let wrong_url = url.as_ref().err().copied();
         let rejected = wrong_url.or_else(|| reason(&kind, time_ms, &posted_values, context));
         let url = url.map_or_else(|_| posted.url.to_string(), |canonical| canonical.url.into_owned());
-        let visitor_hash = if posted.visitor.is_empty() {
+        let visitor_hash = if posted.visitor.is_empty() && !context.is_retry {
             self.visitors.hash(context.site, address, agent, context.now)?
         } else {
             0
@@ -233,6 +235,7 @@ mod tests {
             sent_ms: None,
             now: NOW,
             times: TimeRules::of_producers(),
+            is_retry: false,
         }
     }
 

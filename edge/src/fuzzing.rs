@@ -62,6 +62,7 @@ impl Collector {
         let site = canonical::site_spelling(&post.site).ok()?;
         let hints = ClientHints::default();
         let context = RequestContext {
+            is_retry: false,
             site: &site,
             address: ADDRESS,
             agent: b"",

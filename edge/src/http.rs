@@ -1,7 +1,7 @@
 //! HTTP interface of the edge.
 //!
 //! Owns: routes, checks of site, origin and rate, reading bodies, and replies.
-//! Does not own: parsing posts (`post`), building events (`event`), storing them (`intake`), the tracker (`tracker`).
+//! Does not own: parsing posts (`post`), judging their events (`post_result`), storing them (`intake`), the tracker (`tracker`).
 //!
 //! | route | purpose |
 //! | --- | --- |
@@ -22,10 +22,11 @@ use crate::forwarding::Forwarder;
 use crate::intake::{Intake, TakeError};
 use crate::json;
 use crate::metrics::EdgeMetrics;
-use crate::post::{self, Post, PostedEvent};
+use crate::post::{self, Post};
+use crate::post_result::{JudgedPost, PostResult, name_ignored};
 use crate::refusal::{self, RefusalReason};
 use crate::refused_events::{RefusedElement, RefusedEvents};
-use crate::retries::{Earlier, OutcomeSender, PostKey, Retries};
+use crate::retries::{Arrival, Earlier, OutcomeSender, PostKey, Retries};
 use crate::setting_warnings::SettingWarnings;
 use crate::sites::{Sites, origin_of};
 use crate::tracker::PageScript;
@@ -42,9 +43,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use bytes::Bytes;
-use prost::Message as _;
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -52,14 +51,8 @@ use tidemark_model::cluster::rates::RateLimiter;
 use tidemark_model::data::canonical;
 use tidemark_model::data::enrich::ClientHints;
 use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::event_ref::EventRef;
-use tidemark_model::data::json::shortened;
-use tidemark_model::data::post::RejectedElement;
 use tidemark_model::data::post::recent::{PostHash, idempotency_key};
-use tidemark_model::data::rejection::{MAX_EXPLAINED, explain};
-use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::Clock;
-use tidemark_proto::v1::Reason;
 use tidemark_server::access::Access;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::maybe_tls_stream::PeerInfo;
@@ -77,10 +70,6 @@ const GIF: &[u8] = b"GIF89a\x01\x00\x01\x00\x80\x00\x00\x00\x00\x00\xff\xff\xff!
 const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 /// Header that identifies a post, like its `id`.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-/// Header with names of dimensions and values that the schema lacks.
-const IGNORED: HeaderName = HeaderName::from_static("x-tidemark-ignored");
-/// Most names in this header.
-const MAX_IGNORED_NAMES: usize = 16;
 
 pub(crate) struct AppState {
     pub(crate) sites: Sites,
@@ -122,46 +111,6 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
         .fallback(unknown_route)
         .with_state(app)
         .merge(access.guard(metrics))
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct PostResult {
-    pub(crate) accepted: usize,
-    pub(crate) rejected: Vec<RejectedElement>,
-    /// Some names of dimensions and values that the schema lacks. The events count without them.
-    pub(crate) ignored: BTreeSet<String>,
-}
-
-impl PostResult {
-    /// Adds the names of dimensions and values that the schema lacks.
-    fn add_ignored(&mut self, event: &PostedEvent<'_>, schema: &Schema) {
-        let dimensions =
-            event.dimensions.keys().map(|name| name.trim()).filter(|name| schema.misses_dimension(name));
-        let values = event.values.keys().map(|name| name.trim()).filter(|name| schema.misses_value(name));
-        for name in dimensions.chain(values) {
-            if self.ignored.len() < MAX_IGNORED_NAMES {
-                self.ignored.insert(shortened(name).escape_default().to_string());
-            }
-        }
-    }
-
-    /// Returns a refusal with the first reason if an event does not count. It is for replies that have no list of rejected events.
-    pub(crate) fn refusal(&self) -> Option<ApiError> {
-        let RejectedElement { reason, message, .. } = self.rejected.first()?;
-        let message = message.as_deref().unwrap_or("correct it");
-        Some(refusal::malformed(format!("the event does not count: {reason}, {message}")))
-    }
-}
-
-/// Adds a header with some of the ignored names, for developers who look at the reply.
-pub(crate) fn name_ignored(ignored: &BTreeSet<String>, mut reply: Response) -> Response {
-    let names: Vec<&str> = ignored.iter().take(MAX_IGNORED_NAMES).map(String::as_str).collect();
-    if let Ok(names) = HeaderValue::from_str(&names.join(", "))
-        && !names.is_empty()
-    {
-        reply.headers_mut().insert(IGNORED, names);
-    }
-    reply
 }
 
 async fn collect(
@@ -383,17 +332,23 @@ impl AppState {
                 PostKey::Content { sender: [format!("{address} ").as_bytes(), agent].concat(), body: content }
             }
         };
-        let now = self.clock.now();
-        let (attempt, counted) = match self.retries.begin(key, now) {
-            Ok(begun) => begun,
-            Err(Earlier::Counted) => return Ok(self.ignore(RefusalReason::REPEATED)),
-            Err(Earlier::InProgress) => return Err(self.in_progress()),
-        };
         let hint = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let hints = ClientHints { brands: hint("sec-ch-ua"), platform: hint("sec-ch-ua-platform") };
+        let now = self.clock.now();
         // Without the rules of nodes, the events are not accepted anyway.
         let times = self.intake.check().unwrap_or_else(|_| TimeRules::of_producers());
-        let context = RequestContext { site, address, agent, hints, sent_ms, now, times };
+        let context = RequestContext { site, address, agent, hints, sent_ms, now, times, is_retry: false };
+        let (attempt, counted) = match self.retries.begin(key, Arrival { now, times }) {
+            Ok(begun) => begun,
+            Err(Earlier::Counted(Arrival { now, times })) => {
+                self.metrics.requests_refused.with([RefusalReason::REPEATED.name]).inc();
+                let first = RequestContext { now, times, is_retry: true, ..context };
+                return Ok(
+                    JudgedPost::new(events, &first, &self.builder, self.intake.schema().as_deref())?.result
+                );
+            }
+            Err(Earlier::InProgress) => return Err(self.in_progress()),
+        };
         let result = self.take_events(events, &context, counted).await?;
         attempt.succeed();
         Ok(result)
@@ -414,58 +369,15 @@ impl AppState {
         self.admit_address(context.address, posted.len())?;
         let site_rate = self.site_rates.take(context.site, posted.len() as f64, context.now);
         site_rate.map_err(|after| refusal::over_rate(RefusalReason::SITE_RATE, "site", after))?;
-        // Each view may add a mark for the one before.
-        let mut events = Vec::with_capacity(2 * posted.len());
-        let mut result = PostResult::default();
-        let mut visits_of = Vec::with_capacity(posted.len());
-        let mut refused = Vec::new();
-        let schema = self.intake.schema();
-        for (index, event) in (0..).zip(posted) {
-            let event = match event {
-                Ok(event) => event,
-                Err(post::UnreadableEvent { text, message }) => {
-                    self.metrics.events_unreadable.inc();
-                    refused.push((index, RefusedElement::Unreadable(text, message.clone())));
-                    result.rejected.push(RejectedElement {
-                        index,
-                        reason: Reason::Unreadable.name(),
-                        message: Some(message),
-                    });
-                    continue;
-                }
-            };
-            if let Some(schema) = &schema {
-                result.add_ignored(&event, schema);
-            }
-            let built = self.builder.event(event, context);
-            let mut built = built.map_err(|error| {
-                refusal::unavailable(format!("cannot get random numbers from the operating system: {error}"))
-            })?;
-            if let Some(name) = built.bot {
-                self.warnings.bot(name);
-            }
-            if let Some(reason) = built.rejected {
-                let is_explained = result.rejected.len() < MAX_EXPLAINED;
-                result.rejected.push(RejectedElement {
-                    index,
-                    reason: reason.name(),
-                    message: is_explained.then(|| explain(reason, &EventRef::of(&built.event))),
-                });
-                // Events after 1970 that are too late reach the nodes, which keep copies of them.
-                if reason != Reason::TooLate || built.event.time_ms < 0 {
-                    refused.push((index, RefusedElement::Event(reason, built.event.encode_to_vec())));
-                }
-                if reason == Reason::FromFuture {
-                    // The batch is sealed a moment later, when the event's own time may be acceptable.
-                    built.event.time_ms = i64::MAX;
-                }
-            } else {
-                result.accepted += 1;
-            }
-            visits_of.push(built.visit);
-            events.push(built.event);
+        let JudgedPost { result, mut events, visits, refused, bot } =
+            JudgedPost::new(posted, context, &self.builder, self.intake.schema().as_deref())?;
+        let unreadable =
+            refused.iter().filter(|(_, element)| matches!(element, RefusedElement::Unreadable(..)));
+        self.metrics.events_unreadable.add(unreadable.count() as u64);
+        if let Some(name) = bot {
+            self.warnings.bot(name);
         }
-        let changes = self.visits.place(&mut events, &visits_of, context.now);
+        let changes = self.visits.place(&mut events, &visits, context.now);
         self.intake.take(events, counted).await.map_err(|error| {
             // The sender posts the same events again.
             self.visits.undo(changes);
@@ -528,24 +440,4 @@ impl AppState {
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or("null"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_reply_names_what_the_schema_lacks() {
-        let names = ["desk", " Über ", "section", "device"].map(|name| (name.to_owned(), "x".to_owned()));
-        let values = [("price".to_owned(), 1), ("load_ms".to_owned(), 5)].into();
-        let event = PostedEvent { dimensions: names.into(), values, ..PostedEvent::default() };
-        let mut result = PostResult::default();
-        let header = |result: &PostResult| {
-            let reply = name_ignored(&result.ignored, pixel_reply());
-            reply.headers().get(IGNORED).map(|names| names.to_str().unwrap().to_owned())
-        };
-        assert_eq!(header(&result), None);
-        result.add_ignored(&event, &Schema::default());
-        assert_eq!(header(&result).as_deref(), Some("\\u{dc}ber, desk, price"));
-    }
 }

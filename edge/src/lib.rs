@@ -26,6 +26,7 @@ mod intake;
 mod json;
 mod metrics;
 mod post;
+mod post_result;
 mod refusal;
 mod refused_events;
 mod retries;

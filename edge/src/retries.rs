@@ -11,6 +11,7 @@
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
+use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::EventTime;
 
@@ -19,8 +20,21 @@ const MAX_UNANSWERED: usize = 10_000;
 /// Time after which an equal post without an id is a new one.
 const UNANSWERED_TTL: Duration = Duration::from_secs(600);
 
-/// True if the events of a post count. It may be set after the request has ended.
-type Outcome = Arc<OnceLock<bool>>;
+/// Time and rules by which a post was judged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Arrival {
+    pub(crate) now: EventTime,
+    pub(crate) times: TimeRules,
+}
+
+#[derive(Debug)]
+struct AttemptState {
+    arrival: Arrival,
+    /// True if the events count. It may be set after the request has ended.
+    counts: OnceLock<bool>,
+}
+
+type Outcome = Arc<AttemptState>;
 
 /// Sets the outcome of a post. If it is dropped unused, the events do not count.
 #[derive(Debug)]
@@ -28,13 +42,13 @@ pub(crate) struct OutcomeSender(Outcome);
 
 impl OutcomeSender {
     pub(crate) fn counts(self) {
-        _ = self.0.set(true);
+        _ = self.0.counts.set(true);
     }
 }
 
 impl Drop for OutcomeSender {
     fn drop(&mut self) {
-        _ = self.0.set(false);
+        _ = self.0.counts.set(false);
     }
 }
 
@@ -54,7 +68,7 @@ pub(crate) enum PostKey {
 /// Earlier attempt of a post.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Earlier {
-    Counted,
+    Counted(Arrival),
     /// Its events are still being stored.
     InProgress,
 }
@@ -83,9 +97,10 @@ impl Retries {
     pub(crate) fn begin(
         &self,
         key: PostKey,
-        now: EventTime,
+        arrival: Arrival,
     ) -> Result<(Attempt<'_>, OutcomeSender), Earlier> {
-        let outcome = Outcome::default();
+        let now = arrival.now;
+        let outcome = Arc::new(AttemptState { arrival, counts: OnceLock::new() });
         match &key {
             PostKey::Id(hash) => {
                 let mut posts = lock(&self.with_id);
@@ -96,27 +111,24 @@ impl Retries {
                 let hash = PostHash::of_body(sender, body);
                 let mut posts = lock(&self.unanswered);
                 // An unanswered post has one retry. The next equal post is a new one.
-                if posts.take(hash, now, |earlier| earlier.get() == Some(&true)).is_some() {
-                    return Err(Earlier::Counted);
+                if let Some(earlier) = posts.take(hash, now, |earlier| earlier.counts.get() == Some(&true)) {
+                    return Err(Earlier::Counted(earlier.arrival));
                 }
                 // A post that has counted just now is left for the next retry.
                 check_earlier(&mut posts, hash, now).map_err(|_| Earlier::InProgress)?;
             }
             PostKey::Content { .. } | PostKey::None => {}
         }
-        Ok((
-            Attempt { retries: self, key, outcome: Arc::clone(&outcome), began: now },
-            OutcomeSender(outcome),
-        ))
+        Ok((Attempt { retries: self, key, outcome: Arc::clone(&outcome) }, OutcomeSender(outcome)))
     }
 }
 
 /// Forgets the attempts of a post that do not count, and fails if there is another one.
 fn check_earlier(posts: &mut RecentPosts<Outcome>, hash: PostHash, now: EventTime) -> Result<(), Earlier> {
-    while posts.take(hash, now, |earlier| earlier.get() == Some(&false)).is_some() {}
-    match posts.get(hash, now).next().map(|earlier| earlier.get()) {
+    while posts.take(hash, now, |earlier| earlier.counts.get() == Some(&false)).is_some() {}
+    match posts.get(hash, now).next() {
         None => Ok(()),
-        Some(Some(true)) => Err(Earlier::Counted),
+        Some(earlier) if earlier.counts.get() == Some(&true) => Err(Earlier::Counted(earlier.arrival)),
         Some(_) => Err(Earlier::InProgress),
     }
 }
@@ -131,7 +143,6 @@ pub(crate) struct Attempt<'a> {
     retries: &'a Retries,
     key: PostKey,
     outcome: Outcome,
-    began: EventTime,
 }
 
 impl Attempt<'_> {
@@ -144,10 +155,10 @@ impl Attempt<'_> {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if let PostKey::Content { sender, body } = &self.key
-            && self.outcome.get() != Some(&false)
+            && self.outcome.counts.get() != Some(&false)
         {
             let hash = PostHash::of_body(sender, body);
-            lock(&self.retries.unanswered).insert(hash, Arc::clone(&self.outcome), self.began);
+            lock(&self.retries.unanswered).insert(hash, Arc::clone(&self.outcome), self.outcome.arrival.now);
         }
     }
 }
@@ -156,7 +167,7 @@ impl Drop for Attempt<'_> {
 mod tests {
     use super::*;
 
-    const NOW: EventTime = EventTime::from_unix_ms(1_000);
+    const NOW: Arrival = Arrival { now: EventTime::from_unix_ms(1_000), times: TimeRules::ANY_AGE };
 
     fn id(id: &str) -> PostKey {
         PostKey::Id(PostHash::of_key(b"a.example", id.as_bytes()))
@@ -178,7 +189,10 @@ mod tests {
         assert_eq!(earlier(&retries, id("1")), Some(Earlier::InProgress));
         outcome.counts();
         attempt.succeed();
-        assert_eq!([earlier(&retries, id("1")), earlier(&retries, id("1"))], [Some(Earlier::Counted); 2]);
+        assert_eq!(
+            [earlier(&retries, id("1")), earlier(&retries, id("1"))],
+            [Some(Earlier::Counted(NOW)); 2]
+        );
         assert_eq!([earlier(&retries, id("2")), earlier(&retries, id("2"))], [None; 2]);
     }
 
@@ -193,7 +207,7 @@ mod tests {
         outcome.counts();
         assert_eq!(
             [earlier(&retries, content("a")), earlier(&retries, content("a"))],
-            [Some(Earlier::Counted), None]
+            [Some(Earlier::Counted(NOW)), None]
         );
     }
 

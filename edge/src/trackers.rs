@@ -15,8 +15,9 @@ mod snowplow;
 mod umami;
 
 use crate::config::EdgeConfig;
-use crate::http::{AppState, name_ignored, preflight_of_tracker};
+use crate::http::{AppState, preflight_of_tracker};
 use crate::post::{Post, PostedEvent};
+use crate::post_result::name_ignored;
 use crate::refusal;
 use crate::sites::Sites;
 use axum::extract::State;

@@ -593,9 +593,11 @@ async fn an_event_that_is_too_old_for_the_nodes_is_rejected() {
     let limit_ms = NOW.minus(DEFAULT_ACCEPT_LATE).as_unix_ms();
     let [old, accepted] =
         [limit_ms - 60_000, limit_ms + 60_000].map(|time_ms| json!({"url": "/a", "time": time_ms}));
-    let post = json!({"site": "shop.example", "events": [old, accepted]});
+    let post = json!({"site": "shop.example", "id": "post 1", "events": [old, accepted]});
     let reply = rig.beacon(&post).send().await.unwrap();
     let reply = reply.json::<Value>().await.unwrap();
+    let again = rig.beacon(&post).send().await.unwrap();
+    assert_eq!(again.json::<Value>().await.unwrap(), reply, "a retry gets the first reply");
     assert_eq!((&reply["accepted"], &reply["rejected"][0]["reason"]), (&json!(1), &json!("too_late")));
 }
 
