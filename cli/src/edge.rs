@@ -9,6 +9,7 @@ use crate::serve::ProcessContext;
 use crate::settings::edge::EdgeSettings;
 use std::sync::Arc;
 use tidemark_edge::{CountryDatabase, Edge, EdgeParts};
+use tidemark_server::port::Port;
 use tidemark_server::{open_files, work};
 use tokio_util::sync::CancellationToken;
 
@@ -28,7 +29,7 @@ pub(crate) async fn run(settings: &EdgeSettings, shutdown: CancellationToken) ->
         access: secured.access,
         tls: secured.tls,
         clock: Arc::clone(&process.clock),
-        listener: listen(settings.listen, "--listen").await?,
+        port: Port::Listener(listen(settings.listen, "--listen").await?),
         connect: Arc::new(dial),
         producer: random::producer_id()?,
         entropy: Arc::new(|bytes| getrandom::fill(bytes).map_err(std::io::Error::other)),

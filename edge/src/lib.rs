@@ -52,7 +52,7 @@ use crate::refused_events::RefusedEvents;
 use crate::tracker::PageScript;
 use crate::visitor::Visitors;
 use crate::visits::Visits;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either};
 use prometheus_client::registry::Registry;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -65,6 +65,7 @@ use tidemark_model::data::time::Clock;
 use tidemark_server::access::Access;
 use tidemark_server::link::Connect;
 use tidemark_server::listener::{self, Limits};
+use tidemark_server::port::Port;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tidemark_server::tls::MemberTls;
 use tokio::net::TcpListener;
@@ -83,8 +84,8 @@ const SITE_BURST_SECONDS: u32 = 2;
 pub struct EdgeParts {
     /// Source of the current time.
     pub clock: Arc<dyn Clock>,
-    /// Open port.
-    pub listener: TcpListener,
+    /// Port to serve on.
+    pub port: Port,
     /// Access rules for the edge's metrics. Events are accepted from everyone, as [`Sites`] allow.
     pub access: Access,
     /// Certificates of the port.
@@ -120,7 +121,7 @@ pub enum StartError {
         source: std::io::Error,
     },
     /// The port is unusable.
-    #[error("the listener has no address: {0}")]
+    #[error("cannot use the port: {0}")]
     Listener(std::io::Error),
 }
 
@@ -152,7 +153,7 @@ impl Edge {
         shutdown: CancellationToken,
     ) -> Result<RunningEdge, StartError> {
         config.validate()?;
-        let address = parts.listener.local_addr().map_err(StartError::Listener)?;
+        let (port, address) = open_port(parts.port).await.map_err(StartError::Listener)?;
         let folder = config.spool.clone();
         let made = tidemark_server::work::run({
             let folder = folder.clone();
@@ -221,7 +222,15 @@ impl Edge {
         let limits =
             Limits { head: Duration::from_secs(15), streams: 64, ..Limits::of(config.max_connections) };
         let opened = Box::new(move || Some(connections.raise()));
-        let serving = listener::serve(parts.listener, router, limits, parts.tls, opened, shutdown.clone());
+        let serving = match port {
+            OpenPort::Listening(listener) => {
+                Either::Left(listener::serve(listener, router, limits, parts.tls, opened, shutdown.clone()))
+            }
+            OpenPort::Handed(take) => {
+                take(router);
+                Either::Right(shutdown.clone().cancelled_owned())
+            }
+        };
         let serving = tokio::spawn(async move {
             // The intake ends when the routes are dropped, or if it cannot start. Then there is nothing left to serve.
             let delivery = async {
@@ -235,6 +244,21 @@ impl Edge {
         });
         Ok(RunningEdge { address, serving })
     }
+}
+
+enum OpenPort {
+    Listening(TcpListener),
+    Handed(Box<dyn FnOnce(axum::Router) + Send + Sync>),
+}
+
+async fn open_port(port: Port) -> std::io::Result<(OpenPort, SocketAddr)> {
+    let listener = match port {
+        Port::Address(address) => TcpListener::bind(address).await?,
+        Port::Listener(listener) => listener,
+        Port::InMemory { address, take } => return Ok((OpenPort::Handed(take), address)),
+    };
+    let address = listener.local_addr()?;
+    Ok((OpenPort::Listening(listener), address))
 }
 
 /// A running edge. Dropping it does not stop the edge; its token does.

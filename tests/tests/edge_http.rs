@@ -81,7 +81,7 @@ impl TestEdge {
             access: tidemark_server::access::Access::OPEN,
             tls: None,
             clock: clock.clone(),
-            listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
+            port: tidemark_server::port::Port::Listener(TcpListener::bind("127.0.0.1:0").await.unwrap()),
             connect: Arc::new(Dialer::default()),
             producer: ProducerId::from_u128(7),
             entropy: Arc::new(|bytes| {
