@@ -155,6 +155,12 @@ impl World {
         }
     }
 
+    /// Skips this time, as if all machines were suspended. Afterwards, all timers that were due fire at once.
+    pub fn skip(&mut self, time: Duration) {
+        self.now += time;
+        self.time.set(self.now);
+    }
+
     /// Runs the world until the condition holds, or `limit` has passed. The condition is checked between ticks. Returns true if it holds.
     pub fn run_until(&mut self, limit: Duration, mut condition: impl FnMut(&Self) -> bool) -> bool {
         let end = self.now + limit;

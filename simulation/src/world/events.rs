@@ -151,6 +151,11 @@ impl World {
         }
     }
 
+    /// Returns a new, empty store that belongs to no host.
+    pub fn new_store(&mut self) -> FaultyStore {
+        SharedStore::new(Arc::clone(&self.time)).for_host(self.random.next())
+    }
+
     /// Changes a bit of the host's journal.
     ///
     /// # Panics

@@ -1,0 +1,185 @@
+//! The model: a list of acknowledged events, and a loop that answers a question. It follows docs/querying.md and docs/numbers.md, and
+//! shares no code with the product.
+
+use crate::calendar::{BUCKET, DAY, floor};
+use crate::measures::{self, Number};
+use crate::question::{Question, Ranges};
+use crate::settings::FEW_VALUES;
+use crate::traffic::Event;
+use std::collections::{BTreeMap, BTreeSet};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Acknowledged event, with its site and URL in normal form.
+#[derive(Clone, Debug)]
+pub(crate) struct Counted {
+    pub(crate) event: Event,
+    /// Number of equal events that this one stands for.
+    pub(crate) copies: usize,
+    /// Time from which no answer has the forgotten visitor. Until then an answer may have it.
+    pub(crate) visitor_gone_at: Option<i64>,
+    /// True if the event may be in a month without hashes, or in rows. These cannot forget a visitor.
+    pub(crate) may_be_anonymous: bool,
+    pub(crate) may_be_in_rows: bool,
+    /// True if the limit on values has changed since the event was counted.
+    pub(crate) has_seen_other_limit: bool,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Model {
+    pub(crate) events: Vec<Counted>,
+}
+
+/// Start of a time step, and the values of the groups.
+pub(crate) type RowKey = (i64, Vec<String>);
+/// Numbers of all rows, without a limit: the measures, and then those of the earlier period.
+pub(crate) type Rows = BTreeMap<RowKey, Vec<Number>>;
+
+/// Length and hash of a value.
+type Rank = (usize, u64);
+
+/// Events of a row.
+#[derive(Default)]
+struct Group<'a> {
+    current: Vec<&'a Counted>,
+    earlier: Vec<&'a Counted>,
+    /// Earlier events that are compared with the open bucket. A part of them counts.
+    earlier_open: Vec<&'a Counted>,
+}
+
+impl Model {
+    pub(crate) fn acknowledge(&mut self, mut event: Event, copies: usize, keeps_page: bool) {
+        event.site = event.site.trim_start_matches("www.").to_owned();
+        if !(keeps_page && event.url.contains("?page=")) {
+            event.url.truncate(event.url.find('?').unwrap_or(event.url.len()));
+        }
+        event.url = escaped(&event.url);
+        self.events.push(Counted {
+            event,
+            copies,
+            visitor_gone_at: None,
+            may_be_anonymous: false,
+            may_be_in_rows: false,
+            has_seen_other_limit: false,
+        });
+    }
+
+    /// Forgets a visitor of committed events. Nodes may have the events in memory for another day.
+    pub(crate) fn forget(&mut self, site: &str, visitor: &str, now: i64) {
+        for counted in &mut self.events {
+            if counted.event.site == site && counted.event.visitor == visitor {
+                let gone_at =
+                    if counted.may_be_anonymous || counted.may_be_in_rows { i64::MAX } else { now + 2 * DAY };
+                counted.visitor_gone_at.get_or_insert(gone_at);
+            }
+        }
+    }
+
+    /// Returns the rows of an answer at `now`; `None` if the documentation leaves them open.
+    pub(crate) fn answer(&self, question: &Question, ranges: &Ranges, limit: u32, now: i64) -> Option<Rows> {
+        let values = ValuesByBucket::collect(&self.events, question);
+        let mut groups: BTreeMap<RowKey, Group<'_>> = BTreeMap::new();
+        for counted in &self.events {
+            let bucket = floor(counted.event.time, BUCKET);
+            let is_current = ranges.current.contains(&bucket);
+            let is_earlier = ranges.earlier.contains(&bucket) || ranges.earlier_open == Some(bucket);
+            if !(is_current || is_earlier) || (question.site != "*" && question.site != counted.event.site) {
+                continue;
+            }
+            let mut passes = true;
+            for filter in &question.filters {
+                passes &= filter.passes(&values.field(counted, filter.field, limit)?);
+            }
+            if !passes {
+                continue;
+            }
+            let names = question.group_by.iter().map(|field| values.field(counted, field, limit));
+            let names: Vec<String> = names.collect::<Option<_>>()?;
+            if is_current {
+                groups.entry((ranges.step(bucket), names.clone())).or_default().current.push(counted);
+            }
+            if is_earlier {
+                let group = groups.entry((ranges.step_compared_with(bucket), names)).or_default();
+                let events = if ranges.earlier.contains(&bucket) {
+                    &mut group.earlier
+                } else {
+                    &mut group.earlier_open
+                };
+                events.push(counted);
+            }
+        }
+        let mut rows = Rows::new();
+        for (key, group) in groups {
+            let numbers = group.numbers(question, key.0, now);
+            rows.insert(key, numbers);
+        }
+        Some(rows)
+    }
+}
+
+impl Group<'_> {
+    fn numbers(&self, question: &Question, step: i64, now: i64) -> Vec<Number> {
+        let mut numbers = Vec::new();
+        for measure in &question.measures {
+            numbers.push(measures::compute(measure, &self.current, &[], now));
+        }
+        if question.versus.is_some() {
+            let has_ended_bucket = step + BUCKET <= now;
+            for measure in &question.measures {
+                let earlier = measures::compute(measure, &self.earlier, &self.earlier_open, now);
+                numbers.push(if has_ended_bucket { earlier } else { Number::Null });
+            }
+        }
+        numbers
+    }
+}
+
+/// Distinct values by site, bucket and dimension, for the limit on values.
+#[derive(Default)]
+struct ValuesByBucket<'a> {
+    /// Values in the order in which they keep their names.
+    ranked: BTreeMap<(&'a str, i64, &'a str), BTreeSet<Rank>>,
+    /// Buckets that were stored under several limits.
+    with_other_limit: BTreeSet<i64>,
+}
+
+impl<'a> ValuesByBucket<'a> {
+    fn collect(events: &'a [Counted], question: &Question) -> Self {
+        let mut values = Self::default();
+        for Counted { event, has_seen_other_limit, .. } in events {
+            let bucket = floor(event.time, BUCKET);
+            for (&name, value) in event.dimensions.iter().filter(|(name, _)| question.names(name)) {
+                values.ranked.entry((&event.site, bucket, name)).or_default().insert(rank(name, value));
+                values.with_other_limit.extend(has_seen_other_limit.then_some(bucket));
+            }
+        }
+        values
+    }
+
+    /// Returns the value of a field in answers; `None` if it depends on the moments at which the limit has changed.
+    fn field(&self, counted: &Counted, field: &str, limit: u32) -> Option<String> {
+        let event = &counted.event;
+        let value = match (field, event.dimensions.get(field)) {
+            ("site", _) => return Some(event.site.clone()),
+            ("url", _) => return Some(event.url.clone()),
+            (_, None) => return Some(String::new()),
+            (_, Some(value)) => value,
+        };
+        let bucket = floor(event.time, BUCKET);
+        let values_before =
+            self.ranked[&(event.site.as_str(), bucket, field)].range(..rank(field, value)).count() as u32;
+        if values_before >= FEW_VALUES && self.with_other_limit.contains(&bucket) {
+            return None;
+        }
+        Some(if values_before < limit { value.clone() } else { "(other)".to_owned() })
+    }
+}
+
+/// The smallest hashes keep their names. Of previous pages, the shortest addresses do.
+fn rank(dimension: &str, value: &str) -> Rank {
+    (if dimension == "previous_url" { value.len() } else { 0 }, xxh3_64(value.as_bytes()))
+}
+
+/// Returns a part of a URL as it is stored.
+pub(crate) fn escaped(url: &str) -> String {
+    url.replace('é', "%C3%A9")
+}
