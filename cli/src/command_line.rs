@@ -12,6 +12,7 @@ use crate::consume::ConsumeOptions;
 use crate::demo::DemoSettings;
 use crate::doctor::DoctorOptions;
 use crate::events::EventsOptions;
+use crate::history::GivenSettings;
 use crate::history::forget::ForgetOptions;
 use crate::history::rebuild::RebuildOptions;
 use crate::history::receipt::ReceiptOptions;
@@ -38,6 +39,7 @@ use crate::status::StatusOptions;
 use crate::token::TokenCommand;
 use crate::watch::WatchOptions;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -168,6 +170,18 @@ impl Command {
             _ => LogFormat::Text,
         }
     }
+
+    /// Returns the list of given settings of a command that takes all others from its store.
+    const fn given_settings(&mut self) -> Option<&mut GivenSettings> {
+        match self {
+            Self::Verify(options) => Some(&mut options.tool.given),
+            Self::Rebuild(options) => Some(&mut options.tool.given),
+            Self::Retain(options) => Some(&mut options.tool.given),
+            Self::Forget(options) => Some(&mut options.tool.given),
+            Self::Tables(options) => Some(&mut options.tool.given),
+            _ => None,
+        }
+    }
 }
 
 /// Parses the command line, with settings from the environment and from the configuration file.
@@ -182,13 +196,22 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<CommandLine, clap::Error> 
         matches.map_err(|error| with_environment_hint(error, command, arguments))
     };
     let mut matches = parse(&command)?;
+    let mut given = GivenSettings::new();
     if let Some((name, path)) = config_file(&matches) {
         let name = name.to_owned();
         let path = path.to_owned();
-        command = with_config_file(command, &name, &path)?;
+        (command, given) = with_config_file(command, &name, &path)?;
         matches = parse(&command)?;
     }
-    CommandLine::from_arg_matches(&matches)
+    let mut line = CommandLine::from_arg_matches(&matches)?;
+    if let (Some(settings), Some((_, matches))) = (line.command.given_settings(), matches.subcommand()) {
+        let ids = matches.ids().map(clap::Id::as_str);
+        given.extend(
+            ids.filter(|id| matches.value_source(id) != Some(ValueSource::DefaultValue)).map(str::to_owned),
+        );
+        *settings = given;
+    }
+    Ok(line)
 }
 
 /// Returns the definition of all commands, with an environment variable for every setting.
@@ -272,17 +295,20 @@ fn config_file(matches: &ArgMatches) -> Option<(&str, &Path)> {
     Some((name, path))
 }
 
+/// Returns the command with the values of the file as defaults, and the keys of the file.
 fn with_config_file(
     mut command: clap::Command,
     name: &str,
     path: &Path,
-) -> Result<clap::Command, clap::Error> {
+) -> Result<(clap::Command, GivenSettings), clap::Error> {
     let file_error = |message: String| {
         let message = format!("cannot use the settings in {}: {message}\n", path.display());
         clap::Error::raw(ErrorKind::ValueValidation, message)
     };
     let text = std::fs::read_to_string(path).map_err(|error| file_error(error.to_string()))?;
-    let Some(server_command) = command.find_subcommand(name) else { return Ok(command) };
+    let Some(server_command) = command.find_subcommand(name) else {
+        return Ok((command, GivenSettings::new()));
+    };
     let others = if STORE_COMMANDS.contains(&name) { node_keys(&command) } else { BTreeSet::new() };
     let server_command =
         file::with_defaults_from(server_command.clone(), &text, &others).map_err(|error| {
@@ -292,7 +318,8 @@ fn with_config_file(
             }
         })?;
     command = command.mut_subcommand(name, |_| server_command);
-    Ok(command)
+    let keys = text.parse::<toml::Table>().into_iter().flatten().map(|(key, _)| key);
+    Ok((command, keys.collect()))
 }
 
 /// Adds the environment variable to an error if the bad value comes from there.

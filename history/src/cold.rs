@@ -18,6 +18,8 @@
 mod builder;
 mod codec;
 mod footer;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod plan;
 mod request;
 mod scan;
@@ -26,7 +28,7 @@ mod slice;
 mod totals;
 mod write;
 
-pub(crate) use builder::{LocalDay, SliceBuilder, TextIds};
+pub(crate) use builder::{LocalDay, SiteCutoffs, SliceBuilder, TextIds};
 pub use footer::ColdFooter;
 pub use plan::ColdPlan;
 pub use request::{ColdRequest, Purpose, Span};
@@ -35,7 +37,9 @@ pub(crate) use section::SectionReader;
 pub(crate) use slice::{Slice, SliceHead};
 pub(crate) use write::ColdWriter;
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
+use tidemark_model::data::calendar::ALL_SITES;
 
 /// Form of a site's events after their retention as raw events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,6 +53,37 @@ pub enum OldEvents {
     Returning,
     /// Only totals stay.
     Totals,
+}
+
+impl OldEvents {
+    /// Returns the name of the form, as settings give it.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Anonymous => "anonymous",
+            Self::Returning => "returning",
+            Self::Totals => "totals",
+        }
+    }
+
+    /// Returns the form of a site, given the forms by site; `*` stands for all other sites.
+    pub(crate) fn for_site(forms: &BTreeMap<String, Self>, site: &str) -> Self {
+        forms.get(site).or(forms.get(ALL_SITES)).copied().unwrap_or_default()
+    }
+
+    /// Returns true if this form deletes something that the other one may keep.
+    pub(crate) const fn keeps_less_than(self, other: Self) -> bool {
+        self.detail() < other.detail()
+    }
+
+    const fn detail(self) -> u8 {
+        match self {
+            Self::Totals => 0,
+            Self::Anonymous => 1,
+            Self::Auto => 2,
+            Self::Returning => 3,
+        }
+    }
 }
 
 impl FromStr for OldEvents {

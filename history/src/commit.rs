@@ -108,6 +108,12 @@ impl CommitRecord {
         self.message.raw.as_ref().map_or(0, |raw| if is_table(raw) { raw.table_blocks } else { raw.rows })
     }
 
+    /// Names other segments, in a copy that is never stored.
+    pub(crate) fn set_segments(&mut self, rollup: Option<v1::Segment>, raw: Option<v1::Segment>) {
+        self.message.rollup = rollup;
+        self.message.raw = raw;
+    }
+
     /// Returns the whole message.
     pub fn to_message(&self) -> v1::Commit {
         v1::Commit { coverage: self.coverage.to_wire(), ..self.message.clone() }

@@ -9,7 +9,7 @@ pub use crate::segment::table_file::{
 };
 
 use crate::catalog::{DayHistory, History, RefreshScope};
-use crate::compact::day::{by_schema, is_expired};
+use crate::compact::day::by_schema;
 use crate::compact::day_segments::ranges;
 use crate::compact::inputs::{LoadedInputs, RollupInput};
 use crate::compact::{CompactError, Compactor};
@@ -59,7 +59,7 @@ pub struct RowSource {
 pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
     let mut sources = Vec::new();
     if let Some(replacement) = day.replacement() {
-        let of_days = is_expired(day);
+        let of_days = day.is_summarized();
         let segments = if of_days { &replacement.day.days } else { &replacement.day.five_minutes };
         let name = format!("{}/replacement-{:08}", day.start(), replacement.number);
         let cold =

@@ -87,7 +87,7 @@ impl Compactor {
         for day in days {
             match self.forget_on(day, request).await {
                 Ok(of_day) => report.add(of_day),
-                Err(error @ CompactError::Damaged { .. }) => _ = damaged.get_or_insert(error),
+                Err(error) if error.is_damage() => _ = damaged.get_or_insert(error),
                 Err(error) => return Err(error),
             }
         }
@@ -154,6 +154,7 @@ impl Compactor {
         replace_tables(&mut replaced, &rewritten.tables);
         if changes_rows && replaced.cold.is_empty() {
             replaced.days = self.recounted_rows(day.start(), &replaced).await?;
+            replaced.dimension_values = self.loader.limit;
         }
         self.keep_markers(&rewritten.raw).await?;
         Ok((rewritten.report(), Some(replaced)))

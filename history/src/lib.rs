@@ -37,6 +37,7 @@ pub mod regions;
 pub mod replacement;
 pub mod retention;
 pub mod retry;
+pub mod rules;
 #[cfg(feature = "test-util")]
 pub mod s3_server;
 pub mod segment;

@@ -26,7 +26,6 @@ use returning::ReturningVisitors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::RandomState;
 use std::sync::Arc;
-use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
@@ -194,8 +193,7 @@ impl<'a> MonthMerge<'a> {
     }
 
     async fn form_of(&mut self, site: &str) -> Result<OldEvents, CompactError> {
-        let forms = &self.compactor.settings.old_events;
-        Ok(match forms.get(&*site_name(site)).or(forms.get(ALL_SITES)).copied().unwrap_or_default() {
+        Ok(match OldEvents::for_site(&self.compactor.settings.old_events, &site_name(site)) {
             OldEvents::Auto if self.returning.are_in(site, &mut self.days).await? => OldEvents::Returning,
             OldEvents::Auto => OldEvents::Anonymous,
             form => form,

@@ -202,6 +202,18 @@ pub async fn check_cluster(store: &Store, shards: ShardCount) -> Result<bool, Cl
     }
 }
 
+/// Reads the shard count of the store's cluster; `None` if no cluster has used the store.
+///
+/// # Errors
+/// If the facts of the store's cluster cannot be read.
+pub async fn stored_shards(store: &Store) -> Result<Option<ShardCount>, ClusterError> {
+    match store.get(&ObjectPath::Cluster.to_string()).await {
+        Ok(bytes) => Ok(ShardCount::new(decode_facts(&bytes)?.shard_count)),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// Reads the origin of a store.
 ///
 /// # Errors

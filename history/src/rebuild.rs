@@ -4,15 +4,13 @@
 //! Does not own: counting (`tidemark_model::data::shard`), making segments and replacing commits (`compact`).
 //!
 //! Invariants:
-//! * A rebuild replaces all of its days at once, or none.
+//! * A rebuild replaces all of its days at once, or none. Days that only lose repeated commits come first, one by one.
 //! * It copies rows of other sites and of other buckets unchanged, with their schema.
 //! * It recounts only what raw events determine completely.
 
 use crate::catalog::{DamageScope, DayHistory, History, HistoryFault, RefreshScope};
 use crate::compact::compactor::MAX_ATTEMPTS;
-use crate::compact::day::{
-    CoverageByBucket, by_schema, group_of, is_expired, raw_segments, replaced_buckets,
-};
+use crate::compact::day::{CoverageByBucket, by_schema, group_of, raw_segments, replaced_buckets};
 use crate::compact::day_segments::first_bucket;
 use crate::compact::inputs::{InputGroup, RawInput, RollupInput, RowPick};
 use crate::compact::replace::ReplaceAttempt;
@@ -115,7 +113,7 @@ fn buckets_of(day: &DayHistory, request: &RebuildRequest) -> Result<Vec<BucketSt
     if let Some(&expired) = starts.iter().find(|&&bucket| raw_segments(day, bucket).is_empty()) {
         return Err(RebuildError::RawGone(expired));
     }
-    if !starts.is_empty() && is_expired(day) && !request.includes_all_of(day.start()) {
+    if !starts.is_empty() && day.is_summarized() && !request.includes_all_of(day.start()) {
         return Err(RebuildError::FiveMinutesGone(day.start()));
     }
     Ok(starts)
@@ -146,13 +144,14 @@ impl Compactor {
         schema: &Arc<Schema>,
     ) -> Result<Option<Rebuilt>, RebuildError> {
         let request = RebuildRequest { site: site.map(Arc::from), from, to, schema: Arc::clone(schema) };
-        let days = request.days();
+        let mut days = request.days();
+        let repaired = self.repair_days_without_raw(&mut days, &request).await?;
         for _ in 0..MAX_ATTEMPTS {
             self.catalog.refresh(RefreshScope::Days(&days)).await.map_err(CompactError::from)?;
             let history = self.catalog.current();
             let (message, buckets) = match self.rebuilt(&history, &days, &request).await {
                 Ok(Some(rebuilt)) => rebuilt,
-                Ok(None) => return Ok(None),
+                Ok(None) => return Ok(repaired),
                 Err(error) if self.are_outdated(&history, &days).await => {
                     tracing::debug!(%error, "retrying the rebuild after a concurrent replacement");
                     continue;
@@ -165,6 +164,30 @@ impl Compactor {
             }
         }
         Err(CompactError::Busy.into())
+    }
+
+    /// Drops the repeated commits of days that cannot be recounted, and removes these days from `days`. Returns the last replacement.
+    async fn repair_days_without_raw(
+        &self,
+        days: &mut Vec<DayStart>,
+        request: &RebuildRequest,
+    ) -> Result<Option<Rebuilt>, CompactError> {
+        self.catalog.refresh(RefreshScope::Days(days)).await?;
+        let history = self.catalog.current();
+        let needs_repair = |start: &mut DayStart| {
+            history.day(*start).is_some_and(|day| {
+                request.repairs(*start)
+                    && day.damage().iter().any(|damage| matches!(damage.fault, HistoryFault::Overlaps { .. }))
+                    && matches!(buckets_of(day, request), Err(RebuildError::RawGone(_)))
+            })
+        };
+        let mut buckets = 0;
+        let mut last = None;
+        for day in days.extract_if(.., needs_repair).collect::<Vec<_>>() {
+            buckets += history.day(day).map_or(0, |day| day.open_buckets().count() as u64);
+            last = self.repair(day).await?.or(last);
+        }
+        Ok(last.map(|record| Rebuilt { record, buckets }))
     }
 
     async fn are_outdated(&self, then: &History, days: &[DayStart]) -> bool {
@@ -205,6 +228,7 @@ impl Compactor {
         buckets: &[BucketStart],
         request: &RebuildRequest,
     ) -> Result<v1::ReplacedDay, CompactError> {
+        let day = &self.without_repeated_blocks(day).await?;
         let coverage = self.coverage(history, day).await?;
         let groups = self.inputs(day, buckets, &coverage, request).await?;
         let new = DayRows::new(day.start(), &self.settings.calendars);
@@ -218,7 +242,7 @@ impl Compactor {
             }
             None => new,
         };
-        let made = self.make(&rows, &groups, !is_expired(day)).await?;
+        let made = self.make(&rows, &groups, !day.is_summarized()).await?;
         self.replaced_day(day, &rows, &groups, made, &coverage).await
     }
 

@@ -5,7 +5,6 @@
 
 use crate::catalog::{Catalog, DayHistory, History};
 use crate::cold::ColdRequest;
-use crate::compact::day::is_expired;
 use crate::compact::segment_store::SegmentStore;
 use crate::compact::{CompactError, ObjectError};
 use crate::day::DayStart;
@@ -92,7 +91,7 @@ pub async fn receipts(
 /// Returns the cold tables of days without other segments, each with these days.
 fn cold_tables(history: &History) -> impl Iterator<Item = (&v1::Segment, Vec<DayStart>)> {
     let mut tables: BTreeMap<&str, (&v1::Segment, Vec<DayStart>)> = BTreeMap::new();
-    for day in history.all_days().filter(|day| is_expired(day)) {
+    for day in history.all_days().filter(|day| day.is_summarized()) {
         for segment in day.replacement().into_iter().flat_map(|replacement| &replacement.day.cold) {
             tables.entry(&segment.path).or_insert((segment, Vec::new())).1.push(day.start());
         }
@@ -102,7 +101,7 @@ fn cold_tables(history: &History) -> impl Iterator<Item = (&v1::Segment, Vec<Day
 
 /// Returns the segments with facts of these buckets, and whether the facts are those of whole days.
 fn segments(day: &DayHistory, from: BucketStart, to: BucketStart) -> Vec<(v1::Segment, bool)> {
-    let of_day = is_expired(day);
+    let of_day = day.is_summarized();
     let replacement = day.replacement();
     let replaced = replacement
         .map(|replacement| if of_day { &replacement.day.days } else { &replacement.day.five_minutes });

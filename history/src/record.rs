@@ -33,6 +33,8 @@ pub enum RecordKind {
     Coverage = 3,
     /// Facts that all members agree on.
     Cluster = 4,
+    /// Settings of a node that shape stored data.
+    Rules = 5,
 }
 
 impl fmt::Display for RecordKind {
@@ -42,6 +44,7 @@ impl fmt::Display for RecordKind {
             Self::Replacement => "replacement",
             Self::Coverage => "coverage",
             Self::Cluster => "cluster",
+            Self::Rules => "record of rules",
         })
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a number identifies one replacement for ever, and all members read the same.
 
+use crate::catalog::named_segments;
 use crate::day::DayStart;
 use crate::packed::PackedCoverage;
 use crate::paths::ObjectPath;
@@ -104,8 +105,8 @@ fn check_day(start: DayStart, day: &mut v1::ReplacedDay) -> Result<(), String> {
         }
     }
     day.buckets.sort_unstable_by_key(|bucket| bucket.bucket_start_s);
-    let raw = day.buckets.iter().flat_map(|bucket| &bucket.raw);
-    for segment in raw.chain(&day.five_minutes).chain(&day.days).chain(&day.cold).chain(&day.coverage) {
+    day.expired_bucket_start_s.sort_unstable();
+    for segment in named_segments(day) {
         segment.path.parse::<ObjectPath>().map_err(|error| error.to_string())?;
     }
     Ok(())

@@ -6,17 +6,19 @@
 //! Invariants:
 //! * A plan is a function of the history, the time and the ages.
 //! * A day with cold tables loses its other tables with its raw events, and keeps steps of five minutes as long as anything.
+//! * A day loses a copy of its events only after the segments that stay were read and have their checksums.
 //! * Only replaced commits expire: compaction comes first.
 //! * Replaced commits stay replaced, however little is left of their day: a late copy of one never counts again.
 
 mod garbage;
 mod migration;
+mod repair;
 
 pub use garbage::{DamageSummary, Garbage, GarbageError};
 
-use crate::catalog::{DayHistory, DayReplacement, History, RefreshScope};
+use crate::catalog::{DayHistory, History, RefreshScope, named_segments};
 use crate::compact::compactor::MAX_ATTEMPTS;
-use crate::compact::day::CoverageByBucket;
+use crate::compact::day::{CoverageByBucket, expired_bucket_starts};
 use crate::compact::replace::ReplaceAttempt;
 use crate::compact::{CompactError, Compactor};
 use crate::day::DayStart;
@@ -89,11 +91,10 @@ fn expiry(day: &DayHistory, now: EventTime, retention: &Retention) -> Option<Exp
 
 /// Returns the day without its expired data.
 fn without_expired(
-    replacement: &DayReplacement,
+    mut day: v1::ReplacedDay,
     expiry: &Expiry,
     nothing: Option<&v1::Segment>,
 ) -> v1::ReplacedDay {
-    let mut day = replacement.day.clone();
     if expiry.five_minutes || expiry.raw && !day.cold.is_empty() {
         day.five_minutes.clear();
     }
@@ -106,6 +107,7 @@ fn without_expired(
         day.days.clear();
         day.cold.clear();
         day.sites.clear();
+        day.expired_bucket_start_s.clear();
         day.coverage = Some(nothing.clone());
     }
     day
@@ -129,8 +131,31 @@ impl Compactor {
         Ok(())
     }
 
+    /// Returns the record of a day without its expired data, after a check of the segments that stay.
+    async fn checked_remainder(
+        &self,
+        day: &DayHistory,
+        expiry: &Expiry,
+        nothing: Option<&v1::Segment>,
+    ) -> Result<Option<v1::ReplacedDay>, CompactError> {
+        let Some(replacement) = day.replacement() else { return Ok(None) };
+        let record =
+            v1::ReplacedDay { expired_bucket_start_s: expired_bucket_starts(day), ..replacement.day.clone() };
+        let mut record = without_expired(record, expiry, nothing);
+        if expiry.raw {
+            // Single events must go, and their five minutes stay.
+            for segment in std::mem::take(&mut record.five_minutes) {
+                record.five_minutes.extend(self.five_minute_rows(expiry.day, &segment).await?);
+            }
+        }
+        if !expiry.all {
+            self.loader.segment_store.check_all(named_segments(&record).cloned().collect()).await?;
+        }
+        Ok(Some(record))
+    }
+
     /// Removes the references to expired data, in one replacement for all days. Returns `None` if nothing is expired.
-    /// Garbage collection deletes the objects later. Call [`merge_months`](Self::merge_months) next: it drops the hashes of visitors.
+    /// Garbage collection deletes the objects later. A day with a damaged segment keeps everything. Call [`merge_months`](Self::merge_months) next: it drops the hashes of visitors.
     ///
     /// # Errors
     /// See [`CompactError`]. Retries are idempotent.
@@ -139,6 +164,7 @@ impl Compactor {
         retention: &Retention,
     ) -> Result<Option<Arc<ReplacementRecord>>, CompactError> {
         self.migrate_expired(retention).await?;
+        self.repair_expiring(retention).await?;
         for _ in 0..MAX_ATTEMPTS {
             self.catalog.refresh(RefreshScope::All).await?;
             let history = self.catalog.current();
@@ -150,17 +176,14 @@ impl Compactor {
             };
             let mut remains = Vec::new();
             for expiry in &due {
-                let Some(replacement) = history.day(expiry.day).and_then(|day| day.replacement()) else {
-                    continue;
-                };
-                let mut day = without_expired(replacement, expiry, nothing.as_ref());
-                if expiry.raw {
-                    // Single events must go, and their five minutes stay.
-                    for segment in std::mem::take(&mut day.five_minutes) {
-                        day.five_minutes.extend(self.five_minute_rows(expiry.day, &segment).await?);
+                let Some(day) = history.day(expiry.day) else { continue };
+                match self.checked_remainder(day, expiry, nothing.as_ref()).await {
+                    Ok(record) => remains.extend(record),
+                    Err(error) if error.is_damage() => {
+                        tracing::error!(%error, day = %expiry.day, "a damaged day keeps its expired data");
                     }
+                    Err(error) => return Err(error),
                 }
-                remains.push(day);
             }
             if remains.is_empty() {
                 return Ok(None);

@@ -1,8 +1,8 @@
 //! Copies of a store in use: backups, restores, and moves to another location.
 //!
-//! Owns: the objects that a copy needs, reading them with their checksums, and the notes in the object `identity` that keep
+//! Owns: reading objects with their checksums, and the notes in the object `identity` that keep
 //! nodes away from an incomplete or retired store.
-//! Does not own: the form of a backup (`backup`), the hand-over of a move (`relocation`).
+//! Does not own: the objects that a copy needs (`snapshot`), the form of a backup (`backup`), the hand-over of a move (`relocation`).
 //!
 //! A copy follows one snapshot of the catalog. A copy that follows folders can get a replacement without the files that it
 //! names.
@@ -12,11 +12,14 @@
 pub mod backup;
 mod manifest;
 pub mod relocation;
+mod snapshot;
 
-use crate::catalog::{Catalog, CatalogError, CatalogSettings, RefreshScope};
+#[cfg(feature = "fuzzing")]
+pub use manifest::reencode_manifest;
+
+use crate::catalog::{Catalog, CatalogError, CatalogSettings};
 use crate::export::MARKER;
-use crate::notes::NOTES;
-use crate::paths::{DESTINATIONS, ObjectPath};
+use crate::paths::ObjectPath;
 use crate::probe::{ClusterError, ProbeError, probe};
 use crate::retry::{RetryError, RetryPolicy, retry};
 use crate::store::{CreateOutcome, ObjectInfo, Store, StoreError, StoreIdentity};
@@ -115,42 +118,6 @@ impl StoredObject {
     }
 }
 
-/// Objects that a store needed at one moment.
-struct Snapshot {
-    /// Segments and markers.
-    files: Vec<StoredObject>,
-    /// Paths of objects whose checksum no record has.
-    records: Vec<String>,
-}
-
-impl Snapshot {
-    async fn take(source: &RetryingStore, catalog: &Catalog) -> Result<Self, TransferError> {
-        catalog.refresh(RefreshScope::All).await?;
-        let history = catalog.current();
-        if let Some(damage) = history.damaged().first() {
-            return Err(source.damaged(damage.to_string()));
-        }
-        let mut records = history.referenced_paths();
-        let mut files = Vec::new();
-        for segment in history.all_days().flat_map(|day| day.segments()) {
-            // Several buckets and days may name one segment.
-            if records.remove(&segment.path) {
-                let path = segment.path.clone();
-                files.push(StoredObject { path, size_bytes: segment.size_bytes, checksum: segment.checksum });
-            }
-        }
-        let markers = source.list(DESTINATIONS).await?;
-        let markers = markers.iter().map(|object| StoredObject::of(&object.path, MARKER));
-        files.extend(markers.filter(StoredObject::is_marker));
-        records.extend(source.list(NOTES).await?.into_iter().map(|object| object.path));
-        Ok(Self { files, records: records.into_iter().collect() })
-    }
-}
-
-fn is_note(path: &str) -> bool {
-    path.split_once('/').is_some_and(|(folder, _)| folder == NOTES)
-}
-
 /// Content of the object `identity`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum StoreState {
@@ -205,6 +172,14 @@ impl RetryingStore {
         Ok(bytes)
     }
 
+    /// Reads an object; `None` if it does not exist.
+    async fn get_if_present(&self, path: &str) -> Result<Option<Bytes>, TransferError> {
+        match self.get(path).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            outcome => outcome.map(Some),
+        }
+    }
+
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), TransferError> {
         Ok(retry(&self.policy(path), pending(), || self.store.put(path, bytes.clone())).await?)
     }
@@ -227,9 +202,8 @@ impl RetryingStore {
     }
 
     async fn state(&self) -> Result<StoreState, TransferError> {
-        let bytes = match self.get(&ObjectPath::Identity.to_string()).await {
-            Err(error) if error.is_not_found() => return Ok(StoreState::Absent),
-            outcome => outcome?,
+        let Some(bytes) = self.get_if_present(&ObjectPath::Identity.to_string()).await? else {
+            return Ok(StoreState::Absent);
         };
         let text = String::from_utf8_lossy(&bytes).trim().to_owned();
         Ok(match text.parse() {

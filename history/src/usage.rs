@@ -95,7 +95,7 @@ fn final_size(daily: StoredSize, retention: &Retention) -> StoredSize {
 }
 
 /// Returns the size of each day. The days of a month have equal shares of its files.
-fn sizes_by_day(history: &History) -> BTreeMap<DayStart, StoredSize> {
+pub(crate) fn sizes_by_day(history: &History) -> BTreeMap<DayStart, StoredSize> {
     let mut sharers: BTreeMap<&str, u64> = BTreeMap::new();
     for day in history.all_days() {
         for path in distinct_segments(day).into_keys() {

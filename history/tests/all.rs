@@ -16,6 +16,7 @@ mod forget;
 mod identity;
 mod local_days;
 mod rebuild;
+mod repair;
 mod retention;
 mod s3;
 mod segment_damage;

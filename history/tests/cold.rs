@@ -475,3 +475,46 @@ async fn a_changed_byte_is_named_and_a_forged_one_causes_no_panic() {
         assert!(rows.map_or(true, |rows| rows.rollups.len() <= 1));
     }
 }
+
+#[tokio::test]
+async fn late_values_of_a_month_share_the_limit_with_the_earlier_ones() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Returning).await;
+    cold.world.limit = 5;
+    for number in 0..2 {
+        cold.commit_day(number, 200, |_, _| {}).await;
+    }
+    cold.compact().await;
+    cold.expire_through(40).await;
+    let by_country = cold.question(v1::Query { group_by: vec!["country".into()], ..v1::Query::default() });
+    for round in 0..2 {
+        cold.commit_day(1, 200, |at, event| {
+            _ = event.dimensions.insert("country", format!("late{round}-{}", at % 9))
+        })
+        .await;
+        cold.compact().await;
+        let expected = plain_loop(&cold.world, &by_country, |_| String::new());
+        assert_eq!(ask(&cold.world, &by_country, Reading::Planned).await.0, expected);
+        cold.expire_through(41 + round).await;
+        assert_eq!(ask(&cold.world, &by_country, Reading::Planned).await.0, expected);
+    }
+    cold.assert_days().await;
+}
+
+#[tokio::test]
+async fn readers_of_a_hot_url_notice_that_they_see_its_day_in_two_forms() {
+    for (page, is_hot) in [("/hot#3", true), ("/plain", false)] {
+        let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
+        cold.commit_day(0, 50, |_, event| event.url = page.to_owned()).await;
+        cold.compact().await;
+        let query = cold.question(v1::Query { group_by: vec!["url".into()], ..v1::Query::default() });
+        let mut digests = Vec::new();
+        for _ in 0..2 {
+            let (table, days) = cold_tables(&cold.world).remove(0);
+            let bytes = cold.world.store.get(&table.path).await.unwrap();
+            let request = ColdRequest::of_query(&query, &cold.world.schema, &days);
+            digests.push(read(&cold.world, &table, &bytes, request).unwrap().facts.history_digest);
+            cold.expire_through(0).await;
+        }
+        assert_eq!(digests[0] != digests[1], is_hot, "{page}");
+    }
+}

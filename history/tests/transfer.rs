@@ -4,7 +4,7 @@
 use crate::world::{World, after, bucket, catalog_settings, day, days, events, hours};
 use object_store::memory::InMemory;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tidemark_history::catalog::Catalog;
 use tidemark_history::export::{exported, mark, raw_segments};
@@ -63,6 +63,13 @@ async fn a_backup_is_complete_while_compaction_and_garbage_collection_run() {
             slow: Some(Duration::from_millis(20)..Duration::from_millis(40)),
             ..Faults::default()
         });
+        let snapshots = Arc::new(AtomicU32::new(0));
+        let counter = Arc::clone(&snapshots);
+        // Each snapshot lists the top level once.
+        slow.set_hook(move |operation, path| {
+            counter.fetch_add(u32::from(operation == Operation::List && path.is_empty()), Ordering::SeqCst);
+            Action::AsSet
+        });
         let maintenance = async {
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
             world.compactor(1).compact(day()).await.unwrap().unwrap();
@@ -73,8 +80,7 @@ async fn a_backup_is_complete_while_compaction_and_garbage_collection_run() {
         let (_, restored) = empty();
         backups.restore(report.unwrap().time, &retrying(&restored)).await.unwrap();
         assert_eq!(events_in(&world, &restored).await, 60, "after {delay_ms} ms");
-        // A load and one snapshot take six lists.
-        repeated += u32::from(slow.calls(Operation::List) > 6);
+        repeated += u32::from(snapshots.load(Ordering::SeqCst) > 1);
     }
     assert!(repeated > 0, "no deletion fell into a backup");
 }
@@ -175,6 +181,78 @@ async fn a_move_that_fails_in_its_last_pass_is_repeated_and_leaves_one_store() {
         assert_eq!(target.identity().await.unwrap(), Some(IDENTITY));
     }
     assert!(from.check_open().await.unwrap_err().to_string().contains("has moved to"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_take_every_object_that_is_not_derived() {
+    let world = world().await;
+    let taken = [
+        "regions/erasures/00000000000004d2",
+        "regions/connected",
+        "rules/node-a",
+        "later/kind",
+        "raw/readme",
+        "readme",
+    ];
+    let left_out = [
+        "tables/rows/x.parquet",
+        "raw/_delta_log/0.json",
+        "raw/converted/x.parquet",
+        "inner/identity",
+        "inner/cluster",
+    ];
+    for path in taken.into_iter().chain(left_out) {
+        world.store.put(path, path.into()).await.unwrap();
+    }
+    let (_, location) = empty();
+    let backups = Backups::at(retrying(&location));
+    let time = backups.take(&source(&world), &*world.clock).await.unwrap().time;
+    let [restored, moved] = [empty().1, empty().1];
+    backups.restore(time, &retrying(&restored)).await.unwrap();
+    move_store(&source(&world), &retrying(&moved)).await.unwrap();
+    for copy in [restored, moved] {
+        for path in taken {
+            assert_eq!(copy.get(path).await.unwrap(), path);
+        }
+        for path in left_out {
+            assert!(copy.get(path).await.unwrap_err().is_not_found(), "{path}");
+        }
+    }
+    let manifest = location.get(&location.list("backups").await.unwrap()[0].path).await.unwrap();
+    assert!(!String::from_utf8_lossy(&manifest).contains("rules/"), "version 0.3.0 would refuse it");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_move_replaces_a_damaged_copy_of_the_right_size() {
+    let world = world().await;
+    let (faulty, target) = empty();
+    faulty.set_hook(|operation, path| {
+        if (operation, path) == (Operation::Put, "identity") { Action::Fail } else { Action::AsSet }
+    });
+    assert!(move_store(&source(&world), &retrying(&target)).await.is_err());
+    faulty.set_hook(|_, _| Action::AsSet);
+    for folder in ["raw", "commits"] {
+        let object = target.list(folder).await.unwrap().remove(0);
+        target.put(&object.path, vec![0; object.size_bytes as usize].into()).await.unwrap();
+    }
+    assert_eq!(move_store(&source(&world), &retrying(&target)).await.unwrap().objects, 2);
+    assert_eq!(events_in(&world, &target).await, 60);
+}
+
+#[tokio::test]
+async fn an_intact_backup_stays_while_the_later_ones_are_damaged() {
+    let world = world().await;
+    let (_, location) = empty();
+    let backups = Backups::at(retrying(&location));
+    let first = backups.take(&source(&world), &*world.clock).await.unwrap().time;
+    world.clock.set(first.plus(days(9)));
+    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    let second = backups.take(&source(&world), &*world.clock).await.unwrap().time;
+    let table = location.list("objects/days").await.unwrap().remove(0);
+    location.put(&table.path, vec![0; table.size_bytes as usize].into()).await.unwrap();
+    assert!(backups.expire(days(1), second).await.unwrap_err().to_string().contains(&table.path));
+    assert_eq!(backups.times().await.unwrap(), [first, second]);
+    backups.check(first).await.unwrap();
 }
 
 #[tokio::test]

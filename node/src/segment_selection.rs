@@ -74,7 +74,10 @@ pub(crate) fn whole_days(query: &Query, history: &History) -> BTreeSet<DayStart>
                 || day_fit(query, &DayRows::of_record(day.start(), &holds.day)) == DayFit::Exact;
         }
         let Some(rows) = day_rows(day) else { return false };
+        // Late values share the limit with those of their bucket, which only five-minute rows still show.
+        let has_late_values = day.open_buckets().next().is_some() && !query.dimensions().is_empty();
         match day_fit(query, &rows) {
+            DayFit::Exact if has_late_values => is_without_five_minutes(day),
             DayFit::Exact => true,
             DayFit::OtherZone => is_without_five_minutes(day),
             DayFit::None => false,
@@ -148,6 +151,11 @@ pub(crate) fn select_segments(
         for damage in history.damage_of(day.start()) {
             selected.gaps.insert(damage.to_string());
         }
+        let is_asked =
+            |bucket: BucketStart| ranges.iter().any(|(from, to)| (*from..*to).contains(&bucket.time()));
+        if day.expired_buckets().any(is_asked) {
+            selected.gaps.insert(format!("{} is no longer kept", day.start()));
+        }
         let as_day = as_days.contains(&day.start());
         let cold = day.replacement().map_or(&[][..], |holds| &holds.day.cold);
         let is_cold = !cold.is_empty() && (as_day || is_without_five_minutes(day));
@@ -157,11 +165,7 @@ pub(crate) fn select_segments(
                 continue;
             }
         }
-        let needed: Vec<BucketStart> = day
-            .start()
-            .buckets()
-            .filter(|bucket| ranges.iter().any(|(from, to)| (*from..*to).contains(&bucket.time())))
-            .collect();
+        let needed: Vec<BucketStart> = day.start().buckets().filter(|&bucket| is_asked(bucket)).collect();
         // A day beside the ranges is read as a whole.
         let day_start = BucketStart::containing(day.start().time());
         let first = needed.first().copied().unwrap_or(day_start);
@@ -234,12 +238,8 @@ impl SelectedSegments {
                 (&holds.day.five_minutes, &holds.day.days)
             };
             let mut asked = needed.iter().filter(replaced).peekable();
-            if asked.peek().is_some() && segments.is_empty() {
-                self.gaps.insert(if other.is_empty() {
-                    format!("{start} is no longer kept")
-                } else {
-                    format!("{start} is kept in days only: {}", remedy(query, start))
-                });
+            if asked.peek().is_some() && segments.is_empty() && !other.is_empty() {
+                self.gaps.insert(format!("{start} is kept in days only: {}", remedy(query, start)));
             } else if as_day || !asked.all(|&bucket| is_in_memory(bucket, None, filter)) {
                 self.segments.extend(segments.iter().map(selected));
             }

@@ -28,6 +28,7 @@ mod metrics;
 mod months;
 mod most_read;
 mod notes;
+mod old_days;
 mod one_process;
 mod readiness;
 mod real_processes;

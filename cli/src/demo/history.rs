@@ -179,11 +179,11 @@ impl DayWriter {
             buckets,
             five_minutes: vec![self.put(&ObjectPath::DayFiveMinutes(name.clone()), five_minutes).await?],
             days: vec![self.put(&ObjectPath::DayRollup(name), whole_day).await?],
-            cold: Vec::new(),
             coverage: Some(coverage),
             // The site of the demo has days in UTC.
             local_midnights: Vec::new(),
             sites: vec![SITE.to_owned()],
+            ..v1::ReplacedDay::default()
         })
     }
 

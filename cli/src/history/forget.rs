@@ -1,12 +1,11 @@
 //! `tidemark forget`: deletes the events of one visitor from the archive.
 
-use super::{MaintenanceOptions, open};
+use super::MaintenanceOptions;
 use crate::settings::values;
 use crate::{output, random};
 use anyhow::Context as _;
 use clap::Args;
 use std::sync::Arc;
-use tidemark_history::compact::Compactor;
 use tidemark_history::forget::{ForgetReport, ForgetRequest, UNCOMMITTED};
 use tidemark_history::regions::erasures;
 use tidemark_history::store::Store;
@@ -35,7 +34,7 @@ pub(crate) struct ForgetOptions {
     dry_run: bool,
 
     #[command(flatten)]
-    tool: MaintenanceOptions,
+    pub(crate) tool: MaintenanceOptions,
 }
 
 /// Parses the hash of a visitor. 0 stands for events without a visitor.
@@ -47,20 +46,18 @@ fn hash(text: &str) -> Result<u64, String> {
 
 /// Deletes the events, and prints their number.
 pub(crate) async fn run(options: &ForgetOptions) -> anyhow::Result<()> {
-    let tool = &options.tool;
+    let maintenance = options.tool.open().await?;
     let of_text = options.visitor.as_ref().map(|visitor| visitor_hash(visitor.as_bytes()));
     let request = ForgetRequest {
         site: options.site.clone(),
         visitor: options.visitor_hash.or(of_text).unwrap_or_default(),
-        schema: tool.cluster.schema()?,
+        schema: Arc::clone(&maintenance.rules.schema),
         dry_run: options.dry_run,
     };
-    let (store, catalog) = open(&tool.store, tool.cluster.shards).await?;
-    let compactor =
-        Compactor::new(store.clone(), catalog, tool.compactor_settings("forget")?, Arc::new(SystemClock));
+    let compactor = maintenance.compactor("forget")?;
     let started = SystemClock.now();
     // This comes first: a damaged day here must not keep the request from the other regions.
-    let has_regions = !options.dry_run && request_elsewhere(&store, &request, started).await?;
+    let has_regions = !options.dry_run && request_elsewhere(&maintenance.store, &request, started).await?;
     let report = compactor.forget(&request).await?;
     output::print(&to_text(report, options.dry_run, started))?;
     if has_regions {

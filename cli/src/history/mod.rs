@@ -18,15 +18,17 @@ use crate::failure::UsageError;
 use crate::output;
 use crate::random;
 use crate::settings::history::StoreSettings;
-use crate::settings::values;
+use crate::settings::values::{self, MeasureList};
 use crate::settings::{ClusterSettings, ConfigFileOption};
 use clap::Args;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
-use tidemark_history::compact::CompactorSettings;
+use tidemark_history::compact::{Compactor, CompactorSettings};
 use tidemark_history::known_records::KnownRecords;
 use tidemark_history::known_store::read_known_store;
-use tidemark_history::probe::{check_cluster, store_facts};
+use tidemark_history::probe::{check_cluster, store_facts, stored_shards};
+use tidemark_history::rules::StoreRules;
 use tidemark_history::store::Store;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
@@ -72,7 +74,7 @@ impl BucketRange {
     }
 }
 
-/// Settings of the cluster's nodes that maintenance commands need. A node's configuration file has them.
+/// Settings of the cluster's nodes that maintenance commands need. The store and a node's configuration file have them.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct MaintenanceOptions {
     #[command(flatten)]
@@ -83,23 +85,81 @@ pub(crate) struct MaintenanceOptions {
 
     #[command(flatten)]
     pub(crate) cluster: ClusterSettings,
+
+    #[arg(skip)]
+    pub(crate) given: GivenSettings,
+}
+
+/// Names of the settings that a flag, a variable or the configuration file has given.
+pub(crate) type GivenSettings = BTreeSet<String>;
+
+/// Open store, with the rules that a command applies to it.
+struct Maintenance {
+    store: Store,
+    catalog: Arc<Catalog>,
+    shards: ShardCount,
+    /// Rules of the store, except for given settings.
+    rules: StoreRules,
+    /// Rules that nodes have recorded, if any have.
+    recorded: Option<StoreRules>,
 }
 
 impl MaintenanceOptions {
-    fn compactor_settings(&self, writer: &str) -> anyhow::Result<CompactorSettings> {
-        let writer = NodeId::new(writer)?;
-        let shards = self.cluster.shards;
-        let limit = self.cluster.dimension_values;
-        let settings = CompactorSettings::new(shards, limit, writer, random::seed()?);
-        let old_events = self.cluster.site_old_events.iter().cloned().collect();
-        Ok(CompactorSettings { calendars: self.cluster.calendars(), old_events, ..settings })
+    /// Opens the store. Each setting that is not given comes from the store.
+    async fn open(&self) -> anyhow::Result<Maintenance> {
+        let cluster = &self.cluster;
+        let is_given = |name: &str| self.given.contains(name);
+        let (store, catalog, shards) =
+            open(&self.store, is_given("shards").then_some(cluster.shards)).await?;
+        let recorded = StoreRules::read_current(&store).await?;
+        let mut rules = match recorded.clone() {
+            Some(rules) => rules,
+            None => StoreRules::default().with_stored_forms(&store, &catalog.current(), shards).await,
+        };
+        let mut schema_settings = cluster.clone();
+        if !is_given("dimensions") {
+            schema_settings.dimensions = rules.schema.dimensions().to_vec();
+        }
+        if !is_given("measures") {
+            schema_settings.measures = vec![MeasureList(rules.schema.measures().to_vec())];
+        }
+        rules.schema = schema_settings.schema()?;
+        if is_given("dimension_values") {
+            rules.dimension_values = cluster.dimension_values;
+        }
+        // These lists are empty by default. The tables of sites in a configuration file fill them under another name.
+        if is_given("site_timezone") || !cluster.site_timezone.is_empty() {
+            rules.calendars = cluster.calendars();
+        }
+        if is_given("site_old_events") || !cluster.site_old_events.is_empty() {
+            rules.old_events = cluster.site_old_events.iter().cloned().collect();
+        }
+        Ok(Maintenance { store, catalog, shards, rules, recorded })
     }
 }
 
-/// Opens the store of a cluster with this number of shards, and reads what is committed.
-async fn open(settings: &StoreSettings, shards: ShardCount) -> anyhow::Result<(Store, Arc<Catalog>)> {
+impl Maintenance {
+    fn compactor_settings(&self, writer: &str) -> anyhow::Result<CompactorSettings> {
+        Ok(self.rules.compactor_settings(self.shards, NodeId::new(writer)?, random::seed()?))
+    }
+
+    fn compactor(&self, writer: &str) -> anyhow::Result<Compactor> {
+        let settings = self.compactor_settings(writer)?;
+        Ok(Compactor::new(self.store.clone(), Arc::clone(&self.catalog), settings, Arc::new(SystemClock)))
+    }
+}
+
+/// Opens the store of a cluster, and reads what is committed. Returns its number of shards as well, which must be the expected one.
+async fn open(
+    settings: &StoreSettings,
+    expected: Option<ShardCount>,
+) -> anyhow::Result<(Store, Arc<Catalog>, ShardCount)> {
     let location = settings.location();
     let store = Store::attach(&location)?;
+    let shards = match expected {
+        Some(shards) => shards,
+        None => stored_shards(&store).await?.unwrap_or(ShardCount::DEFAULT),
+    };
     if !check_cluster(&store, shards).await? {
         anyhow::bail!(
             "there is no history in {location}: give its location with --store or --data, or mount it"
@@ -135,5 +195,5 @@ async fn open(settings: &StoreSettings, shards: ShardCount) -> anyhow::Result<(S
     }
     let catalog = Catalog::load(store.clone(), CatalogSettings::new(random::seed()?)).await?;
     catalog.expect(&known_records.unwrap_or_default());
-    Ok((store, Arc::new(catalog)))
+    Ok((store, Arc::new(catalog), shards))
 }

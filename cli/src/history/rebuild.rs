@@ -1,12 +1,9 @@
 //! `tidemark rebuild`: recounts a site's raw events under the current schema.
 
-use super::{BucketRange, MaintenanceOptions, open};
+use super::{BucketRange, MaintenanceOptions};
 use crate::output;
 use crate::settings::values;
 use clap::Args;
-use std::sync::Arc;
-use tidemark_history::compact::Compactor;
-use tidemark_node::clock::SystemClock;
 
 /// Options of `tidemark rebuild`.
 #[derive(Clone, Debug, Args)]
@@ -26,13 +23,10 @@ pub(crate) struct RebuildOptions {
 
 pub(crate) async fn run(options: &RebuildOptions) -> anyhow::Result<()> {
     let (from, to) = options.range.buckets()?;
-    let tool = &options.tool;
-    let schema = tool.cluster.schema()?;
-    let (store, catalog) = open(&tool.store, tool.cluster.shards).await?;
-    let compactor =
-        Compactor::new(store, catalog, tool.compactor_settings("rebuild")?, Arc::new(SystemClock));
+    let maintenance = options.tool.open().await?;
+    let compactor = maintenance.compactor("rebuild")?;
     let site = Some(options.site.as_str()).filter(|site| *site != "*");
-    let text = match compactor.rebuild(site, from, to, &schema).await? {
+    let text = match compactor.rebuild(site, from, to, &maintenance.rules.schema).await? {
         Some(rebuilt) => format!(
             "rebuilt {} buckets; {} is valid now, and nodes read it within five minutes\n",
             rebuilt.buckets,

@@ -1,12 +1,11 @@
 //! `tidemark retain`: lists and deletes expired history.
 
-use super::{MaintenanceOptions, open};
+use super::MaintenanceOptions;
 use crate::output;
 use crate::settings::history::RetentionSettings;
 use clap::Args;
-use std::sync::Arc;
-use tidemark_history::compact::Compactor;
-use tidemark_history::retention::{Expiry, GARBAGE_AFTER, plan};
+use tidemark_history::retention::{Expiry, GARBAGE_AFTER, Retention, plan};
+use tidemark_history::rules::{Loss, LossKind, losses};
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 
@@ -26,19 +25,60 @@ pub(crate) struct RetainOptions {
     pub(crate) retention: RetentionSettings,
 }
 
+impl RetainOptions {
+    /// Returns the retention of the store, except for given periods.
+    fn retention(&self, stored: Retention) -> Retention {
+        let given = self.retention.retention();
+        let choose = |name: &str, given, stored| if self.tool.given.contains(name) { given } else { stored };
+        Retention {
+            five_minutes: choose("keep_five_minutes", given.five_minutes, stored.five_minutes),
+            raw: choose("keep_raw", given.raw, stored.raw),
+            days: choose("keep_days", given.days, stored.days),
+        }
+    }
+}
+
 pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
-    let tool = &options.tool;
-    let retention = options.retention.retention();
-    let (store, catalog) = open(&tool.store, tool.cluster.shards).await?;
-    let expired = plan(&catalog.current(), SystemClock.now(), &retention);
-    let compactor = Compactor::new(store, catalog, tool.compactor_settings("retain")?, Arc::new(SystemClock));
+    let mut maintenance = options.tool.open().await?;
+    let retention = options.retention(maintenance.rules.retention);
+    maintenance.rules.retention = retention;
+    let now = SystemClock.now();
+    let history = maintenance.catalog.current();
+    let mut expired = plan(&history, now, &retention);
+    match &maintenance.recorded {
+        Some(recorded) => {
+            let losses = losses(recorded, &maintenance.rules, &history, now);
+            for Loss { setting, what, days, events, .. } in
+                losses.iter().filter(|loss| loss.kind == LossKind::Deleted)
+            {
+                output::note(&format!(
+                    "warning: {setting} deletes what the nodes keep: {what} ({days} days, {events} events)"
+                ));
+            }
+        }
+        None if expired.is_empty() => {}
+        None => output::note(
+            "warning: no node has recorded its retention in the store: periods that are not given are the defaults",
+        ),
+    }
+    let compactor = maintenance.compactor("retain")?;
     let garbage = if options.delete {
         compactor.expire(&retention).await?;
+        let left = plan(&maintenance.catalog.current(), now, &retention);
+        for kept in expired.extract_if(.., |expiry| left.contains(expiry)) {
+            output::note(&format!(
+                "warning: {} keeps its data, because it is damaged: run tidemark verify",
+                kept.day
+            ));
+        }
         compactor.merge_months(&retention).await?;
         compactor.collect_garbage(GARBAGE_AFTER).await?
     } else {
         compactor.garbage(GARBAGE_AFTER).await?
     };
+    for damage in &garbage.damage {
+        output::note(&format!("warning: unused objects of a day stay, because {damage}"));
+    }
     let mut text: String = expired.iter().map(format_expiry).collect();
     for path in &garbage.paths {
         text += &format!("{path}\n");

@@ -31,14 +31,9 @@ pub(crate) struct SegmentsOptions {
     #[command(flatten)]
     range: BucketRange,
 
-    /// Number of shards of the cluster
-    #[arg(
-        long,
-        value_name = "COUNT",
-        value_parser = values::shard_count,
-        default_value = ShardCount::DEFAULT.get().to_string()
-    )]
-    shards: ShardCount,
+    /// Number of shards of the cluster [default: that of the store]
+    #[arg(long, value_name = "COUNT", value_parser = values::shard_count)]
+    shards: Option<ShardCount>,
 
     /// Kind of segments: five-minute rows, daily rows, or raw events
     ///
@@ -71,17 +66,22 @@ enum SegmentKind {
 /// Prints the segments, one path per line.
 pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
     let (from, to) = options.range.buckets()?;
-    let (store, catalog) = open(&options.store, options.shards).await?;
+    let (store, catalog, shards) = open(&options.store, options.shards).await?;
     let history = catalog.current();
     for damage in history.damaged() {
         eprintln!("warning: {damage}");
+    }
+    for day in
+        history.all_days().filter(|day| day.expired_buckets().any(|bucket| (from..to).contains(&bucket)))
+    {
+        output::note(&format!("warning: {} is no longer kept", day.start()));
     }
     let root = match options.store.location() {
         StoreLocation::Folder(folder) => format!("{}/", folder.display()),
         StoreLocation::Memory => String::new(),
         location => format!("{location}/"),
     };
-    let settings = CompactorSettings::new(options.shards, u32::MAX, NodeId::new("segments")?, 0);
+    let settings = CompactorSettings::new(shards, u32::MAX, NodeId::new("segments")?, 0);
     let compactor = Compactor::new(store, catalog, settings, Arc::new(SystemClock));
     let mut listed = BTreeSet::new();
     let mut stored = segments(&history, options.kind, from, to);

@@ -1,13 +1,10 @@
 //! `tidemark tables`: writes the tables of history for other engines.
 
-use super::{MaintenanceOptions, open};
+use super::MaintenanceOptions;
 use crate::output;
 use clap::Args;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use tidemark_history::compact::Compactor;
 use tidemark_history::flat_files::FlatFiles;
-use tidemark_node::clock::SystemClock;
 use tidemark_tables::{TableName, TableReport, Tables};
 
 /// Options of `tidemark tables`.
@@ -27,11 +24,10 @@ pub(crate) struct TablesOptions {
 }
 
 pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
-    let tool = &options.tool;
-    let (store, catalog) = open(&tool.store, tool.cluster.shards).await?;
-    let compactor = Compactor::new(store, catalog, tool.compactor_settings("tables")?, Arc::new(SystemClock));
+    let maintenance = options.tool.open().await?;
+    let compactor = maintenance.compactor("tables")?;
     let tables = Tables(options.tables.iter().copied().collect());
-    let reports = tables.update(&FlatFiles::new(compactor, tool.cluster.schema()?)).await?;
+    let reports = tables.update(&FlatFiles::new(compactor, maintenance.rules.schema)).await?;
     Ok(output::print(&to_text(&reports))?)
 }
 

@@ -1,10 +1,14 @@
 //! `tidemark verify`: recounts raw events, and compares the result with the stored counts.
 
-use super::{BucketRange, MaintenanceOptions, open};
+use super::{BucketRange, MaintenanceOptions};
 use crate::output;
 use crate::show::grid::{Align, Grid};
 use clap::Args;
 use serde_json::json;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidemark_history::compact::Compactor;
+use tidemark_history::day::DayStart;
 use tidemark_history::verify::{Difference, Verifier, VerifyReport};
 
 /// Options of `tidemark verify`.
@@ -17,6 +21,12 @@ pub(crate) struct VerifyOptions {
     #[arg(long)]
     json: bool,
 
+    /// Repair the days that differ from their raw events, and verify again
+    ///
+    /// Drops blocks that were committed twice, and makes cold tables again. Nodes may keep running.
+    #[arg(long)]
+    repair: bool,
+
     #[command(flatten)]
     pub(crate) tool: MaintenanceOptions,
 }
@@ -24,9 +34,14 @@ pub(crate) struct VerifyOptions {
 /// Verifies the range, prints the differences, and fails if there are any.
 pub(crate) async fn run(options: &VerifyOptions) -> anyhow::Result<()> {
     let (from, to) = options.range.buckets()?;
-    let (store, catalog) = open(&options.tool.store, options.tool.cluster.shards).await?;
-    let verifier = Verifier::new(store, catalog, &options.tool.compactor_settings("verify")?);
-    let report = verifier.verify(from, to).await?;
+    let maintenance = options.tool.open().await?;
+    let settings = maintenance.compactor_settings("verify")?;
+    let verifier = Verifier::new(maintenance.store.clone(), Arc::clone(&maintenance.catalog), &settings);
+    let mut report = verifier.verify(from, to).await?;
+    if options.repair && !report.is_equal() {
+        repair(&maintenance.compactor("repair")?, &report.different_days).await?;
+        report = verifier.verify(from, to).await?;
+    }
     let text = if options.json { to_json(&report) } else { to_text(&report, output::terminal_width()) };
     output::print(&text)?;
     if !report.is_equal() {
@@ -37,6 +52,19 @@ pub(crate) async fn run(options: &VerifyOptions) -> anyhow::Result<()> {
             "nothing was compared: the range has no committed bucket with raw events. \
              A bucket is committed half a minute after its end"
         );
+    }
+    Ok(())
+}
+
+/// Repairs each day that can be repaired, and names the others.
+async fn repair(compactor: &Compactor, days: &BTreeSet<DayStart>) -> anyhow::Result<()> {
+    for &day in days {
+        output::note(&match compactor.repair(day).await {
+            Ok(Some(record)) => format!("{day}: written again as {}", record.path()),
+            Ok(None) => format!("{day}: has no tables to repair it from: rebuild it, or restore its files"),
+            Err(error) if error.is_damage() => format!("{day}: cannot be repaired: {error}"),
+            Err(error) => return Err(error.into()),
+        });
     }
     Ok(())
 }
@@ -140,6 +168,7 @@ fn to_json(report: &VerifyReport) -> String {
         "withoutRows": report.without_rows,
         "withoutVisitors": report.without_visitors,
         "different": report.different,
+        "differentDays": report.different_days.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "differences": differences,
     });
     format!("{all:#}\n")

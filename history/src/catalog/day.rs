@@ -12,11 +12,25 @@ use crate::commit::CommitRecord;
 use crate::day::DayStart;
 use crate::paths::ObjectPath;
 use crate::replacement::ReplacementRecord;
+use crate::segment::is_table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
+
+/// Stage in the life of a day. In each stage, later commits count beside the replacement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DayStage {
+    /// The day has only commits.
+    Committed,
+    /// The day has tables or five-minute rows, and their cold tables or day rows.
+    Compacted,
+    /// The day has only cold tables or day rows.
+    Summarized,
+    /// The day had events, and retention has deleted them. It is not an empty day.
+    Expired,
+}
 
 /// Part of a replacement that concerns one day.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +39,7 @@ pub struct DayReplacement {
     pub number: u64,
     /// Shard count of the cluster that wrote the replacement.
     pub shard_count: u32,
-    /// Reason: "compaction", "rebuild", "retention", "migration", "month", "forget" or "region".
+    /// Reason: "compaction", "rebuild", "retention", "migration", "month", "forget", "region" or "repair".
     pub reason: String,
     /// Member that wrote the replacement.
     pub writer: String,
@@ -69,6 +83,30 @@ impl DayReplacement {
         self.bucket(bucket).map_or(0, |bucket| bucket.through)
     }
 
+    /// Returns the stage that the replacement gives its day.
+    pub fn stage(&self) -> DayStage {
+        if !self.day.five_minutes.is_empty() {
+            DayStage::Compacted
+        } else if self.day.days.is_empty() && self.day.cold.is_empty() {
+            DayStage::Expired
+        } else {
+            DayStage::Summarized
+        }
+    }
+
+    /// Returns the buckets whose events have expired, ascending. Late events do not make such a bucket complete again.
+    pub fn expired_buckets(&self) -> impl Iterator<Item = BucketStart> + '_ {
+        let is_all_gone = self.stage() == DayStage::Expired;
+        // Version 0.3.0 compacted late events of an expired day without a mark. Only such a day has tables and lacks raw events.
+        let has_only_tables = !self.day.five_minutes.is_empty() && self.day.five_minutes.iter().all(is_table);
+        let expired = self.day.buckets.iter().filter(move |bucket| {
+            is_all_gone
+                || has_only_tables && bucket.raw.is_empty()
+                || self.day.expired_bucket_start_s.binary_search(&bucket.bucket_start_s).is_ok()
+        });
+        expired.filter_map(|bucket| BucketStart::from_unix_seconds(bucket.bucket_start_s))
+    }
+
     fn throughs(&self) -> impl Iterator<Item = (BucketStart, u64)> + '_ {
         self.day.buckets.iter().filter_map(|bucket| {
             Some((BucketStart::from_unix_seconds(bucket.bucket_start_s)?, bucket.through))
@@ -81,10 +119,14 @@ impl DayReplacement {
     }
 
     fn segments(&self) -> impl Iterator<Item = &v1::Segment> {
-        let raw = self.day.buckets.iter().flat_map(|bucket| &bucket.raw);
-        let queried = self.day.five_minutes.iter().chain(&self.day.days).chain(&self.day.cold);
-        raw.chain(queried).chain(&self.day.coverage)
+        named_segments(&self.day)
     }
+}
+
+/// Returns the segments that the record of a day names. A table occurs once for each of its flushes.
+pub(crate) fn named_segments(day: &v1::ReplacedDay) -> impl Iterator<Item = &v1::Segment> {
+    let raw = day.buckets.iter().flat_map(|bucket| &bucket.raw);
+    raw.chain(&day.five_minutes).chain(&day.days).chain(&day.cold).chain(&day.coverage)
 }
 
 /// Commits of a bucket that are not replaced.
@@ -199,6 +241,45 @@ impl DayHistory {
     /// Returns the replacement in effect: of those that name the day, the one with the highest number.
     pub const fn replacement(&self) -> Option<&Arc<DayReplacement>> {
         self.replacement.as_ref()
+    }
+
+    /// Returns the stage of the day.
+    pub fn stage(&self) -> DayStage {
+        self.replacement.as_ref().map_or(DayStage::Committed, |replacement| replacement.stage())
+    }
+
+    /// Returns true if the replacement has only cold tables or day rows.
+    pub(crate) fn is_summarized(&self) -> bool {
+        self.stage() == DayStage::Summarized
+    }
+
+    /// Returns the buckets whose events have expired, ascending.
+    pub fn expired_buckets(&self) -> impl Iterator<Item = BucketStart> + '_ {
+        self.replacement.iter().flat_map(|replacement| replacement.expired_buckets())
+    }
+
+    /// Returns the day with other segments, as the input of its next replacement. `queried` maps the segments that queries read, and `raw`
+    /// maps the raw events of a flush. `None` drops a segment.
+    pub(crate) fn with_segments(
+        &self,
+        queried: impl Fn(&v1::Segment) -> Option<v1::Segment>,
+        raw: impl Fn(&v1::Segment) -> Option<v1::Segment>,
+    ) -> Self {
+        let mut day = self.clone();
+        if let Some(replacement) = &mut day.replacement {
+            let record = &mut Arc::make_mut(replacement).day;
+            record.five_minutes = record.five_minutes.iter().filter_map(&queried).collect();
+            for bucket in &mut record.buckets {
+                bucket.raw = bucket.raw.iter().filter_map(&raw).collect();
+            }
+        }
+        for commit in day.buckets.values_mut().flat_map(|commits| &mut Arc::make_mut(commits).held) {
+            let message = commit.message();
+            let rollup = message.rollup.as_ref().and_then(&queried);
+            let events = message.raw.as_ref().and_then(&raw);
+            Arc::make_mut(commit).set_segments(rollup, events);
+        }
+        day
     }
 
     /// Returns the committed state of a bucket of this day.

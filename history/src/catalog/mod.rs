@@ -16,7 +16,8 @@ mod settings;
 
 pub use coverage::{CoverageError, DAY_COVERAGES};
 pub use damage::{Damage, DamageScope, HistoryFault};
-pub use day::{BucketHistory, DayHistory, DayReplacement};
+pub(crate) use day::named_segments;
+pub use day::{BucketHistory, DayHistory, DayReplacement, DayStage};
 pub use error::CatalogError;
 pub use history::{History, KnownSites};
 pub use settings::{CatalogSettings, RefreshScope};

@@ -7,7 +7,7 @@ use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, fi
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::calendar::Calendar;
-use tidemark_model::data::cardinality::OTHER;
+use tidemark_model::data::cardinality::{OTHER, ValueCutoff};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::event_table::EventTable;
@@ -102,7 +102,6 @@ impl FieldColumn {
 /// Builder of a slice whose visitors have hashes. It takes about 120 bytes per event.
 #[derive(Debug)]
 pub(crate) struct SliceBuilder {
-    schema: Arc<Schema>,
     day: LocalDay,
     fields: Vec<FieldColumn>,
     buckets: Vec<BucketStart>,
@@ -118,7 +117,6 @@ pub(crate) struct SliceBuilder {
 impl SliceBuilder {
     pub(crate) fn new(schema: &Arc<Schema>, day: LocalDay) -> Self {
         Self {
-            schema: Arc::clone(schema),
             day,
             fields: (0..field_count(schema)).map(|_| FieldColumn::new()).collect(),
             buckets: Vec::new(),
@@ -213,22 +211,9 @@ impl SliceBuilder {
         events
     }
 
-    /// Turns the values of a dimension into `(other)` if their hash exceeds the cutoff of their bucket.
-    pub(crate) fn apply_cutoffs(&mut self, dimension: &str, cutoffs: &BTreeMap<BucketStart, u64>) {
-        let Some(dimension) = self.schema.dimension_index(dimension) else { return };
-        let FieldColumn { texts, ids } = &mut self.fields[DIMENSIONS + dimension];
-        let other = texts.intern(OTHER);
-        for (id, bucket) in ids.iter_mut().zip(&self.buckets) {
-            if *id != 0 && cutoffs.get(bucket).is_some_and(|&cutoff| texts.hash_of(*id) > cutoff) {
-                *id = other;
-                self.capped |= 1 << dimension;
-            }
-        }
-    }
-
     /// Returns the slice; `None` if it has neither events nor facts.
     pub(crate) fn finish(self) -> Option<Slice> {
-        let Self { day, fields, buckets, visitors, values, mut facts, newest_event_ms, capped, .. } = self;
+        let Self { day, fields, buckets, visitors, values, mut facts, newest_event_ms, capped } = self;
         let len = buckets.len();
         let first = *buckets.iter().chain(facts.keys()).min()?;
         let last = *buckets.iter().chain(facts.keys()).max()?;
@@ -249,6 +234,42 @@ impl SliceBuilder {
             values: values.into_iter().map(|column| reordered(&column, &order)).collect(),
         };
         Some(Slice { head, keys, facts, events: Some(events), totals: None })
+    }
+}
+
+/// Cutoffs of a site, by dimension and bucket.
+pub(crate) type SiteCutoffs = BTreeMap<String, BTreeMap<BucketStart, u64>>;
+
+impl Slice {
+    /// Folds the values beyond the cutoffs into `(other)`. Returns true if there were any. A slice without events stays as it is.
+    pub(crate) fn apply_cutoffs(&mut self, schema: &Schema, cutoffs: &SiteCutoffs) -> bool {
+        let Some(events) = &mut self.events else { return false };
+        let head = &mut self.head;
+        let mut has_changed = false;
+        for (name, by_bucket) in cutoffs {
+            let Some(dimension) = schema.dimension_index(name) else { continue };
+            let field = DIMENSIONS + dimension;
+            let mut column = FieldColumn::new();
+            let other = column.texts.intern(OTHER);
+            let ids: Vec<u32> = self.keys[field].iter().map(|key| column.texts.intern(key)).collect();
+            let by_offset: Vec<Option<ValueCutoff>> = (0..head.bucket_count())
+                .map(|offset| Some(ValueCutoff::new(name, *by_bucket.get(&head.bucket_at(offset))?)))
+                .collect();
+            let mut has_folded = false;
+            for (event, &offset) in events.bucket.iter().enumerate() {
+                let id = ids[events.key(field, event)];
+                let folds = by_offset[offset as usize].is_some_and(|cutoff| cutoff.folds(&column.texts, id));
+                column.ids.push(if folds { other } else { id });
+                has_folded |= folds;
+            }
+            if has_folded {
+                (self.keys[field], events.keys[field]) = column.ranked(head.events);
+                head.capped |= 1 << dimension;
+                self.totals = None;
+                has_changed = true;
+            }
+        }
+        has_changed
     }
 }
 

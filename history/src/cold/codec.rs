@@ -112,6 +112,10 @@ impl Decoder {
         if chunk.len() == len {
             return Ok(chunk.to_vec());
         }
+        // The decompressor reserves `len` bytes before it reads any. The frame states its size, too.
+        if !matches!(zstd::zstd_safe::get_frame_content_size(chunk), Ok(Some(size)) if size == len as u64) {
+            return Err(MALFORMED.into());
+        }
         let bytes = self.0.decompress(chunk, len).ok().filter(|bytes| bytes.len() == len);
         Ok(bytes.ok_or(MALFORMED)?)
     }

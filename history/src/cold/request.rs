@@ -6,6 +6,7 @@
 use super::slice::after_buckets;
 use crate::day::DayStart;
 use crate::reader::ShardSet;
+use std::collections::BTreeSet;
 use tidemark_model::data::schema::{Measure, Schema};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
 use tidemark_model::query::scan::ranges_of;
@@ -63,6 +64,8 @@ pub struct ColdRequest {
     pub shares_totals: bool,
     /// Keeps only this many pages of each site and span, the largest by the first measure, and all salted ones. Rows must differ only in their pages.
     pub first_pages: Option<usize>,
+    /// Limit on values. If set, each span is one bucket, and its rollup takes part in the limit like that of a commit.
+    pub value_limit: Option<u32>,
 }
 
 impl ColdRequest {
@@ -89,7 +92,60 @@ impl ColdRequest {
             shards: None,
             shares_totals: false,
             first_pages: None,
+            value_limit: None,
         }
+    }
+
+    /// Returns the request for the values of dimensions in each of these buckets, which ascend.
+    pub fn for_values<'a>(
+        site: Option<&str>,
+        dimensions: impl Iterator<Item = &'a str>,
+        buckets: impl Iterator<Item = BucketStart>,
+        limit: u32,
+    ) -> Self {
+        Self {
+            purpose: Purpose::Answer,
+            group_by: dimensions.map(|name| Field::Dimension(name.to_owned())).collect(),
+            value_limit: Some(limit),
+            ..Self::of_facts(site, buckets)
+        }
+    }
+
+    /// Returns true if a span has this bucket.
+    pub fn includes(&self, bucket: BucketStart) -> bool {
+        let position = self.spans.partition_point(|span| span.last < bucket);
+        self.spans.get(position).is_some_and(|span| span.first <= bucket)
+    }
+
+    /// Moves these buckets into a request of their own, whose rows keep their values, so that a later cutoff can still fold them.
+    /// Returns `None` if no span has any of them.
+    pub fn split_off(&mut self, buckets: &BTreeSet<BucketStart>, limit: u32) -> Option<Self> {
+        let mut rest = Vec::new();
+        let mut single = Vec::new();
+        for span in &self.spans {
+            let mut first = span.first;
+            for &bucket in buckets.range(span.first..=span.last) {
+                if first < bucket {
+                    rest.push(Span::until(first, bucket.time()));
+                }
+                single.push(Span { first: bucket, last: bucket });
+                first = bucket.next();
+            }
+            if first <= span.last {
+                rest.push(Span { first, last: span.last });
+            }
+        }
+        if single.is_empty() {
+            return None;
+        }
+        self.spans = rest;
+        let mut request = Self { spans: single, first_pages: None, value_limit: Some(limit), ..self.clone() };
+        for filter in request.filters.extract_if(.., |filter| matches!(filter.field, Field::Dimension(_))) {
+            if !request.group_by.contains(&filter.field) {
+                request.group_by.push(filter.field);
+            }
+        }
+        Some(request)
     }
 
     /// Returns the request for the facts of each of these buckets, which ascend.
@@ -105,6 +161,7 @@ impl ColdRequest {
             shards: None,
             shares_totals: false,
             first_pages: None,
+            value_limit: None,
         }
     }
 

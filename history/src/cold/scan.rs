@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::dictionary::hash_text;
-use tidemark_model::data::hot_keys::url_of;
+use tidemark_model::data::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
-use tidemark_model::data::rows::builder::RollupBuilder;
+use tidemark_model::data::rows::builder::{RollupBuilder, TextList as _};
 use tidemark_model::data::schema::{Aggregate, Schema};
 use tidemark_model::data::sharding::page_hash;
 use tidemark_model::data::table::SiteFacts;
@@ -53,7 +53,8 @@ impl ColdPlan {
     /// If these are other ranges, the bytes differ from the committed ones, or they are invalid.
     pub fn read(&self, parts: impl IntoIterator<Item = (u64, Bytes)>) -> Result<ColdRows, SegmentError> {
         let parts = FetchedRanges::of_parts(self.footer.path(), parts);
-        let mut builder = RollupBuilder::new(Arc::new(self.schema()), self.footer.shards(), None, None);
+        let mut builder =
+            RollupBuilder::new(Arc::new(self.schema()), self.footer.shards(), self.request.value_limit, None);
         let mut rows = ColdRows::default();
         for position in self.sites() {
             let scan = SiteScan {
@@ -101,7 +102,7 @@ impl SiteScan<'_> {
                 self.add_facts(slice, &mut site_facts)?;
             }
             let Some(source) = plan.source(slice) else { continue };
-            self.note(slice, source, facts);
+            self.note(slice, source, facts)?;
             match (source, &slice.totals, &slice.events) {
                 _ if !plan.reads(source) => {}
                 (Source::SiteTotals, Some(place), _) => self.add_site_totals(slice, place)?,
@@ -145,28 +146,33 @@ impl SiteScan<'_> {
     }
 
     /// Adds the facts of reading a slice.
-    fn note(&self, slice: &IndexedSlice, source: Source, facts: &mut PartialFacts) {
+    fn note(
+        &mut self,
+        slice: &IndexedSlice,
+        source: Source,
+        facts: &mut PartialFacts,
+    ) -> Result<(), SegmentError> {
         let dimensions = self.plan.footer.schema().dimensions();
         let table = match source {
             Source::SiteTotals => "totals".to_owned(),
             Source::KeyTotals(URL) => "totals by url".to_owned(),
             Source::KeyTotals(field) => format!("totals by {}", dimensions[field - DIMENSIONS]),
             Source::Events => "events".to_owned(),
-            Source::Missing => return,
+            Source::Missing => return Ok(()),
         };
         facts.from_tables.insert(table);
         if source == Source::Events {
             facts.rows_scanned += slice.head.events as u64;
         }
         let named = self.plan.fields.iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
-        let capped = named.filter(|dimension| slice.head.capped >> dimension & 1 == 1);
+        let capped = named.filter(|&dimension| slice.head.is_capped(dimension));
         facts.capped.extend(capped.map(|dimension| dimensions[dimension].clone()));
 
-        // A row of a URL comes from one node. Other rows add up only if all nodes see the slice in the same form.
+        // Rows that several nodes add to are right only if all nodes see the slice in the same form.
         let has_url_rows = self.plan.fields.iter().any(|named| named.field == URL && named.is_grouped);
         let is_anonymous = !matches!(slice.head.visitors, Visitors::Hashes(_));
         let counts_anonymous = is_anonymous && self.plan.has(|aggregate| *aggregate == Aggregate::Unique);
-        if !has_url_rows && (source.lacks_shards() || counts_anonymous) {
+        if (source.lacks_shards() || counts_anonymous) && (!has_url_rows || self.has_hot_url(slice)?) {
             let form = (slice.head.events as u64) << 2
                 | u64::from(counts_anonymous) << 1
                 | u64::from(source.lacks_shards());
@@ -174,6 +180,13 @@ impl SiteScan<'_> {
                 made_up_hash(hash_text(self.site) ^ u64::from(slice.head.first.as_unix_seconds()), form);
             facts.history_digest = facts.history_digest.wrapping_add(digest);
         }
+        Ok(())
+    }
+
+    /// Returns true if a URL of the slice has pages in several shards. The row of any other URL comes from one node.
+    fn has_hot_url(&mut self, slice: &IndexedSlice) -> Result<bool, SegmentError> {
+        let pages = self.section.texts(URL)?;
+        Ok(self.section.keys(slice, URL)?.iter().any(|&page| unsalted_url(pages.text(page)).is_some()))
     }
 
     fn add_site_totals(&mut self, slice: &IndexedSlice, place: &TotalsPlace) -> Result<(), SegmentError> {

@@ -69,6 +69,11 @@ impl SliceHead {
         matches!(self.visitors, Visitors::Hashes(1..))
     }
 
+    /// Returns true if values of the dimension at this position were beyond the limit.
+    pub(crate) const fn is_capped(&self, dimension: usize) -> bool {
+        self.capped >> dimension & 1 == 1
+    }
+
     /// Returns the number of buckets from the first to the last.
     pub(super) const fn bucket_count(&self) -> u32 {
         self.offset_of(self.last) + 1

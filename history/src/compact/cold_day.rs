@@ -12,11 +12,11 @@ use super::error::CompactError;
 use super::inputs::{InputGroup, RawInput};
 use super::segment_store::ObjectError;
 use crate::archive::flush_name;
-use crate::cold::{LocalDay, SliceBuilder, TextIds};
+use crate::cold::{ColdFooter, ColdRequest, LocalDay, SiteCutoffs, SliceBuilder, TextIds};
 use crate::day::DayStart;
 use crate::segment::{Selection, is_table};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
@@ -40,8 +40,18 @@ pub(crate) struct ColdSource {
 /// Facts by site and bucket.
 type Receipts = BTreeMap<String, BTreeMap<BucketStart, SiteFacts>>;
 
-/// Cutoffs by site, dimension and bucket.
-type Cutoffs = BTreeMap<String, BTreeMap<String, BTreeMap<BucketStart, u64>>>;
+/// Numbers of events by site and bucket.
+type EventCounts = BTreeMap<(String, BucketStart), u64>;
+
+/// Cutoffs by site.
+pub(super) type Cutoffs = BTreeMap<String, SiteCutoffs>;
+
+/// Result of the first pass over the sources of a day.
+pub(super) struct ColdDayPlan {
+    /// By source.
+    receipts: Vec<Receipts>,
+    pub(super) cutoffs: Arc<Cutoffs>,
+}
 
 impl Compactor {
     /// Makes and stores the cold tables of a day.
@@ -50,11 +60,30 @@ impl Compactor {
         day: DayStart,
         sources: &[ColdSource],
     ) -> Result<Vec<v1::Segment>, CompactError> {
+        let plan = self.plan_cold_day(sources, &[]).await?;
+        self.write_cold_day(day, sources, plan).await
+    }
+
+    /// Reads the receipts and finds the cutoffs. The values of the day's `earlier` cold tables count towards the limit.
+    pub(super) async fn plan_cold_day(
+        &self,
+        sources: &[ColdSource],
+        earlier: &[v1::Segment],
+    ) -> Result<ColdDayPlan, CompactError> {
         let mut receipts = Vec::new();
         for source in sources {
             receipts.push(self.receipts_of(&source.queried).await?);
         }
-        let cutoffs = self.cutoffs_of(sources, &receipts).await?;
+        let cutoffs = Arc::new(self.cutoffs_of(sources, &receipts, earlier).await?);
+        Ok(ColdDayPlan { receipts, cutoffs })
+    }
+
+    pub(super) async fn write_cold_day(
+        &self,
+        day: DayStart,
+        sources: &[ColdSource],
+        ColdDayPlan { receipts, cutoffs }: ColdDayPlan,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
         let mut output = ColdOutput::new(self, ColdKind::Day { day, expires_with: day });
         for (source, receipts) in sources.iter().zip(receipts) {
             let mut slices = DaySlices::new(&source.queried.schema, &self.settings.calendars, &receipts);
@@ -101,19 +130,42 @@ impl Compactor {
         &self,
         sources: &[ColdSource],
         receipts: &[Receipts],
+        earlier: &[v1::Segment],
     ) -> Result<Cutoffs, CompactError> {
-        let mut counted: BTreeMap<(&str, BucketStart), u64> = BTreeMap::new();
+        let mut counted = EventCounts::new();
         for (site, by_bucket) in receipts.iter().flatten() {
             for (&bucket, facts) in by_bucket {
-                *counted.entry((site, bucket)).or_default() += facts.counted;
+                *counted.entry((site.clone(), bucket)).or_default() += facts.counted;
             }
         }
+        let events = counted.values().sum();
+        let earlier = self.count_earlier_events(earlier, &mut counted).await?;
+        let mut crowded: BTreeMap<String, Vec<BucketStart>> = BTreeMap::new();
+        for ((site, bucket), _) in
+            counted.into_iter().filter(|(_, events)| *events > u64::from(self.loader.limit))
+        {
+            crowded.entry(site).or_default().push(bucket);
+        }
         let mut cutoffs = Cutoffs::new();
-        if counted.values().all(|&events| events <= u64::from(self.loader.limit)) {
+        if crowded.is_empty() {
             return Ok(cutoffs);
         }
-        let groups: Vec<InputGroup> =
-            sources.iter().map(|source| with_all_values(source, counted.values().sum())).collect();
+        let mut groups: Vec<InputGroup> =
+            sources.iter().map(|source| with_all_values(source, events)).collect();
+        for footer in earlier {
+            let mut group = InputGroup::new(Arc::clone(footer.schema()));
+            for (site, buckets) in &crowded {
+                let dimensions = footer.schema().dimensions().iter().map(String::as_str);
+                let request = ColdRequest::for_values(
+                    Some(site),
+                    dimensions,
+                    buckets.iter().copied(),
+                    self.loader.limit,
+                );
+                group.cold_values.push((footer.clone(), request));
+            }
+            groups.push(group);
+        }
         let mut batches = ShardBatches::new(&self.loader, &groups, self.settings.rows_at_once);
         for (dimension, cutoff) in batches.cutoffs().await?.iter() {
             cutoffs
@@ -124,6 +176,30 @@ impl Compactor {
                 .insert(dimension.bucket, cutoff);
         }
         Ok(cutoffs)
+    }
+
+    /// Adds the events that cold tables have of the counted sites and buckets. Returns the footers of the tables.
+    async fn count_earlier_events(
+        &self,
+        tables: &[v1::Segment],
+        counted: &mut EventCounts,
+    ) -> Result<Vec<ColdFooter>, CompactError> {
+        let store = &self.loader.segment_store;
+        let buckets: BTreeSet<BucketStart> = counted.keys().map(|(_, bucket)| *bucket).collect();
+        let mut footers = Vec::new();
+        for segment in tables {
+            let footer = store.cold_footer(segment).await?;
+            let request = ColdRequest::of_facts(None, buckets.iter().copied());
+            for rollup in store.cold_rows(&footer, request).await?.rollups {
+                for site in rollup.sites() {
+                    if let Some(events) = counted.get_mut(&(site.to_owned(), rollup.start())) {
+                        *events += rollup.facts(site).map_or(0, |facts| facts.counted);
+                    }
+                }
+            }
+            footers.push(footer);
+        }
+        Ok(footers)
     }
 
     /// Reads the events that count of a table or raw segment, with the columns of a schema.
@@ -254,11 +330,11 @@ impl DaySlices {
         self.events = 0;
         for (site, builders) in std::mem::take(&mut self.builders) {
             let cutoffs = cutoffs.get(&site).cloned().unwrap_or_default();
-            let finish = move |mut builder: SliceBuilder| {
-                for (dimension, by_bucket) in &cutoffs {
-                    builder.apply_cutoffs(dimension, by_bucket);
-                }
-                builder.finish().map(Ok)
+            let schema = Arc::clone(&self.schema);
+            let finish = move |builder: SliceBuilder| {
+                let mut slice = builder.finish()?;
+                slice.apply_cutoffs(&schema, &cutoffs);
+                Some(Ok(slice))
             };
             output.write(&self.schema, &site, builders.into_values().filter_map(finish)).await?;
         }

@@ -189,6 +189,34 @@ impl<'a> ColdOutput<'a> {
     }
 }
 
+impl Compactor {
+    /// Writes a cold table again. `change` returns the new slice for a site, its section, and the position of the old slice.
+    pub(crate) async fn rewrite_cold(
+        &self,
+        segment: &v1::Segment,
+        mut file: ColdFile<'_>,
+        change: impl Fn(&str, &mut SectionReader, usize) -> Result<Slice, SegmentError> + Clone + Send + 'static,
+    ) -> Result<Vec<WrittenCold>, CompactError> {
+        let Some(kind) = ColdKind::of(segment) else {
+            let what = "it is not the path of a cold table".to_owned();
+            return Err(
+                ObjectError::from(SegmentError::Unreadable { path: segment.path.clone(), what }).into()
+            );
+        };
+        let mut output = ColdOutput::new(self, kind);
+        let footer = file.footer.clone();
+        for site in footer.sites() {
+            let Some(mut section) = file.section(site).await? else { continue };
+            let name = site.to_owned();
+            let change = change.clone();
+            let slices =
+                (0..section.heads().len()).map(move |position| change(&name, &mut section, position));
+            output.write(footer.schema(), site, slices).await?;
+        }
+        output.finish().await
+    }
+}
+
 /// Returns the records of all days that name one of the `old` tables, with the `new` ones in their place.
 pub(crate) fn with_cold_replaced(
     history: &History,

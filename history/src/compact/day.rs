@@ -23,12 +23,9 @@ use tidemark_proto::v1;
 
 pub(crate) type CoverageByBucket = BTreeMap<BucketStart, BTreeMap<ShardId, Coverage>>;
 
-/// Returns whether the day has only cold tables or rows of days, because its other segments are no longer kept.
-pub(crate) fn is_expired(day: &DayHistory) -> bool {
-    day.replacement().is_some_and(|replacement| {
-        let day = &replacement.day;
-        day.five_minutes.is_empty() && !(day.days.is_empty() && day.cold.is_empty())
-    })
+/// Returns the entry of a day's record for the buckets whose events have expired.
+pub(crate) fn expired_bucket_starts(day: &DayHistory) -> Vec<u32> {
+    day.expired_buckets().map(BucketStart::as_unix_seconds).collect()
 }
 
 /// Returns the buckets of a day with committed data, with all of their commits replaced.
@@ -54,8 +51,10 @@ pub(crate) fn raw_segments(day: &DayHistory, bucket: BucketStart) -> Vec<v1::Seg
     if before.is_some_and(Vec::is_empty) {
         return Vec::new();
     }
-    let since: Option<Vec<v1::Segment>> =
-        bucket_history.commits.iter().map(|commit| commit.message().raw.clone()).collect();
+    // A commit that only repeated blocks has lost both of its segments.
+    let commits = bucket_history.commits.iter().map(|commit| commit.message());
+    let commits = commits.filter(|commit| commit.rollup.is_some() || commit.raw.is_some());
+    let since: Option<Vec<v1::Segment>> = commits.map(|commit| commit.raw.clone()).collect();
     let Some(since) = since else { return Vec::new() };
     before.into_iter().flatten().cloned().chain(since).collect()
 }
@@ -112,7 +111,7 @@ impl Compactor {
         optional: bool,
     ) -> Result<Vec<RollupInput>, CompactError> {
         let replacement = day.replacement();
-        let of_days = is_expired(day);
+        let of_days = day.is_summarized();
         let before = replacement
             .map(|replacement| if of_days { &replacement.day.days } else { &replacement.day.five_minutes });
         let before = before.into_iter().flatten().map(|segment| (segment, of_days));

@@ -73,7 +73,7 @@ pub enum CompactError {
 
 impl CompactError {
     /// Returns whether stored data is at fault, so that a retry cannot help.
-    pub(crate) const fn is_damage(&self) -> bool {
+    pub const fn is_damage(&self) -> bool {
         match self {
             Self::Object(error) => error.is_damage(),
             Self::Damaged { .. }

@@ -44,13 +44,22 @@ pub(crate) struct InputGroup {
     pub(crate) raw: Vec<RawInput>,
     /// Cold tables, each with the division of the day that is read from it.
     pub(crate) cold: Vec<(ColdFooter, DayRows)>,
+    /// Requests for values of buckets in cold tables. They are not divided by shard, so their group has no other inputs.
+    pub(crate) cold_values: Vec<(ColdFooter, ColdRequest)>,
     /// Approximate number of rows that `raw` and `cold` yield.
     pub(crate) raw_rows: u64,
 }
 
 impl InputGroup {
     pub(crate) fn new(schema: Arc<Schema>) -> Self {
-        Self { schema, rollups: Vec::new(), raw: Vec::new(), cold: Vec::new(), raw_rows: 0 }
+        Self {
+            schema,
+            rollups: Vec::new(),
+            raw: Vec::new(),
+            cold: Vec::new(),
+            cold_values: Vec::new(),
+            raw_rows: 0,
+        }
     }
 
     pub(crate) fn rows(&self) -> u64 {
@@ -175,6 +184,9 @@ impl InputLoader {
         }
         for (footer, day_rows) in &group.cold {
             loaded.add(self.cold(footer, day_rows, shards).await?);
+        }
+        for (footer, request) in &group.cold_values {
+            loaded.buckets.extend(self.segment_store.cold_rows(footer, request.clone()).await?.rollups);
         }
         Ok(loaded)
     }

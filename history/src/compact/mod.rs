@@ -16,6 +16,7 @@
 //!
 //! Invariants:
 //! * Answers are the same before and after, except for the limit on values, which is exact afterwards.
+//! * A block counts once afterwards, also if a writer has committed it twice.
 //! * A reader sees all of a compaction or nothing. An interrupted compaction leaves only unreferenced objects.
 
 pub(crate) mod cold_day;
@@ -26,8 +27,10 @@ pub(crate) mod day;
 pub(crate) mod day_segments;
 mod error;
 pub(crate) mod inputs;
+mod late_events;
 pub(crate) mod layout;
 pub(crate) mod merge_tables;
+pub(crate) mod repeated_blocks;
 pub(crate) mod replace;
 pub(crate) mod segment_store;
 mod site_rows;
@@ -36,7 +39,7 @@ pub use compactor::{Compactor, CompactorSettings};
 pub use error::CompactError;
 pub use segment_store::ObjectError;
 
-use crate::catalog::{DayHistory, History, RefreshScope};
+use crate::catalog::{DayHistory, DayStage, History, HistoryFault, RefreshScope};
 use crate::commit::listed_sites;
 use crate::day::DayStart;
 use crate::day_rows::DayRows;
@@ -44,7 +47,7 @@ use crate::replacement::ReplacementRecord;
 use crate::segment::is_table;
 use cold_day::ColdSource;
 use compactor::MAX_ATTEMPTS;
-use day::{CoverageByBucket, by_schema, is_expired, replaced_buckets};
+use day::{CoverageByBucket, by_schema, expired_bucket_starts, replaced_buckets};
 use day_segments::DaySegments;
 use inputs::{InputGroup, RollupInput};
 use merge_tables::replace_tables;
@@ -78,9 +81,37 @@ pub fn plan(history: &History, now: EventTime, compact_after: Option<Duration>) 
 
 /// Returns the first damage of a day as an error.
 pub(crate) fn check_damage(history: &History, day: DayStart) -> Result<(), CompactError> {
-    match history.damage_of(day).into_iter().next() {
-        Some(damage) => Err(CompactError::Damaged { day, damage: Box::new(damage) }),
-        None => Ok(()),
+    Goal::Compaction.check_damage(history, day)
+}
+
+/// Cause of a compaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Compaction,
+    Repair,
+}
+
+impl Goal {
+    const fn reason(self) -> &'static str {
+        match self {
+            Self::Compaction => "compaction",
+            Self::Repair => "repair",
+        }
+    }
+
+    fn check_damage(self, history: &History, day: DayStart) -> Result<(), CompactError> {
+        let mut damage = history.damage_of(day);
+        if self == Self::Repair {
+            damage.retain(|damage| !matches!(damage.fault, HistoryFault::Overlaps { .. }));
+        }
+        damage
+            .into_iter()
+            .next()
+            .map_or(Ok(()), |damage| Err(CompactError::Damaged { day, damage: Box::new(damage) }))
+    }
+
+    fn has_inputs(self, day: &DayHistory) -> bool {
+        day.open_buckets().next().is_some() || self == Self::Repair && day.stage() == DayStage::Compacted
     }
 }
 
@@ -90,11 +121,30 @@ impl Compactor {
     /// # Errors
     /// See [`CompactError`]. Retries are idempotent.
     pub async fn compact(&self, day: DayStart) -> Result<Option<Arc<ReplacementRecord>>, CompactError> {
+        let record = self.replace_day(day, Goal::Compaction).await?;
+        Ok(record.inspect(|record| tracing::info!(%day, number = record.number(), "compacted a day")))
+    }
+
+    /// Compacts a day again: drops blocks that were committed twice, and makes its cold tables or day rows again from its tables or five-minute
+    /// rows. Returns `None` if the day has neither these nor commits.
+    ///
+    /// # Errors
+    /// See [`CompactError`]. Retries are idempotent.
+    pub async fn repair(&self, day: DayStart) -> Result<Option<Arc<ReplacementRecord>>, CompactError> {
+        let record = self.replace_day(day, Goal::Repair).await?;
+        Ok(record.inspect(|record| tracing::info!(%day, number = record.number(), "repaired a day")))
+    }
+
+    async fn replace_day(
+        &self,
+        day: DayStart,
+        goal: Goal,
+    ) -> Result<Option<Arc<ReplacementRecord>>, CompactError> {
         for _ in 0..MAX_ATTEMPTS {
             self.catalog.refresh(RefreshScope::Days(&[day])).await?;
             let history = self.catalog.current();
-            check_damage(&history, day)?;
-            let Some(committed) = history.day(day).filter(|day| day.open_buckets().next().is_some()) else {
+            goal.check_damage(&history, day)?;
+            let Some(committed) = history.day(day).filter(|day| goal.has_inputs(day)) else {
                 return Ok(None);
             };
             let replaced = match self.compacted(&history, committed).await {
@@ -106,9 +156,8 @@ impl Compactor {
                 }
                 Err(error) => return Err(error),
             };
-            let message = self.replacement("compaction", vec![replaced]);
+            let message = self.replacement(goal.reason(), vec![replaced]);
             if let ReplaceAttempt::Done(record) = self.replace(&history, &message).await? {
-                tracing::info!(%day, number = record.number(), "compacted a day");
                 return Ok(Some(record));
             }
         }
@@ -119,7 +168,7 @@ impl Compactor {
     /// sites get the present time zone.
     pub(crate) fn day_rows(&self, day: &DayHistory, groups: &[InputGroup]) -> DayRows {
         let now = DayRows::new(day.start(), &self.settings.calendars);
-        let Some(replacement) = day.replacement().filter(|_| is_expired(day)) else { return now };
+        let Some(replacement) = day.replacement().filter(|_| day.is_summarized()) else { return now };
         let with_days = sites_of(groups, |rollup| rollup.of_days);
         let all = sites_of(groups, |_| true);
         let before = DayRows::of_record(day.start(), &replacement.day);
@@ -132,16 +181,17 @@ impl Compactor {
         history: &History,
         day: &DayHistory,
     ) -> Result<v1::ReplacedDay, CompactError> {
+        let day = &self.without_repeated_blocks(day).await?;
         let inputs = self.rollups(day, false).await?;
         let groups = by_schema(inputs.clone());
         let coverage = self.coverage(history, day).await?;
         let record = day.replacement().map(|replacement| &replacement.day);
-        if let Some(record) = record.filter(|record| is_expired(day) && !record.cold.is_empty()) {
-            return self.with_late_events(day, record, groups, &coverage).await;
+        if let Some(record) = record.filter(|record| day.is_summarized() && !record.cold.is_empty()) {
+            return self.with_late_events(history, day, record, groups, &coverage).await;
         }
         let rows = self.day_rows(day, &groups);
         if !inputs.iter().all(|input| is_table(&input.segment)) {
-            let made = self.make(&rows, &groups, !is_expired(day)).await?;
+            let made = self.make(&rows, &groups, !day.is_summarized()).await?;
             return self.replaced_day(day, &rows, &groups, made, &coverage).await;
         }
         let tables = DaySegments {
@@ -160,27 +210,6 @@ impl Compactor {
         Ok(replaced)
     }
 
-    /// Returns the record of a day that has only cold tables, with further ones for its commits.
-    async fn with_late_events(
-        &self,
-        day: &DayHistory,
-        record: &v1::ReplacedDay,
-        commits: Vec<InputGroup>,
-        coverage: &CoverageByBucket,
-    ) -> Result<v1::ReplacedDay, CompactError> {
-        let mut sites = sites_of(&commits, |_| true);
-        sites.extend(record.sites.iter().cloned());
-        let sources: Vec<ColdSource> = commits.into_iter().map(|queried| source_of(queried, day)).collect();
-        let late = self.cold_day(day.start(), &sources).await?;
-        Ok(v1::ReplacedDay {
-            buckets: replaced_buckets(day),
-            cold: record.cold.iter().cloned().chain(late).collect(),
-            coverage: Some(self.put_coverage(day.start(), coverage).await?),
-            sites: if record.sites.is_empty() { Vec::new() } else { listed_sites(sites) },
-            ..record.clone()
-        })
-    }
-
     /// Returns the record of a day with the segments that were made from these inputs. Stores its coverage.
     pub(crate) async fn replaced_day(
         &self,
@@ -196,6 +225,8 @@ impl Compactor {
             five_minutes: made.five_minutes,
             days: made.days,
             cold: Vec::new(),
+            expired_bucket_start_s: expired_bucket_starts(day),
+            dimension_values: self.loader.limit,
             local_midnights: rows.to_record(),
             coverage: Some(self.put_coverage(day.start(), coverage).await?),
             sites: listed_sites(sites_of(groups, |_| true)),

@@ -6,15 +6,17 @@
 //! Invariants:
 //! * A replacement takes effect only if its inputs are current at that moment. Another replacement of one of its days
 //!   either takes the same number, or was seen by the check.
+//! * A replacement names only new segments that were read back from the store.
 //! * If a replacement fails, nothing has changed except for unreferenced objects.
 
 use super::compactor::Compactor;
 use super::error::CompactError;
-use crate::catalog::{History, RefreshScope};
+use crate::catalog::{History, RefreshScope, named_segments};
 use crate::day::DayStart;
 use crate::paths::ObjectPath;
 use crate::replacement::{ReplaceOutcome, ReplacementRecord, replace};
 use crate::retry::retry;
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use tidemark_proto::v1;
@@ -51,6 +53,14 @@ fn commits(history: &History, day: DayStart, replaced: &v1::ReplacedDay) -> Vec<
     keys.filter(|&(bucket, number)| through(bucket).is_some_and(|through| number <= through)).collect()
 }
 
+/// Returns the segments of a replacement that its days did not name before.
+fn new_segments(then: &History, days: &[DayStart], message: &v1::Replacement) -> Vec<v1::Segment> {
+    let before = days.iter().filter_map(|&day| then.day(day)).flat_map(|day| day.segments());
+    let mut known: BTreeSet<&str> = before.map(|segment| segment.path.as_str()).collect();
+    let named = message.days.iter().flat_map(named_segments);
+    named.filter(|segment| known.insert(&segment.path)).cloned().collect()
+}
+
 impl Compactor {
     /// Writes a replacement that was made from the snapshot `then`.
     pub(crate) async fn replace(
@@ -60,6 +70,7 @@ impl Compactor {
     ) -> Result<ReplaceAttempt, CompactError> {
         let days: Vec<DayStart> =
             message.days.iter().filter_map(|day| DayStart::from_unix_seconds(day.day_start_s)).collect();
+        self.loader.segment_store.check_all(new_segments(then, &days, message)).await?;
         for _ in 0..MAX_NUMBERS {
             self.catalog.refresh(RefreshScope::Days(&days)).await?;
             let now = self.catalog.current();

@@ -12,6 +12,7 @@ use crate::segment::{
 };
 use crate::store::{Store, StoreError};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::ops::Range;
 use std::sync::Arc;
@@ -165,6 +166,22 @@ impl SegmentStore {
         let bytes = self.get(&segment.path).await?;
         let segment = segment.clone();
         Ok(work::run_on_own_thread(move || read_table(&segment, &bytes)).await?)
+    }
+
+    /// Reads these segments, each once, and compares all of their bytes with their checksums.
+    pub(crate) async fn check_all(&self, segments: Vec<v1::Segment>) -> Result<(), ObjectError> {
+        let by_path: BTreeMap<String, v1::Segment> =
+            segments.into_iter().map(|segment| (segment.path.clone(), segment)).collect();
+        // One at a time, because a file may take hundreds of megabytes.
+        for (path, segment) in by_path {
+            let bytes = self.get(&path).await?;
+            if work::run_sized(bytes.len(), move || xxh3_64(&bytes)).await != segment.checksum {
+                return Err(
+                    SegmentError::Damaged { path, what: "its checksum does not match".to_owned() }.into()
+                );
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Bytes, ObjectError> {

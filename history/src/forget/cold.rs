@@ -6,7 +6,7 @@
 use super::{ForgetReport, ForgetRequest};
 use crate::catalog::{History, RefreshScope};
 use crate::cold::{SectionReader, Slice, SliceBuilder};
-use crate::compact::cold_files::{ColdFile, ColdKind, ColdOutput, WrittenCold, with_cold_replaced};
+use crate::compact::cold_files::{ColdFile, WrittenCold, with_cold_replaced};
 use crate::compact::compactor::MAX_ATTEMPTS;
 use crate::compact::replace::ReplaceAttempt;
 use crate::compact::{CompactError, Compactor, ObjectError};
@@ -20,66 +20,77 @@ use tidemark_server::work;
 
 impl Compactor {
     /// Removes a visitor from all cold tables. Reports only those of days without raw events: the others have the same events.
+    /// Returns the first damaged table as an error after all others are done.
     pub(super) async fn forget_in_cold(&self, request: &ForgetRequest) -> Result<ForgetReport, CompactError> {
         let mut report = ForgetReport::default();
         let mut searched = BTreeSet::new();
         let mut lost_races = 0;
+        let mut damage = None;
         self.catalog.refresh(RefreshScope::All).await?;
         loop {
             let history = self.catalog.current();
-            let Some((segment, has_raw)) = next_table(&history, &searched) else { return Ok(report) };
-            let mut file = ColdFile::open(&self.loader.segment_store, segment).await?;
-            let events_by_slice = events_by_slice(&mut file, request).await?;
-            if !events_by_slice.is_empty() && !request.dry_run {
-                let written = self.rewrite_cold(segment, file, request).await?;
-                let days = with_cold_replaced(&history, std::slice::from_ref(segment), &written);
-                if let ReplaceAttempt::Raced =
-                    self.replace(&history, &self.replacement("forget", days)).await?
-                {
+            let Some((segment, has_raw)) = next_table(&history, &searched) else {
+                return damage.map_or(Ok(report), Err);
+            };
+            match self.forget_in_table(&history, segment, request, &mut searched).await {
+                Ok(Some(events_by_slice)) if !events_by_slice.is_empty() && !has_raw => {
+                    report.days += events_by_slice.len() as u64;
+                    report.segments += 1;
+                    report.events += events_by_slice.iter().sum::<u64>();
+                }
+                Ok(Some(_)) => {}
+                Ok(None) => {
                     lost_races += 1;
                     if lost_races == MAX_ATTEMPTS {
                         return Err(CompactError::Busy);
                     }
                     continue;
                 }
-                searched.extend(written.into_iter().map(|(segment, _)| segment.path));
+                Err(error) if error.is_damage() => _ = damage.get_or_insert(error),
+                Err(error) => return Err(error),
             }
             searched.insert(segment.path.clone());
-            if !events_by_slice.is_empty() && !has_raw {
-                report.days += events_by_slice.len() as u64;
-                report.segments += 1;
-                report.events += events_by_slice.iter().sum::<u64>();
-            }
         }
     }
 
-    async fn rewrite_cold(
+    /// Returns the number of the visitor's events in each slice that had some; `None` if another writer was first. Adds new tables to `searched`.
+    async fn forget_in_table(
+        &self,
+        history: &History,
+        segment: &v1::Segment,
+        request: &ForgetRequest,
+        searched: &mut BTreeSet<String>,
+    ) -> Result<Option<Vec<u64>>, CompactError> {
+        let mut file = ColdFile::open(&self.loader.segment_store, segment).await?;
+        let events_by_slice = events_by_slice(&mut file, request).await?;
+        if !events_by_slice.is_empty() && !request.dry_run {
+            let written = self.cold_without_visitor(segment, file, request).await?;
+            let days = with_cold_replaced(history, std::slice::from_ref(segment), &written);
+            if let ReplaceAttempt::Raced = self.replace(history, &self.replacement("forget", days)).await? {
+                return Ok(None);
+            }
+            searched.extend(written.into_iter().map(|(segment, _)| segment.path));
+        }
+        Ok(Some(events_by_slice))
+    }
+
+    async fn cold_without_visitor(
         &self,
         segment: &v1::Segment,
-        mut file: ColdFile<'_>,
+        file: ColdFile<'_>,
         request: &ForgetRequest,
     ) -> Result<Vec<WrittenCold>, CompactError> {
-        let foreign = || SegmentError::Unreadable {
-            path: segment.path.clone(),
-            what: "it is not the path of a cold table".to_owned(),
-        };
-        let mut output =
-            ColdOutput::new(self, ColdKind::of(segment).ok_or_else(foreign).map_err(ObjectError::from)?);
-        let footer = file.footer.clone();
-        for site in footer.sites() {
-            let Some(mut section) = file.section(site).await? else { continue };
-            let visitor = is_same_site(site, &request.site).then_some(request.visitor);
-            let schema = Arc::clone(footer.schema());
-            let rewrite = move |position| {
-                let changed = visitor
-                    .map(|visitor| without_visitor(&mut section, position, &schema, visitor))
-                    .transpose()?;
-                changed.flatten().map_or_else(|| section.slice(position), |(slice, _)| Ok(slice))
-            };
-            let slices = file.heads(site).await?.len();
-            output.write(footer.schema(), site, (0..slices).map(rewrite)).await?;
-        }
-        output.finish().await
+        let schema = Arc::clone(file.footer.schema());
+        let request = request.clone();
+        let written = self.rewrite_cold(segment, file, move |site, section, position| {
+            if is_same_site(site, &request.site)
+                && let Some((slice, _)) = without_visitor(section, position, &schema, request.visitor)?
+            {
+                return Ok(slice);
+            }
+            section.slice(position)
+        });
+        written.await
     }
 }
 

@@ -7,24 +7,28 @@
 //! * An object that history references, or may reference later, stays. Three rules ensure this. The list of objects is
 //!   older than the history. Objects stay for longer than any flush or compaction takes. After their replacement they stay
 //!   for the same time again, so that queries in progress can still read them.
-//! * Objects with other paths than those of history stay, except for expired erasures.
+//! * Objects with other paths than those of history stay, except for expired erasures and the rules of nodes that are long gone.
+//! * The objects of a day go only after the segments that stay were read and have their checksums.
 //! * If any record of history cannot be read, all objects stay, because its references are unknown.
 
-use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope};
-use crate::compact::Compactor;
+use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope, named_segments};
+use crate::compact::{Compactor, ObjectError};
+use crate::day::DayStart;
 use crate::export::raw_segments;
-use crate::paths::{BucketSegment, ObjectPath};
+use crate::paths::{BucketSegment, ObjectPath, REPLACEMENTS};
 use crate::regions::erasures;
 use crate::retry::{RetryError, retry};
+use crate::rules;
 use crate::store::{ObjectInfo, Store, StoreError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 
 /// Folders of history.
-const FOLDERS: [&str; 10] = [
+const FOLDERS: [&str; 11] = [
     "commits",
     "coverage",
     "days",
@@ -35,6 +39,7 @@ const FOLDERS: [&str; 10] = [
     erasures::FOLDER,
     "replacements",
     "rollup",
+    rules::FOLDER,
 ];
 
 /// Maximum number of damages in the text of an error.
@@ -80,10 +85,17 @@ pub struct Garbage {
     pub paths: Vec<String>,
     /// Total size in bytes.
     pub bytes: u64,
+    /// Damaged segments of days whose unreferenced objects stay, because these may have the only intact copy.
+    pub damage: Vec<String>,
 }
 
 /// Returns the objects of a list that may be deleted.
-pub(super) fn garbage(listed: &[ObjectInfo], history: &History, now: EventTime, grace: Duration) -> Garbage {
+fn unreferenced<'a>(
+    listed: &'a [ObjectInfo],
+    history: &History,
+    now: EventTime,
+    grace: Duration,
+) -> Vec<&'a ObjectInfo> {
     let referenced = history.referenced_paths();
     let flushes: BTreeSet<BucketSegment> = raw_segments(history).map(|raw| raw.name).collect();
     let is_old = |moment: EventTime| moment.plus(grace) <= now;
@@ -95,8 +107,11 @@ pub(super) fn garbage(listed: &[ObjectInfo], history: &History, now: EventTime, 
         })
         .collect();
     let newest = replaced_at.values().max();
+    let outdated_rules = rules::outdated(listed);
     let may_go = |object: &&ObjectInfo| {
-        let Ok(path) = object.path.parse::<ObjectPath>() else { return erasures::has_expired(object, now) };
+        let Ok(path) = object.path.parse::<ObjectPath>() else {
+            return erasures::has_expired(object, now) || outdated_rules.contains(object);
+        };
         let replaced_at = match &path {
             ObjectPath::Cluster | ObjectPath::Identity => return false,
             ObjectPath::Probe { .. } => None,
@@ -110,11 +125,17 @@ pub(super) fn garbage(listed: &[ObjectInfo], history: &History, now: EventTime, 
         };
         !is_referenced && is_old(object.modified) && replaced_at.is_none_or(|&moment| is_old(moment))
     };
-    let going: Vec<&ObjectInfo> = listed.iter().filter(may_go).collect();
-    Garbage {
-        paths: going.iter().map(|object| object.path.clone()).collect(),
-        bytes: going.iter().map(|object| object.size_bytes).sum(),
-    }
+    listed.iter().filter(may_go).collect()
+}
+
+/// Returns the first and the last day that an object may have events or records of.
+fn days_in(object: &ObjectInfo) -> Option<RangeInclusive<DayStart>> {
+    let path: ObjectPath = object.path.parse().ok()?;
+    let day = path.day()?;
+    let ObjectPath::ColdMonth(_) = path else { return Some(day..=day) };
+    // The first local day of a month may begin in the month before.
+    let mut earlier = std::iter::successors(Some(day), |day| day.previous());
+    Some(earlier.find(|earlier| earlier.last_of_month() < day).unwrap_or(day)..=day)
 }
 
 fn damaged(history: &History) -> Result<(), GarbageError> {
@@ -149,7 +170,54 @@ impl Compactor {
         self.catalog.refresh(RefreshScope::All).await?;
         damaged(&self.catalog.current())?;
         self.check_all_there(&listed, &history).await?;
-        Ok(garbage(&listed, &history, self.clock.now(), grace))
+        let mut objects = unreferenced(&listed, &history, self.clock.now(), grace);
+        let damage = self.check_successors(&objects, &history).await?;
+        if !damage.is_empty() {
+            // Earlier replacements name the objects that stay.
+            objects.retain(|object| match days_in(object) {
+                Some(days) => damage.range(days).next().is_none(),
+                None => !object.path.starts_with(REPLACEMENTS),
+            });
+        }
+        Ok(Garbage {
+            paths: objects.iter().map(|object| object.path.clone()).collect(),
+            bytes: objects.iter().map(|object| object.size_bytes).sum(),
+            damage: damage.into_values().collect::<BTreeSet<String>>().into_iter().collect(),
+        })
+    }
+
+    /// Reads the segments that have replaced these objects. Returns the first damage of each day that has some.
+    async fn check_successors(
+        &self,
+        objects: &[&ObjectInfo],
+        history: &History,
+    ) -> Result<BTreeMap<DayStart, String>, GarbageError> {
+        let mut days: BTreeSet<DayStart> = BTreeSet::new();
+        for range in objects.iter().filter_map(|object| days_in(object)) {
+            let all = std::iter::successors(Some(*range.start()), |day| day.next());
+            days.extend(all.take_while(|day| range.contains(day)));
+        }
+        // The days of a month share their files.
+        let mut faults: BTreeMap<String, Option<String>> = BTreeMap::new();
+        let mut damage = BTreeMap::new();
+        for day in days {
+            let Some(replacement) = history.day(day).and_then(|day| day.replacement()) else { continue };
+            for segment in named_segments(&replacement.day).cloned().collect::<Vec<_>>() {
+                let path = segment.path.clone();
+                if !faults.contains_key(&path) {
+                    let fault = match self.loader.segment_store.check_all(vec![segment]).await {
+                        Ok(()) => None,
+                        Err(ObjectError::Store(error)) => return Err(error.into()),
+                        Err(error) => Some(error.to_string()),
+                    };
+                    faults.insert(path.clone(), fault);
+                }
+                if let Some(fault) = &faults[&path] {
+                    damage.entry(day).or_insert_with(|| fault.clone());
+                }
+            }
+        }
+        Ok(damage)
     }
 
     /// Deletes the objects that [`garbage`](Self::garbage) returns.
@@ -158,6 +226,9 @@ impl Compactor {
     /// See [`GarbageError`]. Retries are idempotent.
     pub async fn collect_garbage(&self, grace: Duration) -> Result<Garbage, GarbageError> {
         let garbage = self.garbage(grace).await?;
+        for damage in &garbage.damage {
+            tracing::error!(%damage, "a damaged day keeps its replaced objects");
+        }
         let store = &self.loader.segment_store.store;
         let delete = |path: &String| {
             let path = path.clone();

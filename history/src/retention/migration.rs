@@ -40,6 +40,7 @@ impl Compactor {
             five_minutes: Vec::new(),
             days: Vec::new(),
             cold,
+            dimension_values: self.loader.limit,
             local_midnights: DayRows::new(day, &self.settings.calendars).to_record(),
             ..record.clone()
         };

@@ -26,7 +26,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::checksum::EventsChecksum;
-use tidemark_model::data::event_table::EventTable;
+use tidemark_model::data::event_table::{EventTable, TableBlock};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
@@ -140,6 +140,45 @@ impl StoredTable {
         }
         self.update_checksums().map_err(|error| error.unreadable(path))?;
         Ok(events.len() as u64)
+    }
+
+    /// Returns the flushes that have blocks in the table.
+    pub(crate) fn flushes(&self) -> impl Iterator<Item = FlushId> + '_ {
+        self.origins.iter().map(|origin| origin.flush)
+    }
+
+    /// Drops the blocks that the predicate refuses, and flushes without blocks. Returns the number of dropped blocks.
+    ///
+    /// # Errors
+    /// As [`to_blocks`](Self::to_blocks): new checksums must not hide earlier damage.
+    pub(crate) fn retain_blocks(
+        &mut self,
+        path: &str,
+        mut is_kept: impl FnMut(BucketStart, &TableBlock) -> bool,
+    ) -> Result<usize, SegmentError> {
+        self.to_blocks(path)?;
+        let all = std::mem::take(&mut self.events.blocks);
+        let count = all.len();
+        let mut blocks = all.into_iter();
+        let mut kept_events: Vec<u32> = Vec::new();
+        let mut first = 0;
+        for origin in &mut self.origins {
+            for block in blocks.by_ref().take(std::mem::take(&mut origin.blocks)) {
+                let events = first..first + block.events;
+                first = events.end;
+                if is_kept(origin.flush.0, &block) {
+                    kept_events.extend(events);
+                    origin.blocks += 1;
+                    self.events.blocks.push(block);
+                }
+            }
+        }
+        self.origins.retain(|origin| origin.blocks > 0);
+        self.events.select(&kept_events);
+        self.forgotten =
+            self.forgotten.iter().filter_map(|&at| kept_events.binary_search(&(at as u32)).ok()).collect();
+        self.update_checksums().map_err(|error| error.unreadable(path))?;
+        Ok(count - self.events.blocks.len())
     }
 
     fn update_checksums(&mut self) -> Result<(), FormatError> {

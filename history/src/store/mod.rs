@@ -283,6 +283,20 @@ impl Store {
         Ok(objects)
     }
 
+    /// Lists the top level: the objects outside of folders, and the names of the folders.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn list_top(&self) -> Result<(Vec<ObjectInfo>, Vec<String>), StoreError> {
+        let store = self.opened(Operation::List, "")?;
+        let listed = tokio::time::timeout(self.timeout, store.list_with_delimiter(None)).await;
+        let listed = listed.map_err(|_| self.timed_out(Operation::List, "", self.timeout))?;
+        let listed = listed.map_err(|error| self.error(Operation::List, "", error))?;
+        self.ensure_identity(Operation::List, "").await?;
+        let folders = listed.common_prefixes.iter().map(ToString::to_string).collect();
+        Ok((listed.objects.into_iter().map(ObjectInfo::from).collect(), folders))
+    }
+
     /// Deletes an object. Succeeds if it does not exist.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! Backups: states of a store at several times, in one location.
 //!
 //! Owns: taking, listing, checking, restoring and expiring them.
-//! Does not own: the choice of objects (`transfer`), the text of a manifest (`manifest`).
+//! Does not own: the choice of objects (`snapshot`), the text of a manifest (`manifest`).
 //!
 //! Backups share their objects, which are named `objects/<path>.<checksum>`. The path alone is not unique: after a restore,
 //! other commits take the same numbers.
@@ -9,14 +9,16 @@
 //! Invariant: a manifest is written after all of its objects, and deleted before them.
 
 use super::manifest::{self, Manifest};
-use super::{
-    RetryingStore, Snapshot, StoreState, StoredObject, TransferError, Volume, run_all, until_complete,
-};
+use super::snapshot::Snapshot;
+use super::{RetryingStore, StoreState, StoredObject, TransferError, Volume, run_all, until_complete};
 use crate::catalog::Catalog;
 use crate::paths::ObjectPath;
 use crate::probe::mark_restored;
+use crate::regions::erasures;
 use crate::retention::GARBAGE_AFTER;
+use crate::rules;
 use crate::store::StoreIdentity;
+use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
@@ -62,9 +64,13 @@ impl Backups {
 
     async fn manifest(&self, time: EventTime) -> Result<Manifest, TransferError> {
         let path = manifest::path_of(time);
-        let manifest = Manifest::decode(&self.0.get(&path).await?);
-        manifest
-            .ok_or_else(|| self.0.damaged(format!("{path} is unreadable: delete it, and use another backup")))
+        let unreadable =
+            || self.0.damaged(format!("{path} is unreadable: delete it, and use another backup"));
+        let mut manifest = Manifest::decode(&self.0.get(&path).await?).ok_or_else(unreadable)?;
+        if let Some(bytes) = self.0.get_if_present(&manifest::supplement_path(time)).await? {
+            manifest.objects.extend(Manifest::decode(&bytes).ok_or_else(unreadable)?.objects);
+        }
+        Ok(manifest)
     }
 
     /// Adds a backup of a store, which nodes may be using.
@@ -100,22 +106,29 @@ impl Backups {
         identity: StoreIdentity,
         time: EventTime,
     ) -> Result<BackupReport, TransferError> {
-        let Snapshot { files, records } = Snapshot::take(source, catalog).await?;
+        let Snapshot { files, records, others } = Snapshot::take(source, catalog).await?;
         let present = self.0.sizes(OBJECTS).await?;
         let is_lacking = &|object: &StoredObject| {
             !object.is_marker() && present.get(&path_of(object)) != Some(&object.size_bytes)
         };
-        let records = records.iter().map(|path| {
-            (0, async move {
-                let bytes = source.get(path).await?;
-                let object = StoredObject::of(path, &bytes);
-                if is_lacking(&object) {
-                    self.0.put(&path_of(&object), bytes).await?;
-                }
-                Ok(object)
+        let copy = &async |path: &str, bytes: Bytes| {
+            let object = StoredObject::of(path, &bytes);
+            if is_lacking(&object) {
+                self.0.put(&path_of(&object), bytes).await?;
+            }
+            Ok::<_, TransferError>(object)
+        };
+        // These come first, because they must not be newer than the snapshot by more than a moment.
+        let others = others.iter().map(|other| {
+            (other.size_bytes, async move {
+                let Some(bytes) = source.get_if_present(&other.path).await? else { return Ok(None) };
+                copy(&other.path, bytes).await.map(Some)
             })
         });
-        let mut objects = run_all(records).await?;
+        let mut objects: Vec<StoredObject> = run_all(others).await?.into_iter().flatten().collect();
+        let records =
+            records.iter().map(|path| (0, async move { copy(path, source.get(path).await?).await }));
+        objects.extend(run_all(records).await?);
         let copies = files.iter().filter(|file| is_lacking(file)).map(|file| {
             (file.size_bytes, async move {
                 self.0.put(&path_of(file), source.get_checked(&file.path, file).await?).await
@@ -127,6 +140,12 @@ impl Backups {
         let total = Volume::of(objects.iter().map(|object| object.size_bytes));
         let copied =
             Volume::of(objects.iter().filter(|object| is_lacking(object)).map(|object| object.size_bytes));
+        let more: Vec<StoredObject> =
+            objects.extract_if(.., |object| !manifest::is_history_or_note(&object.path)).collect();
+        if !more.is_empty() {
+            let supplement = Manifest { identity, objects: more };
+            self.0.put(&manifest::supplement_path(time), supplement.encode().into()).await?;
+        }
         self.0.put(&manifest::path_of(time), Manifest { identity, objects }.encode().into()).await?;
         Ok(BackupReport { time, total, copied })
     }
@@ -135,7 +154,7 @@ impl Backups {
     /// number of deleted backups.
     ///
     /// # Errors
-    /// See [`TransferError`]. No object is deleted while a manifest is unreadable.
+    /// See [`TransferError`]. No object is deleted while a manifest is unreadable, or while no later backup is intact.
     pub async fn expire(&self, keep: Duration, now: EventTime) -> Result<usize, TransferError> {
         let listed = self.0.list(OBJECTS).await?;
         let times = self.times().await?;
@@ -145,12 +164,25 @@ impl Backups {
         for &time in &times[expired..] {
             needed.extend(self.manifest(time).await?.objects.iter().map(path_of));
         }
+        let mut released = BTreeSet::new();
+        for &time in &times[..expired] {
+            match self.manifest(time).await {
+                Ok(manifest) => released.extend(manifest.objects.iter().map(path_of)),
+                Err(TransferError::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // The oldest backup that stays has the fewest new objects. The newest one is the one that the next backup can repair.
+        if expired > 0 && self.check_except(times[expired], &released).await.is_err() {
+            self.check_except(times[times.len() - 1], &released).await?;
+        }
         for &time in &times[..expired] {
             self.0.delete(&manifest::path_of(time)).await?;
+            self.0.delete(&manifest::supplement_path(time)).await?;
         }
         // A young object may belong to a backup in progress.
         let garbage = listed.iter().filter(|object| {
-            is_of_backup(&object.path)
+            (is_of_backup(&object.path) || released.contains(&object.path))
                 && !needed.contains(&object.path)
                 && now.since(object.modified) >= GARBAGE_AFTER
         });
@@ -163,7 +195,17 @@ impl Backups {
     /// # Errors
     /// The first object that is missing or damaged.
     pub async fn check(&self, time: EventTime) -> Result<Volume, TransferError> {
-        let objects = self.manifest(time).await?.objects;
+        self.check_except(time, &BTreeSet::new()).await
+    }
+
+    /// Checks the objects of a backup that are not among the `shared` ones.
+    async fn check_except(
+        &self,
+        time: EventTime,
+        shared: &BTreeSet<String>,
+    ) -> Result<Volume, TransferError> {
+        let mut objects = self.manifest(time).await?.objects;
+        objects.retain(|object| !shared.contains(&path_of(object)));
         let checks = objects.iter().map(|object| {
             (object.size_bytes, async move {
                 self.0.get_checked(&path_of(object), object).await?;
@@ -205,6 +247,8 @@ impl Backups {
 fn is_of_backup(path: &str) -> bool {
     let name = path.strip_prefix(OBJECTS).and_then(|rest| rest.strip_prefix('/')?.rsplit_once('.'));
     name.is_some_and(|(path, checksum)| {
-        checksum.len() == 16 && (super::is_note(path) || path.parse::<ObjectPath>().is_ok())
+        let folder = path.split('/').next().unwrap_or_default();
+        checksum.len() == 16
+            && (manifest::is_history_or_note(path) || [erasures::FOLDER, rules::FOLDER].contains(&folder))
     })
 }

@@ -9,8 +9,11 @@
 //! <checksum> <size> <path>      for each object
 //! <checksum of the lines above>
 //! ```
+//!
+//! Version 0.3.0 refuses a manifest with other objects than history and notes. So these are in a supplement of the same form, which it ignores.
 
-use super::{StoredObject, is_note};
+use super::StoredObject;
+use crate::notes::NOTES;
 use crate::paths::ObjectPath;
 use crate::store::StoreIdentity;
 use std::fmt::Write as _;
@@ -29,6 +32,22 @@ pub(super) struct Manifest {
 /// Returns the path of the manifest of a time. It has no colons, which some file systems refuse.
 pub(super) fn path_of(time: EventTime) -> String {
     format!("{FOLDER}/{}", time.to_string().replace(':', "-"))
+}
+
+pub(super) fn supplement_path(time: EventTime) -> String {
+    format!("{}.more", path_of(time))
+}
+
+/// Returns true if an object is listed in the manifest itself, and not in its supplement.
+pub(super) fn is_history_or_note(path: &str) -> bool {
+    path.split_once('/').is_some_and(|(folder, _)| folder == NOTES) || path.parse::<ObjectPath>().is_ok()
+}
+
+/// Decodes a manifest and encodes it again. Returns the text and the paths of its objects; `None` if it is refused.
+#[cfg(feature = "fuzzing")]
+pub fn reencode_manifest(bytes: &[u8]) -> Option<(String, Vec<String>)> {
+    let manifest = Manifest::decode(bytes)?;
+    Some((manifest.encode(), manifest.objects.into_iter().map(|object| object.path).collect()))
 }
 
 pub(super) fn time_of(path: &str) -> Option<EventTime> {
@@ -62,8 +81,10 @@ impl Manifest {
 fn decode_object(line: &str) -> Option<StoredObject> {
     let (checksum, rest) = line.split_once(' ')?;
     let (size, path) = rest.split_once(' ')?;
-    let is_of_store =
-        is_note(path) || path.parse().is_ok_and(|path: ObjectPath| path != ObjectPath::Identity);
+    // A restore writes to this path.
+    let is_of_store = path.split('/').all(|part| !matches!(part, "" | "." | ".."))
+        && !path.contains(char::is_control)
+        && path.parse() != Ok(ObjectPath::Identity);
     let checksum = u64::from_str_radix(checksum, 16).ok()?;
     let size_bytes = size.parse().ok()?;
     is_of_store.then(|| StoredObject { path: path.to_owned(), size_bytes, checksum })
@@ -85,7 +106,7 @@ mod tests {
             assert_eq!(Manifest::decode(&text.as_bytes()[..length]), None, "{length}");
         }
         assert_eq!(Manifest::decode(text.replace("00000001", "00000002").as_bytes()), None);
-        for path in ["../outside", "identity"] {
+        for path in ["../outside", "notes/../../outside", "/etc/outside", "identity"] {
             assert_eq!(Manifest::decode(manifest(path).encode().as_bytes()), None, "{path}");
         }
     }

@@ -1,18 +1,23 @@
 //! Move of a store to another location, while nodes use it.
 //!
 //! Owns: the order of copying, retiring the old location, and giving its identity to the new one.
-//! Does not own: the choice of objects (`transfer`), the checks of the identity (`store`).
+//! Does not own: the choice of objects (`snapshot`), the checks of the identity (`store`).
 //!
 //! A node checks the identity of its store after each write and each list, and trims its journal only then. So once the old
 //! location has lost its identity, every event is in a commit that the last pass sees, or stays in a journal.
 //!
-//! Invariant: at most one of both locations has the identity.
+//! Invariants:
+//! * At most one of both locations has the identity.
+//! * The new location gets it only after each of its objects was read back.
 
-use super::{RetryingStore, Snapshot, StoreState, TransferError, Volume, run_all, until_complete};
+use super::snapshot::{Snapshot, beside_history};
+use super::{RetryingStore, StoreState, StoredObject, TransferError, Volume, run_all, until_complete};
 use crate::catalog::Catalog;
-use crate::notes::NOTES;
 use crate::probe::store_facts;
 use crate::store::StoreIdentity;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Moves a store to an empty location. Returns the copied objects; none if the store has moved there already.
 ///
@@ -32,8 +37,8 @@ pub async fn move_store(source: &RetryingStore, target: &RetryingStore) -> Resul
     let retired = format!("{identity}{moved}");
     let timeline = store_facts(&source.store).await?.timeline(identity);
     let incomplete = format!("incomplete move of {timeline}");
-    let catalog = source.catalog().await?;
-    let pass = async || copy_lacking(source, &catalog, target).await;
+    let copier = Copier { source, catalog: source.catalog().await?, target, checked: Mutex::default() };
+    let pass = async || copier.pass().await;
 
     let mut copied = Volume::default();
     if state == StoreState::InUse(identity) {
@@ -64,36 +69,66 @@ async fn expect_state(store: &RetryingStore, expected: &StoreState) -> Result<()
     }
 }
 
-/// Copies the objects of a new snapshot that the target lacks.
-async fn copy_lacking(
-    source: &RetryingStore,
-    catalog: &Catalog,
-    target: &RetryingStore,
-) -> Result<Volume, TransferError> {
-    let Snapshot { files, records } = Snapshot::take(source, catalog).await?;
-    let present = target.sizes("").await?;
-    let lacking_files = files.iter().filter(|file| present.get(&file.path) != Some(&file.size_bytes));
-    let copies = lacking_files.map(|file| {
-        (file.size_bytes, async move {
-            target.put(&file.path, source.get_checked(&file.path, file).await?).await?;
-            Ok(file.size_bytes)
-        })
-    });
-    let mut copied = Volume::of(run_all(copies).await?);
-    let lacking_records = records.iter().filter(|path| !present.contains_key(*path));
-    let copies = lacking_records.map(|path| {
-        (0, async move {
-            let bytes = source.get(path).await?;
-            let size_bytes = bytes.len() as u64;
-            target.put(path, bytes).await?;
-            Ok(size_bytes)
-        })
-    });
-    copied.add(Volume::of(run_all(copies).await?));
-    for note in target.list(NOTES).await? {
-        if records.binary_search(&note.path).is_err() {
-            target.delete(&note.path).await?;
+/// Passes of a move.
+struct Copier<'a> {
+    source: &'a RetryingStore,
+    catalog: Catalog,
+    target: &'a RetryingStore,
+    /// Paths of the objects of history that this run has read from the target. An earlier run may have left others of the right size.
+    checked: Mutex<BTreeSet<String>>,
+}
+
+impl Copier<'_> {
+    /// Brings the target to the state of a new snapshot. Returns the copied objects.
+    async fn pass(&self) -> Result<Volume, TransferError> {
+        let Snapshot { files, records, others } = Snapshot::take(self.source, &self.catalog).await?;
+        let listed = self.target.list("").await?;
+        let present = &listed.iter().map(|object| object.path.clone()).collect::<BTreeSet<String>>();
+        let is_done = |path: &String| present.contains(path) && self.checked().contains(path);
+
+        let copies = files.iter().filter(|file| !is_done(&file.path)).map(|file| {
+            (file.size_bytes, async move {
+                let is_present = present.contains(&file.path);
+                if is_present && self.target.get_checked(&file.path, file).await.is_ok() {
+                    self.checked().insert(file.path.clone());
+                    return Ok(None);
+                }
+                self.copy(&file.path, self.source.get_checked(&file.path, file).await?, false).await
+            })
+        });
+        let mut sizes = run_all(copies).await?;
+        let copies = records.iter().filter(|path| !is_done(path)).map(|path| {
+            (0, async move { self.copy(path, self.source.get(path).await?, present.contains(path)).await })
+        });
+        sizes.extend(run_all(copies).await?);
+        let copies = others.iter().map(|other| {
+            (other.size_bytes, async move {
+                let Some(bytes) = self.source.get_if_present(&other.path).await? else { return Ok(None) };
+                self.copy(&other.path, bytes, present.contains(&other.path)).await
+            })
+        });
+        sizes.extend(run_all(copies).await?);
+
+        let wanted: BTreeSet<&str> = others.iter().map(|other| other.path.as_str()).collect();
+        for deleted in beside_history(listed).iter().filter(|object| !wanted.contains(object.path.as_str())) {
+            self.target.delete(&deleted.path).await?;
         }
+        Ok(Volume::of(sizes.into_iter().flatten()))
     }
-    Ok(copied)
+
+    /// Makes the target have these bytes, and reads them back. Returns their number if it had to write them.
+    async fn copy(&self, path: &str, bytes: Bytes, is_present: bool) -> Result<Option<u64>, TransferError> {
+        let object = StoredObject::of(path, &bytes);
+        let is_lacking = !is_present || self.target.get_checked(path, &object).await.is_err();
+        if is_lacking {
+            self.target.put(path, bytes).await?;
+            self.target.get_checked(path, &object).await?;
+        }
+        self.checked().insert(object.path);
+        Ok(is_lacking.then_some(object.size_bytes))
+    }
+
+    fn checked(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }

@@ -1,7 +1,7 @@
 //! Verify: compares what queries read with the events that were acknowledged.
 //!
 //! Owns: choosing the parts of history to compare, and reading both sides.
-//! Does not own: comparing (`bucket`, `days`, `compare`), the report (`report`), repairs (`rebuild`).
+//! Does not own: comparing (`bucket`, `days`, `compare`), the report (`report`), repairs (`compact`, `rebuild`).
 //!
 //! Verify compares:
 //! * for each unreplaced commit, and for each bucket of a compacted day: the blocks with the coverage, and the rows, facts
@@ -30,7 +30,6 @@ use crate::catalog::{
     Catalog, CatalogError, CoverageError, DamageScope, DayHistory, History, HistoryFault, RefreshScope,
 };
 use crate::commit::CommitRecord;
-use crate::compact::day::is_expired;
 use crate::compact::day_segments::by_bucket;
 use crate::compact::inputs::{InputGroup, InputLoader, RollupInput, RowPick};
 use crate::compact::segment_store::SegmentStore;
@@ -248,7 +247,7 @@ impl Verifier {
             let Some(start) = start.filter(|start| range.contains(start)) else { continue };
             if bucket.raw.is_empty() {
                 report.without_raw += 1;
-            } else if is_expired(day) {
+            } else if day.is_summarized() {
                 report.without_rows += 1;
             } else {
                 buckets.push((start, bucket.raw.clone(), coverage.shards_of(start)));
@@ -262,7 +261,11 @@ impl Verifier {
             self.chunk(&groups, buckets, at, report).await?;
             buckets = rest;
         }
-        let compared = compare_days(&self.loader, self.rows_at_once, day, groups, coverage, report).await;
+        // The limit on values may have changed since the day was compacted.
+        let limit =
+            Some(replacement.day.dimension_values).filter(|&limit| limit > 0).unwrap_or(self.loader.limit);
+        let loader = InputLoader { limit, ..self.loader.clone() };
+        let compared = compare_days(&loader, self.rows_at_once, day, groups, coverage, report).await;
         compared.or_else(|error| note(at, error, report))
     }
 

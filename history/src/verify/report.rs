@@ -3,6 +3,7 @@
 //! Owns: the counts of compared data, the differences, and the limit on listed differences.
 
 use crate::day::DayStart;
+use std::collections::BTreeSet;
 use std::fmt;
 use tidemark_model::data::time::BucketStart;
 
@@ -36,6 +37,8 @@ pub struct VerifyReport {
     pub differences: Vec<Difference>,
     /// Total number of differences.
     pub different: u64,
+    /// All days with a difference, listed or not.
+    pub different_days: BTreeSet<DayStart>,
 }
 
 impl VerifyReport {
@@ -46,6 +49,10 @@ impl VerifyReport {
 
     pub(super) fn add(&mut self, difference: Difference) {
         self.different += 1;
+        self.different_days.insert(match difference.at {
+            ComparedPart::Bucket(bucket) => DayStart::of(bucket),
+            ComparedPart::Day(day) => day,
+        });
         if self.differences.len() < LISTED {
             self.differences.push(difference);
         }
@@ -63,6 +70,7 @@ impl VerifyReport {
         self.events += other.events;
         self.cold_events += other.cold_events;
         self.different += other.different;
+        self.different_days.extend(other.different_days);
         let room = LISTED.saturating_sub(self.differences.len());
         self.differences.extend(other.differences.into_iter().take(room));
     }

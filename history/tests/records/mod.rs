@@ -73,7 +73,6 @@ pub fn replacement(attempt: u64, replaced: &[(BucketStart, u64)]) -> v1::Replace
         match days.iter_mut().find(|day| day.day_start_s == start.as_unix_seconds()) {
             Some(day) => day.buckets.push(bucket),
             None => days.push(v1::ReplacedDay {
-                cold: Vec::new(),
                 day_start_s: start.as_unix_seconds(),
                 buckets: vec![bucket],
                 five_minutes: vec![],
@@ -81,6 +80,7 @@ pub fn replacement(attempt: u64, replaced: &[(BucketStart, u64)]) -> v1::Replace
                 coverage: Some(segment(&ObjectPath::Coverage { day: start, attempt })),
                 local_midnights: vec![],
                 sites: vec![],
+                ..v1::ReplacedDay::default()
             }),
         }
     }

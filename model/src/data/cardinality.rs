@@ -52,6 +52,25 @@ impl KeepOrder {
     }
 }
 
+/// Cutoff of one dimension in one bucket. Memory, rows, days and months all apply the limit through it.
+#[derive(Clone, Copy, Debug)]
+pub struct ValueCutoff {
+    order: KeepOrder,
+    max_kept_hash: u64,
+}
+
+impl ValueCutoff {
+    /// Creates the cutoff of a dimension from the result of [`BottomKSketch::max_kept_hash`].
+    pub fn new(dimension: &str, max_kept_hash: u64) -> Self {
+        Self { order: KeepOrder::of(dimension), max_kept_hash }
+    }
+
+    /// Returns true if a value counts under [`OTHER`]. The dictionary begins with "not set" and [`OTHER`].
+    pub fn folds(self, dictionary: &Dictionary, id: u32) -> bool {
+        id > OTHER_ID && self.order.rank_of(dictionary, id) > self.max_kept_hash
+    }
+}
+
 /// Values of one dimension, for one site in one bucket of one shard.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ValueSet {

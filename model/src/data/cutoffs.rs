@@ -61,7 +61,7 @@ pub struct DistinctCounts(BTreeMap<DimensionOfBucket, (u64, u32)>);
 
 impl DistinctCounts {
     /// Adds the count of a shard, or of a part of history, which is not a shard.
-    pub(crate) fn add(&mut self, key: DimensionOfBucket, values: u64, is_shard: bool) {
+    pub fn add(&mut self, key: DimensionOfBucket, values: u64, is_shard: bool) {
         let count = self.0.entry(key).or_default();
         *count = (count.0.saturating_add(values), count.1 + u32::from(is_shard));
     }

@@ -15,7 +15,7 @@ pub use events::MeasuredEvents;
 pub use sort::order_by;
 
 use crate::data::bucket::Bucket;
-use crate::data::cardinality::{OTHER, OTHER_ID, UNSET_ID};
+use crate::data::cardinality::{OTHER, OTHER_ID, UNSET_ID, ValueCutoff};
 use crate::data::cutoffs::CardinalityCutoffs;
 use crate::data::dictionary::Dictionary;
 use crate::data::measure::unique::PendingHashes;
@@ -260,13 +260,13 @@ impl<'a> RowConverter<'a> {
                 let own = (part.start != bucket.start || agreed.is_some())
                     .then(|| site.max_kept_hash(dimension))
                     .flatten();
-                let cutoff = agreed.into_iter().chain(own).min();
+                let cutoff = agreed.into_iter().chain(own).min().map(|rank| ValueCutoff::new(name, rank));
                 let dictionary = &bucket.dictionaries[dimension];
                 let ids = &mut value_ids[dimension];
                 let column = &mut self.keys.dimensions[at];
                 column.resize(before, UNSET_ID);
                 column.extend(site.dimension_ids(dimension).iter().map(|&id| {
-                    if cutoff.is_some_and(|cutoff| id > OTHER_ID && dictionary.hash_of(id) > cutoff) {
+                    if cutoff.is_some_and(|cutoff| cutoff.folds(dictionary, id)) {
                         return OTHER_ID;
                     }
                     let value_id = &mut ids[id as usize];

@@ -2,12 +2,10 @@
 
 use crate::config::NodeConfig;
 use crate::history::NodeHistory;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_history::cold::OldEvents;
-use tidemark_history::compact::{Compactor, CompactorSettings};
+use tidemark_history::compact::Compactor;
+use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 
@@ -18,33 +16,39 @@ pub(crate) struct Compactors {
     clock: Arc<dyn Clock>,
     id: NodeId,
     shards: ShardCount,
-    limit: u32,
-    calendars: SiteCalendars,
-    old_events: BTreeMap<String, OldEvents>,
+    rules: Arc<StoreRules>,
 }
 
 impl Compactors {
     pub(crate) fn new(config: &NodeConfig, history: &Arc<NodeHistory>, clock: &Arc<dyn Clock>) -> Self {
+        let rules = StoreRules {
+            schema: Arc::clone(&config.schema),
+            dimension_values: config.dimension_values.max(1),
+            calendars: config.calendars.clone(),
+            old_events: config.old_events.clone(),
+            retention: config.retention,
+        };
         Self {
             history: Arc::clone(history),
             clock: Arc::clone(clock),
             id: config.id.clone(),
             shards: config.shards,
-            limit: config.dimension_values.max(1),
-            calendars: config.calendars.clone(),
-            old_events: config.old_events.clone(),
+            rules: Arc::new(rules),
         }
     }
 
+    /// Returns the rules of this node.
+    pub(super) const fn rules(&self) -> &Arc<StoreRules> {
+        &self.rules
+    }
+
     pub(crate) fn get(&self) -> Option<Compactor> {
+        self.with_rules(&self.rules)
+    }
+
+    pub(super) fn with_rules(&self, rules: &StoreRules) -> Option<Compactor> {
         let catalog = Arc::clone(self.history.catalog()?);
-        let settings =
-            CompactorSettings::new(self.shards, self.limit, self.id.clone(), self.history.new_attempt());
-        let settings = CompactorSettings {
-            calendars: self.calendars.clone(),
-            old_events: self.old_events.clone(),
-            ..settings
-        };
+        let settings = rules.compactor_settings(self.shards, self.id.clone(), self.history.new_attempt());
         Some(Compactor::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
     }
 }

@@ -1,15 +1,22 @@
 //! Runs compaction and retention periodically, and updates the tables for other engines.
 
+mod rules;
+
 use super::compactors::Compactors;
 use super::context::TaskContext;
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::routing::ShardRouting;
+use rules::RulesKeeper;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::compact::{self, Compactor};
+use tidemark_history::day::DayStart;
 use tidemark_history::flat_files::{FlatFiles, Publisher};
 use tidemark_history::retention::{GARBAGE_AFTER, Retention};
+use tidemark_history::rules::StoreRules;
+use tidemark_model::cluster::member::View;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::Clock;
 use tokio::sync::watch;
@@ -20,15 +27,25 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Interval of looking for changes that tables lack. Nodes commit their buckets within seconds of each other, and one version can have all of them.
 const UPDATE_TABLES_EVERY: Duration = Duration::from_secs(10);
 const RETAIN_EVERY: Duration = Duration::from_secs(3600);
+/// Interval of reading the rules of other nodes, while these keep more than this node.
+const COMPARE_RULES_EVERY: Duration = Duration::from_secs(2);
+/// Shortest pause before a damaged day is compacted again, and that pause as a multiple of the time that the attempt took.
+const DAMAGED_PAUSE: Duration = Duration::from_secs(5);
+const DAMAGED_PAUSE_FACTOR: u32 = 9;
 
 pub(super) struct DayMaintainer {
     history: Arc<NodeHistory>,
     clock: Arc<dyn Clock>,
     compactors: Compactors,
+    rules: RulesKeeper,
     compact_after: Duration,
-    retention: Retention,
     routing: watch::Receiver<Arc<ShardRouting>>,
     meter: NodeMeter,
+    /// Days that are due and have a damaged segment, with the time of their next attempt.
+    damaged_days: BTreeMap<DayStart, Instant>,
+    /// Time and rules of the last retention.
+    retained: Option<(Instant, StoreRules)>,
+    read_rules_at: Instant,
 }
 
 impl DayMaintainer {
@@ -37,24 +54,24 @@ impl DayMaintainer {
             history: Arc::clone(&context.history),
             clock: Arc::clone(&context.clock),
             compactors: context.compactors.clone(),
+            rules: RulesKeeper::new(context),
             compact_after: context.config.compact_after,
-            retention: context.config.retention,
             routing: context.resources.routing.clone(),
             meter: context.meter.clone(),
+            damaged_days: BTreeMap::new(),
+            retained: None,
+            read_rules_at: Instant::now(),
         }
     }
 
-    pub(super) async fn run(self, stop: CancellationToken) {
-        let mut retained: Option<Instant> = None;
+    pub(super) async fn run(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
+            let has_warned = self.rules.announce().await;
+            let routing = Arc::clone(&self.routing.borrow());
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
-            let maintains = self.routing.borrow().is_maintainer();
-            if let Some(compactor) = self.compactors.get().filter(|_| maintains) {
-                self.compact(&compactor, &stop).await;
-                if retained.is_none_or(|at| at.elapsed() >= RETAIN_EVERY) {
-                    retained = Some(Instant::now());
-                    self.retain(&compactor, &stop).await;
-                }
+            if has_warned && routing.is_maintainer() {
+                self.compact(&routing.view, &stop).await;
+                self.retain_if_due(&stop).await;
             }
             tokio::select! {
                 biased;
@@ -64,11 +81,23 @@ impl DayMaintainer {
         }
     }
 
-    async fn compact(&self, compactor: &Compactor, stop: &CancellationToken) {
+    async fn compact(&mut self, view: &View, stop: &CancellationToken) {
         let committed = self.history.committed();
         let Some(history) = committed.history() else { return };
-        let due = compact::plan(history, self.clock.now(), Some(self.compact_after));
+        let mut due = compact::plan(history, self.clock.now(), Some(self.compact_after));
+        self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
+        due.retain(|day| !self.damaged_days.contains_key(day));
+        if due.is_empty() {
+            return;
+        }
+        // Compaction keeps the raw events, so it need not wait for rules that cannot be read.
+        let compactor = match self.rules.agreed(view).await {
+            Ok(agreed) => self.compactors.with_rules(&agreed),
+            Err(_) => self.compactors.get(),
+        };
+        let Some(compactor) = compactor else { return };
         for day in due {
+            let began = Instant::now();
             tokio::select! {
                 biased;
                 compacted = compactor.compact(day) => match compacted {
@@ -76,7 +105,11 @@ impl DayMaintainer {
                     Err(error) => {
                         self.meter.store_failures.inc();
                         tracing::warn!(%error, %day, "cannot compact a day; retrying later");
-                        return;
+                        if !error.is_damage() {
+                            return;
+                        }
+                        let pause = DAMAGED_PAUSE.max(began.elapsed() * DAMAGED_PAUSE_FACTOR);
+                        self.damaged_days.insert(day, Instant::now() + pause);
                     }
                 },
                 () = stop.cancelled() => return,
@@ -84,11 +117,41 @@ impl DayMaintainer {
         }
     }
 
-    async fn retain(&self, compactor: &Compactor, stop: &CancellationToken) {
+    /// Applies the agreed rules every hour, and as soon as the last node that has kept more agrees.
+    async fn retain_if_due(&mut self, stop: &CancellationToken) {
+        let now = Instant::now();
+        if now < self.read_rules_at {
+            return;
+        }
+        let view = Arc::clone(&self.routing.borrow().view);
+        let agreed = match self.rules.agreed(&view).await {
+            Ok(agreed) => agreed,
+            Err(error) => {
+                self.meter.store_failures.inc();
+                tracing::warn!(%error, "cannot delete expired data; retrying later");
+                self.read_rules_at = now + RETAIN_EVERY / 60;
+                return;
+            }
+        };
+        let is_own = agreed == **self.compactors.rules();
+        self.read_rules_at = now + if is_own { RETAIN_EVERY } else { COMPARE_RULES_EVERY };
+        let is_done = |(at, rules): &(Instant, StoreRules)| *rules == agreed && at.elapsed() < RETAIN_EVERY;
+        if self.retained.as_ref().is_some_and(is_done) {
+            return;
+        }
+        if !is_own {
+            tracing::warn!(retention = ?agreed.retention, "retention follows a node that keeps more");
+        }
+        let Some(compactor) = self.compactors.with_rules(&agreed) else { return };
+        self.retain(&compactor, &agreed.retention, stop).await;
+        self.retained = Some((now, agreed));
+    }
+
+    async fn retain(&self, compactor: &Compactor, retention: &Retention, stop: &CancellationToken) {
         let retaining = async {
-            let expired = compactor.expire(&self.retention).await.map_err(|error| error.to_string())?;
+            let expired = compactor.expire(retention).await.map_err(|error| error.to_string())?;
             self.replaced(expired.map_or(0, |record| record.days().count())).await;
-            let merged = compactor.merge_months(&self.retention).await.map_err(|error| error.to_string())?;
+            let merged = compactor.merge_months(retention).await.map_err(|error| error.to_string())?;
             self.replaced(merged).await;
             let garbage =
                 compactor.collect_garbage(GARBAGE_AFTER).await.map_err(|error| error.to_string())?;

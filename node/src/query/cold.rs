@@ -1,7 +1,10 @@
 //! Reads cold tables for a query.
 //!
-//! Owns: the request for a table, and dividing its rows into pieces by day.
+//! Owns: the requests for a table, its part in the limit on values, and dividing its rows into pieces by day.
 //! Does not own: selecting the tables (`crate::segment_selection`), choosing between events and totals (`tidemark_history::cold`).
+//!
+//! A cold table has the limit on values applied. Late events beside it can exceed the limit again, so the node reports the number of values in
+//! their buckets. If the coordinator then agrees on a cutoff, these buckets are read one by one, and the cutoff applies to them.
 
 use super::QueryExecutor;
 use super::day_merger::ScannedPiece;
@@ -10,20 +13,26 @@ use crate::query_context::QueryContext;
 use crate::read_pass::ReadPass;
 use crate::segment_selection::SelectedCold;
 use futures::FutureExt as _;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use tidemark_history::cold::{ColdRequest, ColdRows};
 use tidemark_history::day::DayStart;
-use tidemark_history::reader::ShardSet;
-use tidemark_model::query::scan::ScanResult;
+use tidemark_history::reader::{ReadError, ShardSet};
+use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::scan::{DimensionOfBucket, DistinctCounts, ScanResult};
+use tidemark_proto::v1;
 use tidemark_server::telemetry::trace::{SPAN_TARGET, span_if_sampled};
 use tracing::{Instrument as _, debug_span};
 
 impl QueryExecutor {
     /// Returns the read of a cold table for these shards. `unit` returns the day that the rows of a day complete.
+    /// `uncommitted` are the closed buckets of which the shards have uncommitted blocks.
     pub(super) fn cold_pieces<'a>(
         &'a self,
         reading: ReadAttempt<'a>,
         SelectedCold { segment, mut days }: SelectedCold,
         shards: &ShardSet,
+        uncommitted: &BTreeSet<BucketStart>,
         unit: impl Fn(DayStart) -> DayStart,
     ) -> PendingPieces<'a> {
         let QueryContext { query, scan_context, .. } = &**reading.ctx;
@@ -33,6 +42,11 @@ impl QueryExecutor {
             request.shares_totals = scan_context.shares_totals;
         }
         reading.pass.narrow_cold(&mut request, reading.ctx);
+        let mut late = late_buckets(reading.ctx, &days, uncommitted);
+        late.retain(|&bucket| request.includes(bucket));
+        let cut: BTreeSet<BucketStart> =
+            scan_context.cutoffs.iter().map(|(dimension, _)| dimension.bucket).collect();
+        let cut_request = request.split_off(&cut, self.resources.rules.dimension_values);
         // Rows of a day are cut to the limit when all pieces of that day are there. Others are never cut while an earlier day is open.
         if !query.has_independent_days() {
             days.truncate(1);
@@ -43,11 +57,15 @@ impl QueryExecutor {
         let scan = async move {
             let span =
                 span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read segment", path = segment.path));
-            let pieces = match self.history.reader.cold_rows(&segment, request).instrument(span).await {
-                Ok(rows) => {
+            let read = async {
+                let rows = self.cold_rows(&segment, request, cut_request).await?;
+                Ok((rows, self.count_values(&segment, reading.ctx, &late).await?))
+            };
+            let pieces = match read.instrument(span).await {
+                Ok((rows, counts)) => {
                     reading.pass.note_left_out(&rows, query);
                     let days = completed.clone();
-                    self.scan(reading, move |ctx, pass| scan_by_day(&rows, &days, ctx, pass)).await
+                    self.scan(reading, move |ctx, pass| scan_by_day(&rows, &counts, &days, ctx, pass)).await
                 }
                 Err(error) => vec![self.unreadable(reading, &error)?],
             };
@@ -56,10 +74,78 @@ impl QueryExecutor {
         };
         PendingPieces { days, read: scan.boxed() }
     }
+
+    /// Returns the rows of both requests.
+    async fn cold_rows(
+        &self,
+        segment: &v1::Segment,
+        request: ColdRequest,
+        cut_request: Option<ColdRequest>,
+    ) -> Result<Arc<ColdRows>, ReadError> {
+        let rows = self.history.reader.cold_rows(segment, request).await?;
+        let Some(cut_request) = cut_request else { return Ok(rows) };
+        let cut = self.history.reader.cold_rows(segment, cut_request).await?;
+        let mut rollups = [rows.rollups.as_slice(), &cut.rollups].concat();
+        rollups.sort_by_key(|rollup| rollup.start());
+        let mut facts = rows.facts.clone();
+        facts.merge(&cut.facts);
+        Ok(Arc::new(ColdRows { rollups, facts, left_out: rows.left_out.clone() }))
+    }
+
+    /// Returns the numbers of values of the query's dimensions in these buckets. They are those of all shards, because other nodes may not
+    /// know of the late events yet.
+    async fn count_values(
+        &self,
+        segment: &v1::Segment,
+        QueryContext { query, .. }: &QueryContext,
+        buckets: &BTreeSet<BucketStart>,
+    ) -> Result<DistinctCounts, ReadError> {
+        let mut counts = DistinctCounts::default();
+        let limit = self.resources.rules.dimension_values;
+        for dimension in query.dimensions().into_iter().filter(|_| !buckets.is_empty()).collect::<Vec<_>>() {
+            let request = ColdRequest::for_values(
+                query.site.only(),
+                [dimension].into_iter(),
+                buckets.iter().copied(),
+                limit,
+            );
+            for rollup in &self.history.reader.cold_rows(segment, request).await?.rollups {
+                for site in rollup.sites() {
+                    let key = DimensionOfBucket {
+                        site: site.to_owned(),
+                        bucket: rollup.start(),
+                        dimension: dimension.to_owned(),
+                    };
+                    counts.add(key, rollup.value_count(site, dimension), false);
+                }
+            }
+        }
+        Ok(counts)
+    }
+}
+
+/// Returns the buckets of these days that have events beside their cold tables.
+fn late_buckets(
+    ctx: &QueryContext,
+    days: &[DayStart],
+    uncommitted: &BTreeSet<BucketStart>,
+) -> BTreeSet<BucketStart> {
+    let Some(history) = ctx.committed.history() else { return BTreeSet::new() };
+    let committed = days.iter().filter_map(|&day| history.day(day)).flat_map(|day| day.open_buckets());
+    committed
+        .chain(uncommitted.iter().copied())
+        .filter(|&bucket| history.bucket(bucket).through > 0)
+        .collect()
 }
 
 /// Returns a piece for each of these days, with the rows from that day up to the next one.
-fn scan_by_day(rows: &ColdRows, days: &[DayStart], ctx: &QueryContext, pass: &ReadPass) -> Vec<ScannedPiece> {
+fn scan_by_day(
+    rows: &ColdRows,
+    counts: &DistinctCounts,
+    days: &[DayStart],
+    ctx: &QueryContext,
+    pass: &ReadPass,
+) -> Vec<ScannedPiece> {
     let mut rest = rows.rollups.as_slice();
     let mut pieces = Vec::new();
     for next in days.iter().skip(1).map(Some).chain([None]) {
@@ -70,6 +156,7 @@ fn scan_by_day(rows: &ColdRows, days: &[DayStart], ctx: &QueryContext, pass: &Re
         let mut scanned = pass.scan(&refs(of_day), ctx);
         if next.is_none() {
             scanned.partial.facts.merge(&rows.facts);
+            scanned.distinct.merge(counts);
         }
         pieces.push(ScannedPiece::committed(scanned));
     }

@@ -108,7 +108,12 @@ impl QueryExecutor {
         let (first, second) = shards.split_at(shards.len() / 2);
         let mut all = self.part(first, Arc::clone(&ctx)).await?;
         let second = self.part(second, Arc::clone(&ctx)).await?;
+        let first_digest = all.partial.facts.history_digest;
         all.partial.merge(&second.partial);
+        // Both halves have read the same history. Other nodes report its digest once.
+        if second.partial.facts.history_digest == first_digest {
+            all.partial.facts.history_digest = first_digest;
+        }
         all.partial.truncate_to_limit(&ctx.query);
         all.distinct.merge(&second.distinct);
         all.answered.extend(second.answered);
@@ -202,6 +207,8 @@ impl QueryExecutor {
             partial.truncate_to_limit(&ctx.query);
         }
         let last_facts = std::mem::replace(&mut partial.facts, facts);
+        // The numbers are those of the last pass, and only that one has read all measures.
+        partial.facts.history_digest = last_facts.history_digest;
         partial.facts.merge_gaps(last_facts);
         Ok(Some(NodePartial { partial: partial.checked()?, distinct: ranked.distinct, answered }))
     }

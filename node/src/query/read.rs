@@ -169,8 +169,12 @@ impl QueryExecutor {
         let mut closed: BTreeMap<DayStart, Vec<Arc<Bucket>>> = BTreeMap::new();
 
         let mut open = Vec::new();
+        let mut uncommitted = BTreeSet::new();
         for (&shard, view) in answered.iter().zip(views) {
             open.extend(view.open);
+            uncommitted.extend(
+                view.closed.iter().map(|bucket| bucket.start()).chain(view.journal_only.iter().copied()),
+            );
             for bucket in view.closed {
                 closed.entry(unit(DayStart::of(bucket.start()))).or_default().push(bucket);
             }
@@ -204,7 +208,7 @@ impl QueryExecutor {
             pieces.push(at(day, self.scan_segment(reading, source, Arc::clone(&keep))));
         }
         for source in selected.cold {
-            pieces.push(self.cold_pieces(reading, source, &keep.shards, unit));
+            pieces.push(self.cold_pieces(reading, source, &keep.shards, &uncommitted, unit));
         }
         pieces.sort_by_key(|pending| pending.days.first().copied());
 

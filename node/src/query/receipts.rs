@@ -156,11 +156,23 @@ impl QueryExecutor {
             dimensions.insert(&key.dimension);
         }
         let mut reads = Vec::new();
+        let mut cold_reads = Vec::new();
         for ((day, site), (buckets, dimensions)) in wants {
             let (Some(day), Some(&first), Some(&last)) = (history.day(day), buckets.first(), buckets.last())
             else {
                 continue;
             };
+            if let Some(holds) = day.replacement().filter(|holds| holds.day.five_minutes.is_empty()) {
+                let limit = self.resources.rules.dimension_values;
+                let values = ColdRequest::for_values(
+                    Some(site),
+                    dimensions.iter().copied(),
+                    buckets.iter().copied(),
+                    limit,
+                );
+                let request = ColdRequest { shards: Some(keep.shards.clone()), ..values };
+                cold_reads.extend(holds.day.cold.iter().map(|segment| (segment.clone(), request.clone())));
+            }
             let want = Arc::new(ScanRequest {
                 site: Some(site.to_owned()),
                 urls: None,
@@ -179,9 +191,13 @@ impl QueryExecutor {
             reads.extend(compacted.chain(flushed).map(|segment| (segment.clone(), Arc::clone(&want))));
         }
         let keep = &keep;
-        let mut reads = futures::stream::iter(reads)
+        let reads = futures::stream::iter(reads)
             .map(|(segment, want)| async move { self.history.reader.rollups(&segment, &want, keep).await })
             .buffer_unordered(READS);
+        let cold_reads = futures::stream::iter(cold_reads).then(|(segment, request)| async move {
+            Ok(self.history.reader.cold_rows(&segment, request).await?.rollups.clone())
+        });
+        let mut reads = std::pin::pin!(reads.chain(cold_reads));
         let mut all = vec![BottomKSketch::default(); keys.len()];
         while let Some(rollups) = reads.next().await {
             let rollups = rollups?;

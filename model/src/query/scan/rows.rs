@@ -9,7 +9,7 @@ use super::groups::Groups;
 use super::result::ScanContext;
 use crate::data::bucket::SiteRows;
 use crate::data::canonical::site_name;
-use crate::data::cardinality::{OTHER_ID, UNSET_ID};
+use crate::data::cardinality::{OTHER_ID, UNSET_ID, ValueCutoff};
 use crate::data::dictionary::hash_text;
 use crate::data::hot_keys::url_of;
 use crate::data::measure::NO_ROW;
@@ -22,21 +22,21 @@ use std::borrow::Cow;
 pub(super) struct SiteScan<'a> {
     site: &'a SiteRows<'a>,
     query: &'a Query,
-    /// Largest hash that keeps its name, for each dimension of the bucket that the query uses.
-    max_kept: Vec<Option<u64>>,
+    /// By dimension of the bucket. Set only for those that the query uses.
+    cutoffs: Vec<Option<ValueCutoff>>,
 }
 
 impl<'a> SiteScan<'a> {
     pub(super) fn new(site: &'a SiteRows<'a>, query: &'a Query, context: &ScanContext) -> Self {
         let bucket = site.bucket;
-        let mut max_kept = vec![None; bucket.dictionaries.len()];
+        let mut cutoffs = vec![None; bucket.dictionaries.len()];
         for name in query.dimensions() {
             let Some(dimension) = bucket.schema.dimension_index(name) else { continue };
             let agreed = bucket.cutoff(name, site.name, &context.cutoffs);
             let own = site.max_kept_hash(dimension);
-            max_kept[dimension] = agreed.into_iter().chain(own).min();
+            cutoffs[dimension] = agreed.into_iter().chain(own).min().map(|rank| ValueCutoff::new(name, rank));
         }
-        Self { site, query, max_kept }
+        Self { site, query, cutoffs }
     }
 
     /// Returns the result of `resolve` for each row, or [`NO_ROW`] if a filter of dimensions or `mask` excludes it. An empty mask excludes none.
@@ -80,7 +80,7 @@ impl<'a> SiteScan<'a> {
     /// Returns the value under which each row counts.
     fn ids(&self, dimension: usize) -> Cow<'a, [u32]> {
         let ids = self.site.dimension_ids(dimension);
-        match self.max_kept[dimension] {
+        match self.cutoffs[dimension] {
             None => ids,
             Some(_) => ids.iter().map(|&id| self.folded(dimension, id)).collect(),
         }
@@ -88,10 +88,8 @@ impl<'a> SiteScan<'a> {
 
     /// Returns the id under which a value counts: its own, or that of `(other)`.
     fn folded(&self, dimension: usize, id: u32) -> u32 {
-        let bucket = &self.site.bucket;
-        let rank = || bucket.keep_order(dimension).rank_of(&bucket.dictionaries[dimension], id);
-        match self.max_kept[dimension] {
-            Some(max_kept) if id > OTHER_ID && rank() > max_kept => OTHER_ID,
+        match self.cutoffs[dimension] {
+            Some(cutoff) if cutoff.folds(&self.site.bucket.dictionaries[dimension], id) => OTHER_ID,
             _ => id,
         }
     }

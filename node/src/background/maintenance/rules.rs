@@ -1,0 +1,113 @@
+//! This node's rules in the store, and those of the other nodes.
+//!
+//! Owns: the warnings about changed settings, recording the rules, and the nodes whose rules count.
+//! Does not own: the amounts and the agreement (`tidemark_history::rules`).
+//!
+//! Invariant: a node warns of a loss before it records the rules that allow it.
+
+use crate::background::TaskContext;
+use crate::history::NodeHistory;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_history::catalog::History;
+use tidemark_history::retention::Retention;
+use tidemark_history::rules::{Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, losses};
+use tidemark_model::cluster::member::{NodeId, View};
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::Clock;
+use tokio::time::Instant;
+
+const RECORD_AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// Age beyond its retention up to which data is taken to be due anyway, if the earlier retention is unknown.
+const USUAL_DELAY: Duration = Duration::from_hours(24);
+
+pub(super) struct RulesKeeper {
+    history: Arc<NodeHistory>,
+    clock: Arc<dyn Clock>,
+    id: NodeId,
+    shards: ShardCount,
+    own: Arc<StoreRules>,
+    /// Not set until the node has warned of its losses.
+    record_at: Option<Instant>,
+}
+
+impl RulesKeeper {
+    pub(super) fn new(context: &TaskContext) -> Self {
+        Self {
+            history: Arc::clone(&context.history),
+            clock: Arc::clone(&context.clock),
+            id: context.config.id.clone(),
+            shards: context.config.shards,
+            own: Arc::clone(context.compactors.rules()),
+            record_at: None,
+        }
+    }
+
+    /// Warns once of what this node's settings delete or hide, and records them when that is due. Returns true once it has warned.
+    pub(super) async fn announce(&mut self) -> bool {
+        let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return false };
+        if self.record_at.is_none() {
+            let Some(before) = self.earlier_rules(&history).await else { return false };
+            for loss in losses(&before, &self.own, &history, self.clock.now()) {
+                warn(&loss);
+            }
+        }
+        if self.record_at.is_none_or(|at| at <= Instant::now()) {
+            // Retention must go on if this fails: the store may be full.
+            let pause = match self.own.record(self.history.store(), &self.id).await {
+                Ok(()) => RECORD_EVERY,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot record the rules; retrying later");
+                    RECORD_AGAIN_AFTER
+                }
+            };
+            self.record_at = Some(Instant::now() + pause);
+        }
+        true
+    }
+
+    /// Returns the rules that the stored data has had so far; `None` if the store does not answer.
+    async fn earlier_rules(&self, history: &History) -> Option<StoreRules> {
+        let store = self.history.store();
+        let recorded = match StoreRules::read_node(store, &self.id).await {
+            Ok(None) => StoreRules::read_current(store).await,
+            other => other,
+        };
+        match recorded {
+            Ok(Some(rules)) => return Some(rules),
+            Err(RulesError::Store(_)) => return None,
+            Ok(None) | Err(RulesError::Record(_)) => {}
+        }
+        let Retention { five_minutes, raw, days } = self.own.retention;
+        let retention = Retention {
+            five_minutes: five_minutes.saturating_add(USUAL_DELAY),
+            raw: raw.saturating_add(USUAL_DELAY),
+            days: days.saturating_add(USUAL_DELAY),
+        };
+        let assumed =
+            StoreRules { retention, old_events: Default::default(), ..StoreRules::clone(&self.own) };
+        Some(assumed.with_stored_forms(store, history, self.shards).await)
+    }
+
+    /// Returns the rules that keep what any node of the view keeps, including failed nodes.
+    pub(super) async fn agreed(&self, view: &View) -> Result<StoreRules, RulesError> {
+        let nodes = view.nodes().chain(view.read_only()).map(|node| &node.id).chain(view.absent());
+        let others: Vec<&NodeId> = nodes.filter(|id| **id != self.id).collect();
+        let mut agreed = StoreRules::clone(&self.own);
+        for id in others {
+            if let Some(theirs) = StoreRules::read_node(self.history.store(), id).await? {
+                agreed = agreed.agreed_with(&theirs);
+            }
+        }
+        Ok(agreed)
+    }
+}
+
+fn warn(Loss { kind, setting, what, days, events, bytes }: &Loss) {
+    match kind {
+        LossKind::Deleted => {
+            tracing::warn!(setting, what, days, events, bytes, "a setting will delete stored data")
+        }
+        LossKind::Hidden => tracing::warn!(setting, what, days, events, bytes, "a setting hides stored data"),
+    }
+}

@@ -1,0 +1,123 @@
+//! Old days stay right while late events arrive and settings change.
+#![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
+
+use super::history::{clock, relax_timeouts, restart};
+use super::months::{DAILY, days_before, until_files};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::churn::members::until;
+use tidemark_tests::history_support::DAY;
+use tidemark_tests::in_process::Cluster;
+use tidemark_tests::processes::run;
+
+/// Posts a click from each previous page. A page is as long as its number, so the lowest numbers keep their names.
+async fn post_clicks(cluster: &Cluster, time: EventTime, pages: &[usize]) {
+    let click = |&page: &usize| json!({"site": DAILY, "url": format!("/{page}"), "time": time.to_string(), "dimensions": {"previous_url": "/".repeat(page)}});
+    let clicks: Vec<Value> = pages.iter().map(click).collect();
+    assert_eq!(cluster.http.post("/v1/events", json!(clicks).to_string()).await.1["accepted"], pages.len());
+}
+
+fn question(day: EventTime) -> Value {
+    json!({"site": DAILY, "from": day.to_string(), "to": day.plus(DAY).to_string(), "measures": ["views"]})
+}
+
+/// Asserts the pages that keep their names, and the number of the other clicks.
+async fn assert_clicks(cluster: &Cluster, day: EventTime, named: [usize; 4], others: u64) {
+    let mut by_page = question(day);
+    by_page["groupBy"] = json!(["previous_url"]);
+    let mut rows = cluster.http.rows(by_page).await;
+    rows.sort_by_key(|row| row[0].to_string());
+    let mut expected = vec![json!(["(other)", others])];
+    expected.extend(named.map(|page| json!(["/".repeat(page), 1])));
+    assert_eq!(json!(rows), json!(expected));
+    let mut filtered = question(day);
+    filtered["filters"] = json!([{"dimension": "previous_url", "in": ["(other)"]}]);
+    assert_eq!(json!(cluster.http.rows(filtered).await), json!([[others]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_values_share_the_limit_with_those_of_a_compacted_day_and_of_a_month() {
+    let clock = clock();
+    let day = days_before(clock.now(), 40);
+    let mut cluster = Cluster::start(1, 2, clock, |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        node.dimension_values = 4;
+        coordinator.dimension_values = 4;
+    })
+    .await;
+    let history = cluster.folder.path().join("history");
+    post_clicks(&cluster, day, &[11, 12, 13, 14, 15]).await;
+    cluster.until_committed().await;
+    restart(&mut cluster, 1, |node| node.compact_after = Duration::ZERO).await;
+    until_files(&history, "replacements", 1).await;
+
+    restart(&mut cluster, 1, |node| node.settle = Duration::from_secs(300)).await;
+    post_clicks(&cluster, day, &[8, 16]).await;
+    assert_clicks(&cluster, day, [8, 11, 12, 13], 3).await;
+    restart(&mut cluster, 1, |node| {
+        node.compact_after = Duration::ZERO;
+        node.retention.raw = DAY;
+    })
+    .await;
+    cluster.until_committed().await;
+    until_files(&history, "months", 1).await;
+    until_files(&history, "replacements", 4).await;
+    assert_clicks(&cluster, day, [8, 11, 12, 13], 3).await;
+
+    restart(&mut cluster, 1, |_| {}).await;
+    post_clicks(&cluster, day, &[1, 2, 17]).await;
+    cluster.until_committed().await;
+    assert_clicks(&cluster, day, [1, 2, 8, 11], 6).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event() {
+    let clock = clock();
+    let day = days_before(clock.now(), 40);
+    let mut cluster = Cluster::start(2, 2, clock, |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        node.compact_after = Duration::ZERO;
+    })
+    .await;
+    let history = cluster.folder.path().join("history");
+    post_clicks(&cluster, day, &[1, 2, 3]).await;
+    cluster.until_committed().await;
+    until_files(&history, "replacements", 1).await;
+    // The command knows neither the shards nor the retention, and its defaults would delete the day's raw events.
+    let retain = ["retain", "--delete", "--store", history.to_str().unwrap()];
+    let output = String::from_utf8(run(&retain).await.stdout).unwrap();
+    assert!(output.starts_with("0 days have data that expired"), "{output}");
+
+    // Each node is the only one with the short retention once, so one of these is the node that deletes.
+    for node in 0..2 {
+        cluster.stop_node(node).await;
+        cluster.start_node_with(node, |node| node.retention.days = DAY).await;
+        cluster.until_active(node, 2).await;
+        let output = String::from_utf8(run(&retain).await.stdout).unwrap();
+        assert!(output.starts_with("0 days have data that expired"), "{output}");
+        cluster.stop_node(node).await;
+        cluster.start_node(node).await;
+        cluster.until_history_is_read().await;
+        cluster.until_active(node, 2).await;
+        assert_eq!(json!(cluster.http.rows(question(day)).await), json!([[3]]));
+    }
+
+    let until_expired = async |cluster: &Cluster, views: Value| {
+        let is_expired = || async {
+            let answer = cluster.http.query(question(day)).await;
+            let is_named = answer["facts"]["missing"].to_string().contains("is no longer kept");
+            (!is_named || answer["rows"][0][0].as_u64().unwrap_or(0) != views).then(|| answer.to_string())
+        };
+        until("the expiry", WAIT_TIMEOUT, is_expired).await;
+    };
+    restart(&mut cluster, 2, |node| node.retention.days = DAY).await;
+    until_expired(&cluster, json!(0)).await;
+    restart(&mut cluster, 2, |_| {}).await;
+    let replacements = std::fs::read_dir(history.join("replacements")).unwrap().count();
+    post_clicks(&cluster, day, &[4]).await;
+    until_files(&history, "replacements", replacements + 1).await;
+    restart(&mut cluster, 2, |_| {}).await;
+    until_expired(&cluster, json!(1)).await;
+}
