@@ -15,17 +15,21 @@ use std::time::Duration;
 use tidemark_fuzz::counting::{NOW, shards, split_as_node};
 use tidemark_fuzz::frames::Frame;
 use tidemark_fuzz::pages::Page;
+use tidemark_history::cold::fuzzing::sample_tables;
 use tidemark_history::segment::fuzzing::{ColumnContent, UnpackedPage, pages, read_column};
-use tidemark_history::segment::{EncodedSegment, Footer, RowGroup, write_raw, write_rollup};
+use tidemark_history::segment::{
+    EncodedSegment, Footer, RowGroup, TableWriter, read_table, write_raw, write_rollup,
+};
 use tidemark_journal::fuzzing as journal;
 use tidemark_membership::fuzzing::{FuzzedMember, HEAD_BYTES};
-use tidemark_model::data::block::{BlockId, ProducerId};
+use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::rows::{RollupPart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
@@ -70,6 +74,8 @@ fn main() -> io::Result<()> {
     commits()?;
     segments(&blocks)?;
     raw(&blocks)?;
+    tables(&blocks)?;
+    manifests()?;
     files(&blocks)?;
     gossip()
 }
@@ -320,6 +326,44 @@ fn raw(blocks: &[v1::Block]) -> io::Result<()> {
     let segment = fs::read(folder().join("../../history/tests/golden/raw-v1.bin"))?;
     let rows = v1::Segment::decode(&segment[..]).expect("the golden commit").rows as u8;
     write("segment_raw", "golden", &[&[rows][..], &golden].concat())
+}
+
+/// Writes a table of the blocks, and its cold tables.
+fn tables(blocks: &[v1::Block]) -> io::Result<()> {
+    let schema = Schema::new(vec!["device".to_owned()], Schema::default().measures().to_vec());
+    let schema = Arc::new(schema.expect("a schema"));
+    let mut writer = TableWriter::of_flush(&schema, shards(1), (bucket(), 7), Default::default());
+    let mut decoded = DecodedBlock::default();
+    for block in &blocks[..2] {
+        decoded.read(block, shards(1)).expect("a block");
+        writer.push_part(
+            BlockId::of(block, shards(1)).expect("a block"),
+            &decoded,
+            BlockPart::whole(&decoded),
+        );
+    }
+    let (table, _) = writer.finish(100).expect("events that can be written");
+    let head = [table.rows as u8, table.table_blocks as u8];
+    write(
+        "segment_table",
+        "table",
+        &[&head[..], &table.events_checksum.to_le_bytes(), &table.bytes].concat(),
+    )?;
+    let stored = read_table(&table.to_segment("table"), &table.bytes).expect("a table");
+    for (form, file) in sample_tables(stored, bucket(), shards(1)).expect("cold tables").iter().enumerate() {
+        for asked in [0xE0, 0x28, 0xF9, 0x06] {
+            write("segment_cold", format!("{form}-{asked:02x}"), &[&[asked][..], file].concat())?;
+        }
+    }
+    Ok(())
+}
+
+fn manifests() -> io::Result<()> {
+    let head = "tidemark backup 1\n0000000000000007";
+    let paths = ["cluster", "commits/2026-11-18/10-30/00000001", "notes/a.example/1", "rules/node-a"];
+    let lines: String = paths.iter().map(|path| format!("\n00000000000004d2 18 {path}")).collect();
+    write("backup_manifest", "empty", head.as_bytes())?;
+    write("backup_manifest", "objects", format!("{head}{lines}").as_bytes())
 }
 
 /// Writes journal files as frames.
