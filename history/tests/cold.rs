@@ -7,6 +7,7 @@ use crate::world::{
     Format, TestEvent, World, after, assert_same, bucket, day, days, events, naive, new_schema,
 };
 use bytes::Bytes;
+use prost::Message as _;
 use questions::{Reading, ask, cold_tables, plain_loop, question, random_question, read};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -502,9 +503,22 @@ async fn late_values_of_a_month_share_the_limit_with_the_earlier_ones() {
 
 #[tokio::test]
 async fn readers_of_a_hot_url_notice_that_they_see_its_day_in_two_forms() {
-    for (page, is_hot) in [("/hot#3", true), ("/plain", false)] {
+    for (page, is_hot) in [("/hot#3", true), ("/hot-3", false)] {
         let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
-        cold.commit_day(0, 50, |_, event| event.url = page.to_owned()).await;
+        // A sender's fragment is dropped, so the page gets its salt within the block. With one shard the block keeps its place.
+        cold.world = World::of_tables(1, 10_000).await;
+        let mut views = events(1, 50, day(), &[0]);
+        for view in &mut views {
+            view.url = "/hot-3".to_owned();
+        }
+        let mut blocks = Vec::new();
+        for block in cold.world.blocks(&views) {
+            let mut bytes = block.encode_to_vec();
+            let at = bytes.windows(6).position(|text| text == b"/hot-3").unwrap();
+            bytes[at..at + 6].copy_from_slice(page.as_bytes());
+            blocks.push(v1::Block::decode(bytes.as_slice()).unwrap());
+        }
+        cold.world.commit_blocks(&blocks).await;
         cold.compact().await;
         let query = cold.question(v1::Query { group_by: vec!["url".into()], ..v1::Query::default() });
         let mut digests = Vec::new();
