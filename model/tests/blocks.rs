@@ -15,6 +15,7 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, page_hash};
 use tidemark_model::data::split::{SplitRules, split, split_encoded};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time_filter::filter_by_time;
 use tidemark_model::query::partial::Partial;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
@@ -508,8 +509,9 @@ fn events_in_blocks_are_checked_like_rows() {
     let old = event("/?keep=1", 49 * 3_600_000);
     let batch = batch(1, 1, vec![old, event("/?keep=1", 1000)]);
     let block = split(&batch, &lenient, common::now()).unwrap().blocks.remove(0);
-    let applied = cluster.shards[0].apply(&block).unwrap();
-    assert_eq!((applied.counted, applied.rejected.get(&v1::Reason::TooLate)), (1, Some(&1)));
+    let accepted = filter_by_time(&block, TimeRules::default(), lenient.shards).unwrap();
+    let applied = cluster.shards[0].apply(&accepted.block).unwrap();
+    assert_eq!((applied.counted, accepted.rejected.get(&v1::Reason::TooLate)), (1, Some(&1)));
     let query = v1::Query { site: "example.com".into(), group_by: vec!["url".into()], ..Default::default() };
     assert_eq!(common::rows(&cluster.answer(&common::parse(&query), false)), [["\"/?keep=1\"", "1"]]);
 }
