@@ -86,9 +86,12 @@ async fn views(http: &Http) -> Value {
 
 /// Makes the only backup a day older.
 fn age_backup(backups: &Path) {
-    let manifest = std::fs::read_dir(backups).unwrap().next().unwrap().unwrap().path();
     let yesterday = SystemClock.now().minus(DAY).to_string().replace(':', "-");
-    std::fs::rename(manifest, backups.join(yesterday)).unwrap();
+    let files: Vec<_> = std::fs::read_dir(backups).unwrap().map(|file| file.unwrap().path()).collect();
+    for file in files {
+        let supplement = if file.extension().is_some_and(|ending| ending == "more") { ".more" } else { "" };
+        std::fs::rename(file, backups.join(format!("{yesterday}{supplement}"))).unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

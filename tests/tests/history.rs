@@ -189,7 +189,9 @@ async fn a_rebuild_adds_a_dimension_and_a_measure_to_the_past() {
     // A dry run lists the affected data and deletes nothing.
     let store = before.folder.path().join("history");
     let arguments = ["retain", "--store", store.to_str().unwrap(), "--shards", "8"];
-    let listed = run(&arguments).await;
+    let text = String::from_utf8(run(&arguments).await.stdout).unwrap();
+    assert!(text.starts_with("0 days"), "the nodes keep everything: {text}");
+    let listed = run(&[&arguments[..], &["--keep-raw", "30d", "--keep-five-minutes", "9d"]].concat()).await;
     let text = String::from_utf8(listed.stdout).unwrap();
     let days = log.answers["utc_days"].as_object().unwrap();
     assert!(days.keys().all(|day| text.contains(&format!("{day}: "))), "{text}");

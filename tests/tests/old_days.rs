@@ -98,7 +98,7 @@ async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event
         let output = String::from_utf8(run(&retain).await.stdout).unwrap();
         assert!(output.starts_with("0 days have data that expired"), "{output}");
         cluster.stop_node(node).await;
-        cluster.start_node(node).await;
+        cluster.start_node_with(node, |node| node.retention.days = 730 * DAY).await;
         cluster.until_history_is_read().await;
         cluster.until_active(node, 2).await;
         assert_eq!(json!(cluster.http.rows(question(day)).await), json!([[3]]));
@@ -114,7 +114,7 @@ async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event
     };
     restart(&mut cluster, 2, |node| node.retention.days = DAY).await;
     until_expired(&cluster, json!(0)).await;
-    restart(&mut cluster, 2, |_| {}).await;
+    restart(&mut cluster, 2, |node| node.retention.days = 730 * DAY).await;
     let replacements = std::fs::read_dir(history.join("replacements")).unwrap().count();
     post_clicks(&cluster, day, &[4]).await;
     until_files(&history, "replacements", replacements + 1).await;
