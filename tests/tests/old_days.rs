@@ -57,7 +57,7 @@ async fn late_values_share_the_limit_with_those_of_a_compacted_day_and_of_a_mont
     post_clicks(&cluster, day, &[8, 16]).await;
     assert_clicks(&cluster, day, [8, 11, 12, 13], 3).await;
     restart(&mut cluster, 1, |node| {
-        node.compact_after = Duration::ZERO;
+        node.settle = Duration::ZERO;
         node.retention.raw = DAY;
     })
     .await;
