@@ -319,7 +319,7 @@ fn seeds_of(column: &[UnpackedPage]) -> Vec<Vec<u8>> {
 
 fn raw(blocks: &[v1::Block]) -> io::Result<()> {
     for some in [1, 3] {
-        let written = write_raw(&blocks[..some], ShardCount::DEFAULT).expect("blocks that can be written");
+        let written = write_raw(&blocks[..some], shards(1)).expect("blocks that can be written");
         write("segment_raw", some, &[&[some as u8][..], &written.bytes].concat())?;
     }
     let golden = fs::read(folder().join("../../history/tests/golden/raw-v1.parquet"))?;
