@@ -58,7 +58,7 @@ pub(super) enum Behavior {
     /// Reports these digests of old days: the first one if it may share totals, otherwise the second one.
     SeesOldDaysAs(u64, u64),
     ReportsMissing(Vec<String>),
-    /// Ignores a derived order, like earlier versions.
+    /// Ignores a derived order, like nodes up to 0.3.0.
     OrdersBySums,
     /// Sends a partial that matches no query.
     SendsGarbage,

@@ -93,7 +93,7 @@ impl Query {
     /// Encodes the query for nodes. They return one more row per time step, so that the coordinator detects that the answer is
     /// truncated. Nodes refuse more than the largest limit.
     pub fn to_node_wire(&self) -> v1::Query {
-        // Nodes of earlier versions know no derived order. They send the rows with the largest sums, as many as they can.
+        // Nodes up to 0.3.0 know no derived order. They send the rows with the largest sums, as many as they can.
         let limit = if self.derived_order.is_some() { self.limit.max(MAX_LIMIT) } else { self.limit };
         v1::Query { limit: self.node_limit(limit), fill: None, ..self.to_wire() }
     }

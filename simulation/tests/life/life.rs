@@ -130,7 +130,7 @@ impl<'a> Life<'a> {
         self.pass(time);
     }
 
-    /// Notes what the settings may have done to old events by now.
+    /// Notes what the settings may have done to old events so far.
     pub(crate) fn note_ages(&mut self) {
         // The margin is for the questions that follow.
         let soon = self.cluster.now() + HOUR;
