@@ -90,6 +90,7 @@ fn alert_json(status: &AlertStatus) -> Value {
             Some(Readiness::Ready) => "watching",
             Some(Readiness::Starting) => "starting",
             Some(Readiness::NoHistory) => "no_history",
+            Some(Readiness::Full) => "full",
             None => "failing",
         };
         json!({ "dimension": dimension, "state": state })

@@ -32,7 +32,7 @@ const STALLED: f64 = 0.65;
 const MIN_VIEWS: u64 = 20;
 /// Time during which views must be as usual until an incident has ended. An incident that pauses is still one.
 const CALM: Duration = Duration::from_secs(1800);
-/// Most incidents at a time. Further subjects are ignored until one has ended.
+/// Most incidents at a time. Until one has ended, the detector is [`Readiness::Full`].
 pub const MAX_INCIDENTS: usize = 1_000;
 /// Most subjects to look up at a time.
 const MAX_LOOKUPS: usize = 100;
@@ -60,6 +60,8 @@ pub enum Readiness {
     Starting,
     /// Usual views are unknown.
     NoHistory,
+    /// It follows [`MAX_INCIDENTS`] incidents, and notices no further one.
+    Full,
     /// It judges.
     Ready,
 }
@@ -131,17 +133,19 @@ impl Detector {
     pub fn readiness(&self) -> Readiness {
         if self.samples.window(LONG_WINDOW).is_none() {
             Readiness::Starting
-        } else if self.usual.has_past() {
-            Readiness::Ready
-        } else {
+        } else if !self.usual.has_past() {
             Readiness::NoHistory
+        } else if self.incidents.len() >= MAX_INCIDENTS {
+            Readiness::Full
+        } else {
+            Readiness::Ready
         }
     }
 
     /// Returns the incidents that have begun or ended since the last call.
     pub fn judge(&mut self) -> Vec<Incident> {
         let Some(now) = self.samples.latest().map(|sample| sample.at) else { return Vec::new() };
-        if self.readiness() != Readiness::Ready {
+        if matches!(self.readiness(), Readiness::Starting | Readiness::NoHistory) {
             return Vec::new();
         }
         let mut unusual = self.find_more();
@@ -432,6 +436,32 @@ mod tests {
             let rate = |at| [("/", 10), ("/new", if at < from { 0 } else { views })];
             assert_eq!(run(&mut detector, from - 300, 600, rate).len(), expected, "{views}");
         }
+    }
+
+    #[test]
+    fn one_incident_past_the_limit_leaves_the_detector_full_until_others_have_ended() {
+        let pages: Vec<String> = (0..=MAX_INCIDENTS).map(|page| format!("/{page}")).collect();
+        let each = |views: i64| Counts::new(pages.iter().map(|page| (page.clone(), views as u64)), false);
+        let mut detector = Detector::new("example.com", "url");
+        let hours = std::array::from_fn(|_| each(3_600));
+        detector.set_usual(&Past { length: HOUR, hours, weekdays: Vec::new() });
+        let start = 1_000_000_200;
+        let spike = start + 600..start + 900;
+        let rate = |bucket: i64| if spike.contains(&bucket) { 50 } else { 1 };
+        let mut begun = 0;
+        for at in (start..spike.end + 3_000).step_by(20) {
+            let open = at - at % 300;
+            detector.observe(Sample {
+                at: EventTime::from_unix_ms(at * 1000),
+                previous: each(300 * rate(open - 300)),
+                open: each((at - open) * rate(open)),
+            });
+            begun += detector.judge().iter().filter(|incident| incident.until.is_none()).count();
+            if at == spike.end {
+                assert_eq!((begun, detector.readiness()), (MAX_INCIDENTS, Readiness::Full));
+            }
+        }
+        assert_eq!(detector.readiness(), Readiness::Ready);
     }
 
     #[test]

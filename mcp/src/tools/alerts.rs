@@ -102,6 +102,7 @@ fn reason_not_to_judge(state: &str) -> Option<&'static str> {
         "watching" => None,
         "starting" => Some("it needs five minutes of views after a start or a failure"),
         "no_history" => Some("it has no views of a week ago to compare with"),
+        "full" => Some("it has too many lasting incidents to notice further ones"),
         _ => Some("its queries fail or are partial"),
     }
 }
@@ -157,7 +158,7 @@ mod tests {
             report.quality.complete
         };
         assert!(is_calm(&["watching"]));
-        for states in [&[][..], &["watching", "starting"], &["no_history"], &["failing"]] {
+        for states in [&[][..], &["watching", "starting"], &["no_history"], &["full"], &["failing"]] {
             assert!(!is_calm(states), "{states:?}");
         }
     }
