@@ -106,6 +106,7 @@ impl ReadPass {
     /// Notes the pages that a cold table has left out.
     pub(crate) fn note_left_out(&self, rows: &ColdRows, query: &Query) {
         if let Self::UrlSums(sums) = self {
+            sums.note_salted_urls(&rows.salted_urls);
             for (start, &most) in &rows.left_out {
                 sums.note_left_out(query.step_of(start.time()), most);
             }

@@ -1,8 +1,8 @@
-//! Old days stay right while late events arrive and settings change.
+//! Old days stay right after compaction, while late events arrive and settings change.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use super::history::{clock, relax_timeouts, restart};
-use super::months::{DAILY, days_before, until_files};
+use super::months::{DAILY, ask_all, days_before, until_files};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tidemark_model::data::time::{Clock as _, EventTime};
@@ -120,4 +120,42 @@ async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event
     until_files(&history, "replacements", replacements + 1).await;
     restart(&mut cluster, 2, |_| {}).await;
     until_expired(&cluster, json!(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_filter_on_a_compacted_day_keeps_all_views_of_a_hot_url() {
+    const COUNTRIES: usize = 16;
+    let clock = clock();
+    let day = days_before(clock.now(), 1);
+    let mut cluster = Cluster::start(3, 16, clock, relax_timeouts).await;
+    let view = |url: &str, country: usize| json!({"site": DAILY, "url": url, "time": day.to_string(), "dimensions": {"country": format!("c{country}")}});
+    // Each country gets one salt, so a filter removes the salted page in the URL's own shard.
+    let salted: Vec<Value> = (0..100 * COUNTRIES).map(|at| view("/hot", at % COUNTRIES)).collect();
+    let mut plain = Vec::new();
+    for country in 0..COUNTRIES {
+        plain.push(view("/hot", country));
+        plain.extend((0..90).map(|at| view(&format!("/{}", at % 30), country)));
+    }
+    for events in [salted, plain] {
+        let (_, reply) = cluster.http.post("/v1/events", json!(events).to_string()).await;
+        assert_eq!(reply["accepted"], events.len());
+    }
+    cluster.until_committed().await;
+    restart(&mut cluster, 3, |node| node.compact_after = Duration::ZERO).await;
+    until_files(&cluster.folder.path().join("history"), "replacements", 1).await;
+    restart(&mut cluster, 3, |_| {}).await;
+
+    for country in 0..COUNTRIES {
+        // Sums rank the first list, and complete rows the second one.
+        for groups in [json!(["url"]), json!(["url", "country"])] {
+            let mut top = question(day);
+            top["groupBy"] = groups;
+            top["limit"] = json!(1);
+            top["filters"] = json!([{"dimension": "country", "in": [format!("c{country}")]}]);
+            let (rows, tables) = ask_all(&cluster.http, &[top]).await;
+            let row = rows[0][0].as_array().unwrap();
+            assert_eq!((row.first(), row.last()), (Some(&json!("/hot")), Some(&json!(101))), "c{country}");
+            assert_eq!(Vec::from_iter(tables), ["events"]);
+        }
+    }
 }

@@ -15,7 +15,7 @@ use crate::day::DayStart;
 use crate::segment::{FetchedRanges, SegmentError};
 use bytes::Bytes;
 use rows::SiteRows;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::dictionary::hash_text;
@@ -37,12 +37,15 @@ pub struct ColdRows {
     pub facts: PartialFacts,
     /// By the start of a span: the largest number of a page that was left out (see [`first_pages`](super::ColdRequest::first_pages)).
     pub left_out: BTreeMap<BucketStart, u64>,
+    /// URLs with salted pages, which a filter may have removed from the rollups. Other shards can still have rows of these URLs.
+    pub salted_urls: BTreeSet<String>,
 }
 
 impl ColdRows {
     /// Estimates the size on the heap, for caches.
     pub fn heap_bytes(&self) -> usize {
-        self.rollups.iter().map(|rollup| rollup.heap_bytes() + size_of::<Bucket>()).sum()
+        let rollups = self.rollups.iter().map(|rollup| rollup.heap_bytes() + size_of::<Bucket>());
+        rollups.chain(self.salted_urls.iter().map(|url| url.len() + size_of::<String>())).sum()
     }
 }
 
@@ -126,7 +129,18 @@ impl SiteScan<'_> {
         if let Some(count) = plan.request.first_pages.filter(|_| !self.rows.is_empty()) {
             self.rows.keep_first_pages(count, &*self.section.texts(URL)?, &mut result.left_out);
         }
+        self.note_salted_urls(&mut result.salted_urls)?;
         self.finish(builder)
+    }
+
+    /// Adds the URLs that have salted pages, if rows of URLs are filtered by a dimension. Without such a filter the rows show these pages.
+    fn note_salted_urls(&mut self, urls: &mut BTreeSet<String>) -> Result<(), SegmentError> {
+        let fields = &self.plan.fields;
+        let has_url_rows = fields.iter().any(|named| named.field == URL && named.is_grouped);
+        if has_url_rows && fields.iter().any(|named| named.field != URL && !named.predicates.is_empty()) {
+            urls.extend(self.section.texts(URL)?.iter().filter_map(unsalted_url).map(str::to_owned));
+        }
+        Ok(())
     }
 
     fn add_facts(

@@ -89,7 +89,8 @@ impl QueryExecutor {
         rollups.sort_by_key(|rollup| rollup.start());
         let mut facts = rows.facts.clone();
         facts.merge(&cut.facts);
-        Ok(Arc::new(ColdRows { rollups, facts, left_out: rows.left_out.clone() }))
+        let salted_urls = &rows.salted_urls | &cut.salted_urls;
+        Ok(Arc::new(ColdRows { rollups, facts, left_out: rows.left_out.clone(), salted_urls }))
     }
 
     /// Returns the numbers of values of the query's dimensions in these buckets. They are those of all shards, because other nodes may not
@@ -154,6 +155,7 @@ fn scan_by_day(
         let (of_day, later) = rest.split_at(count);
         rest = later;
         let mut scanned = pass.scan(&refs(of_day), ctx);
+        scanned.partial.note_salted_urls(&rows.salted_urls, &ctx.query);
         if next.is_none() {
             scanned.partial.facts.merge(&rows.facts);
             scanned.distinct.merge(counts);

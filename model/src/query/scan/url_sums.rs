@@ -155,7 +155,7 @@ impl UrlSums {
 
     /// Adds the result of [`scan_order_untruncated`](super::scan_order_untruncated). Returns its facts.
     pub fn add_scanned(&self, result: &ScanResult, query: &Query) -> ScanResult {
-        lock(&self.salted).extend(result.partial.salted_urls.iter().cloned());
+        self.note_salted_urls(&result.partial.salted_urls);
         for (step, site, url, sum) in result.partial.url_numbers() {
             let site = query.site.only().unwrap_or(site);
             let key = UrlKey {
@@ -170,6 +170,11 @@ impl UrlSums {
         scanned.partial.facts = result.partial.facts.clone();
         scanned.distinct = result.distinct.clone();
         scanned
+    }
+
+    /// Notes URLs that also have rows in other shards.
+    pub fn note_salted_urls(&self, urls: &BTreeSet<String>) {
+        lock(&self.salted).extend(urls.iter().cloned());
     }
 
     /// Notes that a source has left out URLs of a time step, each with a sum of at most `most`. It must not leave out salted pages.
