@@ -28,7 +28,7 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before a failed search is repeated.
 const RETRY: Duration = Duration::from_secs(1);
-/// Range of the search after a failure.
+/// Range of the search after a failure. After a longer pause, commits may have taken events out of the journals.
 const CATCH_UP: Duration = Duration::from_secs(60);
 /// Events that are known to be sent. Only a search can find them again.
 const MAX_SENT: usize = 20_000;
@@ -83,6 +83,14 @@ impl EventFeed {
     /// # Errors
     /// If the feed has ended.
     pub(crate) async fn next(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
+        // A stream is not polled while its client does not read.
+        if !self.is_first && self.replied.elapsed() > CATCH_UP {
+            self.replied = Instant::now();
+            let reason = "the stream was not read for more than a minute".to_owned();
+            let missing = vec![v1::Missing { reason, ..v1::Missing::default() }];
+            let timezone = self.checked.timezone.clone();
+            return Ok(v1::EventsReply { missing, timezone, ..v1::EventsReply::default() });
+        }
         loop {
             let mut reply = if self.needs_search {
                 self.search().await?
@@ -94,7 +102,7 @@ impl EventFeed {
             while self.sent.len() > MAX_SENT {
                 self.sent.pop_first();
             }
-            let is_empty = reply.events.is_empty() && reply.left_out == 0;
+            let is_empty = reply.events.is_empty() && reply.left_out == 0 && reply.missing.is_empty();
             if !is_empty || self.is_first || self.replied.elapsed() >= HEARTBEAT {
                 (self.is_first, self.replied) = (false, Instant::now());
                 reply.events.reverse();
@@ -123,7 +131,7 @@ impl EventFeed {
         self.places.clear();
         self.readers = self.current_readers();
         let mut all_replied = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
-        match self.queries.stored_urls_of(&self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
+        match self.queries.find_stored_urls(&self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
             Ok((stored_urls, None)) => self.stored_urls = stored_urls,
             _ => all_replied = false,
         }
