@@ -14,7 +14,7 @@ use crate::compact::day::{CoverageByBucket, by_schema, group_of, raw_segments, r
 use crate::compact::day_segments::first_bucket;
 use crate::compact::inputs::{InputGroup, RawInput, RollupInput, RowPick};
 use crate::compact::replace::ReplaceAttempt;
-use crate::compact::{CompactError, Compactor, check_damage, sites_of};
+use crate::compact::{CompactError, Compactor, check_damage, collect_sites};
 use crate::day::DayStart;
 use crate::day_rows::DayRows;
 use crate::replacement::ReplacementRecord;
@@ -235,7 +235,7 @@ impl Compactor {
         let rows = match &request.site {
             // Copied rows of other sites keep their division.
             Some(site) => {
-                let stored = sites_of(&groups, |_| true);
+                let stored = collect_sites(&groups, |_| true);
                 let spellings = stored.iter().filter(|spelling| is_same_site(spelling, site));
                 let rows = self.day_rows(day, &groups).with_site_of(site, &new);
                 spellings.fold(rows, |rows, spelling| rows.with_site_of(spelling, &new))

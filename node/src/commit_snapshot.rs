@@ -127,7 +127,7 @@ impl CommitSnapshot {
         coverage: Arc<DayCoverage>,
         journaled: impl FnOnce() -> BTreeSet<DayStart>,
     ) -> Option<Self> {
-        if self.replacement_of(day)?.number != replacement {
+        if self.replacement(day)?.number != replacement {
             return None;
         }
         let mut days = self.days.clone();
@@ -153,14 +153,13 @@ impl CommitSnapshot {
         (days.len() < self.days.len()).then(|| Self { days, ..self.next_version() })
     }
 
-    fn replacement_of(&self, day: DayStart) -> Option<&Arc<DayReplacement>> {
+    fn replacement(&self, day: DayStart) -> Option<&Arc<DayReplacement>> {
         self.history.as_ref()?.day(day)?.replacement()
     }
 
     /// Returns the number of the day's replacement if its coverage must be loaded.
     pub(crate) fn unloaded_replacement(&self, day: DayStart) -> Option<u64> {
-        let replacement =
-            self.replacement_of(day).filter(|replacement| replacement.day.coverage.is_some())?;
+        let replacement = self.replacement(day).filter(|replacement| replacement.day.coverage.is_some())?;
         (!self.days.contains_key(&day)).then_some(replacement.number)
     }
 

@@ -233,7 +233,7 @@ impl Compactor {
                 let id = BlockId::of(&block, rules.shards).map_err(unreadable)?;
                 decoded.read(&block, rules.shards).map_err(unreadable)?;
                 // A block of format 1 has the events of all its buckets.
-                events.push_part(id, &decoded, BlockPart::of(&decoded, bucket, &rules));
+                events.push_part(id, &decoded, BlockPart::in_bucket(&decoded, bucket));
             }
             Ok(events.take())
         };

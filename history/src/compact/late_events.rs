@@ -10,7 +10,7 @@ use super::cold_day::{ColdSource, Cutoffs};
 use super::cold_files::{ColdFile, with_cold_replaced};
 use super::day::{CoverageByBucket, replaced_buckets};
 use super::inputs::InputGroup;
-use super::{CompactError, Compactor, ObjectError, sites_of, source_of};
+use super::{CompactError, Compactor, ObjectError, collect_sites, source_of};
 use crate::catalog::{DayHistory, History};
 use crate::commit::listed_sites;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl Compactor {
         commits: Vec<InputGroup>,
         coverage: &CoverageByBucket,
     ) -> Result<v1::ReplacedDay, CompactError> {
-        let mut sites = sites_of(&commits, |_| true);
+        let mut sites = collect_sites(&commits, |_| true);
         sites.extend(record.sites.iter().cloned());
         let sources: Vec<ColdSource> = commits.into_iter().map(|queried| source_of(queried, day)).collect();
         let plan = self.plan_cold_day(&sources, &record.cold).await?;

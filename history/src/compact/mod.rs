@@ -169,8 +169,8 @@ impl Compactor {
     pub(crate) fn day_rows(&self, day: &DayHistory, groups: &[InputGroup]) -> DayRows {
         let now = DayRows::new(day.start(), &self.settings.calendars);
         let Some(replacement) = day.replacement().filter(|_| day.is_summarized()) else { return now };
-        let with_days = sites_of(groups, |rollup| rollup.of_days);
-        let all = sites_of(groups, |_| true);
+        let with_days = collect_sites(groups, |rollup| rollup.of_days);
+        let all = collect_sites(groups, |_| true);
         let before = DayRows::of_record(day.start(), &replacement.day);
         all.difference(&with_days).fold(before, |rows, site| rows.with_site_of(site, &now))
     }
@@ -229,7 +229,7 @@ impl Compactor {
             dimension_values: self.loader.limit,
             local_midnights: rows.to_record(),
             coverage: Some(self.put_coverage(day.start(), coverage).await?),
-            sites: listed_sites(sites_of(groups, |_| true)),
+            sites: listed_sites(collect_sites(groups, |_| true)),
         })
     }
 }
@@ -246,7 +246,7 @@ fn source_of(queried: InputGroup, day: &DayHistory) -> ColdSource {
     ColdSource { raw: queried.rollups.iter().filter_map(raw_of).collect(), queried }
 }
 
-pub(crate) fn sites_of(
+pub(crate) fn collect_sites(
     groups: &[InputGroup],
     is_included: impl Fn(&RollupInput) -> bool,
 ) -> BTreeSet<String> {

@@ -88,7 +88,7 @@ impl WantedParts {
             let mut part = if is_sliced {
                 BlockPart::whole(&decoded)
             } else {
-                BlockPart::of(&decoded, self.bucket, rules)
+                BlockPart::in_bucket(&decoded, self.bucket)
             };
             bindings.remove_bound(&decoded, &mut part);
             let forgotten =

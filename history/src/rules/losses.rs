@@ -67,7 +67,8 @@ pub fn losses(before: &StoreRules, after: &StoreRules, history: &History, now: E
     let days = days.filter(|(day, _)| day.stage() != DayStage::Expired || day.commits().next().is_some());
     let mut finder = LossFinder { days: days.collect(), losses: Vec::new() };
 
-    let (old, new) = (before.retention, after.retention);
+    let old = before.retention;
+    let new = after.retention;
     finder.add(LossKind::Deleted, "--keep-days", "whole days".to_owned(), |day, _| {
         expires_sooner(day, old.days, new.days, now)
     });

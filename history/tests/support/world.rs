@@ -477,6 +477,6 @@ fn archived(block: &v1::Block, bucket: BucketStart, rules: &ShardRules) -> v1::B
     let mut table = EventTableBuilder::new(Arc::clone(&rules.schema));
     decoded.read(block, rules.shards).unwrap();
     let id = BlockId::of(block, rules.shards).unwrap();
-    table.push_part(id, &decoded, BlockPart::of(&decoded, bucket, rules));
+    table.push_part(id, &decoded, BlockPart::in_bucket(&decoded, bucket));
     table.take().to_blocks(&rules.schema).unwrap().remove(0)
 }

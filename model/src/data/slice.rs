@@ -55,7 +55,7 @@ impl BlockPart {
     }
 
     /// Earlier form of [`in_bucket`](Self::in_bucket). The part depends on no rules.
-    #[doc(hidden)]
+    #[deprecated(note = "use `in_bucket`")]
     pub fn of(block: &DecodedBlock, bucket: BucketStart, _: &ShardRules) -> Self {
         Self::in_bucket(block, bucket)
     }

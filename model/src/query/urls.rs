@@ -55,7 +55,7 @@ impl UrlPredicate {
     }
 
     /// Returns the set for the pages of a host; `None` if the filter reads no site with this host.
-    fn pages_of(&mut self, host: &str, site: &SiteSelection) -> Option<&mut UrlSet> {
+    fn pages_for_host(&mut self, host: &str, site: &SiteSelection) -> Option<&mut UrlSet> {
         match site {
             SiteSelection::One(site) => canonical::is_host_of(host, site).then_some(&mut self.on_all_sites),
             SiteSelection::All => Some(self.by_site.entry(host_key(host).into_owned()).or_default()),
@@ -74,8 +74,8 @@ impl UrlPredicate {
         self.on_all_sites.names.extend(names);
         if *site == SiteSelection::All
             && has_own_pages(field)
-            && let Some(host) = host_of(url)
-            && let Some(pages) = self.pages_of(&host, site)
+            && let Some(host) = parse_host(url)
+            && let Some(pages) = self.pages_for_host(&host, site)
         {
             pages.names.extend(canonical::names_of(&host, url, keep));
         }
@@ -84,7 +84,7 @@ impl UrlPredicate {
     /// Adds the URLs that have a text.
     fn add_text(&mut self, anchor: Anchor, text: &str, field: &Field, site: &SiteSelection) {
         self.on_all_sites.patterns.push(Pattern::new(anchor, text));
-        let Some(host) = host_of(text) else { return };
+        let Some(host) = parse_host(text) else { return };
         // The text may end within a parameter, so all of them stay.
         let keep = KeepParams::all();
         if let Ok(complete) = canonical::url(NO_SITE, text, &keep) {
@@ -92,7 +92,7 @@ impl UrlPredicate {
         }
         if has_own_pages(field)
             && let Ok(page) = canonical::url(&host, text, &keep)
-            && let Some(pages) = self.pages_of(&host, site)
+            && let Some(pages) = self.pages_for_host(&host, site)
         {
             // The host is at the start of an address, so the path is at the start of the stored URL.
             let anchor = if anchor == Anchor::End { Anchor::Whole } else { Anchor::Start };
@@ -204,13 +204,13 @@ fn loses_parameters(url: &str, site: &SiteSelection, keep: &KeepParams) -> bool 
     if !url.contains('?') {
         return false;
     }
-    let host = host_of(url).filter(|_| *site == SiteSelection::All);
+    let host = parse_host(url).filter(|_| *site == SiteSelection::All);
     let site = site.only().or(host.as_deref()).unwrap_or(NO_SITE);
     canonical::url(site, url, keep) != canonical::url(site, url, &KeepParams::all())
 }
 
 /// Returns the host of a whole address, without `www.`.
-fn host_of(text: &str) -> Option<String> {
+fn parse_host(text: &str) -> Option<String> {
     if !text.contains("://") {
         return None;
     }

@@ -125,7 +125,7 @@ impl<'a> Life<'a> {
         self.note_ages();
     }
 
-    pub(crate) fn pass_one_of(&mut self, times: &[i64]) {
+    pub(crate) fn pass_any(&mut self, times: &[i64]) {
         let time = self.dice.pick(times);
         self.pass(time);
     }
@@ -177,7 +177,7 @@ impl<'a> Life<'a> {
             self.cluster.wait(10 * SECOND);
         }
         self.repeat_posts();
-        self.pass_one_of(&[SECOND, 10 * MINUTE, 50 * HOUR]);
+        self.pass_any(&[SECOND, 10 * MINUTE, 50 * HOUR]);
         self.ask_some_in_trouble()?;
         self.cluster.note("  the store is back".to_owned());
         self.cluster.regions[region].store.set(Faults::default());
@@ -192,7 +192,7 @@ impl<'a> Life<'a> {
             self.post_in_trouble()?;
             self.ask(&self.census())?;
         }
-        self.pass_one_of(&[SECOND, 10 * MINUTE, 50 * HOUR]);
+        self.pass_any(&[SECOND, 10 * MINUTE, 50 * HOUR]);
         self.ask_some_in_trouble()?;
         self.cluster.start_node(node);
         self.ask_some_in_trouble()?;
@@ -204,7 +204,7 @@ impl<'a> Life<'a> {
         self.cluster.world.cut(&first, &second);
         self.post_in_trouble()?;
         self.repeat_posts();
-        self.pass_one_of(&[SECOND, 70 * MINUTE, 26 * HOUR]);
+        self.pass_any(&[SECOND, 70 * MINUTE, 26 * HOUR]);
         self.ask_some_in_trouble()?;
         self.cluster.note("  the link is back".to_owned());
         self.cluster.world.heal();

@@ -105,7 +105,7 @@ impl Life<'_> {
         log.append(&lines(&events));
         let node = self.receiver(Door::Rows);
         self.cluster.interrupt(&mut self.dice, |host| log.clone().import(host, node));
-        self.pass_one_of(&[SECOND, 100 * MINUTE, 49 * HOUR]);
+        self.pass_any(&[SECOND, 100 * MINUTE, 49 * HOUR]);
         self.import(&log)?;
         let mut counted = Vec::new();
         for event in events {

@@ -32,7 +32,7 @@ impl StoredUrls {
 
     /// Encodes the URLs, with a filter for each field.
     pub fn to_wire(&self) -> Vec<v1::Filter> {
-        self.0.iter().map(|(field, urls)| one_of(field, urls.iter())).collect()
+        self.0.iter().map(|(field, urls)| in_filter(field, urls.iter())).collect()
     }
 
     pub(super) fn contains(&self, field: &Field, url: &str) -> bool {
@@ -96,7 +96,7 @@ impl UrlLookup {
 
     /// Returns the query for the remaining URLs, and the value for its [`stored_urls`](crate::query::Query::stored_urls).
     pub fn query(&self, (from, to): (EventTime, EventTime)) -> (v1::Query, StoredUrls) {
-        let filter = one_of(self.field.name(), self.pending.keys());
+        let filter = in_filter(self.field.name(), self.pending.keys());
         let query = v1::Query {
             site: self.site.name().to_owned(),
             from: from.max(EventTime::EPOCH).to_string(),
@@ -127,6 +127,6 @@ impl UrlLookup {
     }
 }
 
-fn one_of<'a>(field: &str, urls: impl Iterator<Item = &'a String>) -> v1::Filter {
+fn in_filter<'a>(field: &str, urls: impl Iterator<Item = &'a String>) -> v1::Filter {
     v1::Filter { dimension: field.to_owned(), r#in: urls.cloned().collect(), ..v1::Filter::default() }
 }
