@@ -241,8 +241,8 @@ async fn events_of_a_bound_site_stay_in_their_region() {
     let mixed = |age| json!([regions.views(SITE, 20, age), regions.views(BOUND, 9, age)].concat());
     post(&eu, mixed(LATE)).await;
     eu.until_committed().await;
-    until_own(&eu, BOUND, 9).await;
     let us = regions.start("us", 1).await;
+    until_own(&eu, BOUND, 9).await;
     post(&eu, mixed(Duration::ZERO)).await;
     until_own(&us, SITE, 40).await;
     until_own(&us, "*", 40).await;
@@ -294,32 +294,57 @@ async fn a_new_region_gets_old_days_without_bound_sites() {
     assert_eq!((&rows[0][0], &rows[1]), (&json!(DAILY), &Value::Null));
 }
 
+async fn until_stored(cluster: &Cluster, site: &str, events: u64) {
+    until("the events are stored", WAIT_TIMEOUT, || async {
+        let stored = stored_events(cluster).await;
+        (stored.get(site) != Some(&events)).then(|| format!("{stored:?}"))
+    })
+    .await;
+}
+
+/// Runs `tidemark forget` on the store of a region.
+async fn forget(cluster: &Cluster, site: &str, visitor: &str) {
+    let history = cluster.folder.path().join("history");
+    until_files(&history, "regions/connected", 1).await;
+    let store = ["--store", history.to_str().unwrap(), "--shards", "4"];
+    let forgotten = run(&[&["forget", "--site", site, "--visitor", visitor], &store[..]].concat()).await;
+    assert!(
+        String::from_utf8_lossy(&forgotten.stdout).contains("Other regions get the request"),
+        "{forgotten:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_region_waits_for_the_events_of_its_bound_site_and_forgets_them_everywhere() {
+    let regions = Regions::with_binding();
+    let mut us = regions.start_with("us", 1, |node| node.regions = RegionConfig::default()).await;
+    post(&us, json!(regions.views(BOUND, 6, LATE))).await;
+    us.until_committed().await;
+    us.stop_node(0).await;
+
+    let eu = regions.start("eu", 1).await;
+    until_files(&eu.folder.path().join("history"), "regions/bindings", 1).await;
+    let answer = eu.http.query(json!({ "site": BOUND, "from": "-3h" })).await;
+    assert_eq!(answer["facts"]["complete"], false, "{answer}");
+    let joined = RegionConfig { region: "us".parse().ok(), ..regions.config.clone() };
+    us.start_node_with(0, |node| node.regions = joined.clone()).await;
+    until_own(&eu, BOUND, 6).await;
+    until_stored(&eu, BOUND, 6).await;
+    forget(&eu, BOUND, "v2").await;
+    until_stored(&us, BOUND, 5).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_visitor_is_forgotten_in_both_regions() {
     let regions = Regions::new();
     let eu = regions.start("eu", 1).await;
     let us = regions.start("us", 1).await;
     post(&eu, json!(regions.views(SITE, 6, LATE))).await;
-    let until_stored = async |cluster: &Cluster, events: u64| {
-        until("the events are stored", WAIT_TIMEOUT, || async {
-            let stored = stored_events(cluster).await;
-            (stored.get(SITE) != Some(&events)).then(|| format!("{stored:?}"))
-        })
-        .await;
-    };
-    until_stored(&eu, 6).await;
-    until_stored(&us, 6).await;
-    let history = eu.folder.path().join("history");
-    until_files(&history, "regions", 1).await;
-
-    let of_store = ["--store", history.to_str().unwrap(), "--shards", "4"];
-    let forgotten = run(&[&["forget", "--site", SITE, "--visitor", "v2"], &of_store[..]].concat()).await;
-    assert!(
-        String::from_utf8_lossy(&forgotten.stdout).contains("Other regions get the request"),
-        "{forgotten:?}"
-    );
-    until_stored(&us, 5).await;
-    until_stored(&eu, 5).await;
+    until_stored(&eu, SITE, 6).await;
+    until_stored(&us, SITE, 6).await;
+    forget(&eu, SITE, "v2").await;
+    until_stored(&us, SITE, 5).await;
+    until_stored(&eu, SITE, 5).await;
 }
 
 /// Lets each region accept a post while the other one is away, and then connects them.

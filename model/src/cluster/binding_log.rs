@@ -48,10 +48,11 @@ impl BindingLog {
         self.0.len() + 1
     }
 
-    /// Returns the record that a node must add when it starts with these bindings, if any. The first bindings replace none.
+    /// Returns the record that a node must add when it starts with these bindings, if any. Even the first one is not settled: other regions
+    /// may have accepted events of its sites before this one existed.
     pub fn record_of_start(&self, bindings: &SiteBindings, now: EventTime) -> Option<v1::BindingRecord> {
         let is_change = self.0.last().is_none_or(|last| last.bindings != *bindings);
-        is_change.then(|| record(bindings, now, self.0.is_empty()))
+        is_change.then(|| record(bindings, now, false))
     }
 
     /// Returns the record that a node must add when it has pulled everything under these bindings, if any.
@@ -73,15 +74,11 @@ impl BindingLog {
             .any(|record| record.is_settled)
     }
 
-    /// Returns the time at which the present binding of a site began, if the region has run without it before.
-    pub fn bound_since(&self, site: &str) -> Option<EventTime> {
-        let unbound = self.0.iter().rposition(|record| !record.bindings.is_bound(site))?;
-        Some(self.0.get(unbound + 1)?.time)
-    }
-
-    /// Returns true if other regions have never had events of a site.
-    pub fn was_always_bound(&self, site: &str, region: &RegionName) -> bool {
-        self.0.iter().all(|record| record.bindings.region_of(site) == Some(region))
+    /// Returns the time since which the region `own` is known to refuse a site.
+    pub fn foreign_since(&self, site: &str, own: &RegionName) -> Option<EventTime> {
+        let is_foreign =
+            |record: &&Record| record.bindings.region_of(site).is_some_and(|region| region != own);
+        self.0.iter().rev().take_while(is_foreign).last().map(|record| record.time)
     }
 
     /// Returns the events that other regions than `own` have kept, of sites that are no longer bound to one of them.
@@ -143,10 +140,20 @@ mod tests {
         start(&mut log, &SiteBindings::default(), 0);
         start(&mut log, &bound(), 100);
         assert!(!log.has_arrived(SITE, &region("eu")));
-        assert_eq!(log.bound_since(SITE), Some(at(100)));
+        assert_eq!(log.foreign_since(SITE, &region("us")), Some(at(100)));
         catch_up(&mut log, &bound(), 200);
-        assert!(log.has_arrived(SITE, &region("eu")) && !log.was_always_bound(SITE, &region("eu")));
+        assert!(log.has_arrived(SITE, &region("eu")));
         assert_eq!(log.withheld(&region("us"), &bound()), [], "it does not answer for the site");
+    }
+
+    #[test]
+    fn a_site_is_foreign_since_it_has_left_the_region_or_since_the_first_record() {
+        let mut log = BindingLog::default();
+        start(&mut log, &bound(), 100);
+        let since = |log: &BindingLog| ["eu", "us"].map(|own| log.foreign_since(SITE, &region(own)));
+        assert_eq!(since(&log), [None, Some(at(100))]);
+        start(&mut log, &[(SITE.to_owned(), region("us"))].into_iter().collect(), 200);
+        assert_eq!(since(&log), [Some(at(200)), None]);
     }
 
     #[test]
@@ -158,7 +165,7 @@ mod tests {
         };
         for seconds in [0, 1_000] {
             start(&mut log, &bound(), seconds);
-            assert_eq!(log.has_arrived(SITE, &region("eu")), seconds == 0);
+            assert!(!log.has_arrived(SITE, &region("eu")));
             start(&mut log, &unbound, seconds + 100);
             assert_eq!(until(&log), [EventTime::MAX]);
             catch_up(&mut log, &unbound, seconds + 200);

@@ -5,6 +5,7 @@
 
 use super::{ALL_TIMES, Exchange, ExchangeError, OtherRegion, POLL_EVERY};
 use std::sync::{Arc, PoisonError};
+use tidemark_history::catalog::{History, KnownSites};
 use tidemark_history::regions::bindings;
 use tidemark_model::cluster::binding_log::BindingLog;
 use tidemark_model::data::canonical::is_same_site;
@@ -72,18 +73,22 @@ impl Exchange {
             || self.binding_log().is_some_and(|log| log.has_arrived(site, region))
     }
 
-    /// Returns true if a site was bound only after this time; `None` until the log is read.
+    /// Returns true if a site was bound to another region only after this time; `None` until the log is read.
     pub(crate) fn was_bound_after(&self, site: &str, time: EventTime) -> Option<bool> {
-        if self.others.is_empty() {
+        let Some(own) = self.node.config.region.as_ref().filter(|_| !self.others.is_empty()) else {
             return Some(false);
-        }
-        Some(self.binding_log()?.bound_since(site).is_some_and(|since| time < since))
+        };
+        Some(self.binding_log()?.foreign_since(site, own).is_some_and(|since| time < since))
     }
 
-    /// Returns true if no other region has ever had events of a site; `None` until the log is read.
-    pub(super) fn was_always_bound(&self, site: &str) -> Option<bool> {
-        let log = self.binding_log()?;
-        Some(self.bindings.region_of(site).is_some_and(|region| log.was_always_bound(site, region)))
+    /// Returns the bound sites of which this region may have events.
+    pub(super) fn stored_bound_sites(&self, history: &History) -> Vec<String> {
+        if self.bindings.is_empty() {
+            return Vec::new();
+        }
+        let KnownSites { named, complete } = history.sites();
+        let is_stored = |site: &&str| !complete || named.iter().any(|stored| is_same_site(stored, site));
+        self.bindings.iter().map(|(site, _)| site).filter(is_stored).map(str::to_owned).collect()
     }
 
     /// Returns the reasons for which an answer may lack events that stayed in the region of an earlier binding.

@@ -7,7 +7,7 @@
 //! each region runs every request again, once it has been in step with all others for as long as a commit takes.
 
 use super::wire::within;
-use super::{ALL_TIMES, Exchange, ExchangeError, LIST_WITHIN, OtherRegion};
+use super::{ALL_TIMES, Exchange, ExchangeError, LIST_WITHIN};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,6 +62,9 @@ impl Schedule {
 #[derive(Default)]
 struct ErasureState {
     marked_at: Option<Instant>,
+    stored_bound_sites: Vec<String>,
+    /// Version of the commits in which these sites were found.
+    sites_version: u64,
     schedules: BTreeMap<u64, Schedule>,
 }
 
@@ -90,10 +93,21 @@ impl Exchange {
             erasures::mark_connected(store).await?;
             state.marked_at = Some(Instant::now());
         }
+        let committed = self.node.history.committed();
+        if let Some(history) = committed.history().filter(|_| committed.version() != state.sites_version) {
+            state.stored_bound_sites = self.stored_bound_sites(history);
+            state.sites_version = committed.version();
+        }
         let mut listed = erasures::list(store).await?;
         for region in self.others.iter().filter(|region| region.watcher.contact().is_some()) {
             let pulling = async {
-                for erasure in self.pull_erasures(region, listed.requested.iter().copied().collect()).await? {
+                let request = v1::ListErasuresRequest {
+                    region: self.name().to_owned(),
+                    ids: listed.requested.iter().copied().collect(),
+                    stored_bound_sites: state.stored_bound_sites.clone(),
+                };
+                let reply = within(LIST_WITHIN, region.history_client()?.list_erasures(request)).await?;
+                for erasure in reply.into_inner().erasures {
                     erasures::write(store, &erasure).await?;
                     listed.requested.insert(erasure.id);
                     state.schedules.insert(erasure.id, Schedule::new(true, Instant::now()));
@@ -121,15 +135,6 @@ impl Exchange {
         self.others
             .iter()
             .all(|region| !region.progress().is_given_up() && self.gap(region, &shards, &ALL_TIMES).is_none())
-    }
-
-    async fn pull_erasures(
-        &self,
-        region: &OtherRegion,
-        ids: Vec<u64>,
-    ) -> Result<Vec<v1::Erasure>, ExchangeError> {
-        let request = v1::ListErasuresRequest { region: self.name().to_owned(), ids };
-        Ok(within(LIST_WITHIN, region.history_client()?.list_erasures(request)).await?.into_inner().erasures)
     }
 
     async fn run_erasure(&self, id: u64, run: Run) -> Result<(), ExchangeError> {

@@ -24,6 +24,7 @@ use tidemark_history::regions::{erasures, old_days};
 use tidemark_journal::{Entry, ReadError};
 use tidemark_model::cluster::region::SiteBindings;
 use tidemark_model::data::block::DecodedBlock;
+use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::EventTime;
@@ -363,17 +364,22 @@ impl Exchange {
         Ok(())
     }
 
-    async fn erasures_except(&self, ids: &BTreeSet<u64>) -> Result<v1::ListErasuresReply, ExchangeError> {
+    async fn new_erasures(
+        &self,
+        request: v1::ListErasuresRequest,
+    ) -> Result<v1::ListErasuresReply, ExchangeError> {
         self.committed()?;
+        let ids: BTreeSet<u64> = request.ids.into_iter().collect();
         let store = self.node.history.store();
         let kept_from = self.node.clock.now().minus(erasures::KEEP).as_unix_ms();
         let mut reply = v1::ListErasuresReply::default();
-        for &id in erasures::list(store).await?.requested.difference(ids) {
+        for &id in erasures::list(store).await?.requested.difference(&ids) {
             // An expired request would come back to the region that has deleted it.
             let erasure = erasures::read(store, id).await?.filter(|erasure| erasure.time_ms > kept_from);
             let Some(erasure) = erasure else { continue };
-            // Other regions may have events from before the binding of a site.
-            if !self.was_always_bound(&erasure.site).ok_or(HistoryError::NotLoaded)? {
+            // The hash of a visitor of a bound site goes only to regions that have events of the site.
+            let is_stored = request.stored_bound_sites.iter().any(|site| is_same_site(site, &erasure.site));
+            if is_stored || !self.bindings.is_bound(&erasure.site) {
                 reply.erasures.push(erasure);
             }
             if reply.erasures.len() == MAX_ERASURES {
@@ -508,7 +514,7 @@ impl v1::regions_server::Regions for RegionService {
         request: Request<v1::ListErasuresRequest>,
     ) -> Result<Response<v1::ListErasuresReply>, Status> {
         let region = self.exchange.caller(&request.get_ref().region)?;
-        let reply = self.exchange.erasures_except(&request.into_inner().ids.into_iter().collect()).await?;
+        let reply = self.exchange.new_erasures(request.into_inner()).await?;
         region.charge(&reply);
         Ok(Response::new(reply))
     }
