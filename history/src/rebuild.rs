@@ -135,7 +135,7 @@ impl Compactor {
     /// For all sites and whole days the rebuild also repairs damage of these days, except for raw events.
     ///
     /// # Errors
-    /// See [`RebuildError`]. Nothing has changed then. Retries are idempotent.
+    /// See [`RebuildError`]. Days without raw events may be repaired then; nothing else has changed. Retries are idempotent.
     pub async fn rebuild(
         &self,
         site: Option<&str>,

@@ -45,6 +45,11 @@ pub struct Retention {
     pub days: Duration,
 }
 
+impl Retention {
+    /// Periods that delete nothing.
+    pub const FOREVER: Self = Self { five_minutes: Duration::MAX, raw: Duration::MAX, days: Duration::MAX };
+}
+
 impl Default for Retention {
     fn default() -> Self {
         Self { five_minutes: 9 * DAY, raw: 30 * DAY, days: 730 * DAY }

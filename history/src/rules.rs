@@ -10,7 +10,7 @@
 
 mod losses;
 
-pub use losses::{Loss, LossKind, losses};
+pub use losses::{Loss, LossKind, losses, losses_without_record};
 
 use crate::catalog::History;
 use crate::cold::OldEvents;
@@ -34,8 +34,8 @@ const PREFIX: &str = "rules/node-";
 
 /// Interval at which a node records its rules again.
 pub const RECORD_EVERY: Duration = Duration::from_hours(1);
-/// Distance to the newest object within which the rules of a node count for commands.
-const CURRENT_WITHIN: Duration = Duration::from_hours(2);
+/// Distance to the newest object within which the rules of a node count, also if the node has stopped.
+const CURRENT_WITHIN: Duration = Duration::from_hours(24);
 /// Distance to the newest object at which garbage collection deletes the rules of a node.
 const KEEP: Duration = Duration::from_hours(30 * 24);
 
@@ -146,7 +146,14 @@ impl StoreRules {
     /// # Errors
     /// See [`RulesError`].
     pub async fn read_node(store: &Store, node: &NodeId) -> Result<Option<Self>, RulesError> {
-        Self::read(store, &format!("{PREFIX}{node}")).await
+        let path = &format!("{PREFIX}{node}");
+        let bytes = match store.get(path).await {
+            Err(error) if error.is_not_found() => return Ok(None),
+            other => other?,
+        };
+        let message = record::decode(RecordKind::Rules, &bytes).map_err(|fault| fault.at(path))?;
+        let invalid = || RecordFault::Invalid("a setting is unknown to this version".to_owned()).at(path);
+        Ok(Some(Self::from_message(message).ok_or_else(invalid)?))
     }
 
     /// Reads the agreed rules of the nodes that have used the store last; `None` if no node has recorded any. The schema and the time zones are
@@ -155,15 +162,9 @@ impl StoreRules {
     /// # Errors
     /// See [`RulesError`].
     pub async fn read_current(store: &Store) -> Result<Option<Self>, RulesError> {
-        let mut objects = store.list(FOLDER).await?;
-        objects.retain(|object| object.path.starts_with(PREFIX));
-        objects.sort_by_key(|object| std::cmp::Reverse(object.modified));
         let mut agreed: Option<Self> = None;
-        for object in &objects {
-            if objects[0].modified.since(object.modified) > CURRENT_WITHIN {
-                break;
-            }
-            let Some(rules) = Self::read(store, &object.path).await? else { continue };
+        for node in current_nodes(store).await? {
+            let Some(rules) = Self::read_node(store, &node).await? else { continue };
             agreed = Some(match agreed {
                 Some(newer) => newer.agreed_with(&rules),
                 None => rules,
@@ -187,16 +188,6 @@ impl StoreRules {
             self.calendars = SiteCalendars::new(timezones, []);
         }
         self
-    }
-
-    async fn read(store: &Store, path: &str) -> Result<Option<Self>, RulesError> {
-        let bytes = match store.get(path).await {
-            Err(error) if error.is_not_found() => return Ok(None),
-            other => other?,
-        };
-        let message = record::decode(RecordKind::Rules, &bytes).map_err(|fault| fault.at(path))?;
-        let invalid = || RecordFault::Invalid("a setting is unknown to this version".to_owned()).at(path);
-        Ok(Some(Self::from_message(message).ok_or_else(invalid)?))
     }
 
     fn to_message(&self) -> RulesMessage {
@@ -231,6 +222,22 @@ impl StoreRules {
             },
         })
     }
+}
+
+/// Returns the nodes that have used the store last, by the age of their rules, the newest first.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn current_nodes(store: &Store) -> Result<Vec<NodeId>, StoreError> {
+    let mut nodes = Vec::new();
+    for object in store.list(FOLDER).await? {
+        let node = object.path.strip_prefix(PREFIX).and_then(|id| NodeId::new(id).ok());
+        nodes.extend(node.map(|node| (object.modified, node)));
+    }
+    nodes.sort_by_key(|(modified, _)| std::cmp::Reverse(*modified));
+    let Some(&(newest, _)) = nodes.first() else { return Ok(Vec::new()) };
+    nodes.retain(|(modified, _)| newest.since(*modified) <= CURRENT_WITHIN);
+    Ok(nodes.into_iter().map(|(_, node)| node).collect())
 }
 
 fn milliseconds(duration: Duration) -> u64 {

@@ -12,7 +12,7 @@ use tidemark_history::forget::ForgetRequest;
 use tidemark_history::receipts::receipts;
 use tidemark_history::replacement::replace;
 use tidemark_history::retention::Retention;
-use tidemark_history::rules::{LossKind, StoreRules, losses};
+use tidemark_history::rules::{LossKind, StoreRules, losses, losses_without_record};
 use tidemark_history::store::Operation;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::time::{BucketStart, Clock as _};
@@ -298,9 +298,37 @@ async fn each_setting_that_loses_data_is_named_with_its_amount() {
         (LossKind::Deleted, "--keep-days", 1, 60),
         (LossKind::Deleted, "--keep-raw", 2, 100),
         (LossKind::Deleted, "--site-old-events", 2, 100),
-        (LossKind::Hidden, "--dimension-values", 2, 100),
+        (LossKind::Deleted, "--dimension-values", 2, 100),
         (LossKind::Hidden, "--dimensions", 2, 100),
         (LossKind::Hidden, "--measures", 2, 100),
     ];
     assert_eq!(found(&after), expected);
+}
+
+#[tokio::test]
+async fn without_recorded_rules_each_day_that_is_long_overdue_is_a_loss() {
+    let mut world = compacted().await;
+    let later = day().next().unwrap();
+    world.commit(&events(2, 40, later, &[0])).await;
+    let now = later.end().plus(days(10));
+    for (kept, lost) in [(10, vec![60]), (2, vec![100]), (11, vec![])] {
+        let retention = Retention { days: days(kept), ..Retention::FOREVER };
+        let rules = StoreRules { retention, ..StoreRules::default() };
+        let losses = losses_without_record(rules.clone(), &rules, &world.catalog.current(), now);
+        assert_eq!(losses.iter().map(|loss| loss.events).collect::<Vec<_>>(), lost, "{kept} days");
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_coverage_delays_the_expiry_of_no_other_day() {
+    let mut world = compacted().await;
+    replace_as_earlier_version(&world, record(&world)).await;
+    let later = day().next().unwrap();
+    world.commit(&events(2, 40, later, &[0])).await;
+    world.compactor(1).compact(later).await.unwrap().unwrap();
+    flip_a_bit(&world, &record(&world).coverage.unwrap().path).await;
+    // A new catalog has no coverage in its cache.
+    world.catalog = Arc::new(world.fresh().await);
+    expire_after(&world, 40).await;
+    assert!(world.catalog.current().day(later).unwrap().is_summarized());
 }

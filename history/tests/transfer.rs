@@ -251,7 +251,10 @@ async fn an_intact_backup_stays_while_the_later_ones_are_damaged() {
     let table = location.list("objects/days").await.unwrap().remove(0);
     location.put(&table.path, vec![0; table.size_bytes as usize].into()).await.unwrap();
     assert!(backups.expire(days(1), second).await.unwrap_err().to_string().contains(&table.path));
-    assert_eq!(backups.times().await.unwrap(), [first, second]);
+    world.clock.set(second.plus(days(2)));
+    let third = backups.take(&source(&world), &*world.clock).await.unwrap().time;
+    assert!(backups.expire(days(1), third).await.unwrap_err().to_string().contains(&table.path));
+    assert_eq!(backups.times().await.unwrap(), [first, second, third]);
     backups.check(first).await.unwrap();
 }
 

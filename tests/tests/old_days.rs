@@ -97,6 +97,14 @@ async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event
         cluster.until_active(node, 2).await;
         let output = String::from_utf8(run(&retain).await.stdout).unwrap();
         assert!(output.starts_with("0 days have data that expired"), "{output}");
+        // The other node leaves the cluster for a restart. A compaction shows that the remaining one has done its maintenance since.
+        cluster.stop_node(1 - node).await;
+        let replacements = std::fs::read_dir(history.join("replacements")).unwrap().count();
+        for done in 1..=2 {
+            post_clicks(&cluster, day.plus(39 * DAY), &[1]).await;
+            until_files(&history, "replacements", replacements + done).await;
+        }
+        cluster.start_node_with(1 - node, |_| {}).await;
         cluster.stop_node(node).await;
         cluster.start_node_with(node, |node| node.retention.days = 730 * DAY).await;
         cluster.until_history_is_read().await;

@@ -40,7 +40,9 @@ impl RetainOptions {
 
 pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
     let mut maintenance = options.tool.open().await?;
-    let retention = options.retention(maintenance.rules.retention);
+    // Nodes of version 0.3.0 record no rules, and may keep more than the defaults.
+    let stored = maintenance.recorded.as_ref().map_or(Retention::FOREVER, |recorded| recorded.retention);
+    let retention = options.retention(stored);
     maintenance.rules.retention = retention;
     let now = SystemClock.now();
     let history = maintenance.catalog.current();
@@ -56,9 +58,9 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
                 ));
             }
         }
-        None if expired.is_empty() => {}
+        None if history.all_days().next().is_none() => {}
         None => output::note(
-            "warning: no node has recorded its retention in the store: periods that are not given are the defaults",
+            "warning: no node has recorded its rules in the store: only the periods that you give apply, and --site-old-events has its default",
         ),
     }
     let compactor = maintenance.compactor("retain")?;

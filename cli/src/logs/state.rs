@@ -4,7 +4,7 @@
 //! Does not own: hashes of imported lines (`tidemark_logs::import`).
 
 use super::options::LogOptions;
-use crate::random;
+use crate::{output, random};
 use anyhow::Context as _;
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write as _};
@@ -37,6 +37,9 @@ pub(super) fn site_folder(imports: &Path, address: &str, store: &str, site: &str
     // The node was upgraded since the last import.
     if by_address.exists() && !cluster.exists() {
         fs::rename(&by_address, &cluster).with_context(failed)?;
+        output::note(&format!(
+            "lines that were imported to {address} before are left out; if that was another cluster, import with --again"
+        ));
     }
     let folder = cluster.join(site);
     let existing = folders_of_site(&folder).with_context(failed)?;

@@ -22,10 +22,10 @@ pub const DAY_COVERAGES: NonZeroUsize = NonZeroUsize::new(16).unwrap();
 /// Coverage of a day that cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum CoverageError {
-    /// Restore the object, or rebuild its day.
+    /// Restore the object.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The object cannot be read. If it does not exist, restore it or rebuild its day; otherwise try again later.
+    /// The object cannot be read. If it does not exist, restore it; otherwise try again later.
     #[error("cannot read the coverage of a day: {0}")]
     Store(#[from] RetryError<StoreError>),
     /// Try again later.
@@ -34,6 +34,11 @@ pub enum CoverageError {
 }
 
 impl CoverageError {
+    /// Returns true if the object is at fault, so that a retry cannot help.
+    pub(crate) const fn is_damage(&self) -> bool {
+        matches!(self, Self::Record(_)) || self.is_not_found()
+    }
+
     pub(super) const fn is_not_found(&self) -> bool {
         matches!(self, Self::Store(RetryError::Failed(StoreError::NotFound(_))))
     }

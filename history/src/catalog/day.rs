@@ -249,7 +249,7 @@ impl DayHistory {
     }
 
     /// Returns true if the replacement has only cold tables or day rows.
-    pub(crate) fn is_summarized(&self) -> bool {
+    pub fn is_summarized(&self) -> bool {
         self.stage() == DayStage::Summarized
     }
 

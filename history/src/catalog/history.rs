@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 
 /// Immutable snapshot of all that is committed. Cheap to clone. The `with_…` methods return a new snapshot, which shares
@@ -227,6 +227,13 @@ impl History {
             day.commits().flat_map(|commit| &commit.message().rollup).any(is_table)
                 || day.replacement().is_some_and(|replacement| names_table(&replacement.day))
         })
+    }
+
+    /// Returns the highest number of a replacement of the days that overlap these ranges; 0 if none is replaced.
+    pub fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
+        let is_read = |day: DayStart| ranges.iter().any(|&(from, to)| day.time() < to && from < day.end());
+        let days = self.all_days().filter(|day| is_read(day.start()));
+        days.filter_map(|day| Some(day.replacement()?.number)).max().unwrap_or(0)
     }
 
     /// Returns the sites that have rows.

@@ -13,13 +13,13 @@ use tidemark_model::data::block::BlockError;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
-/// Failed compaction, rebuild or expiry. Nothing has changed, except for unreferenced objects.
+/// Failed compaction, rebuild or expiry. No answer has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
     /// Try again later.
     #[error(transparent)]
     Catalog(#[from] CatalogError),
-    /// Restore the day's coverage, or rebuild the day. If the store is unavailable, try again later.
+    /// Restore the day's coverage. If the store is unavailable, try again later.
     #[error(transparent)]
     Coverage(#[from] CoverageError),
     /// If the object is damaged or missing, restore it or rebuild its day. If the store is unavailable, try again later.
@@ -76,6 +76,7 @@ impl CompactError {
     pub const fn is_damage(&self) -> bool {
         match self {
             Self::Object(error) => error.is_damage(),
+            Self::Coverage(error) => error.is_damage(),
             Self::Damaged { .. }
             | Self::Block { .. }
             | Self::RawIncomplete { .. }

@@ -3,11 +3,15 @@
 use super::StoreRules;
 use crate::catalog::{DayHistory, DayStage, History};
 use crate::cold::OldEvents;
+use crate::retention::Retention;
 use crate::segment::is_table;
 use crate::usage::{StoredSize, sizes_by_day};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
+
+/// Age beyond its retention up to which data is taken to be due anyway, if the earlier retention is unknown.
+const USUAL_DELAY: Duration = Duration::from_hours(24);
 
 /// Effect of a setting on stored data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +84,7 @@ pub fn losses(before: &StoreRules, after: &StoreRules, history: &History, now: E
         has_rows && expires_sooner(day, old.five_minutes, new.five_minutes, now)
     });
 
-    // Months keep their form and their values. These two settings reach the days that still have raw events.
+    // These two settings reach the days that still have raw events. Months keep their form, and their values unless late events arrive.
     let sites: BTreeSet<&String> = before.old_events.keys().chain(after.old_events.keys()).collect();
     for site in sites {
         let form = OldEvents::for_site(&after.old_events, site);
@@ -92,7 +96,7 @@ pub fn losses(before: &StoreRules, after: &StoreRules, history: &History, now: E
     }
     if after.dimension_values < before.dimension_values {
         let what = format!("names beyond {} values of a dimension in five minutes", after.dimension_values);
-        finder.add(LossKind::Hidden, "--dimension-values", what, |_, size| size.raw_bytes > 0);
+        finder.add(LossKind::Deleted, "--dimension-values", what, |_, size| size.raw_bytes > 0);
     }
 
     for name in before.schema.dimensions().iter().filter(|name| after.schema.dimension_index(name).is_none())
@@ -105,6 +109,17 @@ pub fn losses(before: &StoreRules, after: &StoreRules, history: &History, now: E
         finder.add(LossKind::Hidden, "--measures", format!("measure {measure}"), |_, _| true);
     }
     finder.losses
+}
+
+/// Returns the [`losses`] in a store without recorded rules. `stored` has the schema of its data.
+pub fn losses_without_record(
+    stored: StoreRules,
+    after: &StoreRules,
+    history: &History,
+    now: EventTime,
+) -> Vec<Loss> {
+    let before = StoreRules { retention: Retention::FOREVER, old_events: BTreeMap::new(), ..stored };
+    losses(&before, after, history, now.minus(USUAL_DELAY))
 }
 
 /// Returns true if a day has outlived the retention `after`, but not the retention `before`.

@@ -165,16 +165,21 @@ impl Backups {
             needed.extend(self.manifest(time).await?.objects.iter().map(path_of));
         }
         let mut released = BTreeSet::new();
+        // If an object of all expired backups is damaged, none of them is intact. So these objects need no check.
+        let mut shared: Option<BTreeSet<String>> = None;
         for &time in &times[..expired] {
-            match self.manifest(time).await {
-                Ok(manifest) => released.extend(manifest.objects.iter().map(path_of)),
-                Err(TransferError::Damaged { .. }) => {}
+            let paths: BTreeSet<String> = match self.manifest(time).await {
+                Ok(manifest) => manifest.objects.iter().map(path_of).collect(),
+                Err(TransferError::Damaged { .. }) => continue,
                 Err(error) => return Err(error),
-            }
+            };
+            shared = Some(shared.map_or_else(|| paths.clone(), |shared| &shared & &paths));
+            released.extend(paths);
         }
-        // The oldest backup that stays has the fewest new objects. The newest one is the one that the next backup can repair.
-        if expired > 0 && self.check_except(times[expired], &released).await.is_err() {
-            self.check_except(times[times.len() - 1], &released).await?;
+        let shared = shared.unwrap_or_default();
+        // The oldest backup that stays has the fewest new objects. The newest one becomes intact once a damaged file is deleted and copied again.
+        if expired > 0 && self.check_except(times[expired], &shared).await.is_err() {
+            self.check_except(times[times.len() - 1], &shared).await?;
         }
         for &time in &times[..expired] {
             self.0.delete(&manifest::path_of(time)).await?;

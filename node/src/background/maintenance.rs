@@ -16,7 +16,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::flat_files::{FlatFiles, Publisher};
 use tidemark_history::retention::{GARBAGE_AFTER, Retention};
 use tidemark_history::rules::StoreRules;
-use tidemark_model::cluster::member::View;
+use tidemark_model::cluster::member::{MemberState, View};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::Clock;
 use tokio::sync::watch;
@@ -69,7 +69,8 @@ impl DayMaintainer {
             let has_warned = self.rules.announce().await;
             let routing = Arc::clone(&self.routing.borrow());
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
-            if has_warned && routing.is_maintainer() {
+            // A node that joins may still take itself for the only one.
+            if has_warned && routing.is_maintainer() && routing.state() != MemberState::Joining {
                 self.compact(&routing.view, &stop).await;
                 self.retain_if_due(&stop).await;
             }
@@ -90,10 +91,13 @@ impl DayMaintainer {
         if due.is_empty() {
             return;
         }
-        // Compaction keeps the raw events, so it need not wait for rules that cannot be read.
         let compactor = match self.rules.agreed(view).await {
             Ok(agreed) => self.compactors.with_rules(&agreed),
-            Err(_) => self.compactors.get(),
+            Err(_) => {
+                // Days that keep their raw events need not wait for rules that cannot be read.
+                due.retain(|&day| history.day(day).is_some_and(|day| !day.is_summarized()));
+                self.compactors.get()
+            }
         };
         let Some(compactor) = compactor else { return };
         for day in due {

@@ -7,19 +7,19 @@
 
 use crate::background::TaskContext;
 use crate::history::NodeHistory;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
-use tidemark_history::retention::Retention;
-use tidemark_history::rules::{Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, losses};
+use tidemark_history::rules::{
+    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, losses, losses_without_record,
+};
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 use tokio::time::Instant;
 
 const RECORD_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// Age beyond its retention up to which data is taken to be due anyway, if the earlier retention is unknown.
-const USUAL_DELAY: Duration = Duration::from_hours(24);
 
 pub(super) struct RulesKeeper {
     history: Arc<NodeHistory>,
@@ -47,8 +47,8 @@ impl RulesKeeper {
     pub(super) async fn announce(&mut self) -> bool {
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return false };
         if self.record_at.is_none() {
-            let Some(before) = self.earlier_rules(&history).await else { return false };
-            for loss in losses(&before, &self.own, &history, self.clock.now()) {
+            let Some(losses) = self.find_losses(&history).await else { return false };
+            for loss in losses {
                 warn(&loss);
             }
         }
@@ -66,33 +66,31 @@ impl RulesKeeper {
         true
     }
 
-    /// Returns the rules that the stored data has had so far; `None` if the store does not answer.
-    async fn earlier_rules(&self, history: &History) -> Option<StoreRules> {
+    /// Returns the losses against the rules that the stored data has had so far; `None` if the store does not answer.
+    async fn find_losses(&self, history: &History) -> Option<Vec<Loss>> {
         let store = self.history.store();
         let recorded = match StoreRules::read_node(store, &self.id).await {
             Ok(None) => StoreRules::read_current(store).await,
             other => other,
         };
+        let now = self.clock.now();
         match recorded {
-            Ok(Some(rules)) => return Some(rules),
-            Err(RulesError::Store(_)) => return None,
-            Ok(None) | Err(RulesError::Record(_)) => {}
+            Ok(Some(before)) => Some(losses(&before, &self.own, history, now)),
+            Err(RulesError::Store(_)) => None,
+            Ok(None) | Err(RulesError::Record(_)) => {
+                let stored =
+                    StoreRules::clone(&self.own).with_stored_forms(store, history, self.shards).await;
+                Some(losses_without_record(stored, &self.own, history, now))
+            }
         }
-        let Retention { five_minutes, raw, days } = self.own.retention;
-        let retention = Retention {
-            five_minutes: five_minutes.saturating_add(USUAL_DELAY),
-            raw: raw.saturating_add(USUAL_DELAY),
-            days: days.saturating_add(USUAL_DELAY),
-        };
-        let assumed =
-            StoreRules { retention, old_events: Default::default(), ..StoreRules::clone(&self.own) };
-        Some(assumed.with_stored_forms(store, history, self.shards).await)
     }
 
-    /// Returns the rules that keep what any node of the view keeps, including failed nodes.
+    /// Returns the rules that keep what any node keeps: those of the view, failed ones, and those that have stopped recently.
     pub(super) async fn agreed(&self, view: &View) -> Result<StoreRules, RulesError> {
+        // A node that restarts leaves the view.
+        let current = current_nodes(self.history.store()).await?;
         let nodes = view.nodes().chain(view.read_only()).map(|node| &node.id).chain(view.absent());
-        let others: Vec<&NodeId> = nodes.filter(|id| **id != self.id).collect();
+        let others: BTreeSet<&NodeId> = nodes.chain(&current).filter(|id| **id != self.id).collect();
         let mut agreed = StoreRules::clone(&self.own);
         for id in others {
             if let Some(theirs) = StoreRules::read_node(self.history.store(), id).await? {
