@@ -115,6 +115,10 @@ impl CommittedBlocks {
         }
     }
 
+    pub(crate) fn heap_bytes(&self) -> u64 {
+        self.by_shard.iter().map(|recent| recent.read().heap_bytes() as u64).sum()
+    }
+
     /// Drops blocks that were added longer than `period` ago. Must be called periodically.
     pub(crate) fn rotate(&self, now: EventTime, period: Duration) {
         for recent in &self.by_shard {

@@ -15,8 +15,6 @@ use tidemark_proto::v1;
 
 /// Longest time for which rules matter after their last use. Without it, a backfill of twenty years would have effects for twenty years.
 const MAX_AFTERMATH: Duration = Duration::from_secs(7 * 86_400);
-/// Time that a sender needs to learn of new rules.
-const LEARNED_WITHIN: Duration = Duration::from_secs(60);
 /// Number of earlier rules. Beyond it, those that were used least recently are dropped.
 const MAX_EARLIER: usize = 32;
 
@@ -142,10 +140,10 @@ impl RuleHistory {
         self.others_since(time).fold(self.own.times, |times, (rules, _)| times.or(rules.times))
     }
 
-    /// Returns the times for a block that arrives at `now`. An edge has acknowledged its events under the rules of any node at the seal time.
-    pub fn times_for_block(&self, sealed_at: EventTime, now: EventTime) -> TimeRules {
-        let at_sealing = self.others_since(now).filter(|(_, until)| sealed_at <= until.plus(LEARNED_WITHIN));
-        at_sealing.fold(self.own.times, |times, (rules, _)| times.or(rules.times)).for_blocks()
+    /// Returns the times for a block that arrives at `now`. An edge has acknowledged its events under the last rules that it has learned, and
+    /// it may have been cut off since.
+    pub fn times_for_block(&self, now: EventTime) -> TimeRules {
+        self.times_since(now).for_blocks()
     }
 
     /// Returns the oldest time of an event that any node has acknowledged since `time`.
@@ -174,17 +172,16 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_was_sealed_before_a_limit_was_lowered_meets_the_earlier_limit() {
+    fn a_block_meets_the_earlier_limit_for_some_time_after_it_was_lowered() {
         let lowered = restarted(&RuleHistory::new(rules(30), &[], day(0)), 1, day(100));
         let history = restarted(&lowered, 1, day(101));
-        assert_eq!(history.times_for_block(day(99), day(102)).accept_late, 30 * DAY);
-        assert_eq!(history.times_for_block(day(101), day(102)).accept_late, DAY);
+        assert_eq!(history.times_for_block(day(102)).accept_late, 30 * DAY);
         assert_eq!(history.oldest_event_since(day(99)), day(39));
         assert_eq!(history.alternatives(day(107)), [&rules(30)]);
 
         let after = day(107).plus(Duration::from_millis(1));
         assert!(history.alternatives(after).is_empty());
-        assert_eq!(history.times_for_block(day(99), after).accept_late, DAY);
+        assert_eq!(history.times_for_block(after).accept_late, DAY);
         assert_eq!(history.oldest_event_since(day(108)), day(106));
     }
 
@@ -193,12 +190,12 @@ mod tests {
         let peer = NodeId::new("b").unwrap();
         let mut history = RuleHistory::new(rules(3), &[], day(0));
         history.add_peer(peer.clone(), &RuleHistory::new(rules(30), &[], day(0)).to_wire(), day(0));
-        assert_eq!(history.times_for_block(day(500), day(500)).accept_late, 30 * DAY);
+        assert_eq!(history.times_for_block(day(500)).accept_late, 30 * DAY);
         let mut left = history.clone();
         left.retain_peers(|_| false, day(500));
         history.add_peer(peer.clone(), &RuleHistory::new(rules(3), &[], day(0)).to_wire(), day(500));
         assert_eq!(history, left);
-        assert_eq!(history.times_for_block(day(501), day(501)).accept_late, 3 * DAY);
+        assert_eq!(history.times_for_block(day(501)).accept_late, 3 * DAY);
 
         let mut newcomer = RuleHistory::new(rules(3), &[], day(501));
         newcomer.add_peer(peer, &history.to_wire(), day(501));

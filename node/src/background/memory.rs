@@ -38,7 +38,7 @@ pub(super) struct MemoryMonitor {
     keep: Duration,
     meter: NodeMeter,
     resident_bytes: Option<fn() -> Option<u64>>,
-    /// Size of the rollups as of the last measurement.
+    /// Size of the rollups and of the identities of recent blocks, as of the last measurement.
     rollup_bytes: AtomicU64,
 }
 
@@ -115,7 +115,7 @@ impl MemoryMonitor {
         }
         self.quotas.measured(by_site);
         // A busy shard that does not reply is left out: an estimate that is low for a second is better than refusing events.
-        let mut rollup_bytes = answered.iter().map(|usage| usage.rollup_bytes).sum();
+        let mut rollup_bytes: u64 = answered.iter().map(|usage| usage.rollup_bytes).sum();
         let mut rows: u64 = answered.iter().map(|usage| usage.rows).sum();
         let mut buckets: usize = answered.iter().map(|usage| usage.buckets.len()).sum();
         for (_, tables) in self.history.committed().tables().iter() {
@@ -123,7 +123,7 @@ impl MemoryMonitor {
             rows += tables.events() as u64;
             buckets += tables.len();
         }
-        let used_bytes = self.update_used(rollup_bytes);
+        let used_bytes = self.update_used(rollup_bytes + self.resources.committed_blocks.heap_bytes());
         let up = self.shards.iter().filter(|shard| shard.is_up()).count();
         let meter = &self.meter;
         meter.memory_bytes.set(used_bytes);

@@ -106,6 +106,7 @@ impl Inner {
             times: self.rules.times,
             shards: self.rules.shards,
         };
+        let clock = ReceiverClock { is_seal_time: clock.is_seal_time || batch.sealed_at_ms == 0, ..clock };
         let received = ReceivedBatch { batch: &batch, clock, now: self.clock.now() };
         let split = match received.split(&rules) {
             Ok(split) => split,
@@ -177,11 +178,9 @@ impl Inner {
         let mut acks = Vec::new();
         let mut admitted = Vec::new();
         let mut removed = Vec::new();
-        let rules = self.acceptance.rules();
-        let now = self.clock.now();
+        let times = self.acceptance.rules().times_for_block(self.clock.now());
         for block in blocks {
             let event_count = block.event_count;
-            let times = rules.times_for_block(EventTime::from_unix_ms(block.sealed_at_ms), now);
             match self.admit(&block, times, caller) {
                 Err(refusal) if refusal.reason() == RefusalReason::BadSealTime => {
                     acks.push((event_count, self.acknowledge_if_committed(&block, refusal).await));
@@ -194,7 +193,7 @@ impl Inner {
                     }
                     Some(FilteredBlock { block: filtered, rejected }) => {
                         admitted.push(AdmittedBlock { block: filtered, permit });
-                        removed.push((event_count, Some((block, times, rejected))));
+                        removed.push((event_count, Some((block, rejected))));
                     }
                 },
             }
@@ -208,7 +207,7 @@ impl Inner {
             }
         };
         for (ack, (event_count, removed)) in replicated.into_iter().zip(removed) {
-            let Some((block, times, rejected)) = removed else {
+            let Some((block, rejected)) = removed else {
                 acks.push((event_count, ack));
                 continue;
             };

@@ -71,7 +71,7 @@ impl NodeHistory {
         for day in self.committed_blocks.unread_days(&catalog.current(), since) {
             let coverage = match catalog.day_coverage(day).await {
                 Ok(coverage) => coverage,
-                // No retry helps. Flushes of the day fail as well, so its blocks cannot be committed again.
+                // No retry helps. Flushes of the day fail as well, so only a repetition with other times can count again.
                 Err(error @ (CoverageError::Record(_) | CoverageError::Store(RetryError::Failed(_)))) => {
                     tracing::error!(%error, %day, "cannot load the coverage of a day");
                     None

@@ -60,6 +60,11 @@ impl RecentBlocks {
         }
     }
 
+    /// Returns the approximate size on the heap in bytes.
+    pub fn heap_bytes(&self) -> usize {
+        self.current.heap_bytes() + self.previous.heap_bytes()
+    }
+
     fn is_over(&mut self, now: EventTime, after: Duration) -> bool {
         now.since(*self.started.get_or_insert(now)) >= after
     }
@@ -86,8 +91,7 @@ impl KnownBlocks {
 
     /// Returns the approximate size on the heap in bytes.
     pub fn heap_bytes(&self) -> usize {
-        let bytes_of = |blocks: &RecentBlocks| blocks.current.heap_bytes() + blocks.previous.heap_bytes();
-        bytes_of(&self.keyed) + bytes_of(&self.others)
+        self.keyed.heap_bytes() + self.others.heap_bytes()
     }
 
     pub(super) fn insert(&mut self, id: BlockId) {

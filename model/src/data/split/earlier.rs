@@ -54,18 +54,23 @@ pub fn choose_split(
     let sizes: Vec<_> = splits.iter().map(|split| split.block_sizes(shards)).collect();
     let chosen = sizes.iter().skip(1).position(|split| is_known(split, &sizes[0], &of_batch));
     let chosen = chosen.map_or(0, |at| at + 1);
-    let mut split = splits.swap_remove(chosen);
-    // The first known block of each event, or else its first one: that of the current rules.
-    let mut by_identity: HashMap<(&[u8], u64), (&v1::Block, bool)> = HashMap::new();
-    for block in events.iter().flatten() {
-        let is_known = BlockId::of(block, shards).is_ok_and(|id| known_sizes.contains_key(&id));
-        let best = by_identity.entry((&block.producer, block.seq)).or_insert((block, is_known));
-        if is_known && !best.1 {
-            *best = (block, true);
-        }
+    let is_counted =
+        |block: &&v1::Block| BlockId::of(block, shards).is_ok_and(|id| known_sizes.contains_key(&id));
+    // The first known block of each identity, or else its first one: that of the current rules.
+    let mut by_identity: HashMap<(&[u8], u64), &v1::Block> = HashMap::new();
+    for block in events.iter().flatten().filter(is_counted).chain(events.iter().flatten()) {
+        by_identity.entry((&block.producer, block.seq)).or_insert(block);
     }
-    for event in &events[chosen] {
-        split.blocks.push(by_identity[&(&event.producer[..], event.seq)].0.clone());
+    // Another spelling of its site gives an event another identity. Splits that reject the same events have it at the same position.
+    let aligned: Vec<&[v1::Block]> = (splits.iter().zip(&events))
+        .filter(|(split, _)| split.rejected == splits[chosen].rejected)
+        .map(|(_, events)| events.as_slice())
+        .collect();
+    let mut split = splits.swap_remove(chosen);
+    for position in 0..events[chosen].len() {
+        let forms = aligned.iter().filter_map(|events| events.get(position));
+        let mut forms = forms.map(|block| by_identity[&(&block.producer[..], block.seq)]);
+        split.blocks.extend(forms.clone().find(is_counted).or_else(|| forms.next()).cloned());
     }
     split
 }
@@ -102,7 +107,7 @@ mod tests {
     use super::*;
     use crate::data::canonical::KeepParams;
     use crate::data::event::TimeRules;
-    use crate::data::split::split_encoded;
+    use crate::data::split::{split, split_encoded};
     use proptest::prelude::*;
     use prost::Message as _;
     use std::collections::HashSet;
@@ -168,6 +173,31 @@ mod tests {
         let known_sizes = counted.iter().map(|block| (id(block), None)).collect();
         assert_eq!(chosen(&urls, &known_sizes), expected.iter().map(|block| (id(block), 1)).collect());
         assert_ne!(id(&&current.blocks[1]), id(&&second.blocks[1]));
+    }
+
+    #[test]
+    fn an_event_that_was_counted_under_another_spelling_of_its_site_keeps_its_block() {
+        let event = |id: &'static str| v1::Event {
+            site: "www.a.example".into(),
+            url: "/".into(),
+            id: id.into(),
+            ..v1::Event::default()
+        };
+        let events = vec![event("old"), event("new")];
+        let batch = v1::EventBatch { producer: vec![1; 16].into(), seq: 1, sealed_at_ms: 0, events };
+        let [current, spelled] =
+            [KeepParams::default(), KeepParams::default().with_sites_as_spelled()].map(|keep| {
+                let rules = SplitRules {
+                    schema: None,
+                    keep_params: &keep,
+                    times: TimeRules::default(),
+                    shards: SHARDS,
+                };
+                split(&batch, &rules, EventTime::from_unix_ms(1_431_857_100_000)).unwrap()
+            });
+        let expected = [spelled.blocks[0].clone(), current.blocks[1].clone()];
+        let known_sizes = [(BlockId::of(&expected[0], SHARDS).unwrap(), None)].into();
+        assert_eq!(choose_split(current, vec![spelled], &known_sizes, SHARDS).blocks, expected);
     }
 
     proptest! {

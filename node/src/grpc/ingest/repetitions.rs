@@ -19,6 +19,7 @@ use tidemark_model::cluster::member::Member;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::sender_clock::ReceiverClock;
 use tidemark_model::data::shard::ApplyOutcome;
 use tidemark_model::data::split::{
     KnownBlockSizes, KnownParts, ReceivedBatch, SplitBatch, SplitRules, choose_split,
@@ -41,9 +42,7 @@ impl Inner {
         current: SplitBatch,
     ) -> Result<SplitBatch, v1::Refusal> {
         // Posts with keys and events with ids are repeated with new seal times, for as long as nodes accept their events.
-        let has_new_seal_times = received.clock.is_seal_time
-            || received.batch.sealed_at_ms == 0
-            || current.blocks.iter().any(has_derived_id);
+        let has_new_seal_times = received.clock.is_seal_time || current.blocks.iter().any(has_derived_id);
         let sealed_since =
             if has_new_seal_times { sealed_at.minus(rules.times.accept_late) } else { sealed_at };
         let earlier = self.other_splits(received, rules, sealed_since, &current);
@@ -53,6 +52,8 @@ impl Inner {
         let younger = has_too_late.then(|| received.split(&any_age).ok()).flatten();
         let younger =
             younger.filter(|split| received.clock.is_seal_time || split.blocks.iter().any(has_derived_id));
+        // Without the store, a batch with such events is not refused only because its reply might differ.
+        let younger = younger.filter(|_| self.history.committed().is_loaded());
         if earlier.is_empty() && younger.is_none() {
             return Ok(current);
         }
@@ -126,6 +127,9 @@ impl Inner {
         for release in self.earlier_releases.since(sealed_since) {
             let keep_params = &rules.keep_params.with_sites_as_spelled();
             let rules = SplitRules { keep_params, ..*rules };
+            // These releases derived the identity of an event from its corrected time.
+            let offset_ms = received.clock.offset_ms.map(|_| 0);
+            let received = ReceivedBatch { clock: ReceiverClock { offset_ms, ..received.clock }, ..received };
             splits.extend(match release {
                 Some(release) => received.split_as(release, &rules),
                 None => received.split(&rules),
