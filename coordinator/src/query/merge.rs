@@ -43,6 +43,7 @@ pub(super) fn answer(
     clock: &dyn Clock,
 ) -> Result<v1::Answer, TooManyRows> {
     let agree_on_history = collected.agree_on_history();
+    let agree_on_folded_values = collected.agree_on_folded_values();
     let CollectedPartials { replies, missing: missing_shards } = collected;
     let mut merged = Partial::new(query);
     let mut answered = 0;
@@ -52,6 +53,9 @@ pub(super) fn answer(
         merged.facts.note_gap(
             "an old day is being merged into its month, and nodes disagree about it; ask again".to_owned(),
         );
+    }
+    if !agree_on_folded_values {
+        merged.facts.note_gap("a day with too many values is being compacted; ask again".to_owned());
     }
     if missing_shards.contains_key(&0) && merged.facts.history_digest != 0 {
         merged.facts.note_gap(

@@ -33,6 +33,19 @@ impl CollectedPartials {
         digests.next().is_none_or(|first| digests.all(|other| other == first))
     }
 
+    /// Returns whether all nodes have applied the limit on values alike. A compacted day has it applied for all shards, so a node that reads
+    /// it reports no values. Another node that still reads the commits would then keep names that the first one has folded.
+    pub(super) fn agree_on_folded_values(&self) -> bool {
+        let replies =
+            || self.replies.iter().filter(|reply| !reply.answered.is_empty()).map(|reply| &reply.content);
+        if replies().count() < 2 || replies().all(|content| content.partial.facts.capped.is_empty()) {
+            return true;
+        }
+        let days = replies().filter_map(|content| content.reply.replaced_days);
+        let mut numbers = days.flat_map(|days| [days.before, days.after]);
+        numbers.next().is_none_or(|first| numbers.all(|other| other == first))
+    }
+
     /// Returns the encoded size of all partials.
     pub(super) fn bytes(&self) -> usize {
         self.replies.iter().map(|reply| reply.content.bytes).sum()

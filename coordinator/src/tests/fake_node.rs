@@ -55,6 +55,8 @@ pub(super) enum Behavior {
     NotReadyFor(Vec<u32>),
     /// Has no data, and says that it cannot read history.
     LacksHistory,
+    /// Reports a dimension beyond the limit, and these replacements before and after its read.
+    SeesFoldedDaysAs(u64, u64),
     /// Reports these digests of old days: the first one if it may share totals, otherwise the second one.
     SeesOldDaysAs(u64, u64),
     ReportsMissing(Vec<String>),
@@ -290,6 +292,17 @@ impl Cluster for FakeNodeState {
                 let facts = reply.partial.get_or_insert_default().facts.get_or_insert_default();
                 facts.history_digest = if request.shares_totals { shared } else { own };
                 reply
+            }
+            Behavior::SeesFoldedDaysAs(before, after) => {
+                let mut reply = self.partial(&request, &[]);
+                reply
+                    .partial
+                    .get_or_insert_default()
+                    .facts
+                    .get_or_insert_default()
+                    .capped
+                    .push("country".to_owned());
+                v1::PartialReply { replaced_days: Some(v1::ReplacedDays { before, after }), ..reply }
             }
             Behavior::SendsGarbage => v1::PartialReply {
                 partial: Some(v1::Partial { row_count: 7, ..v1::Partial::default() }),

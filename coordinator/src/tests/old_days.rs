@@ -1,4 +1,4 @@
-//! Totals of old days, which the node with the first shard adds for all shards.
+//! Old days that nodes see in different forms, and their totals, which the node with the first shard adds for all shards.
 
 use super::fake_node::{Behavior, NodeCall};
 use super::test_cluster::{TestCluster, config, event};
@@ -52,4 +52,12 @@ async fn an_answer_without_the_first_shard_names_the_missing_totals() {
         named += usize::from(facts["missing"].to_string().contains("totals of whole sites"));
     }
     assert_eq!(named, 1, "one of the two nodes has the first shard");
+}
+
+#[tokio::test]
+async fn an_answer_with_folded_values_is_incomplete_until_all_nodes_know_a_compaction() {
+    for (other, is_complete) in [((5, 5), true), ((4, 4), false), ((4, 5), false)] {
+        let behaviors = [Behavior::SeesFoldedDaysAs(5, 5), Behavior::SeesFoldedDaysAs(other.0, other.1)];
+        assert_eq!(views(&cluster_of(behaviors).await).await["facts"]["complete"], is_complete, "{other:?}");
+    }
 }

@@ -104,6 +104,7 @@ impl Inner {
         // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
         let lacks_blocks = self.resources.unreadable.has_any();
         let is_kept = request.live && context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
+        let before = query.dimensions().into_iter().next().map(|_| self.newest_replacement(&ranges));
         let (mut part, version, unchanged) = if is_kept {
             let known_version = request.known_version;
             let live = self.queries.answer_live(shards, query, context, now, known_version);
@@ -131,8 +132,14 @@ impl Inner {
             unchanged,
             removes_parameters,
             has_derived_order,
+            replaced_days: before
+                .map(|before| v1::ReplacedDays { before, after: self.newest_replacement(&ranges) }),
             ..v1::PartialReply::default()
         })
+    }
+
+    fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
+        self.history.committed().history().map_or(0, |history| history.newest_replacement(ranges))
     }
 
     async fn take_census(&self, request: v1::CensusRequest) -> Result<v1::CensusReply, Status> {
