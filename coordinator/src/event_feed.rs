@@ -131,7 +131,7 @@ impl EventFeed {
         self.places.clear();
         self.readers = self.current_readers();
         let mut all_replied = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
-        match self.queries.find_stored_urls(&self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
+        match self.queries.look_up_urls(&self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
             Ok((stored_urls, None)) => self.stored_urls = stored_urls,
             _ => all_replied = false,
         }

@@ -85,7 +85,7 @@ pub struct Query {
     /// Time at which the query is asked. Relative times, `active` and the end of past steps depend on it. All nodes that answer a
     /// part of the query get the same time.
     pub as_of: EventTime,
-    /// True if a site is stored in several spellings, so that a URL has rows in several shards.
+    /// True if a site may be stored in several spellings, so that a URL has rows in several shards.
     pub has_spread_urls: bool,
 }
 

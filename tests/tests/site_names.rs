@@ -61,16 +61,27 @@ async fn assert_found_together(cluster: &Cluster, day: EventTime) {
     assert_eq!(rows(by_site).await, json!([["a.example", 242], ["bücher.example", 3]]));
     let filtered = json!({"site": "*", "filters": [{"dimension": "site", "in": ["www.a.example"]}]});
     assert_eq!(rows(filtered).await, json!([[242]]));
+    let prefixed = json!({"site": "*", "filters": [{"dimension": "site", "prefix": "www.a."}]});
+    assert_eq!(rows(prefixed).await, json!([[242]]));
     assert_eq!(sites(cluster).await.sites, ["a.example", "bücher.example"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_spellings_are_found_together_in_memory_tables_days_and_months() {
+async fn one_node_finds_all_spellings_together_in_memory_tables_days_and_months() {
+    find_all_spellings(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_nodes_find_all_spellings_together_in_memory_tables_days_and_months() {
+    find_all_spellings(2).await;
+}
+
+async fn find_all_spellings(nodes: usize) {
     let clock = clock();
     let now = clock.now();
     let day = days_before(now, 10);
     let time = day.plus(DAY / 2);
-    let mut cluster = Cluster::start(2, SHARDS, clock, relax_timeouts).await;
+    let mut cluster = Cluster::start(nodes, SHARDS, clock, relax_timeouts).await;
     let mut events = Vec::new();
     for site in ["a.example", "www.a.example"] {
         events.extend(views(site, "/both", 5, time));
@@ -92,7 +103,7 @@ async fn all_spellings_are_found_together_in_memory_tables_days_and_months() {
     assert_found_together(&cluster, day).await;
 
     cluster.until_committed().await;
-    restart(&mut cluster, 2, |node| node.keep = Duration::ZERO).await;
+    restart(&mut cluster, nodes, |node| node.keep = Duration::ZERO).await;
     assert_found_together(&cluster, day).await;
     let search = format!("/v1/events?site=www.a.example&visitor=ann&from={day}");
     let found = get(&cluster, &search).await;
@@ -100,9 +111,9 @@ async fn all_spellings_are_found_together_in_memory_tables_days_and_months() {
     assert_eq!(sites, ["a.example"; 2], "{found}");
 
     let history = cluster.folder.path().join("history");
-    restart(&mut cluster, 2, |node| node.compact_after = Duration::ZERO).await;
+    restart(&mut cluster, nodes, |node| node.compact_after = Duration::ZERO).await;
     until_files(&history, "replacements", 1).await;
-    restart(&mut cluster, 2, |_| {}).await;
+    restart(&mut cluster, nodes, |_| {}).await;
     assert_found_together(&cluster, day).await;
 
     let (store, shards) = (history.to_str().unwrap(), SHARDS.to_string());
@@ -110,12 +121,12 @@ async fn all_spellings_are_found_together_in_memory_tables_days_and_months() {
         run(&["forget", "--site", "a.example", "--visitor", "ann", "--store", store, "--shards", &shards])
             .await;
     assert!(forgotten.status.success(), "{}", String::from_utf8_lossy(&forgotten.stderr));
-    restart(&mut cluster, 2, |_| {}).await;
+    restart(&mut cluster, nodes, |_| {}).await;
     assert_eq!(get(&cluster, &search).await["events"], json!([]));
 
-    restart(&mut cluster, 2, |node| node.retention.raw = DAY).await;
+    restart(&mut cluster, nodes, |node| node.retention.raw = DAY).await;
     until_files(&history, "months", 1).await;
-    restart(&mut cluster, 2, |_| {}).await;
+    restart(&mut cluster, nodes, |_| {}).await;
     assert_found_together(&cluster, day).await;
 }
 

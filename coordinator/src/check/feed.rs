@@ -100,7 +100,7 @@ fn checked_path(CheckRequest { site, url, .. }: &CheckRequest) -> Result<Option<
     if url.is_empty() {
         return Ok(None);
     }
-    // Nodes know which parameters make a page, and remove the others from a filter.
+    // The search decides which of the parameters make a page.
     let page = canonical::url(site, url, &KeepParams::all());
     let page = page.map_err(|_| {
         ApiError::invalid_field("url", "is not a page: give a path like /news, or a whole address")

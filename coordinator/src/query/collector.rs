@@ -12,6 +12,8 @@
 //! In the first round, the node with the first shard adds totals of old days for all shards. If nodes see different states of these days, the round
 //! is repeated, and each node reads the events of its own shards.
 //!
+//! If the first round shows that a site may be stored in several spellings, the rounds of a list of URLs start again, and nodes drop no rows.
+//!
 //! All rounds share one deadline. Another owner may answer for a shard in a later round, because the cutoffs are the same. A shard
 //! without a reply in a later round is missing from the answer: its earlier partial has other cutoffs, so some values would
 //! show only a part of their numbers.

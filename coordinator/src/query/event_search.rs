@@ -72,7 +72,7 @@ impl QueryService {
         let _permits = self.admit_for(checked.search.site.name())?;
         let timeout = self.timeout.max(TIMEOUT);
         let deadline = Deadline::after(caller_timeout.map_or(timeout, |caller| caller.min(timeout)));
-        let (stored_urls, unknown_urls) = self.find_stored_urls(&checked.search, deadline).await?;
+        let (stored_urls, unknown_urls) = self.look_up_urls(&checked.search, deadline).await?;
         // A search can take seconds, so the latencies of queries say nothing about a slow node.
         let timing = FanoutTiming { hedge_delay: deadline.remaining(), until: deadline.at() };
         let scheduler = |plan: &ReadPlan| FanoutScheduler::for_all_shards(plan, timing);
@@ -93,7 +93,7 @@ impl QueryService {
     }
 
     /// Returns the URLs of a search that keep their parameters, and an entry for the reply if some of them are unknown.
-    pub(crate) async fn find_stored_urls(
+    pub(crate) async fn look_up_urls(
         &self,
         search: &EventSearch,
         deadline: Deadline,

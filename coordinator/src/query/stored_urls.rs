@@ -57,7 +57,7 @@ impl QueryService {
         let deadline = deadline.half();
         let now = self.clock.now();
         ranges.push(UrlLookup::recent_range(&self.calendar(site.name()), now));
-        ranges.retain(|&(from, to)| from < EventTime::MAX && to > EventTime::EPOCH && from < to);
+        let ranges: Vec<_> = ranges.into_iter().filter_map(UrlLookup::readable_range).collect();
         let bytes = candidates.iter().map(|(_, url)| url.len()).sum();
         let site = site.clone();
         let lookups = work::run_sized(bytes, move || UrlLookup::for_candidates(&site, candidates)).await;

@@ -3,6 +3,7 @@
 use super::fake_node::{Behavior, NodeCall};
 use super::paused_cluster::PausedCluster;
 use super::test_cluster::{config, event, now};
+use axum::http::Method;
 use serde_json::{Value, json};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::canonical::KeepParams;
@@ -70,4 +71,13 @@ async fn a_lookup_without_an_answer_is_reported() {
     }
     let facts = cluster.query(&with_filter("url", "in", "/list?page=2")).await["facts"].take();
     assert!(facts["missing"].to_string().contains("stored with its parameters"), "{facts}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_search_without_an_end_looks_up_its_urls() {
+    let cluster = filled().await;
+    let (status, body) =
+        cluster.request(Method::GET, "/v1/events?site=s.de&url=/list%3Fpage%3D2", String::new()).await;
+    let body = String::from_utf8(body).unwrap();
+    assert!(status == 200 && body.contains(r#""complete":true"#), "{status}: {body}");
 }

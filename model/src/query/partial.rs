@@ -45,7 +45,7 @@ pub struct Partial {
     /// New rows are dropped instead of added.
     has_fixed_rows: bool,
     over_limit: bool,
-    /// URLs that also have rows in other shards. Their rows are kept even if they are small here.
+    /// URLs that also have rows in other shards. Their rows are kept even if they are small here, and a second pass reads their salted pages.
     pub(crate) salted_urls: BTreeSet<String>,
     /// Facts about the rows.
     pub facts: PartialFacts,
@@ -148,7 +148,7 @@ impl Partial {
 
     /// Notes URLs that also have rows in other shards, so that no truncation drops their rows.
     pub fn note_salted_urls(&mut self, urls: &BTreeSet<String>, query: &Query) {
-        if query.has_shard_local_groups() {
+        if query.group_by.contains(&Field::Url) {
             self.salted_urls.extend(urls.iter().cloned());
         }
     }

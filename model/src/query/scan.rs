@@ -26,7 +26,7 @@ use crate::data::measure::{MeasureColumn, TargetRows};
 use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::{Partial, PartialFacts};
-use crate::query::{Query, QueryColumn};
+use crate::query::{Field, Query, QueryColumn};
 pub use groups::Groups;
 use part::{Part, Period, SelectedRows, note_facts, parts_of, selected_sites};
 pub use result::{ScanContext, ScanResult};
@@ -201,7 +201,7 @@ fn scan_part(
     waiting.resize_with(out.measures.len(), PendingHashes::default);
     let offset = if part.period == Period::Then { query.columns.len() } else { 0 };
     for site in part.sites(query) {
-        if query.has_shard_local_groups() {
+        if query.group_by.contains(&Field::Url) {
             out.salted_urls.extend(salted_urls(site.urls()).map(str::to_owned));
         }
         let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, Some(out)), query);

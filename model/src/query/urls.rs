@@ -174,10 +174,9 @@ impl Predicate {
         matches!(self, Self::Url(urls) if !urls.by_site.is_empty())
     }
 
-    /// Returns a text with which all passing values begin, if there is one.
+    /// Returns a text with which all passing URLs begin, if there is one.
     pub fn common_prefix(&self) -> Option<&str> {
         match self {
-            Self::Prefix(prefix) => Some(prefix),
             Self::Url(urls) if !urls.is_negated && urls.by_site.is_empty() => {
                 let UrlSet { names, patterns } = &urls.on_all_sites;
                 match patterns.as_slice() {

@@ -307,12 +307,17 @@ impl Predicate {
         parse_predicate(filter)
     }
 
-    /// Replaces the sites of a list by their names.
+    /// Replaces the sites of a list by their names, and removes `www.` from a prefix. Conditions on sites are tested against names.
     #[must_use]
     pub fn with_site_names(mut self) -> Self {
         if let Self::In(sites) | Self::NotIn(sites) = &mut self {
             let names = sites.iter().map(|site| canonical::site(site).unwrap_or(site.into()).into_owned());
             *sites = names.collect();
+        }
+        if let Self::Prefix(prefix) | Self::NotPrefix(prefix) = &mut self
+            && let Some(rest) = prefix.strip_prefix("www.").filter(|rest| !rest.is_empty())
+        {
+            *prefix = rest.to_owned();
         }
         self
     }

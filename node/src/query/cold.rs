@@ -47,7 +47,7 @@ impl QueryExecutor {
         let cut: BTreeSet<BucketStart> =
             scan_context.cutoffs.iter().map(|(dimension, _)| dimension.bucket).collect();
         let cut_request = request.split_off(&cut, self.resources.rules.dimension_values);
-        // Rows of a day are cut to the limit when all pieces of that day are there. Others are never cut while an earlier day is open.
+        // An independent day is cut to the limit when all its pieces are there. Otherwise the table is one piece, of its first day.
         if !query.has_independent_days() {
             days.truncate(1);
         }

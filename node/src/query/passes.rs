@@ -48,8 +48,9 @@ impl QueryExecutor {
         shards: &[ShardHandle],
         ctx: Arc<QueryContext>,
     ) -> Result<NodePartial, QueryRefused> {
-        let ranks_urls = ranks_urls_by_sums(&ctx.query);
-        let can_drop_rows = self.can_drop_rows(&ctx.query, shards.len());
+        let has_all_shards = shards.len() == self.resources.rules.shards.get() as usize;
+        let ranks_urls = ranks_urls_by_sums(&ctx.query) && (has_all_shards || !ctx.query.has_spread_urls);
+        let can_drop_rows = can_drop_rows(&ctx.query, has_all_shards);
         if ranks_urls || can_drop_rows {
             let selected = self.expected_segments(shards, &ctx);
             let has_few_segments = selected.segments.len() <= FEW_SEGMENTS;
@@ -58,12 +59,13 @@ impl QueryExecutor {
             let can_drop_rows =
                 can_drop_rows && (selected.cold.is_empty() || ctx.query.has_shard_local_groups());
             if ranks_urls && (has_few_segments || is_large) {
-                // With filters, the second pass would read all events again.
+                // With filters, the second pass would read all events again. The bound on omitted pages holds for one spelling of a site.
                 let query = &ctx.query;
                 if !selected.cold.is_empty()
                     && query.filters.is_empty()
                     && query.versus.is_none()
                     && !query.is_part()
+                    && !query.has_spread_urls
                 {
                     let first_pages = Some(FIRST_PAGES.max(query.limit.saturating_mul(FIRST_PAGES_PER_ROW)));
                     let ctx = QueryContext { first_pages, ..QueryContext::clone(&ctx) };
@@ -118,14 +120,6 @@ impl QueryExecutor {
         all.distinct.merge(&second.distinct);
         all.answered.extend(second.answered);
         Ok(NodePartial { partial: all.partial.checked()?, ..all })
-    }
-
-    /// Returns whether rows can be dropped before their other measures are read: if no other node has rows of these groups.
-    fn can_drop_rows(&self, query: &Query, shards: usize) -> bool {
-        let has_all_shards = shards == self.resources.rules.shards.get() as usize;
-        let has_all_rows =
-            query.has_shard_local_groups() || has_all_shards && query.benefits_from_two_passes();
-        has_all_rows && !query.needs_only_order_measure()
     }
 
     /// Returns the segments for which no tables are in memory.
@@ -248,4 +242,10 @@ impl QueryExecutor {
             (!is_exact).then_some(others),
         ))
     }
+}
+
+/// Returns whether rows can be dropped before their other measures are read: if no other node has rows of these groups.
+fn can_drop_rows(query: &Query, has_all_shards: bool) -> bool {
+    let has_all_rows = query.has_shard_local_groups() || has_all_shards && query.benefits_from_two_passes();
+    has_all_rows && !query.needs_only_order_measure()
 }

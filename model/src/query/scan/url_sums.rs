@@ -302,13 +302,13 @@ impl HashPart {
     }
 }
 
-/// Returns whether [`UrlSums`] can rank the rows of a query: pages, ordered by a count, a sum or distinct visitors.
+/// Returns whether [`UrlSums`] can rank the rows of a query: pages, ordered by a count, a sum or distinct visitors. If URLs are
+/// [spread](Query::has_spread_urls), the sums must be those of all shards.
 pub fn ranks_urls_by_sums(query: &Query) -> bool {
     let has_pages = match query.group_by.as_slice() {
         [Field::Url] => query.site.only().is_some(),
         groups => groups == [Field::Site, Field::Url],
     };
-    let has_pages = has_pages && !query.has_spread_urls;
     match query.columns[query.order_column()].aggregate {
         Aggregate::Count | Aggregate::Sum(_) => match query.derived_order {
             None => has_pages,

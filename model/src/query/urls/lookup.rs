@@ -89,18 +89,25 @@ impl UrlLookup {
         (calendar.step_start(Granularity::Day, first).time(), calendar.step_end(Granularity::Day, today))
     }
 
+    /// Returns the part of a range that a query can read, if any. The range of a search may have no end.
+    pub fn readable_range((from, to): (EventTime, EventTime)) -> Option<(EventTime, EventTime)> {
+        let from = from.max(EventTime::EPOCH);
+        let to = to.min(BucketStart::containing(EventTime::MAX).time());
+        (from < to).then_some((from, to))
+    }
+
     /// Returns true if all URLs were found.
     pub fn is_done(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Returns the query for the remaining URLs, and the value for its [`stored_urls`](crate::query::Query::stored_urls).
+    /// Returns the query for the remaining URLs in a [readable range](Self::readable_range), and the value for its [`stored_urls`](crate::query::Query::stored_urls).
     pub fn query(&self, (from, to): (EventTime, EventTime)) -> (v1::Query, StoredUrls) {
         let filter = in_filter(self.field.name(), self.pending.keys());
         let query = v1::Query {
             site: self.site.name().to_owned(),
-            from: from.max(EventTime::EPOCH).to_string(),
-            to: to.min(EventTime::MAX).to_string(),
+            from: from.to_string(),
+            to: to.to_string(),
             group_by: vec![self.field.name().to_owned()],
             filters: vec![filter.clone()],
             limit: MAX_LIMIT as u32,
