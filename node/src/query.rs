@@ -13,6 +13,7 @@ mod partial_cache;
 mod passes;
 mod read;
 mod receipts;
+mod value_counts;
 
 use crate::history::NodeHistory;
 use crate::metrics::NodeMeter;

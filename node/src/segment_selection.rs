@@ -32,6 +32,8 @@ pub(crate) struct SelectedSegment {
     pub(crate) segment: v1::Segment,
     pub(crate) day: DayStart,
     pub(crate) request: Arc<ScanRequest>,
+    /// True if the segment has rows of days, not of five minutes.
+    pub(crate) is_of_days: bool,
     /// Dates of rows that follow another time zone.
     pub(crate) other_days: Option<Arc<OtherDays>>,
 }
@@ -228,6 +230,7 @@ impl SelectedSegments {
             segment: segment.clone(),
             day: start,
             request: request(),
+            is_of_days: as_day,
             other_days: other_days.clone(),
         };
         if let Some(holds) = day.replacement() {
@@ -258,6 +261,7 @@ impl SelectedSegments {
             segment: segment.clone(),
             day: day.start(),
             request: request(),
+            is_of_days: false,
             other_days: None,
         };
         for &bucket in needed {

@@ -35,6 +35,12 @@ async fn assert_clicks(cluster: &Cluster, day: EventTime, named: [usize; 4], oth
     let mut filtered = question(day);
     filtered["filters"] = json!([{"dimension": "previous_url", "in": ["(other)"]}]);
     assert_eq!(json!(cluster.http.rows(filtered).await), json!([[others]]));
+    // The limit is that of the whole site, also if only one page is read.
+    let mut of_page = question(day);
+    of_page["granularity"] = json!("1h");
+    of_page["groupBy"] = json!(["previous_url"]);
+    of_page["filters"] = json!([{"dimension": "url", "in": ["/15"]}]);
+    assert_eq!(cluster.http.rows(of_page).await[0][1], "(other)");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,6 +56,8 @@ async fn late_values_share_the_limit_with_those_of_a_compacted_day_and_of_a_mont
     let history = cluster.folder.path().join("history");
     post_clicks(&cluster, day, &[11, 12, 13, 14, 15]).await;
     cluster.until_committed().await;
+    restart(&mut cluster, 1, |_| {}).await;
+    assert_clicks(&cluster, day, [11, 12, 13, 14], 1).await;
     restart(&mut cluster, 1, |node| node.compact_after = Duration::ZERO).await;
     until_files(&history, "replacements", 1).await;
 

@@ -19,7 +19,7 @@ use tidemark_history::cold::{ColdRequest, ColdRows};
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ReadError, ShardSet};
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::{DimensionOfBucket, DistinctCounts, ScanResult};
+use tidemark_model::query::scan::{DistinctCounts, ScanResult};
 use tidemark_proto::v1;
 use tidemark_server::telemetry::trace::{SPAN_TARGET, span_if_sampled};
 use tracing::{Instrument as _, debug_span};
@@ -59,7 +59,7 @@ impl QueryExecutor {
                 span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read segment", path = segment.path));
             let read = async {
                 let rows = self.cold_rows(&segment, request, cut_request).await?;
-                Ok((rows, self.count_values(&segment, reading.ctx, &late).await?))
+                Ok((rows, self.count_cold_values(&segment, reading.ctx, &late).await?))
             };
             let pieces = match read.instrument(span).await {
                 Ok((rows, counts)) => {
@@ -91,37 +91,6 @@ impl QueryExecutor {
         facts.merge(&cut.facts);
         let salted_urls = &rows.salted_urls | &cut.salted_urls;
         Ok(Arc::new(ColdRows { rollups, facts, left_out: rows.left_out.clone(), salted_urls }))
-    }
-
-    /// Returns the numbers of values of the query's dimensions in these buckets. They are those of all shards, because other nodes may not
-    /// know of the late events yet.
-    async fn count_values(
-        &self,
-        segment: &v1::Segment,
-        QueryContext { query, .. }: &QueryContext,
-        buckets: &BTreeSet<BucketStart>,
-    ) -> Result<DistinctCounts, ReadError> {
-        let mut counts = DistinctCounts::default();
-        let limit = self.resources.rules.dimension_values;
-        for dimension in query.dimensions().into_iter().filter(|_| !buckets.is_empty()).collect::<Vec<_>>() {
-            let request = ColdRequest::for_values(
-                query.site.only(),
-                [dimension].into_iter(),
-                buckets.iter().copied(),
-                limit,
-            );
-            for rollup in &self.history.reader.cold_rows(segment, request).await?.rollups {
-                for site in rollup.sites() {
-                    let key = DimensionOfBucket {
-                        site: site.to_owned(),
-                        bucket: rollup.start(),
-                        dimension: dimension.to_owned(),
-                    };
-                    counts.add(key, rollup.value_count(site, dimension), false);
-                }
-            }
-        }
-        Ok(counts)
     }
 }
 

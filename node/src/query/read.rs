@@ -327,13 +327,21 @@ impl QueryExecutor {
     ) -> Result<ScannedPiece, ReadStopped> {
         let path = source.segment.path.as_str();
         let span = span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read segment", path));
-        let pending = self.history.reader.rollups(&source.segment, &source.request, &keep);
-        let rollups = match pending.instrument(span).await {
-            Ok(rollups) => source.place(rollups),
+        // Only the first pass of the first round reports numbers of values.
+        let reports_counts =
+            !matches!(reading.pass, ReadPass::Winners(_)) && reading.ctx.scan_context.cutoffs.is_empty();
+        let read = async {
+            let rollups = self.history.reader.rollups(&source.segment, &source.request, &keep).await?;
+            let counts = if reports_counts { self.count_values_beside_urls(&source).await? } else { None };
+            Ok((source.place(rollups), counts))
+        };
+        let (rollups, counts) = match read.instrument(span).await {
+            Ok(read) => read,
             Err(error) => return self.unreadable(reading, &error),
         };
         let scan = move |ctx: &QueryContext, pass: &ReadPass| pass.scan(&refs(&rollups), ctx);
-        Ok(ScannedPiece::committed(self.scan(reading, scan).await))
+        let ScanResult { partial, distinct } = self.scan(reading, scan).await;
+        Ok(ScannedPiece::committed(ScanResult { partial, distinct: counts.unwrap_or(distinct) }))
     }
 
     /// Returns the gap for a segment that cannot be read, unless newer commits may have another one.

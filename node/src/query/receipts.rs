@@ -173,18 +173,9 @@ impl QueryExecutor {
                 let request = ColdRequest { shards: Some(keep.shards.clone()), ..values };
                 cold_reads.extend(holds.day.cold.iter().map(|segment| (segment.clone(), request.clone())));
             }
-            let want = Arc::new(ScanRequest {
-                site: Some(site.to_owned()),
-                urls: None,
-                url_prefix: None,
-                from: first,
-                to: last.next(),
-                dimensions: dimensions.into_iter().map(str::to_owned).collect(),
-                measures: Vec::new(),
-                with_urls: false,
-                rows: true,
-                facts: false,
-            });
+            let dimensions = dimensions.into_iter().map(str::to_owned).collect();
+            let want =
+                Arc::new(ScanRequest::for_values(Some(site.to_owned()), dimensions, first..last.next()));
             let compacted = day.replacement().into_iter().flat_map(|holds| &holds.day.five_minutes);
             let commits = buckets.iter().flat_map(|&bucket| day.bucket(bucket).commits);
             let flushed = commits.filter_map(|commit| commit.message().rollup.as_ref());
