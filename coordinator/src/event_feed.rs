@@ -50,6 +50,8 @@ pub(crate) struct EventFeed {
     needs_search: bool,
     settles_until: Instant,
     called: Instant,
+    /// End of the last search or call.
+    polled: Instant,
     replied: Instant,
 }
 
@@ -74,6 +76,7 @@ impl EventFeed {
             needs_search: true,
             settles_until: now,
             called: now,
+            polled: now,
             replied: now,
         }
     }
@@ -83,14 +86,6 @@ impl EventFeed {
     /// # Errors
     /// If the feed has ended.
     pub(crate) async fn next(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
-        // A stream is not polled while its client does not read.
-        if !self.is_first && self.replied.elapsed() > CATCH_UP {
-            self.replied = Instant::now();
-            let reason = "the stream was not read for more than a minute".to_owned();
-            let missing = vec![v1::Missing { reason, ..v1::Missing::default() }];
-            let timezone = self.checked.timezone.clone();
-            return Ok(v1::EventsReply { missing, timezone, ..v1::EventsReply::default() });
-        }
         loop {
             let mut reply = if self.needs_search {
                 self.search().await?
@@ -98,6 +93,12 @@ impl EventFeed {
                 self.wait().await?;
                 self.arrivals().await
             };
+            // A stream is not polled while its client does not read.
+            let pause = std::mem::replace(&mut self.polled, Instant::now()).elapsed();
+            if !self.is_first && pause > CATCH_UP {
+                let reason = "the stream was interrupted for more than a minute".to_owned();
+                reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
+            }
             reply.events.retain(|event| place_of(event).is_some_and(|place| self.sent.insert(place)));
             while self.sent.len() > MAX_SENT {
                 self.sent.pop_first();

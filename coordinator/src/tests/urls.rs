@@ -76,8 +76,9 @@ async fn a_lookup_without_an_answer_is_reported() {
 #[tokio::test(start_paused = true)]
 async fn a_search_without_an_end_looks_up_its_urls() {
     let cluster = filled().await;
-    let (status, body) =
-        cluster.request(Method::GET, "/v1/events?site=s.de&url=/list%3Fpage%3D2", String::new()).await;
+    let (status, body) = cluster
+        .request(Method::GET, "/v1/events?site=s.de&filter=url%3D/list%3Fpage%3D2", String::new())
+        .await;
     let body = String::from_utf8(body).unwrap();
     assert!(status == 200 && body.contains(r#""complete":true"#), "{status}: {body}");
 }
