@@ -111,13 +111,15 @@ async fn a_spool_is_delivered_under_the_limit_with_which_it_was_filled() {
     assert_eq!(send(&cluster, 0, &spooled).await, Ok((50, 0)));
     advance(&clock, 2 * MINUTE);
     let later = blocks(3, clock.now().minus(10 * DAY), clock.now());
-    assert_eq!(send(&cluster, 0, &later).await, Ok((0, 0)), "the new limit");
+    assert_eq!(send(&cluster, 0, &later).await, Ok((50, 0)), "its edge may have been cut off");
 
     commit(&cluster, &clock).await;
     advance(&clock, 8 * DAY);
     assert_eq!(send(&cluster, 0, &spooled).await, Ok((50, 50)), "commits cover it");
     assert_eq!(send(&cluster, 0, &forgotten).await, Err(RefusalReason::BadSealTime));
-    assert_eq!(views(&cluster).await, 50);
+    let too_late = blocks(4, clock.now().minus(10 * DAY), clock.now());
+    assert_eq!(send(&cluster, 0, &too_late).await, Ok((0, 0)), "the new limit");
+    assert_eq!(views(&cluster).await, 100);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -195,7 +195,8 @@ mod tests {
         left.retain_peers(|_| false, day(500));
         history.add_peer(peer.clone(), &RuleHistory::new(rules(3), &[], day(0)).to_wire(), day(500));
         assert_eq!(history, left);
-        assert_eq!(history.times_for_block(day(501)).accept_late, 3 * DAY);
+        assert_eq!(history.times_for_block(day(507)).accept_late, 30 * DAY);
+        assert_eq!(history.times_for_block(day(508)).accept_late, 3 * DAY);
 
         let mut newcomer = RuleHistory::new(rules(3), &[], day(501));
         newcomer.add_peer(peer, &history.to_wire(), day(501));
