@@ -52,7 +52,7 @@ impl Inner {
         let younger = has_too_late.then(|| received.split(&any_age).ok()).flatten();
         let younger =
             younger.filter(|split| received.clock.is_seal_time || split.blocks.iter().any(has_derived_id));
-        // Without the store, a batch with such events is not refused only because its reply might differ.
+        // The lookup needs the commits. Until they are loaded, such a batch is accepted as it is now, and its reply may differ from the first one.
         let younger = younger.filter(|_| self.history.committed().is_loaded());
         if earlier.is_empty() && younger.is_none() {
             return Ok(current);
