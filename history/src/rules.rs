@@ -35,7 +35,7 @@ const PREFIX: &str = "rules/node-";
 /// Interval at which a node records its rules again.
 pub const RECORD_EVERY: Duration = Duration::from_hours(1);
 /// Distance to the newest object within which the rules of a node count, also if the node has stopped.
-const CURRENT_WITHIN: Duration = Duration::from_hours(24);
+pub const CURRENT_WITHIN: Duration = Duration::from_hours(24);
 /// Distance to the newest object at which garbage collection deletes the rules of a node.
 const KEEP: Duration = Duration::from_hours(30 * 24);
 
@@ -139,6 +139,14 @@ impl StoreRules {
     /// See [`StoreError`]. Retries are idempotent.
     pub async fn record(&self, store: &Store, node: &NodeId) -> Result<(), StoreError> {
         store.put(&format!("{PREFIX}{node}"), record::encode(RecordKind::Rules, &self.to_message())).await
+    }
+
+    /// Deletes the rules of a name that no node has any more.
+    ///
+    /// # Errors
+    /// See [`StoreError`]. Retries are idempotent.
+    pub async fn withdraw(store: &Store, node: &NodeId) -> Result<(), StoreError> {
+        store.delete(&format!("{PREFIX}{node}")).await
     }
 
     /// Reads the rules of a node; `None` if it has recorded none, like the versions up to 0.3.0.

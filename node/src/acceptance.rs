@@ -29,6 +29,8 @@ const EXCHANGE_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Acceptance {
     id: NodeId,
+    /// Name under which the data folder was used last, if that was another one. The default name changes with the address.
+    pub(crate) former_id: Option<NodeId>,
     data: PathBuf,
     history: watch::Sender<Arc<RuleHistory>>,
 }
@@ -44,7 +46,8 @@ impl Acceptance {
             v1::NodeRules::default()
         });
         let history = watch::Sender::new(Arc::new(RuleHistory::new(own, &stored.rules, now)));
-        let acceptance = Self { id: config.id.clone(), data: config.data.clone(), history };
+        let former_id = NodeId::new(stored.node).ok().filter(|id| *id != config.id);
+        let acceptance = Self { id: config.id.clone(), former_id, data: config.data.clone(), history };
         acceptance.save();
         acceptance
     }

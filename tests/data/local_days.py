@@ -130,7 +130,7 @@ class Node:
             return None
 
     def wait(self, is_done, what: str) -> None:
-        end = time.monotonic() + 1_800
+        end = time.monotonic() + 600
         while not is_done():
             if time.monotonic() > end or self.process.poll() is not None:
                 sys.exit(f"waited in vain until {what}")

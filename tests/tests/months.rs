@@ -188,9 +188,6 @@ async fn start(program: &Path, data: &Path, settings: &[&str]) -> (Process, Http
     let zone = format!("{DAILY}={NEW_YORK}");
     let node = ["node", "--single", "--listen", &grpc, "--http", &address, "--data", data.to_str().unwrap()];
     let old_days = [
-        // The default name has the port, and the rules of another name would count for a day.
-        "--id",
-        "n0",
         "--accept-late",
         "100d",
         "--settle",

@@ -23,6 +23,15 @@ fn question(day: EventTime) -> Value {
     json!({"site": DAILY, "from": day.to_string(), "to": day.plus(DAY).to_string(), "measures": ["views"]})
 }
 
+async fn until_expired(cluster: &Cluster, day: EventTime, views: u64) {
+    until("the expiry", WAIT_TIMEOUT, || async {
+        let answer = cluster.http.query(question(day)).await;
+        let is_named = answer["facts"]["missing"].to_string().contains("is no longer kept");
+        (!is_named || answer["rows"][0][0].as_u64().unwrap_or(0) != views).then(|| answer.to_string())
+    })
+    .await;
+}
+
 /// Asserts the pages that keep their names, and the number of the other clicks.
 async fn assert_clicks(cluster: &Cluster, day: EventTime, named: [usize; 4], others: u64) {
     let mut by_page = question(day);
@@ -120,22 +129,48 @@ async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event
         assert_eq!(json!(cluster.http.rows(question(day)).await), json!([[3]]));
     }
 
-    let until_expired = async |cluster: &Cluster, views: Value| {
-        let is_expired = || async {
-            let answer = cluster.http.query(question(day)).await;
-            let is_named = answer["facts"]["missing"].to_string().contains("is no longer kept");
-            (!is_named || answer["rows"][0][0].as_u64().unwrap_or(0) != views).then(|| answer.to_string())
-        };
-        until("the expiry", WAIT_TIMEOUT, is_expired).await;
-    };
     restart(&mut cluster, 2, |node| node.retention.days = DAY).await;
-    until_expired(&cluster, json!(0)).await;
+    until_expired(&cluster, day, 0).await;
     restart(&mut cluster, 2, |node| node.retention.days = 730 * DAY).await;
     let replacements = std::fs::read_dir(history.join("replacements")).unwrap().count();
     post_clicks(&cluster, day, &[4]).await;
     until_files(&history, "replacements", replacements + 1).await;
     restart(&mut cluster, 2, |_| {}).await;
-    until_expired(&cluster, json!(1)).await;
+    until_expired(&cluster, day, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_long_stop_the_retention_of_an_absent_node_counts_for_a_day_and_no_longer() {
+    let clock = clock();
+    let day = days_before(clock.now(), 40);
+    let mut cluster = Cluster::start(1, 2, clock, |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        node.compact_after = Duration::ZERO;
+    })
+    .await;
+    let history = cluster.folder.path().join("history");
+    post_clicks(&cluster, day, &[1, 2, 3]).await;
+    until_files(&history, "replacements", 1).await;
+    cluster.stop_all_nodes().await;
+    let own = std::fs::read_dir(history.join("rules")).unwrap().next().unwrap().unwrap().path();
+    let absent = own.with_file_name("node-absent");
+    std::fs::copy(&own, &absent).unwrap();
+    for path in [own, absent] {
+        let file = std::fs::File::open(path).unwrap();
+        file.set_modified(file.metadata().unwrap().modified().unwrap() - 3 * DAY).unwrap();
+    }
+
+    cluster.start_node_with(0, |node| node.retention.days = DAY).await;
+    cluster.until_history_is_read().await;
+    cluster.http.until_complete().await;
+    // Retention runs between two compactions.
+    for replacements in 2..=3 {
+        post_clicks(&cluster, day.plus(39 * DAY), &[1]).await;
+        until_files(&history, "replacements", replacements).await;
+    }
+    assert_eq!(json!(cluster.http.rows(question(day)).await), json!([[3]]));
+    cluster.clock.set(cluster.clock.now().plus(DAY + Duration::from_secs(1)));
+    until_expired(&cluster, day, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

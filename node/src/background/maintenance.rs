@@ -68,9 +68,13 @@ impl DayMaintainer {
         while !stop.is_cancelled() {
             let has_warned = self.rules.announce().await;
             let routing = Arc::clone(&self.routing.borrow());
-            // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
             // A node that joins may still take itself for the only one.
-            if has_warned && routing.is_maintainer() && routing.state() != MemberState::Joining {
+            let may_delete = has_warned && routing.state() != MemberState::Joining;
+            if may_delete {
+                self.rules.withdraw_former_rules(&routing.view).await;
+            }
+            // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
+            if may_delete && routing.is_maintainer() {
                 self.compact(&routing.view, &stop).await;
                 self.retain_if_due(&stop).await;
             }

@@ -12,11 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::rules::{
-    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, losses, losses_without_record,
+    CURRENT_WITHIN, Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, losses,
+    losses_without_record,
 };
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::time::Clock;
+use tidemark_model::data::time::{Clock, EventTime};
 use tokio::time::Instant;
 
 const RECORD_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -25,6 +26,11 @@ pub(super) struct RulesKeeper {
     history: Arc<NodeHistory>,
     clock: Arc<dyn Clock>,
     id: NodeId,
+    /// Earlier name of this node, until its rules are withdrawn.
+    former_id: Option<NodeId>,
+    started_at: EventTime,
+    /// Nodes whose rules counted when this one started. After a long stop of the whole cluster, its own record makes theirs look old.
+    current_at_start: Vec<NodeId>,
     shards: ShardCount,
     own: Arc<StoreRules>,
     /// Not set until the node has warned of its losses.
@@ -37,6 +43,9 @@ impl RulesKeeper {
             history: Arc::clone(&context.history),
             clock: Arc::clone(&context.clock),
             id: context.config.id.clone(),
+            former_id: context.acceptance.former_id.clone(),
+            started_at: context.clock.now(),
+            current_at_start: Vec::new(),
             shards: context.config.shards,
             own: Arc::clone(context.compactors.rules()),
             record_at: None,
@@ -47,6 +56,8 @@ impl RulesKeeper {
     pub(super) async fn announce(&mut self) -> bool {
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return false };
         if self.record_at.is_none() {
+            let Ok(current) = current_nodes(self.history.store()).await else { return false };
+            self.current_at_start = current;
             let Some(losses) = self.find_losses(&history).await else { return false };
             for loss in losses {
                 warn(&loss);
@@ -64,6 +75,14 @@ impl RulesKeeper {
             self.record_at = Some(Instant::now() + pause);
         }
         true
+    }
+
+    /// Withdraws the rules of this node's earlier name. If a member has that name, the data folder is a copy, and the rules are that member's.
+    pub(super) async fn withdraw_former_rules(&mut self, view: &View) {
+        let Some(former) = &self.former_id else { return };
+        if view.member(former).is_none() && StoreRules::withdraw(self.history.store(), former).await.is_ok() {
+            self.former_id = None;
+        }
     }
 
     /// Returns the losses against the rules that the stored data has had so far; `None` if the store does not answer.
@@ -88,7 +107,10 @@ impl RulesKeeper {
     /// Returns the rules that keep what any node keeps: those of the view, failed ones, and those that have stopped recently.
     pub(super) async fn agreed(&self, view: &View) -> Result<StoreRules, RulesError> {
         // A node that restarts leaves the view.
-        let current = current_nodes(self.history.store()).await?;
+        let mut current = current_nodes(self.history.store()).await?;
+        if self.clock.now().since(self.started_at) <= CURRENT_WITHIN {
+            current.extend_from_slice(&self.current_at_start);
+        }
         let nodes = view.nodes().chain(view.read_only()).map(|node| &node.id).chain(view.absent());
         let others: BTreeSet<&NodeId> = nodes.chain(&current).filter(|id| **id != self.id).collect();
         let mut agreed = StoreRules::clone(&self.own);
