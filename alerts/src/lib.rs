@@ -34,12 +34,12 @@ mod views;
 pub use config::{AlertConfig, AlertError, Destination, EmailDestination, Secret};
 pub use most_read::MostReadQuestion;
 
-use axum::Router;
 use delivery::DeliveryQueue;
 pub use metrics::AlertMetrics;
 use std::time::Duration;
 use task::AlertTask;
 use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};
+use tidemark_server::routes::Routes;
 use tokio_util::sync::CancellationToken;
 
 /// Alerts of a coordinator: one background task for each.
@@ -59,7 +59,7 @@ impl Alerts {
 }
 
 impl Extension for Alerts {
-    fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Router, ExtensionError> {
+    fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Routes, ExtensionError> {
         config::check_all(&self.configs, api.schema())?;
         let metrics = AlertMetrics::new(&mut api.registry());
         let mut tasks = Vec::new();
@@ -74,8 +74,8 @@ impl Extension for Alerts {
         for task in tasks {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(task.run(self.interval)));
         }
-        Ok(route::router(statuses)
-            .merge(test_route::router(api, &self.configs))
-            .merge(most_read::router(api)))
+        Ok(route::routes(statuses)
+            .merge(test_route::routes(api, &self.configs))
+            .merge(most_read::routes(api)))
     }
 }

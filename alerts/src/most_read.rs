@@ -11,24 +11,60 @@ mod ranking;
 
 pub use question::MostReadQuestion;
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
 use cache::ListCache;
 use std::sync::Arc;
 use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs};
-use tidemark_server::access::Caller;
 use tidemark_server::access::keyring::TokenRejection;
+use tidemark_server::access::{Caller, Requirement};
+use tidemark_server::routes::Shape::{self, Boolean, Integer, List, Object, Text};
+use tidemark_server::routes::{Content, Field, Route, Routes};
 
 /// Caches may keep a list as long as the coordinator does, and for a day while the coordinator fails.
 const CACHING: &str = "public, max-age=30, stale-while-revalidate=30, stale-if-error=86400";
 
-pub(crate) fn router(api: &CoordinatorApi) -> Router {
+const PARAMETERS: &[Field] = &[
+    Field::SITE,
+    Field::optional("since", Text).about("From `5m` to `7d`.").example("1h"),
+    Field::optional("top", Integer).about("Number of pages."),
+    Field::optional("minimum", Integer).about("Readers that a page needs."),
+    Field::optional("where", Shape::TEXTS).about("Conditions, like `section=sport`."),
+    Field::optional("numbers", Boolean).about("Shows the number of readers."),
+    Field::optional("token", Text).about("Token for exactly these parameters."),
+];
+
+const LIST: Shape = Object(
+    "MostRead",
+    &[
+        Field::required("site", Text),
+        Field::required("time", Text),
+        Field::required("complete", Boolean),
+        Field::required("pages", List(&PAGE)),
+    ],
+);
+
+const PAGE: Shape = Object(
+    "MostReadPage",
+    &[
+        Field::required("title", Text),
+        Field::required("url", Text),
+        Field::required("path", Text),
+        Field::optional("readers", Integer),
+    ],
+);
+
+pub(crate) fn routes(api: &CoordinatorApi) -> Routes {
     let state = (api.clone(), Arc::new(ListCache::default()));
-    Router::new().route(question::PATH, get(serve)).with_state(state)
+    let route = Route::get(question::PATH, Requirement::Open, "Most read pages, with a token in the address")
+        .manual("most-read.md")
+        .parameters(PARAMETERS)
+        .reply(200, &[Content::Json(LIST)])
+        .errors(&[401])
+        .asks_nodes();
+    Routes::default().route(route, serve).with_state(state)
 }
 
 async fn serve(State((api, cache)): State<(CoordinatorApi, Arc<ListCache>)>, uri: Uri) -> Response {

@@ -9,20 +9,52 @@ use crate::message::incident_json;
 use crate::status::{AlertStatus, SharedStatus};
 use axum::extract::State;
 use axum::http::Uri;
-use axum::{Extension, Json, Router, routing};
+use axum::{Extension, Json};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use tidemark_coordinator::{ApiError, Pairs, set_once};
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::canonical;
-use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
+use tidemark_server::access::{Caller, Requirement};
+use tidemark_server::routes::Shape::{self, Integer, List, Number, Object, Text};
+use tidemark_server::routes::{Content, Field, Route, Routes};
 
 const MAX_INCIDENTS: usize = 100;
 
-pub(crate) fn router(statuses: Vec<SharedStatus>) -> Router {
-    Router::new().route("/v1/alerts", routing::get(get)).with_state(Arc::new(statuses))
+const REPLY: Shape = Object(
+    "Alerts",
+    &[
+        Field::required("alerts", List(&Shape::ANY_OBJECT)),
+        Field::required("incidents", List(&INCIDENT)),
+        Field::required("leftOut", Integer),
+    ],
+);
+
+const INCIDENT: Shape = Object(
+    "Incident",
+    &[
+        Field::required("id", Text),
+        Field::required("alert", Text),
+        Field::required("site", Text),
+        Field::required("dimension", Text),
+        Field::required("subject", Text),
+        Field::required("direction", Text),
+        Field::required("views", Integer),
+        Field::required("usual", Number),
+        Field::required("seconds", Integer),
+        Field::required("since", Text),
+        Field::required("until", Shape::TEXT_OR_NULL),
+    ],
+);
+
+pub(crate) fn routes(statuses: Vec<SharedStatus>) -> Routes {
+    let route = Route::get("/v1/alerts", Requirement::QUERY, "Alerts and their recent incidents")
+        .manual("assistants.md#alerts-over-http")
+        .parameters(&[Field::SITE.or_absent()])
+        .reply(200, &[Content::Json(REPLY)]);
+    Routes::default().route(route, get).with_state(Arc::new(statuses))
 }
 
 async fn get(
@@ -30,7 +62,6 @@ async fn get(
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Result<Json<Value>, ApiError> {
-    caller.may_for_some_site(Scope::Query)?;
     let site = parse_site(Pairs::of(&uri)?)?;
     if let Some(site) = &site {
         caller.may(Scope::Query, site)?;

@@ -7,15 +7,26 @@ use crate::config::AlertConfig;
 use crate::delivery;
 use crate::detection::summary::SummaryInterval;
 use crate::summary::{Occasion, Summary};
+use axum::Json;
 use axum::extract::State;
 use axum::http::header::ORIGIN;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use axum::routing::post;
-use axum::{Json, Router};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs, set_once};
+use tidemark_server::access::Requirement;
+use tidemark_server::routes::Shape::{self, Boolean, List, Object, Text};
+use tidemark_server::routes::{Content, Field, Route, Routes};
 use tokio::sync::Semaphore;
+
+const REPLY: Shape = Object(
+    "AlertTest",
+    &[
+        Field::required("message", Shape::ANY_OBJECT),
+        Field::required("scheduled", Boolean),
+        Field::required("receivers", List(&Shape::ANY_OBJECT)),
+    ],
+);
 
 struct TestRoute {
     api: CoordinatorApi,
@@ -23,9 +34,14 @@ struct TestRoute {
     running: Semaphore,
 }
 
-pub(crate) fn router(api: &CoordinatorApi, alerts: &[AlertConfig]) -> Router {
-    let route = TestRoute { api: api.clone(), alerts: alerts.to_vec(), running: Semaphore::new(1) };
-    Router::new().route("/v1/alerts/test", post(send)).with_state(Arc::new(route))
+pub(crate) fn routes(api: &CoordinatorApi, alerts: &[AlertConfig]) -> Routes {
+    let state = TestRoute { api: api.clone(), alerts: alerts.to_vec(), running: Semaphore::new(1) };
+    let route = Route::post("/v1/alerts/test", Requirement::ADMIN, "Send the summary of an alert now")
+        .manual("dashboard.md#the-morning-mail")
+        .parameters(&[Field::optional("name", Text).about("Name of the alert, if there are several.")])
+        .reply(200, &[Content::Json(REPLY)])
+        .asks_nodes();
+    Routes::default().route(route, send).with_state(Arc::new(state))
 }
 
 async fn send(

@@ -5,9 +5,9 @@
 
 use crate::export::Date;
 use crate::{Comparison, CountedElsewhere, Export, Numbers, NumbersError, Request, report};
+use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
-use axum::{Json, Router, routing};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,11 @@ use tidemark_coordinator::{
     AnswerError, ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, read_body_within, set_once,
 };
 use tidemark_proto::v1;
-use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
+use tidemark_server::access::{Caller, Requirement};
 use tidemark_server::request_body::RequestBody;
+use tidemark_server::routes::Shape::{self, Boolean, Either, Integer, List, Null, Object, Text};
+use tidemark_server::routes::{Content, Field, Route, Routes};
 use tidemark_server::work;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -39,14 +41,49 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Pages in a response.
 const MAX_PAGES: usize = 1_000;
 
+const PARAMETERS: &[Field] = &[
+    Field::SITE,
+    Field::optional("from", Text).about("First day, like `2026-12-21`."),
+    Field::optional("to", Text).about("Day after the last one."),
+    Field::optional("timezone", Text).about("Time zone of the export's days."),
+];
+
+const REPORT: Shape = Object(
+    "Comparison",
+    &[
+        Field::required("site", Text),
+        Field::required("product", Shape::TEXT_OR_NULL),
+        Field::required("firstDay", Shape::TEXT_OR_NULL),
+        Field::required("lastDay", Shape::TEXT_OR_NULL),
+        Field::required("timezone", Text),
+        Field::required("complete", Boolean),
+        Field::required("views", Shape::ANY_OBJECT),
+        Field::required("visitors", Either(&[Shape::ANY_OBJECT, Null])),
+        Field::required("causes", List(&Shape::ANY_OBJECT)),
+        Field::required("unexplained", Shape::ANY_OBJECT),
+        Field::required("days", List(&Shape::ANY_OBJECT)),
+        Field::required("pages", List(&Shape::ANY_OBJECT)),
+        Field::required("daysLeftOut", Integer),
+        Field::required("badLines", Integer),
+        Field::required("problems", List(&Shape::ANY_OBJECT)),
+    ],
+);
+
 /// Adds the route to a coordinator.
 #[derive(Clone, Copy, Debug)]
 pub struct CompareRoute;
 
 impl Extension for CompareRoute {
-    fn start(&self, api: &CoordinatorApi, _: &CancellationToken) -> Result<Router, ExtensionError> {
+    fn start(&self, api: &CoordinatorApi, _: &CancellationToken) -> Result<Routes, ExtensionError> {
         let permits = Arc::new(Semaphore::new(MAX_COMPARISONS));
-        Ok(Router::new().route("/v1/compare", routing::post(post)).with_state((api.clone(), permits)))
+        let route =
+            Route::post("/v1/compare", Requirement::QUERY, "Compare with the export of another product")
+                .manual("switch.md#compare-the-numbers")
+                .parameters(PARAMETERS)
+                .body(&[Content::CSV, Content::Media("application/octet-stream")])
+                .reply(200, &[Content::Json(REPORT)])
+                .asks_nodes();
+        Ok(Routes::default().route(route, post).with_state((api.clone(), permits)))
     }
 }
 

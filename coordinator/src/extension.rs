@@ -6,7 +6,6 @@
 use crate::fanout::Deadline;
 use crate::http::AppState;
 use crate::query::{AnswerError, RefreshCache};
-use axum::Router;
 use prometheus_client::registry::Registry;
 use std::fmt;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -16,6 +15,7 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::access::{Access, Caller};
+use tidemark_server::routes::Routes;
 use tokio_util::sync::CancellationToken;
 
 /// Reason why an extension does not start. Its message names the setting to correct.
@@ -23,11 +23,11 @@ pub type ExtensionError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Part of another crate that runs within a coordinator.
 pub trait Extension: fmt::Debug + Send + Sync {
-    /// Starts its tasks, which end with `shutdown`. Returns its HTTP routes, which the coordinator guards like its own.
+    /// Starts its tasks, which end with `shutdown`. Returns its HTTP routes.
     ///
     /// # Errors
     /// If its settings are invalid. Then the coordinator does not start.
-    fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Router, ExtensionError>;
+    fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Routes, ExtensionError>;
 }
 
 /// Functions of a running coordinator. Cheap to clone.

@@ -23,13 +23,14 @@ use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_server::{Analytics, AnalyticsServer};
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
-use tidemark_server::access::{Access, Caller};
-use tidemark_server::listener::{RequestConnection, limit_streams};
-use tidemark_server::telemetry::standard_services::{self, add_standard_services};
+use tidemark_server::access::token::Scope;
+use tidemark_server::access::{Access, Caller, Requirement};
+use tidemark_server::listener::RequestConnection;
+use tidemark_server::routes::{Call, GrpcServices};
+use tidemark_server::telemetry::standard_services::add_standard_services;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tonic::metadata::MetadataMap;
 use tonic::server::NamedService;
-use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tonic_web::GrpcWebLayer;
 use tower::ServiceBuilder;
@@ -75,7 +76,7 @@ impl Analytics for AnalyticsService {
         let subscriptions = request.into_inner().subscriptions;
         let feeds = self.subscriptions.open(subscriptions, &caller, connection.as_ref())?;
         let updates = feeds.into_iter().enumerate().map(|(at, feed)| updates(at as u32, feed));
-        Ok(Response::new(caller.while_allowed(stream::select_all(updates)).boxed()))
+        Ok(Response::new(stream::select_all(updates).boxed()))
     }
 
     async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::Description>, Status> {
@@ -105,7 +106,7 @@ impl Analytics for AnalyticsService {
         let checked = self.queries.check_search(&search, &caller)?;
         let changes = self.subscriptions.listen(&checked.search.site, connection.as_ref())?;
         let feed = EventFeed::new(Arc::clone(&self.queries), Arc::clone(&self.peers), changes, checked);
-        Ok(Response::new(caller.while_allowed(arrivals(feed)).boxed()))
+        Ok(Response::new(arrivals(feed)))
     }
 
     type WatchFlowStream = BoxStream<'static, Result<v1::Flow, Status>>;
@@ -114,9 +115,7 @@ impl Analytics for AnalyticsService {
         &self,
         request: Request<v1::FlowRequest>,
     ) -> Result<Response<Self::WatchFlowStream>, Status> {
-        let caller = Caller::of(request.extensions());
-        let reports = reports(self.flow.watch(request.get_ref().every_ms)?);
-        Ok(Response::new(caller.while_allowed(reports).boxed()))
+        Ok(Response::new(reports(self.flow.watch(request.get_ref().every_ms)?)))
     }
 }
 
@@ -188,6 +187,17 @@ const SERVICES: &[&str] = &[
     <RefusedEventsServer<RefusedEventsApi> as NamedService>::NAME,
 ];
 
+const ANALYTICS_CALLS: &[Call] = &[
+    Call::new("Query", Requirement::QUERY),
+    Call::new("Subscribe", Requirement::QUERY),
+    Call::new("FindEvents", Requirement::EVENTS),
+    Call::new("FollowEvents", Requirement::EVENTS),
+    // The dashboard also needs these two to show single events.
+    Call::new("Sites", Requirement::SomeSite(&[Scope::Query, Scope::Events])),
+    Call::new("Describe", Requirement::SomeSite(&[Scope::Query, Scope::Events])),
+    Call::stream("WatchFlow", Requirement::AllSites(Scope::Query)),
+];
+
 pub(crate) fn routes(
     (analytics, refused): (AnalyticsService, RefusedEventsApi),
     readiness: Arc<Readiness>,
@@ -198,19 +208,15 @@ pub(crate) fn routes(
         let readiness = Arc::clone(&readiness);
         async move { readiness.is_ready().await }
     };
-    let routes = Routes::new(AnalyticsServer::new(analytics)).add_service(RefusedEventsServer::new(refused));
-    let routes = add_standard_services(routes, SERVICES, is_ready)?;
-    let routes = limit_streams(routes.into_axum_router(), stays_open);
+    let services = GrpcServices::new(access)
+        .service(AnalyticsServer::new(analytics), ANALYTICS_CALLS)
+        .service(RefusedEventsServer::new(refused), tidemark_refused::CALLS);
+    let routes = add_standard_services(services, SERVICES, is_ready)?.into_router();
     // Also serves gRPC-Web, for browsers. The layer uses tonic's body type, the router axum's.
     let web = ServiceBuilder::new()
         .layer(GrpcWebLayer::new())
         .map_request(|request: http::Request<tonic::body::Body>| request.map(axum::body::Body::new));
-    Ok(telemetry.grpc(ServerKind::coordinator, access.guard(routes)).layer(web))
-}
-
-/// Returns `true` for calls that stay open until the caller ends them. `Subscribe` and `FollowEvents` limit their streams by themselves.
-fn stays_open(path: &str) -> bool {
-    path == "/tidemark.v1.Analytics/WatchFlow" || standard_services::stays_open(path)
+    Ok(telemetry.grpc(ServerKind::coordinator, routes).layer(web))
 }
 
 /// Returns the caller's timeout minus the reserve, or `None` if the caller has not set one.

@@ -109,6 +109,7 @@ use tidemark_server::access::Access;
 use tidemark_server::link::Connect;
 use tidemark_server::listener::{self, Limits};
 use tidemark_server::port::Port;
+use tidemark_server::routes::Routes;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tidemark_server::tls::MemberTls;
 use tokio::net::TcpListener;
@@ -271,7 +272,7 @@ impl Coordinator {
             registry: parts.registry,
         });
         let api = CoordinatorApi(Arc::clone(&app));
-        let mut added = Router::new();
+        let mut added = Routes::default();
         for extension in &config.extensions {
             added = added.merge(extension.start(&api, &tasks).map_err(StartError::Extension)?);
         }

@@ -1,20 +1,8 @@
 //! HTTP interface of the edge.
 //!
-//! Owns: routes, checks of site, origin and rate, reading bodies, and replies.
-//! Does not own: parsing posts (`post`), judging their events (`post_result`), storing them (`intake`), the tracker (`tracker`).
-//!
-//! | route | purpose |
-//! | --- | --- |
-//! | `POST /v1/collect` | events in JSON, from browsers (`sendBeacon`, `fetch`) and servers: 204 when they are accepted |
-//! | `GET /t.gif?site=...&url=...` | one event; a transparent pixel when it is accepted |
-//! | `GET /tidemark.js` | the tracker |
-//! | `GET /s.js`, `POST /e` | the tracker and `POST /v1/collect` under names that filter lists do not block |
-//! | `GET /overlay.js` | the overlay, which the tracker loads for editors |
-//! | `GET /v1/check?site=...` | the fate that a post of this sender would have (`check`) |
-//! | see `trackers` | events as other products' trackers send them |
-//! | `GET /metrics` | Prometheus, OpenMetrics text |
-//! | `GET /healthz` | 200 while the process runs |
-//! | `GET /readyz` | 200 when events are accepted, else 503 |
+//! Owns: checks of site, origin and rate, reading bodies, and replies.
+//! Does not own: the table of routes (`routes`), parsing posts (`post`), judging their events (`post_result`), storing them (`intake`),
+//! the tracker (`tracker`).
 
 use crate::address::{self, UNKNOWN_ADDRESS};
 use crate::event::{EventBuilder, RequestContext};
@@ -32,6 +20,7 @@ use crate::sites::{Sites, origin_of};
 use crate::tracker::PageScript;
 use crate::trackers;
 use crate::visits::Visits;
+use axum::Extension;
 use axum::extract::{RawQuery, State};
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
@@ -40,8 +29,6 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Extension, Router};
 use bytes::Bytes;
 use serde_json::json;
 use std::net::IpAddr;
@@ -53,17 +40,20 @@ use tidemark_model::data::enrich::ClientHints;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::post::recent::{PostHash, idempotency_key};
 use tidemark_model::data::time::Clock;
-use tidemark_server::access::Access;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::maybe_tls_stream::PeerInfo;
 use tidemark_server::metrics::{self, Registry};
 use tidemark_server::request_body::{ReceivedBody, RequestBody};
+use tidemark_server::routes::Content;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bodies that are read at a time. Further ones wait up to the same time limit.
 pub(crate) const MAX_BODIES: usize = 256;
+/// Statuses with which the edge refuses events.
+pub(crate) const REFUSALS: &[u16] = &[400, 403, 408, 413, 415, 429, 500, 503];
+pub(crate) const PIXEL: Content = Content::Media("image/gif");
 /// A transparent pixel.
 const GIF: &[u8] = b"GIF89a\x01\x00\x01\x00\x80\x00\x00\x00\x00\x00\xff\xff\xff!\xf9\x04\x01\x00\x00\x00\x00,\x00\x00\x00\x00\x01\x00\x01\x00\x00\x02\x02D\x01\x00;";
 /// Pages with cross-origin isolation load only resources with this header.
@@ -93,27 +83,7 @@ pub(crate) struct AppState {
     pub(crate) registry: Arc<Mutex<Registry>>,
 }
 
-/// Returns the routes. Browsers cannot keep a secret, so only the metrics require a token. The sites that an edge accepts are in its settings.
-pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
-    let metrics = Router::new().route("/metrics", get(metrics)).with_state(Arc::clone(&app));
-    Router::new()
-        .route("/v1/collect", post(collect).options(preflight))
-        .route("/t.gif", get(pixel))
-        .route("/tidemark.js", get(tracker))
-        .route("/s.js", get(tracker))
-        .route("/overlay.js", get(overlay))
-        .route("/e", post(collect).options(preflight))
-        .route("/v1/check", get(crate::check::get))
-        .merge(trackers::routes())
-        .route("/healthz", get(|| async { "ok" }))
-        .route("/readyz", get(readyz))
-        .method_not_allowed_fallback(wrong_method)
-        .fallback(unknown_route)
-        .with_state(app)
-        .merge(access.guard(metrics))
-}
-
-async fn collect(
+pub(crate) async fn collect(
     State(app): State<Arc<AppState>>,
     peer: Option<Extension<PeerInfo>>,
     headers: HeaderMap,
@@ -148,7 +118,7 @@ async fn collect(
     app.allowing(reply, &headers)
 }
 
-async fn pixel(
+pub(crate) async fn pixel(
     State(app): State<Arc<AppState>>,
     peer: Option<Extension<PeerInfo>>,
     headers: HeaderMap,
@@ -177,7 +147,7 @@ async fn pixel(
 }
 
 /// Answers the request that browsers send before a post that is not plain text. It does not name the site.
-async fn preflight(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
+pub(crate) async fn preflight(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
     let mut reply = app.allowing(StatusCode::NO_CONTENT.into_response(), &headers);
     let allowed = reply.headers().contains_key(ACCESS_CONTROL_ALLOW_ORIGIN);
     if allowed {
@@ -205,11 +175,11 @@ pub(crate) fn pixel_reply() -> Response {
     ([(CONTENT_TYPE, "image/gif")], GIF).into_response()
 }
 
-async fn tracker(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
+pub(crate) async fn tracker(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
     for_any_origin(app.tracker.reply(&headers))
 }
 
-async fn overlay(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
+pub(crate) async fn overlay(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
     for_any_origin(app.overlay.reply(&headers))
 }
 
@@ -218,11 +188,11 @@ fn for_any_origin(mut reply: Response) -> Response {
     reply
 }
 
-async fn metrics(State(app): State<Arc<AppState>>) -> Response {
+pub(crate) async fn metrics(State(app): State<Arc<AppState>>) -> Response {
     metrics::page(&[&app.registry.lock().unwrap_or_else(PoisonError::into_inner)])
 }
 
-async fn readyz(State(app): State<Arc<AppState>>) -> Response {
+pub(crate) async fn readyz(State(app): State<Arc<AppState>>) -> Response {
     match app.intake.check() {
         Ok(_) => axum::Json(json!({ "ready": true })).into_response(),
         Err(error) => {
@@ -233,12 +203,12 @@ async fn readyz(State(app): State<Arc<AppState>>) -> Response {
     }
 }
 
-async fn wrong_method(method: Method, uri: Uri) -> Response {
+pub(crate) async fn wrong_method(method: Method, uri: Uri) -> Response {
     let message = format!("{} does not support {method}", uri.path());
     ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "unimplemented", message).into_response()
 }
 
-async fn unknown_route(uri: Uri) -> Response {
+pub(crate) async fn unknown_route(uri: Uri) -> Response {
     let path = uri.path();
     let message = format!(
         "there is no route {path}: send events with POST /v1/collect, and let a proxy remove a path of its own"

@@ -30,6 +30,7 @@ mod post_result;
 mod refusal;
 mod refused_events;
 mod retries;
+mod routes;
 mod setting_warnings;
 mod sites;
 mod tracker;
@@ -215,7 +216,7 @@ impl Edge {
             metrics: parts.metrics,
             registry: parts.registry,
         };
-        let router = http::router(Arc::new(app), &parts.access);
+        let router = routes::router(Arc::new(app), &parts.access);
         let router = parts.telemetry.http(ServerKind::edge, router);
         tracing::info!(%address, "the edge is listening");
         // Browsers open connections in advance, so heads may arrive late. Headers are most of a `GET /t.gif`.

@@ -15,25 +15,26 @@ mod snowplow;
 mod umami;
 
 use crate::config::EdgeConfig;
-use crate::http::{AppState, preflight_of_tracker};
+use crate::http::{AppState, PIXEL, REFUSALS, preflight_of_tracker};
 use crate::post::{Post, PostedEvent};
 use crate::post_result::name_ignored;
 use crate::refusal;
 use crate::sites::Sites;
+use axum::Extension;
 use axum::extract::State;
 use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CONTENT_TYPE, ORIGIN, REFERER};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Extension, Router};
 use fields::wrong;
 use futures::future::{join, join_all};
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use tidemark_server::access::Requirement;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::maybe_tls_stream::PeerInfo;
 use tidemark_server::request_body::RequestBody;
+use tidemark_server::routes::{Content, Route, Routes, Shape};
 use url::Url;
 
 /// Header with the number of events of a request that do not count, if others do.
@@ -180,14 +181,26 @@ pub(crate) fn product_names() -> impl Iterator<Item = &'static str> {
     FORMATS.iter().map(|format| format.key)
 }
 
-pub(crate) fn routes() -> Router<Arc<AppState>> {
-    let mut routes = Router::new();
+pub(crate) fn routes() -> Routes<Arc<AppState>> {
+    let mut routes = Routes::default();
     for format in &FORMATS {
         let accept = move |State(app): State<Arc<AppState>>, peer, method, headers, uri, body| async move {
             accept(format, &app, peer, (method, uri, headers), body).await
         };
         for path in format.paths {
-            routes = routes.route(path, get(accept).post(accept).options(preflight_of_tracker));
+            let post = Route::post(path, Requirement::Open, format.name)
+                .body(&[Content::Json(Shape::Any), Content::TEXT]);
+            for route in [Route::get(path, Requirement::Open, format.name), post] {
+                // Each product defines its own requests and replies.
+                let route = route
+                    .manual("switch.md#keep-its-tracker")
+                    .reply(200, &[Content::Json(Shape::ANY_OBJECT), Content::TEXT, PIXEL])
+                    .reply(202, &[Content::TEXT])
+                    .reply(204, &[])
+                    .errors(REFUSALS);
+                routes = routes.route(route, accept);
+            }
+            routes = routes.route(Route::preflight(path), preflight_of_tracker);
         }
     }
     routes

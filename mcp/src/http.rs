@@ -21,7 +21,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Credential;
-use tidemark_server::access::Access;
+use tidemark_server::access::{Access, Requirement};
 use tidemark_server::http_error::ApiError;
 use tidemark_server::listener::{self, Limits};
 use tidemark_server::tls::MemberTls;
@@ -63,7 +63,7 @@ pub fn serve_http(
     let routes = Router::new().route(PATH, any(respond)).with_state(endpoint);
     let router = parts
         .access
-        .guard(routes)
+        .guard(Requirement::AnyToken, routes)
         .layer(map_request(keep_token))
         .route("/healthz", get(|| async { "ok" }))
         .fallback(|| async {

@@ -1,4 +1,4 @@
-//! Plain HTTP pages of a node, on its gRPC port: `/metrics`, `/healthz`, `/readyz`, and `/duties/NAME` for other members.
+//! Plain HTTP pages of a node, on its gRPC port.
 //!
 //! Owns: these pages, the hint for callers that need a coordinator, and the definition of readiness: the journal is counted, the node has joined and is not leaving, and its shards are
 //! up.
@@ -11,36 +11,17 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get};
+use axum::routing::any;
 use prometheus_client::registry::Registry;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::cluster::member::MemberState;
-use tidemark_server::access::Access;
+use tidemark_server::access::{Access, Requirement};
+use tidemark_server::routes::{Content, Route, Routes};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// Routes of coordinators.
-const COORDINATOR_ROUTES: [&str; 17] = [
-    "/",
-    "/start",
-    "/v1/query",
-    "/v1/watch",
-    "/v1/flow",
-    "/v1/describe",
-    "/v1/compare",
-    "/v1/receipts",
-    "/v1/alerts",
-    "/v1/notes",
-    "/v1/most-read",
-    "/v1/check",
-    "/v1/check/follow",
-    "/v1/events",
-    "/v1/events/refused",
-    "/v1/events/refused/resend",
-    "/tidemark.v1.Analytics/{call}",
-];
 /// Response to requests for a coordinator.
 const WRONG_MEMBER: &str = "this is the port of a node: ask a coordinator, which has port 8100 by default";
 
@@ -62,14 +43,31 @@ impl Pages {
         let has_duty = move |Path(name): Path<String>| async move {
             if duties.contains(&name) { StatusCode::NO_CONTENT } else { StatusCode::NOT_FOUND }
         };
-        let pages = COORDINATOR_ROUTES
-            .iter()
-            .fold(Router::new(), |pages, route| pages.route(route, any(wrong_member)))
-            .route("/metrics", get(move || async move { metrics(&registry) }))
-            .route("/duties/{name}", get(has_duty))
-            .route("/healthz", get(|| async { "ok\n" }))
-            .route("/readyz", get(move || async move { readiness(&shards, &recovered, &drain, &routing) }));
-        router.merge(access.guard(pages))
+        let pages = Routes::default()
+            .route(
+                Route::get("/duties/{name}", Requirement::Member, "Ask if the node is set up for an alert")
+                    .reply(204, &[])
+                    .reply(404, &[]),
+                has_duty,
+            )
+            .route(
+                Route::get("/readyz", Requirement::Open, "Readiness for events and queries")
+                    .manual("runbook.md#health-checks")
+                    .reply(200, &[Content::TEXT])
+                    .reply(503, &[Content::TEXT]),
+                move || async move { readiness(&shards, &recovered, &drain, &routing) },
+            )
+            .with_standard_routes("Tidemark node", move || async move { metrics(&registry) }, "ok\n");
+        let mut router = router.merge(pages.into_router(access, StatusCode::METHOD_NOT_ALLOWED));
+        for (path, requirement) in [
+            ("/", Requirement::Open),
+            ("/start", Requirement::Open),
+            ("/v1/{*route}", Requirement::AnyToken),
+            ("/tidemark.v1.Analytics/{call}", Requirement::AnyToken),
+        ] {
+            router = router.merge(access.guard(requirement, Router::new().route(path, any(wrong_member))));
+        }
+        router
     }
 }
 

@@ -17,15 +17,17 @@ use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
 use tidemark_proto::v1::regions_server::RegionsServer;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_MESSAGE_BYTES};
 use tidemark_refused::KeeperService;
-use tidemark_server::listener::{self, Limits, limit_streams};
+use tidemark_server::access::token::Scope;
+use tidemark_server::access::{Access, Requirement};
+use tidemark_server::listener::{self, Limits};
 use tidemark_server::port::Port;
-use tidemark_server::telemetry::standard_services::{self, add_standard_services};
+use tidemark_server::routes::{Call, GrpcServices};
+use tidemark_server::telemetry::standard_services::add_standard_services;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tidemark_server::tls::MemberTls;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::server::NamedService;
-use tonic::service::Routes;
 
 /// Time for open streams to end when the node stops.
 const STOP_WITHIN: Duration = Duration::from_secs(3);
@@ -88,7 +90,27 @@ const SERVICES: &[&str] = &[
     <RefusedEventsServer<KeeperService> as NamedService>::NAME,
 ];
 
-pub(crate) async fn routes(services: Services) -> Result<Routes, tonic_reflection::server::Error> {
+const INGEST_CALLS: &[Call] = &[
+    // Coordinators send rows as well, and members are never refused.
+    Call::new("SendRows", Requirement::INGEST),
+    Call::stream("SendBlocks", Requirement::INGEST),
+    Call::stream("SendBlockBatches", Requirement::INGEST),
+];
+
+const ADMIN_CALLS: &[Call] = &[
+    Call::new("Members", Requirement::ADMIN),
+    Call::new("Drain", Requirement::ADMIN),
+    Call::new("Forget", Requirement::ADMIN),
+    Call::new("Receipts", Requirement::QUERY),
+    // Clients that send blocks or ask for receipts need to know the owners.
+    Call::new("Placement", Requirement::SomeSite(&[Scope::Ingest, Scope::Query, Scope::Admin])),
+    Call::stream("WatchPlacement", Requirement::SomeSite(&[Scope::Ingest, Scope::Admin])),
+];
+
+pub(crate) fn routes(
+    services: Services,
+    access: &Access,
+) -> Result<axum::Router, tonic_reflection::server::Error> {
     let ingest = IngestServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let cluster = ClusterServer::new(services.clone())
         .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES)
@@ -96,21 +118,14 @@ pub(crate) async fn routes(services: Services) -> Result<Routes, tonic_reflectio
     let admin = AdminServer::new(services.clone());
     let refused =
         RefusedEventsServer::new(services.refused_events()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let routes = Routes::new(ingest).add_service(cluster).add_service(admin).add_service(refused);
-    let routes = routes.add_service(NoteStoreServer::new(services.notes()));
     let regions = RegionsServer::new(services.regions()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
-    let routes = routes.add_service(regions).add_service(AcceptanceServer::new(services.clone()));
-    let routes = add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?;
-    Ok(limit_streams(routes.into_axum_router(), stays_open).into())
-}
-
-/// Returns whether the caller decides how long a call stays open. Calls between members are never refused, and neither are rows, which
-/// coordinators send as well.
-fn stays_open(path: &str) -> bool {
-    const PATHS: [&str; 3] = [
-        "/tidemark.v1.Ingest/SendBlocks",
-        "/tidemark.v1.Ingest/SendBlockBatches",
-        "/tidemark.v1.Admin/WatchPlacement",
-    ];
-    PATHS.contains(&path) || standard_services::stays_open(path)
+    let routes = GrpcServices::new(access)
+        .service(ingest, INGEST_CALLS)
+        .service(admin, ADMIN_CALLS)
+        .service(refused, tidemark_refused::CALLS)
+        .service_for_members(cluster)
+        .service_for_members(regions)
+        .service_for_members(NoteStoreServer::new(services.notes()))
+        .service_for_members(AcceptanceServer::new(services.clone()));
+    Ok(add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?.into_router())
 }

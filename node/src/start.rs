@@ -146,7 +146,7 @@ impl Node {
         let journal = storage.journal.clone();
         let drain = shutdown.child_token();
         let (running, services) = RunningParts::start(config, &parts, storage, stop, drain.clone()).await?;
-        let routes = running.routes(services, &parts).await?;
+        let routes = running.routes(services, &parts)?;
         let shards = running.shards();
         tracing::info!(node = %id, %address, shards = shards.len(), "the node serves");
         startup.finish().await;

@@ -33,3 +33,13 @@ pub use store::StoreConfig;
 
 /// Space for copies on a node by default: 64 MiB.
 pub const DEFAULT_SPACE_BYTES: u64 = 64 << 20;
+
+use tidemark_server::access::Requirement;
+use tidemark_server::routes::Call;
+
+/// Calls of the service `RefusedEvents`, at nodes and coordinators.
+pub const CALLS: &[Call] = &[
+    Call::new("Keep", Requirement::INGEST),
+    Call::new("List", Requirement::EVENTS),
+    Call::new("Resend", Requirement::EVENTS),
+];

@@ -1,11 +1,11 @@
 //! Authentication and authorization.
 //!
-//! Owns: tokens and the file with their hashes, the permissions that each path requires, and the layer that checks them before a
+//! Owns: tokens and the file with their hashes, permissions, and the layer that checks them before a
 //! request is served.
 //! Does not own: certificates and handshakes (`tls`), the site of a request (its handler asks [`Caller`]).
 //!
 //! ```text
-//! request -> layer -- permissions that the path requires (paths)
+//! request -> layer -- permission that the route declares (requirement)
 //!              |  '-- caller: a member (TLS), or a token -> keyring <- token file
 //!              |              without a token: a cookie, or the header of a proxy (sessions)
 //!              v
@@ -17,10 +17,12 @@ pub mod caller;
 pub mod keyring;
 pub mod layer;
 pub mod metrics;
-pub mod paths;
+mod requirement;
+mod revocable_body;
 pub mod sessions;
 pub mod token;
 pub mod token_file;
 
 pub use caller::{Caller, Forbidden};
 pub use layer::Access;
+pub use requirement::Requirement;

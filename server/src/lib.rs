@@ -1,7 +1,7 @@
 //! Network and process code that all servers and clients share.
 //!
 //! Owns: connections, ports, TLS and datagrams; tokens and permissions ([`access`]); metrics and traces ([`telemetry`]); tables of
-//! settings ([`settings!`]); the nodes of other [`regions`];
+//! [`routes`] and settings ([`settings!`]); the nodes of other [`regions`];
 //! the thread pool for computations ([`work`]). A simulated network provides its own
 //! [`Connect`](link::Connect), [`Datagrams`](datagrams::Datagrams) and [`Port`](port::Port).
 //! Does not own: the services that are served.
@@ -32,6 +32,8 @@ pub mod port;
 pub mod regions;
 #[cfg(feature = "bodies")]
 pub mod request_body;
+#[cfg(feature = "access")]
+pub mod routes;
 #[cfg(feature = "settings")]
 pub mod settings;
 #[cfg(feature = "telemetry")]

@@ -7,8 +7,8 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tidemark_server::access::Requirement;
 use tidemark_server::access::caller::Sites;
-use tidemark_server::access::paths::Requirement;
 use tidemark_server::access::token::Scope;
 
 /// Most groups of the table. The keys of all of them fit into a cookie.

@@ -34,13 +34,13 @@ pub use groups::{Group, MAX_GROUPS};
 pub use proxy::{HeaderName, ProxyConfig, ProxyNetwork};
 
 use crate::authenticator::Authenticator;
-use axum::Router;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Access;
+use tidemark_server::routes::Routes;
 use tokio_util::sync::CancellationToken;
 
 /// Interval at which the streams of expired sessions are ended.
@@ -80,19 +80,19 @@ impl SignIn {
         self.0.tokens.with_sessions(Arc::clone(&self.0) as _)
     }
 
-    fn serve(&self, shutdown: &CancellationToken) -> Router {
+    fn serve(&self, shutdown: &CancellationToken) -> Routes {
         if !self.0.tokens.is_open() {
             let authenticator = Arc::clone(&self.0);
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
                 tokio::join!(check_provider(&authenticator), end_expired_sessions(&authenticator));
             }));
         }
-        routes::router(Arc::clone(&self.0))
+        routes::all(Arc::clone(&self.0))
     }
 }
 
 impl Extension for SignIn {
-    fn start(&self, _: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Router, ExtensionError> {
+    fn start(&self, _: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Routes, ExtensionError> {
         Ok(self.serve(shutdown))
     }
 }

@@ -3,33 +3,53 @@
 //! Owns: their paths, and the names of the problems that the dashboard explains.
 //! Does not own: the handlers (`session`, `oidc`).
 //!
-//! | route | content |
-//! | --- | --- |
-//! | `GET /session` | the state of the session; renews it |
-//! | `POST /session` | signs in with a token |
-//! | `DELETE /session` | signs out |
-//! | `GET /sign-in` | leads to the provider |
-//! | `GET /signed-in` | the way back from the provider |
-//!
-//! They are in the folder of the dashboard, because that decides the path of their cookies.
+//! The routes are in the folder of the dashboard, because that decides the path of their cookies.
 
 mod oidc;
 mod session;
 
 use crate::authenticator::Authenticator;
-use axum::Router;
 use axum::http::header::CACHE_CONTROL;
 use axum::http::{HeaderMap, HeaderValue};
-use axum::routing::get;
 use std::sync::Arc;
+use tidemark_server::access::Requirement;
 use tidemark_server::access::keyring::TokenRejection;
 use tidemark_server::access::sessions::SessionRejection;
+use tidemark_server::routes::Shape::{self, Boolean, Choice, Object, Text};
+use tidemark_server::routes::{Content, Field, Route, Routes};
 
-pub(crate) fn router(authenticator: Arc<Authenticator>) -> Router {
-    Router::new()
-        .route("/session", get(session::get).post(session::post).delete(session::delete))
+const SESSION: Shape = Object(
+    "Session",
+    &[
+        Field::required("state", Choice(&["open", "signed_in", "signed_out"])),
+        Field::optional("method", Choice(&["token", "oidc", "proxy"])),
+        Field::optional("name", Shape::TEXT_OR_NULL),
+        Field::optional("allSites", Boolean),
+        Field::optional("problem", Shape::TEXT_OR_NULL),
+        Field::optional("signInUrl", Shape::TEXT_OR_NULL),
+        Field::optional("canResume", Boolean),
+    ],
+);
+
+const TOKEN_FORM: Shape = Object("TokenForm", &[Field::required("token", Text)]);
+
+pub(crate) fn all(authenticator: Arc<Authenticator>) -> Routes {
+    let [state, sign_in, sign_out] = [
+        Route::get("/session", Requirement::Open, "State of the browser's session; renews it")
+            .reply(200, &[Content::Json(SESSION)]),
+        Route::post("/session", Requirement::Open, "Sign in with a token")
+            .body(&[Content::Json(TOKEN_FORM)])
+            .reply(204, &[])
+            .errors(&[401, 403]),
+        Route::delete("/session", Requirement::Open, "Sign out").reply(204, &[]).errors(&[403]),
+    ]
+    .map(|route| route.manual("sign-in.md#sessions"));
+    Routes::default()
+        .route(state, session::get)
+        .route(sign_in, session::post)
+        .route(sign_out, session::delete)
         .with_state(Arc::clone(&authenticator))
-        .merge(oidc::router(authenticator))
+        .merge(oidc::routes(authenticator))
 }
 
 /// Returns the headers of a response that is for one browser only.

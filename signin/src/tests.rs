@@ -2,6 +2,7 @@
 
 use crate::session::{Account, Credential};
 use crate::*;
+use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CACHE_CONTROL, LOCATION, SET_COOKIE};
 use axum::http::{HeaderMap, Request};
@@ -11,13 +12,14 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tidemark_model::data::time::EventTime;
-use tidemark_server::access::Caller;
 use tidemark_server::access::caller::Sites;
 use tidemark_server::access::keyring::Keyring;
 use tidemark_server::access::metrics::AccessMetrics;
 use tidemark_server::access::token::{RANDOM_BYTES, Scope, Token};
 use tidemark_server::access::token_file::{TokenEntry, TokenFile};
+use tidemark_server::access::{Caller, Requirement};
 use tidemark_server::maybe_tls_stream::PeerInfo;
+use tidemark_server::routes::Route;
 use tower::ServiceExt as _;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -88,7 +90,18 @@ impl Cluster {
             assert!(!headers.contains_key("cookie"));
             *recorded.lock().unwrap() = caller;
         };
-        let router = sign_in.access().guard(sign_in.serve(&CancellationToken::new()).fallback(any(record)));
+        let mut routes = sign_in.serve(&CancellationToken::new());
+        for route in [
+            Route::get("/v1/query", Requirement::QUERY, ""),
+            Route::get("/v1/events", Requirement::EVENTS, ""),
+            Route::post("/v1/events", Requirement::INGEST, ""),
+            Route::get("/v1/flow", Requirement::AllSites(Scope::Query), ""),
+            Route::get("/v1/other", Requirement::AnyToken, ""),
+            Route::get("/metrics", Requirement::ADMIN, ""),
+        ] {
+            routes = routes.route(route, record.clone());
+        }
+        let router = routes.into_router(&sign_in.access(), record);
         TestCoordinator { sign_in, router, last_caller }
     }
 }

@@ -37,6 +37,7 @@ mod regions;
 mod repeated_posts;
 mod replication;
 mod rolling_upgrade;
+mod routes;
 mod s3_cluster;
 mod security;
 mod site_names;

@@ -1,10 +1,10 @@
 //! Of the nodes that have an alert, one sends its messages.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic fails the test")]
 
-use axum::Router;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};
+use tidemark_server::routes::Routes;
 use tidemark_tests::history_support::noon;
 use tidemark_tests::in_process::Cluster;
 use tokio_util::sync::CancellationToken;
@@ -19,9 +19,9 @@ impl fmt::Debug for CapturedApi {
 }
 
 impl Extension for CapturedApi {
-    fn start(&self, api: &CoordinatorApi, _: &CancellationToken) -> Result<Router, ExtensionError> {
+    fn start(&self, api: &CoordinatorApi, _: &CancellationToken) -> Result<Routes, ExtensionError> {
         self.0.get_or_init(|| api.clone());
-        Ok(Router::new())
+        Ok(Routes::default())
     }
 }
 

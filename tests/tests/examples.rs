@@ -54,6 +54,12 @@ fn the_official_mcp_client_uses_all_tools_on_both_transports() {
     }
 }
 
+#[test]
+#[ignore = "takes minutes: `tests/long` runs it"]
+fn no_request_gets_a_reply_outside_the_openapi_description() {
+    test_in_python(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/openapi"), "test_description.py");
+}
+
 #[tokio::test]
 async fn the_rust_example_sends_asks_and_subscribes() {
     let folder = tempfile::tempdir().unwrap();

@@ -30,7 +30,7 @@ const METRICS: [Table; 12] = [
 ];
 
 /// Checks that `update` does not change a file, or writes the file.
-fn check(file: &str, update: impl FnOnce(&str) -> String) {
+pub(crate) fn check(file: &str, update: impl FnOnce(&str) -> String) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
     let actual = std::fs::read_to_string(&path).unwrap();
     let expected = update(&actual);
@@ -44,7 +44,7 @@ fn check(file: &str, update: impl FnOnce(&str) -> String) {
 }
 
 /// Replaces the rows of the first table below a heading.
-fn with_rows(page: &str, heading: &str, rows: &str) -> String {
+pub(crate) fn with_rows(page: &str, heading: &str, rows: &str) -> String {
     let section =
         page.find(&format!("# {heading}\n")).unwrap_or_else(|| panic!("the page has no heading {heading}"));
     let start = section + page[section..].find("--- |\n").unwrap() + "--- |\n".len();

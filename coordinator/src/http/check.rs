@@ -12,7 +12,7 @@ use axum::extract::State;
 use axum::http::header::CACHE_CONTROL;
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse as _, Response};
-use axum::{Extension, Json, Router, routing};
+use axum::{Extension, Json};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use std::convert::Infallible;
@@ -33,14 +33,11 @@ const MAX_PERIOD: Duration = Duration::from_secs(24 * 3600);
 
 type Shared = (Arc<AppState>, Arc<Semaphore>);
 
-pub(super) fn routes(app: Arc<AppState>) -> Router {
-    Router::new()
-        .route("/v1/check", routing::get(get))
-        .route("/v1/check/follow", routing::get(follow))
-        .with_state((app, Arc::new(Semaphore::new(MAX_CHECKS))))
+pub(super) fn state(app: &Arc<AppState>) -> Shared {
+    (Arc::clone(app), Arc::new(Semaphore::new(MAX_CHECKS)))
 }
 
-async fn get(
+pub(super) async fn get(
     State((app, permits)): State<Shared>,
     Extension(caller): Extension<Caller>,
     uri: Uri,
@@ -52,7 +49,7 @@ async fn get(
     Ok(([(CACHE_CONTROL, "no-store")], Json(report)).into_response())
 }
 
-async fn follow(
+pub(super) async fn follow(
     State((app, permits)): State<Shared>,
     Extension(caller): Extension<Caller>,
     connection: Option<Extension<RequestConnection>>,
@@ -62,7 +59,6 @@ async fn follow(
     let request = parse(Pairs::of(&uri)?, &headers, app.queries.now())?;
     let permit = admit(permits)?;
     let connection = connection.map(|Extension(connection)| connection);
-    let ended = caller.ended();
     let (first, later) = reports(app, request, caller, connection.as_ref()).await?;
     let later = stream::unfold(Some((later, permit)), |open| async move {
         let (mut later, permit) = open?;
@@ -71,8 +67,7 @@ async fn follow(
             Err(error) => (last_event(&error), None),
         })
     });
-    // A revoked token ends the stream. The client learns the reason when it reconnects.
-    let events = stream::iter([event(&first)]).chain(later).take_until(ended);
+    let events = stream::iter([event(&first)]).chain(later);
     Ok(event_stream(Body::from_stream(events.map(Ok::<Bytes, Infallible>))))
 }
 

@@ -4,6 +4,7 @@
 //! Does not own: the files (`tidemark-dashboard`), the interface that the dashboard calls (`grpc`).
 
 use super::fallback::unknown_route;
+use axum::Extension;
 use axum::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
     IF_NONE_MATCH, VARY, X_CONTENT_TYPE_OPTIONS,
@@ -11,6 +12,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use tidemark_dashboard::{Asset, MISSING_REASON, asset};
+use tidemark_server::routes::{Route, RouteList};
 
 const START_PAGE: &str = include_str!("start_page.html");
 /// Placeholder in the start page, for a paragraph about the dashboard.
@@ -24,17 +26,22 @@ const DASHBOARD_POLICY: &str = "default-src 'none'; script-src 'self' 'sha256-9f
                                 img-src 'self' data:; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
 /// Serves the dashboard, or the start page if the program was built without it.
-pub(super) async fn index(headers: HeaderMap) -> Response {
+pub(super) async fn index(routes: Extension<RouteList>, headers: HeaderMap) -> Response {
     match asset("index.html") {
         Some(asset) => serve(asset, &headers),
-        None => start().await,
+        None => start(routes).await,
     }
 }
 
 /// Serves the start page, with examples for `curl`.
-pub(super) async fn start() -> Response {
+pub(super) async fn start(Extension(routes): Extension<RouteList>) -> Response {
     let page = START_PAGE.replacen(PLACEHOLDER, &about_dashboard(MISSING_REASON), 1);
+    let page = page.replacen("<!-- routes -->", &routes.iter().map(table_row).collect::<String>(), 1);
     ([(CONTENT_SECURITY_POLICY, START_PAGE_POLICY)], Html(page)).into_response()
+}
+
+fn table_row(Route { method, path, summary, .. }: &Route) -> String {
+    format!("<tr><td><code>{method} {path}</code></td><td>{summary}</td></tr>\n")
 }
 
 fn about_dashboard(absent: &str) -> String {

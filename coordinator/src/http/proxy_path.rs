@@ -9,8 +9,18 @@ use axum::Router;
 use std::str::FromStr;
 
 /// First parts of the coordinator's own paths.
-const OWN: [&str; 9] =
-    ["assets", "healthz", "metrics", "readyz", "session", "sign-in", "signed-in", "start", "v1"];
+const OWN: [&str; 10] = [
+    "assets",
+    "healthz",
+    "metrics",
+    "openapi.json",
+    "readyz",
+    "session",
+    "sign-in",
+    "signed-in",
+    "start",
+    "v1",
+];
 
 /// Path below which a proxy serves the coordinator without removing it, such as `/stats`.
 #[derive(Clone, Debug, PartialEq, Eq)]

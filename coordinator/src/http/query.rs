@@ -112,11 +112,11 @@ async fn answer_typed(
     let parsed = Arc::new(parse(&app, &query)?);
     app.queries.authorize(&parsed, &caller)?;
     let pages = if query.limit == 0 {
-        all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), Arc::clone(&parsed), caller.clone())
+        all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), Arc::clone(&parsed), caller)
     } else {
-        single_page(Arc::clone(&app), query, Arc::clone(&parsed), caller.clone())
+        single_page(Arc::clone(&app), query, Arc::clone(&parsed), caller)
     };
-    typed.respond(&app, method, &caller, parsed.calendar.timezone.name(), pages).await
+    typed.respond(&app, method, parsed.calendar.timezone.name(), pages).await
 }
 
 fn parse(app: &AppState, query: &v1::Query) -> Result<Query, ApiError> {

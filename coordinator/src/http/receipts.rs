@@ -79,7 +79,7 @@ pub(super) async fn get(
         has_begun: false,
     };
     let pages = stream::try_unfold(export, ReceiptExport::next_page).boxed();
-    typed.respond(&app, &method, &caller, query.calendar.timezone.name(), pages).await
+    typed.respond(&app, &method, query.calendar.timezone.name(), pages).await
 }
 
 impl ReceiptExport {

@@ -23,7 +23,7 @@ use axum::http::{HeaderMap, Method, Uri};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
+use futures::stream;
 use std::convert::Infallible;
 use std::sync::Arc;
 use tidemark_proto::v1;
@@ -44,8 +44,8 @@ pub(super) async fn get(
     let (request, csv) = parse(pairs, &headers)?;
     let checked = app.queries.check_search(&request, &caller)?;
     if let Some((typed, export)) = typed.zip(export) {
-        let pages = event_pages(Arc::clone(&app), caller.clone(), &checked, &export)?;
-        return typed.respond(&app, &method, &caller, &checked.timezone, pages).await;
+        let pages = event_pages(Arc::clone(&app), caller, &checked, &export)?;
+        return typed.respond(&app, &method, &checked.timezone, pages).await;
     }
     let reply = app.queries.find_events(&checked, None).await?;
     let Some(csv) = csv else {
@@ -93,8 +93,7 @@ async fn open(
             Err(error) => (Ok(last_event(&error.into())), None),
         })
     });
-    // A revoked token ends the stream. The client learns the reason when it reconnects.
-    Ok(Body::from_stream(events.take_until(caller.ended())))
+    Ok(Body::from_stream(events))
 }
 
 /// Parses the parameters, and returns the form of the file if the answer is to be CSV.

@@ -27,7 +27,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_proto::v1;
-use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::work;
 use tokio::sync::mpsc;
@@ -100,7 +99,6 @@ impl TypedRequest {
         self,
         app: &AppState,
         method: &Method,
-        caller: &Caller,
         timezone: &str,
         mut pages: PageStream,
     ) -> Result<Response, ApiError> {
@@ -126,12 +124,10 @@ impl TypedRequest {
         let fields = first.batches.first().map(|batch| batch.schema().fields().clone()).unwrap_or_default();
         let writer = FileWriter::new(self.format, &fields, metadata(&first, timezone))?;
         let pages = stream::iter([Ok(first)]).chain(pages).boxed();
-        let token_ended = caller.ended();
         let (sender, receiver) = mpsc::channel(1);
         let sending = tokio::spawn(async move {
             let _permit = permit;
             tokio::select! {
-                () = token_ended => Err(aborted("the token has expired or was revoked")),
                 () = sender.closed() => Ok(()),
                 outcome = send_file(writer, pages, is_complete, &sender) => outcome,
             }

@@ -27,7 +27,7 @@ use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
+use futures::stream;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ use tidemark_server::listener::RequestConnection;
 
 /// Header with which an `EventSource` resumes.
 const LAST_EVENT_ID: &str = "last-event-id";
-const EVENT_STREAM: &str = "text/event-stream";
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
 /// Pause before an `EventSource` reconnects after an error without a time to retry. Browsers keep it for later errors as well.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -88,8 +88,7 @@ async fn open(
             Err(error) => (Ok(last_event(&error.into())), None),
         })
     });
-    // A revoked token ends the stream. The client learns the reason when it reconnects.
-    Ok(Body::from_stream(events.take_until(caller.ended())))
+    Ok(Body::from_stream(events))
 }
 
 fn event(update: &FeedUpdate) -> Bytes {

@@ -186,7 +186,7 @@ impl v1::admin_server::Admin for Services {
         let inner = Arc::clone(&self.0);
         let placements = placements.map(move |placement| Ok(inner.with_rules(placement)));
         let stopped = self.0.shutdown.clone().cancelled_owned();
-        Ok(Response::new(caller.while_allowed(placements.take_until(stopped)).boxed()))
+        Ok(Response::new(placements.take_until(stopped).boxed()))
     }
 
     async fn forget(&self, request: Request<v1::ForgetRequest>) -> Result<Response<v1::ForgetReply>, Status> {

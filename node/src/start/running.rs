@@ -189,11 +189,7 @@ impl RunningParts {
     }
 
     /// Returns the routes of gRPC and HTTP.
-    pub(super) async fn routes(
-        &self,
-        services: Services,
-        parts: &NodeParts,
-    ) -> Result<axum::Router, StartError> {
+    pub(super) fn routes(&self, services: Services, parts: &NodeParts) -> Result<axum::Router, StartError> {
         let pages = http::Pages {
             registry: Arc::clone(&parts.registry),
             shards: self.shards(),
@@ -202,9 +198,9 @@ impl RunningParts {
             routing: self.context.resources.routing.clone(),
             duties: self.context.config.duties.as_slice().into(),
         };
-        let grpc = routes(services).await?.into_axum_router();
+        let grpc = routes(services, &parts.access)?;
         // Outside of the access control, so that refused calls are counted as well.
-        let grpc = parts.telemetry.grpc(ServerKind::node, parts.access.guard(grpc));
+        let grpc = parts.telemetry.grpc(ServerKind::node, grpc);
         Ok(parts.telemetry.http(ServerKind::node, pages.add_to(grpc, &parts.access)))
     }
 

@@ -143,17 +143,13 @@ impl Caller {
         }
     }
 
-    /// Forwards a stream until the caller's token ends; then adds an error that says so.
+    /// Forwards the messages of a caller until its token ends; then adds an error that says so. The layer ends replies.
     pub fn while_allowed<T: Send + 'static>(
         &self,
         stream: impl Stream<Item = Result<T, Status>> + Send + 'static,
     ) -> impl Stream<Item = Result<T, Status>> + Send + 'static {
         let caller = self.clone();
-        let over = stream::once(async move {
-            let over =
-                || Status::unauthenticated("the token was revoked, or has expired: ask for another one");
-            caller.has_ended().then(|| Err(over()))
-        });
+        let over = stream::once(async move { caller.has_ended().then(|| Err(token_ended())) });
         stream.take_until(self.ended()).chain(over.filter_map(std::future::ready))
     }
 
@@ -161,7 +157,7 @@ impl Caller {
         matches!(self, Self::Token(grant) if grant.ended.is_cancelled())
     }
 
-    /// Waits until the caller's token ends. Long-lived responses end then. Never returns for a caller without a token.
+    /// Waits until the caller's token ends. Never returns for a caller without a token.
     pub fn ended(&self) -> impl Future<Output = ()> + Send + 'static {
         let ended = match self {
             Self::Token(grant) => Some(grant.ended.clone()),
@@ -174,6 +170,10 @@ impl Caller {
             }
         }
     }
+}
+
+pub(super) fn token_ended() -> Status {
+    Status::unauthenticated("the token was revoked, or has expired: ask for another one")
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! Layer that authenticates all requests.
 //!
 //! Owns: finding the caller, and refusing requests without permission, in the protocol of the caller.
-//! Does not own: the permissions that a path requires (`paths`), sites (handlers).
+//! Does not own: the permission of each route (`routes`), sites (handlers).
 
 use crate::access::caller::{Caller, Forbidden, Grant};
 use crate::access::keyring::{Keyring, TokenRejection};
 use crate::access::metrics::AccessMetrics;
-use crate::access::paths::{Requirement, requirement_of_request};
 use crate::access::sessions::{SessionRejection, Sessions};
+use crate::access::{Requirement, revocable_body};
 use crate::link::MEMBER_SECRET;
 use crate::maybe_tls_stream::PeerInfo;
 use axum::Router;
@@ -85,9 +85,13 @@ impl Access {
         self.0.is_none()
     }
 
-    /// Checks the permission that the path requires before each request of `router`, and adds the [`Caller`] to its extensions.
-    pub fn guard(&self, router: Router) -> Router {
-        router.layer(from_fn_with_state(self.clone(), guard))
+    /// Checks a permission before each request of `router`, adds the [`Caller`] to its extensions, and ends the reply with the caller's token.
+    /// Open routes get their requests as they came, without a caller.
+    pub fn guard(&self, requirement: Requirement, router: Router) -> Router {
+        if requirement == Requirement::Open {
+            return router;
+        }
+        router.layer(from_fn_with_state((self.clone(), requirement), guard))
     }
 
     /// Returns the caller that shows a token for one question, on a path that is open.
@@ -137,38 +141,43 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-async fn guard(State(access): State<Access>, mut request: Request, next: Next) -> Response {
+async fn guard(
+    State((access, need)): State<(Access, Requirement)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let Some(guard) = access.0 else {
         request.extensions_mut().insert(Caller::Anyone);
         return next.run(request).await;
     };
     let (mut head, body) = request.into_parts();
-    let need = requirement_of_request(&head.method, head.uri.path());
     let mut has_session = false;
     let caller = match (guard.caller(&head), &guard.sessions) {
-        (Err(TokenRejection::Missing), Some(sessions)) if need != Requirement::Open => {
+        (Err(TokenRejection::Missing), Some(sessions)) => {
             has_session = true;
             sessions.authenticate(&head, need).map(Caller::Token).map_err(Denial::from)
         }
         (caller, _) => caller.map_err(Denial::Unknown),
     };
-    let judged = match &caller {
-        _ if need == Requirement::Open => Ok(()),
-        Ok(caller) => need.check(caller).map_err(Denial::of),
-        Err(denial) => Err(*denial),
+    let caller = match caller.and_then(|caller| need.check(&caller).map(|()| caller).map_err(Denial::of)) {
+        Ok(caller) => caller,
+        Err(denial) => {
+            guard.metrics.access_refused.with([denial.label()]).inc();
+            return denial.answer(&head.headers);
+        }
     };
-    if let Err(denial) = judged {
-        guard.metrics.access_refused.with([denial.label()]).inc();
-        return denial.answer(&head.headers);
-    }
-    // Handlers must not see the credentials. The routes that sign people in are open, and read cookies.
+    // Handlers must not see the credentials.
     head.headers.remove(AUTHORIZATION);
     head.headers.remove(MEMBER_SECRET);
-    if need != Requirement::Open {
-        head.headers.remove(COOKIE);
-    }
-    head.extensions.insert(caller.unwrap_or(Caller::Unauthenticated));
+    head.headers.remove(COOKIE);
+    head.extensions.insert(caller.clone());
     let mut response = next.run(Request::from_parts(head, body)).await;
+    // A sender must get the acknowledgements of events that count. Its token ends the request instead (`Caller::while_allowed`).
+    if let Caller::Token(grant) = caller
+        && need != Requirement::INGEST
+    {
+        response = revocable_body::end_with(response, grant.ended.clone());
+    }
     if has_session {
         // Shared caches skip responses to requests with `authorization`, but not those with a cookie.
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -253,40 +262,5 @@ impl Denial {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         response
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use axum::routing::any;
-    use tidemark_model::data::time::EventTime;
-    use tower::ServiceExt as _;
-
-    struct Now;
-
-    impl Clock for Now {
-        fn now(&self) -> EventTime {
-            EventTime::EPOCH
-        }
-    }
-
-    #[tokio::test]
-    async fn no_http_method_bypasses_access_control() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("tokens.toml");
-        std::fs::write(&file, "").unwrap();
-        let keyring = Keyring::open(&file, Arc::new(Now)).unwrap();
-        let access = Access::with_tokens(keyring, Arc::new(Now), AccessMetrics::default(), None);
-        let router = access.guard(Router::new().fallback(any(|| async { "reached" })));
-        for method in ["OPTIONS", "HEAD", "GET", "POST", "CONNECT", "ANYTHING"] {
-            for path in
-                ["/tidemark.v1.Cluster/PullBlocks", "/tidemark.v1.Admin/Drain", "/metrics", "/v1/query"]
-            {
-                let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
-                let response = router.clone().oneshot(request).await.unwrap();
-                assert_eq!(response.status(), StatusCode::UNAUTHORIZED, "{method} {path}");
-            }
-        }
     }
 }

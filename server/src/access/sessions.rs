@@ -3,9 +3,9 @@
 //! Owns: the trait that the layer calls for a request without a token, and the reasons for a rejection.
 //! Does not own: cookies, providers and groups (`tidemark_signin`).
 
+use crate::access::Requirement;
 use crate::access::caller::Grant;
 use crate::access::keyring::TokenRejection;
-use crate::access::paths::Requirement;
 use http::request::Parts;
 use std::sync::Arc;
 

@@ -1,14 +1,14 @@
 //! Limit on connections with open streams.
 //!
 //! Owns: refusing calls that would stay open on further connections, so that there is always a permit for short requests.
-//! Does not own: the list of such calls (given), the permits (`table`).
+//! Does not own: the list of such calls (`routes`), the permits (`table`).
 
 use super::body::HeldBody;
 use super::table::{Activity, OpenStream, TooManyStreams};
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use std::sync::Arc;
 use tonic::Status;
@@ -27,14 +27,13 @@ impl RequestConnection {
     }
 }
 
-/// Refuses gRPC calls to paths for which `stays_open` holds once too many connections have open streams.
-pub fn limit_streams(router: Router, stays_open: fn(&str) -> bool) -> Router {
-    router.layer(from_fn_with_state(stays_open, limit))
+/// Refuses the gRPC calls of a router once too many connections have open streams.
+pub fn limit_streams(router: Router) -> Router {
+    router.route_layer(from_fn(limit))
 }
 
-async fn limit(State(stays_open): State<fn(&str) -> bool>, request: Request, next: Next) -> Response {
-    let connection = request.extensions().get::<RequestConnection>();
-    let Some(connection) = connection.filter(|_| stays_open(request.uri().path())) else {
+async fn limit(request: Request, next: Next) -> Response {
+    let Some(connection) = request.extensions().get::<RequestConnection>() else {
         return next.run(request).await;
     };
     match connection.open_stream() {

@@ -50,7 +50,7 @@ async fn port() -> (SocketAddr, DropGuard) {
     let router = Router::new()
         .route("/healthz", get(|| async { "ok" }))
         .route("/watch", get(watch))
-        .merge(limit_streams(call, |path| path.ends_with("/Watch")));
+        .merge(limit_streams(call));
     let stop = CancellationToken::new();
     let limits = Limits::of(NonZeroUsize::new(CONNECTIONS).unwrap());
     tokio::spawn(serve(listener, router, limits, None, Box::new(|| None), stop.clone()));

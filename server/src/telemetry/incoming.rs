@@ -58,7 +58,7 @@ pub(crate) async fn http(State(server): State<InstrumentedServer>, request: Requ
     }
     let route = request.extensions().get::<MatchedPath>().cloned();
     // Other requests to a gRPC path count as unknown.
-    let route = route.as_ref().map(MatchedPath::as_str).filter(|route| !route.contains("{*rest}"));
+    let route = route.as_ref().map(MatchedPath::as_str).filter(|route| !is_grpc_path(route));
     let route = route.unwrap_or(OTHER);
     let span = server.tracing.incoming(request.headers(), route, server.kind);
     let began = Instant::now();
@@ -72,6 +72,10 @@ pub(crate) async fn http(State(server): State<InstrumentedServer>, request: Requ
     }
     server.requests.answered(server.kind, route, status, began);
     response
+}
+
+fn is_grpc_path(route: &str) -> bool {
+    route.starts_with("/tidemark.v1.") || route.starts_with("/grpc.")
 }
 
 /// Returns the status of a call, if these headers or trailers contain it.

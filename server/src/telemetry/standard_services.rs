@@ -3,13 +3,14 @@
 //! Owns: health as the server's readiness check has it, for all services alike; reflection in both versions that clients ask for.
 //! Does not own: what makes a server ready (given).
 
+use crate::access::Requirement;
+use crate::routes::{Call, GrpcServices};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_proto::DESCRIPTORS;
 use tokio::time::sleep;
-use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
@@ -24,10 +25,10 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// # Errors
 /// If the program's descriptors are damaged.
 pub fn add_standard_services<F, Ready>(
-    routes: Routes,
+    routes: GrpcServices,
     services: &'static [&'static str],
     is_ready: F,
-) -> Result<Routes, ReflectionError>
+) -> Result<GrpcServices, ReflectionError>
 where
     F: Fn() -> Ready + Send + Sync + 'static,
     Ready: Future<Output = bool> + Send + 'static,
@@ -41,17 +42,12 @@ where
     // The official Python client and Postman ask for v1alpha only.
     let v1 = reflection().build_v1()?;
     let v1alpha = reflection().build_v1alpha()?;
-    Ok(routes.add_service(HealthServer::new(health)).add_service(v1).add_service(v1alpha))
-}
-
-/// Returns whether a gRPC call to one of the standard services stays open as long as the caller wants.
-pub fn stays_open(path: &str) -> bool {
-    matches!(
-        path,
-        "/grpc.health.v1.Health/Watch"
-            | "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
-            | "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"
-    )
+    let health_calls = [Call::new("Check", Requirement::Open), Call::stream("Watch", Requirement::Open)];
+    let reflection_calls = [Call::stream("ServerReflectionInfo", Requirement::AnyToken)];
+    Ok(routes
+        .service(HealthServer::new(health), &health_calls)
+        .service(v1, &reflection_calls)
+        .service(v1alpha, &reflection_calls))
 }
 
 /// Health service that answers from a readiness check.

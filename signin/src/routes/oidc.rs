@@ -11,19 +11,19 @@ use crate::cookies::{Attributes, CookieError};
 use crate::provider::{Challenge, Provider, ProviderError, loggable};
 use crate::session::{Account, Credential, SESSION_COOKIE};
 use crate::{digest, hex};
-use axum::Router;
 use axum::extract::State;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Redirect;
-use axum::routing::get;
 use openidconnect::core::CoreAuthPrompt;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
+use tidemark_server::access::Requirement;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::log_throttle::LogThrottle;
+use tidemark_server::routes::{Route, Routes};
 use url::Url;
 
 /// Each attempt has a cookie of its own, because several tabs can sign in at once.
@@ -71,9 +71,15 @@ impl From<CookieError> for Failure {
     }
 }
 
-pub(super) fn router(authenticator: Arc<Authenticator>) -> Router {
+pub(super) fn routes(authenticator: Arc<Authenticator>) -> Routes {
     let routes = Arc::new(OidcRoutes { authenticator, failure_log: LogThrottle::default() });
-    Router::new().route("/sign-in", get(sign_in)).route("/signed-in", get(signed_in)).with_state(routes)
+    let [there, back] = ["/sign-in", "/signed-in"].map(|path| {
+        Route::get(path, Requirement::Open, "The way to the company's provider, and back")
+            .manual("sign-in.md#with-company-accounts")
+            .reply(303, &[])
+            .errors(&[404])
+    });
+    Routes::default().route(there, sign_in).route(back, signed_in).with_state(routes)
 }
 
 async fn sign_in(

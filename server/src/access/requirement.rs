@@ -1,0 +1,66 @@
+//! Permissions that routes require.
+//!
+//! Owns: the kinds of permissions, and checking a caller against one.
+//! Does not own: the permission of each route (its declaration, see `routes`), sites (handlers), authentication (`layer`).
+
+use crate::access::caller::{Caller, Forbidden};
+use crate::access::token::Scope;
+use std::fmt;
+
+/// Permission that a route requires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    /// None: the response contains nothing confidential, or the handler checks a credential of its own.
+    Open,
+    /// Any token.
+    AnyToken,
+    /// A token with one of these scopes, for at least one site. The handler checks the site.
+    SomeSite(&'static [Scope]),
+    /// A token with this scope for all sites.
+    AllSites(Scope),
+    /// The certificate or secret of a member.
+    Member,
+}
+
+impl Requirement {
+    /// Sending events of a site.
+    pub const INGEST: Self = Self::SomeSite(&[Scope::Ingest]);
+    /// Reading numbers of a site.
+    pub const QUERY: Self = Self::SomeSite(&[Scope::Query]);
+    /// Reading single events of a site, which are personal data.
+    pub const EVENTS: Self = Self::SomeSite(&[Scope::Events]);
+    /// Operating the cluster.
+    pub const ADMIN: Self = Self::AllSites(Scope::Admin);
+
+    pub(crate) fn check(self, caller: &Caller) -> Result<(), Option<Forbidden>> {
+        match (self, caller) {
+            (Self::Open, _) | (_, Caller::Member | Caller::Anyone) => Ok(()),
+            (Self::Member, _) | (_, Caller::Unauthenticated) => Err(None),
+            (Self::AnyToken, Caller::Token(_)) => Ok(()),
+            (Self::AllSites(scope), Caller::Token(_)) => caller.may_for_all_sites(scope).map_err(Some),
+            (Self::SomeSite(scopes), Caller::Token(_)) => {
+                let mut judged = scopes.iter().map(|&scope| caller.may_for_some_site(scope));
+                let first = judged.next().unwrap_or(Ok(()));
+                if first.is_ok() || judged.any(|judged| judged.is_ok()) {
+                    Ok(())
+                } else {
+                    first.map_err(Some)
+                }
+            }
+        }
+    }
+}
+
+impl fmt::Display for Requirement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Open => f.write_str("none"),
+            Self::AnyToken => f.write_str("any token"),
+            Self::SomeSite(scopes) => {
+                f.write_str(&scopes.iter().map(Scope::to_string).collect::<Vec<_>>().join(" or "))
+            }
+            Self::AllSites(scope) => write!(f, "{scope} for all sites"),
+            Self::Member => f.write_str("members only"),
+        }
+    }
+}
