@@ -41,6 +41,7 @@ pub mod rules;
 #[cfg(feature = "test-util")]
 pub mod s3_server;
 pub mod segment;
+pub mod sign_outs;
 pub mod store;
 pub mod transfer;
 pub mod usage;

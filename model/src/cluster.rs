@@ -10,4 +10,5 @@ pub mod placement;
 pub mod quota;
 pub mod rates;
 pub mod region;
+pub mod sign_outs;
 pub mod site_mask;

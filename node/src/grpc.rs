@@ -106,7 +106,7 @@ impl Services {
     }
 
     pub(crate) fn notes(&self) -> NoteService {
-        NoteService::new(Arc::clone(&self.0.history))
+        NoteService::new(Arc::clone(&self.0.history), Arc::clone(&self.0.clock))
     }
 
     pub(crate) fn new(inner: Inner) -> Self {

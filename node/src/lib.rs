@@ -49,6 +49,7 @@ mod routing;
 mod segment_selection;
 mod serve;
 pub mod shard;
+mod sign_outs;
 mod start;
 mod startup_server;
 mod stored_events;

@@ -1,15 +1,17 @@
 //! `NoteStore`: the notes of sites, for coordinators.
 //!
 //! Owns: the limit on their number, and a cache that keeps polling dashboards away from the store.
-//! Does not own: the objects (`tidemark_history::notes`), valid texts and rights (coordinators).
+//! Does not own: the objects (`tidemark_history::notes`), valid texts and rights (coordinators), sign-outs (`sign_outs`).
 
 use crate::history::NodeHistory;
+use crate::sign_outs::SignOutCache;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::notes;
 use tidemark_history::store::{Store, StoreError};
+use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -23,6 +25,8 @@ const CACHE_TTL: Duration = Duration::from_secs(5);
 
 pub(crate) struct NoteService {
     history: Arc<NodeHistory>,
+    sign_outs: Arc<SignOutCache>,
+    clock: Arc<dyn Clock>,
     sites: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<SiteNotes>>>>,
 }
 
@@ -33,8 +37,8 @@ struct SiteNotes {
 }
 
 impl NoteService {
-    pub(crate) fn new(history: Arc<NodeHistory>) -> Self {
-        Self { history, sites: Mutex::default() }
+    pub(crate) fn new(history: Arc<NodeHistory>, clock: Arc<dyn Clock>) -> Self {
+        Self { history, clock, sign_outs: Arc::default(), sites: Mutex::default() }
     }
 
     fn cache_of(&self, site: &str) -> Arc<tokio::sync::Mutex<SiteNotes>> {
@@ -60,6 +64,14 @@ impl v1::note_store_server::NoteStore for NoteService {
         let exchange = tokio::spawn(async move { cache.exchange(&store, &site, change).await });
         let notes = exchange.await.map_err(|error| Status::internal(error.to_string()))??;
         Ok(Response::new(v1::NotesReply { notes }))
+    }
+
+    async fn exchange_sign_outs(
+        &self,
+        request: Request<v1::SignOutsRequest>,
+    ) -> Result<Response<v1::SignOutsReply>, Status> {
+        let store = self.history.identity().map(|_| self.history.store());
+        Ok(Response::new(self.sign_outs.exchange(store, request.into_inner(), self.clock.now()).await))
     }
 }
 

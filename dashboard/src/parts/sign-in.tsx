@@ -10,6 +10,7 @@ const ASK = "the person who looks after Tidemark";
 const PROBLEMS = new Map([
   ["signed_out", "You are signed out."],
   ["ended_session", "Your session has ended. Sign in again to continue where you were."],
+  ["unconfirmed_session", "Tidemark cannot check your session at the moment. This page continues by itself, or you can sign in again."],
   ["unknown_token", "This token is not known here. Check that you copied all of it: it begins with tmk_."],
   ["revoked_token", `Your token was revoked. Ask ${ASK} for a new one.`],
   ["expired_token", `Your token has expired. Ask ${ASK} for a new one.`],

@@ -89,7 +89,8 @@ async function check(): Promise<void> {
   const session = await fetchSession();
   if (number !== lastCheck) return;
   clearTimeout(nextCheck);
-  nextCheck = setTimeout(check, session ? RENEW_MS : RETRY_MS);
+  const isUnconfirmed = session?.state === "signed_out" && session.problem === "unconfirmed_session";
+  nextCheck = setTimeout(check, session && !isUnconfirmed ? RENEW_MS : RETRY_MS);
   if (session?.state === "signed_out") showSignedOut(session);
   else if (session) showSignedIn(session);
 }

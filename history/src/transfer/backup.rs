@@ -254,6 +254,7 @@ fn is_of_backup(path: &str) -> bool {
     name.is_some_and(|(path, checksum)| {
         let folder = path.split('/').next().unwrap_or_default();
         checksum.len() == 16
-            && (manifest::is_history_or_note(path) || [erasures::FOLDER, rules::FOLDER].contains(&folder))
+            && (manifest::is_history_or_note(path)
+                || [erasures::FOLDER, rules::FOLDER, crate::sign_outs::FOLDER].contains(&folder))
     })
 }
