@@ -134,8 +134,7 @@ pub(crate) fn printable(dimension: &str, value: &str) -> String {
         "url" | "referrer_url" => readable_url(value),
         _ => value.into(),
     };
-    let shown = |letter: char| if letter.is_control() { ' ' } else { letter };
-    let mut letters = text.chars().map(shown);
+    let mut letters = text.chars();
     let start: String = letters.by_ref().take(MAX_SUBJECT).collect();
     isolated(&if letters.next().is_some() { format!("{start}...") } else { start })
 }

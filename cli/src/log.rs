@@ -59,7 +59,7 @@ pub(crate) fn failed(format: LogFormat, error: &anyhow::Error) {
     match format {
         LogFormat::Text => {
             let message = format!("{error:#}");
-            eprintln!("error: {message}");
+            crate::output::note(&format!("error: {message}"));
             if let Some(hint) = manual::hint(&message) {
                 eprintln!("{hint}");
             }

@@ -6,6 +6,7 @@
 use console::Term;
 use std::borrow::Cow;
 use std::io::{self, Write as _};
+use tidemark_model::data::text::replace_marks;
 
 /// Writes to standard output. A closed pipe (`| head`) is not an error.
 ///
@@ -20,6 +21,19 @@ pub(crate) fn print(text: &str) -> io::Result<()> {
 /// # Errors
 /// If writing fails for another reason.
 pub(crate) fn print_more(text: &str) -> io::Result<bool> {
+    write(&with_escaped_marks(text))
+}
+
+/// Escapes the direction marks and line separators that a command has left in a text. JSON keeps its meaning.
+fn with_escaped_marks(text: &str) -> String {
+    replace_marks(text, escape)
+}
+
+fn escape(letter: char) -> String {
+    format!("\\u{:04x}", u32::from(letter))
+}
+
+fn write(text: &str) -> io::Result<bool> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Ok(()) => Ok(true),
@@ -34,7 +48,7 @@ pub(crate) fn print_more(text: &str) -> io::Result<bool> {
 /// If writing fails for another reason.
 pub(crate) fn print_csv(csv: &[u8]) -> io::Result<bool> {
     let csv = String::from_utf8_lossy(csv);
-    if Term::stdout().is_term() { print_more(&without_controls(&csv)) } else { print_more(&csv) }
+    if Term::stdout().is_term() { print_more(&without_controls(&csv)) } else { write(&csv) }
 }
 
 /// Writes JSON, and returns `false` once the reader has closed the pipe. Texts of visitors cannot control a terminal.
@@ -62,7 +76,7 @@ fn with_escaped_controls(json: &str) -> Cow<'_, str> {
     let mut escaped = String::with_capacity(json.len() + 16);
     for letter in json.chars() {
         if is_allowed(letter) {
-            escaped += &format!("\\u{:04x}", u32::from(letter));
+            escaped += &escape(letter);
         } else {
             escaped.push(letter);
         }
@@ -72,7 +86,7 @@ fn with_escaped_controls(json: &str) -> Cow<'_, str> {
 
 /// Writes a line to standard error. Ignores errors, because standard error may be closed.
 pub(crate) fn note(line: &str) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
+    let _ = writeln!(io::stderr().lock(), "{}", with_escaped_marks(line));
 }
 
 /// Returns the width of the terminal in columns; `None` if standard output is not a terminal.

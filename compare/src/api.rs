@@ -13,6 +13,7 @@ use csv::StringRecord;
 use serde_json::{Value, json};
 use std::fmt;
 use std::str::FromStr;
+use tidemark_model::data::text::one_line;
 use url::form_urlencoded;
 
 const PAGE_ROWS: usize = 10_000;
@@ -325,7 +326,7 @@ fn message(reply: &Value) -> Option<String> {
 }
 
 fn shorten(text: &str) -> String {
-    text.chars().filter(|letter| !letter.is_control()).take(REASON_CHARS).collect()
+    one_line(text, "").chars().take(REASON_CHARS).collect()
 }
 
 fn text(value: &Value) -> String {

@@ -9,6 +9,7 @@
 use axum::http::HeaderValue;
 use std::collections::BTreeSet;
 use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::text::is_mark;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::event_search::{EventField, EventSearch};
 use tidemark_model::query::{Predicate, Query, SiteSelection};
@@ -115,9 +116,9 @@ fn is_unsafe(letter: char) -> bool {
     }
     let is_format = matches!(
         letter,
-        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
+        '\u{ad}' | '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
     );
-    is_format || letter.is_control() || letter.is_whitespace()
+    is_format || is_mark(letter) || letter.is_control() || letter.is_whitespace()
 }
 
 #[cfg(test)]

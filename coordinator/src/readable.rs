@@ -4,11 +4,9 @@
 //! Does not own: the length of texts, and quoting them for a format.
 
 use std::borrow::Cow;
+use tidemark_model::data::text::{ISOLATE, is_mark, one_line};
 use unicode_bidi::BidiClass::{AL, R};
 use unicode_bidi::bidi_class;
-
-/// Start and end of a text whose direction does not affect those around it (UAX 9).
-const ISOLATE: [char; 2] = ['\u{2068}', '\u{2069}'];
 
 /// Decodes the characters beyond ASCII in a URL: `/über-uns` instead of `/%C3%BCber-uns`. All other escapes stay, because their characters
 /// would have a meaning or not show.
@@ -40,23 +38,17 @@ fn escaped_letter(text: &str) -> Option<char> {
     let bytes: Vec<u8> = bytes.collect();
     let letter = bytes.utf8_chunks().next()?.valid().chars().next()?;
     let is_visible = !letter.is_ascii() && !letter.is_control() && !letter.is_whitespace();
-    (is_visible && !changes_direction(letter)).then_some(letter)
+    (is_visible && !is_mark(letter)).then_some(letter)
 }
 
-/// Isolates a text with letters that are written from right to left, so that the words beside it keep their places.
+/// Returns a text in one line. Isolates it if it has letters that are written from right to left, so that the words beside it keep their places.
 pub fn isolated(text: &str) -> String {
-    let letters = text.chars().filter(|&letter| !changes_direction(letter));
-    let kept: String = letters.collect();
+    let kept = one_line(text, " ").replace(ISOLATE, "");
     if kept.chars().any(|letter| matches!(bidi_class(letter), R | AL)) {
         let [start, end] = ISOLATE;
         return format!("{start}{kept}{end}");
     }
     kept
-}
-
-/// Returns true for the invisible characters that change the direction of the text after them.
-fn changes_direction(letter: char) -> bool {
-    matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]
@@ -86,6 +78,7 @@ mod tests {
             ("Straße 123, 東京", "Straße 123, 東京"),
             ("שלום עולם 123", "\u{2068}שלום עולם 123\u{2069}"),
             ("a مرحبا b", "\u{2068}a مرحبا b\u{2069}"),
+            ("a\u{2028}b\nc", "a b c"),
             // Never closed, and closed too early.
             ("\u{202e}gpj.exe", "gpj.exe"),
             ("\u{2069}שלום", "\u{2068}שלום\u{2069}"),

@@ -14,6 +14,7 @@ import { FirstEvent } from "./parts/first-event";
 import { Help } from "./parts/help";
 import { readableUrl } from "./parts/names";
 import { Refusal } from "./parts/problems";
+import { shownText } from "./parts/shown-text";
 import { VIEWS, type Address, type Filters, isSite, toggleFilter, viewKey } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteZone, useSites, useTheme } from "./state/hooks";
 import { type Schema, hasBots } from "./state/schema";
@@ -60,7 +61,7 @@ export function App() {
     if (streamed.state === "connected") refresh();
   }, [streamed.state]);
   useEffect(() => {
-    document.title = `${titleOf(address)}${site === "" || site === "*" ? "" : ` · ${site}`} · Tidemark`;
+    document.title = shownText(`${titleOf(address)}${site === "" || site === "*" ? "" : ` · ${site}`} · Tidemark`);
   }, [address.view, address.url, site]);
   // State for views without a stream.
   const polled: Connection = { state: isUnreachable ? "lost" : sites ? "connected" : "connecting" };

@@ -1,8 +1,9 @@
 // Entry point of the dashboard.
 
-import { render } from "preact";
+import { options, render } from "preact";
 import { App } from "./app";
 import { lazy } from "./parts/lazy";
+import { cleanElement } from "./parts/shown-text";
 import { followSession, useSession } from "./state/session";
 import "./style/base.css";
 import "./style/shell.css";
@@ -16,6 +17,7 @@ function Page() {
   return session?.state === "signed_out" ? <SignIn session={session} /> : <App />;
 }
 
+options.vnode = cleanElement;
 followSession();
 const root = document.getElementById("app");
 if (root) render(<Page />, root);

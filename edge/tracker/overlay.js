@@ -91,8 +91,8 @@
     shownDetails = JSON.stringify([notes, missing]);
     body.replaceChildren();
     for (const note of notes) add(body, "p", "margin:6px 0 0;color:#b4bec9", note);
-    // Anyone can send events with addresses of other sites.
-    const stories = missing.filter(({ href }) => new URL(href, location.href).origin === location.origin);
+    // Anyone can send events with addresses of other sites, or with invalid ones. Unlike `new URL`, a link never throws.
+    const stories = missing.filter(({ href }) => Object.assign(document.createElement("a"), { href }).origin === location.origin);
     if (stories.length > 0) add(body, "p", "margin:10px 0 0;font-weight:600", "Rising or popular elsewhere, missing here");
     for (const { href, title, text } of stories) {
       const line = add(body, "p", "margin:4px 0 0;overflow-wrap:anywhere");

@@ -5,7 +5,7 @@
 //! * Blocks, the unit of sending, replication and storage: [`split`], [`hot_keys`], [`block`], [`slice`](mod@slice), [`time_filter`], [`site_events`],
 //!   [`coverage`], [`checksum`], [`sharding`].
 //! * Counts: [`shard`], [`bucket`], [`table`], [`rows`], [`measure`], [`schema`], [`fingerprint`], [`cardinality`], [`active`].
-//! * Shared parts: [`time`], [`calendar`], [`dictionary`], [`digits`], [`similar`].
+//! * Shared parts: [`time`], [`calendar`], [`dictionary`], [`digits`], [`similar`], [`text`].
 
 pub mod active;
 pub mod block;
@@ -44,6 +44,7 @@ pub mod site_events;
 pub mod slice;
 pub mod split;
 pub mod table;
+pub mod text;
 pub mod time;
 pub mod time_filter;
 pub mod timestamp;

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
+use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::{Clock, EventTime};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -71,7 +72,7 @@ impl ProviderError {
 
 /// Shortens a text from outside, and keeps it on one line.
 pub(crate) fn loggable(text: &str) -> String {
-    text.chars().filter(|letter| !letter.is_control()).take(MAX_ERROR_CHARS).collect()
+    one_line(text, "").chars().take(MAX_ERROR_CHARS).collect()
 }
 
 /// Secrets of one sign-in, which the browser keeps while it visits the provider.

@@ -35,9 +35,9 @@ pub(super) async fn run(options: &CompareOptions, other: &String) -> anyhow::Res
         error => UsageError::new(error.to_string()).into(),
     })?;
     if options.json {
-        output::print(&format!("{}\n", clusters_to_json(&comparison, JSON_PAGES)))?;
+        output::print_json(&format!("{}\n", clusters_to_json(&comparison, JSON_PAGES)))?;
     } else if options.csv {
-        output::print(&String::from_utf8_lossy(&clusters_to_csv(&comparison)))?;
+        output::print_csv(&clusters_to_csv(&comparison))?;
     } else {
         output::print(&tables(&comparison, options.top, output::terminal_width()))?;
     }

@@ -164,9 +164,9 @@ pub(crate) async fn run(options: &CompareOptions) -> anyhow::Result<()> {
     let comparison = Comparison::of(&export, &numbers);
     if options.json {
         let json = report::to_json(&comparison, &export, &numbers, JSON_PAGES);
-        output::print(&format!("{json}\n"))?;
+        output::print_json(&format!("{json}\n"))?;
     } else if options.csv {
-        output::print(&String::from_utf8_lossy(&report::to_csv(&comparison)))?;
+        output::print_csv(&report::to_csv(&comparison))?;
     } else {
         output::print(&show::tables(&comparison, &export, &numbers, options.top, output::terminal_width()))?;
     }

@@ -3,6 +3,7 @@
 //! Owns: the columns of the table, the format of each kind of value, and the comparison of two ranges.
 //! Does not own: the meaning of the numbers, the facts under the table (`facts`).
 
+use super::grid::clean;
 use super::grid::{Align, Grid};
 use super::number::{self, MeasureUnit};
 use std::collections::{BTreeMap, BTreeSet};
@@ -138,7 +139,11 @@ impl TableColumn {
         let value = |at: usize| values.get(at).and_then(|value| value.kind.as_ref());
         match self.content {
             ColumnContent::Time { at, is_day } => time(value(at), is_day),
-            ColumnContent::Group { at, is_url: false } => group(value(at)),
+            ColumnContent::Group { at, is_url: false } => {
+                let mut text = group(value(at));
+                clean(&mut text);
+                text
+            }
             ColumnContent::Group { at, is_url: true } => readable_url(&group(value(at))).into_owned(),
             ColumnContent::Number { at, unit } => number(value(at), unit),
             ColumnContent::Change { now, then } => match (as_float(value(now)), as_float(value(then))) {

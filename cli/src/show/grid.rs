@@ -5,6 +5,8 @@
 
 use comfy_table::{CellAlignment, ContentLineStyle, LineStyle, Table, TableStyle};
 use console::{measure_text_width, truncate_str};
+use tidemark_coordinator::isolated;
+use tidemark_model::data::text::one_line;
 
 /// A rule under the header, and no other lines.
 const STYLE: TableStyle = TableStyle::new()
@@ -52,7 +54,8 @@ impl Grid {
         if self.columns.iter().any(|(name, _)| !name.is_empty()) {
             table.set_header(self.columns.iter().map(|(name, _)| name));
         }
-        table.add_rows(&self.rows);
+        // After the cut, which would take the end of an isolate.
+        table.add_rows(self.rows.iter().map(|row| row.iter().map(|text| isolated(text))));
         for (at, (_, align)) in self.columns.iter().enumerate() {
             let Some(column) = table.column_mut(at) else { continue };
             // Together with the separator, this makes two spaces between columns.
@@ -87,11 +90,9 @@ impl Grid {
     }
 }
 
-/// Replaces control characters. Values come from visitors, and a terminal executes control sequences.
+/// Makes a text one line without control characters and direction marks. Values come from visitors, and a terminal executes control sequences.
 pub(crate) fn clean(text: &mut String) {
-    if text.contains(char::is_control) {
-        *text = text.replace(char::is_control, "\u{fffd}");
-    }
+    *text = one_line(text, "\u{fffd}");
 }
 
 #[cfg(test)]
@@ -130,5 +131,14 @@ mod tests {
         let mut grid = Grid::new(vec![("referrer".into(), Align::Left)]);
         grid.push(vec!["\u{1b}[2Jgone\n".into()]);
         assert!(grid.draw(None).contains("\u{fffd}[2Jgone\u{fffd}"));
+    }
+
+    #[test]
+    fn a_value_does_not_turn_its_row_around() {
+        let mut grid = grid();
+        grid.push(vec!["a\u{202e}b\u{2028}c".into(), "2".into()]);
+        grid.push(vec!["ש".repeat(40), "3".into()]);
+        let drawn = grid.draw(Some(28));
+        assert!(drawn.contains(" ab c ") && drawn.ends_with("…\u{2069}      3\n"), "{drawn:?}");
     }
 }

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::canonical;
+use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -107,6 +108,6 @@ fn parse_note(app: &AppState, site: &str, body: &[u8]) -> Result<v1::Note, ApiEr
 
 async fn reply(app: &AppState, site: String, change: Option<Change>) -> Result<Json<Value>, ApiError> {
     let notes = exchange(&app.peers, v1::NotesRequest { site, change }).await?;
-    let to_json = |note: v1::Note| json!({ "id": note.id, "time": EventTime::from_unix_ms(note.time_ms).to_string(), "text": note.text });
+    let to_json = |note: v1::Note| json!({ "id": note.id, "time": EventTime::from_unix_ms(note.time_ms).to_string(), "text": one_line(&note.text, " ") });
     Ok(Json(json!({ "notes": notes.into_iter().map(to_json).collect::<Vec<_>>() })))
 }

@@ -6,6 +6,7 @@ import { hasTitles } from "../now/queries";
 import { titlesByPage } from "../now/url-table";
 import { entries, number, text } from "../parts/answer";
 import { clock } from "../parts/format";
+import { isOwnPath } from "../parts/names";
 import type { Schema } from "../state/schema";
 import type { Answers } from "./queries";
 
@@ -48,7 +49,7 @@ export function risingStories(answers: Answers, isLinked: (url: string) => boole
   const titles = titlesByPage(answers["rising.titles"]);
   return entries(answers["rising"])
     .filter((row, rank) => isRising(row, "views") || (rank < POPULAR && (number(row["views"]) ?? 0) >= ENOUGH_VIEWS))
-    .filter((row) => text(row, "url") !== "/" && !isLinked(text(row, "url")))
+    .filter((row) => text(row, "url") !== "/" && isOwnPath(text(row, "url")) && !isLinked(text(row, "url")))
     .slice(0, MAX_RISING)
     .map((row) => ({ url: text(row, "url"), title: titles.get(text(row, "url")), views: number(row["views"]) ?? 0 }));
 }

@@ -6,6 +6,7 @@ import { entries, figure, number, text } from "../parts/answer";
 import { completenessOf } from "../parts/completeness";
 import { counted, exact, share } from "../parts/format";
 import { linkOf, readableUrl } from "../parts/names";
+import { shownText } from "../parts/shown-text";
 import { type Verdict, judge } from "./places";
 import { type Answers, CAPPED, type FollowedLink, followedLinks, isCapped } from "./queries";
 import { risingStories, since } from "./recent";
@@ -66,7 +67,7 @@ export function reportOf(page: string, hrefs: string[], answers: Answers): Repor
     labels,
     missing: risingStories(answers, (url) => linked.has(url)).map(({ url, title, views }) => ({
       href: url,
-      title: title ?? readableUrl(url),
+      title: shownText(title ?? readableUrl(url)),
       text: `${counted(views, "views")} in 30 minutes`,
     })),
   };

@@ -33,13 +33,13 @@ export async function allRows(query: Query): Promise<Entry[]> {
   return parseExport(await response.text(), query.groupBy ?? []).sort((a, b) => (number(b[order]) ?? 0) - (number(a[order]) ?? 0));
 }
 
-/** Parses CSV of the coordinator. Columns other than `groups` are numbers. Texts lose the apostrophe that protects them. */
+/** Parses CSV of the coordinator. Columns other than `groups` are numbers. Texts lose the apostrophes that protect them. */
 export function parseExport(csv: string, groups: readonly string[]): Entry[] {
   const rows: Entry[] = [];
   let columns: string[] | undefined;
   let cells: string[] = [];
   for (const [, quoted, plain = "", end] of csv.matchAll(/(?:"([^"]*(?:""[^"]*)*)"|([^",\r\n]*))(,|\r?\n)/gy)) {
-    cells.push((quoted?.replaceAll('""', '"') ?? plain).replace(/^'/, ""));
+    cells.push((quoted?.replaceAll('""', '"') ?? plain).replaceAll(/(^|[;\t\r\n])'/g, "$1"));
     if (end === ",") continue;
     if (columns) rows.push(entryOf(columns, cells, groups));
     else columns = cells;

@@ -62,7 +62,7 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
       ))}
       {facts.ignored.length > 0 && (
         <span data-testid="ignored" title="Under dimensions or measures, in the settings of all nodes and coordinators">
-          Your pages send {facts.ignored.join(", ")}. To see it here, add a line for it to the settings
+          Your pages send <bdi>{facts.ignored.join(", ")}</bdi>. To see it here, add a line for it to the settings
         </span>
       )}
       {capped.length > 0 && <span>Too many {capped.join(" and ")} to list: the rest is under “All others”</span>}

@@ -85,7 +85,9 @@ export function valueName(dimension: string, value: string): string {
     }
   }
   if (!WORDS.has(dimension)) return value;
-  return VALUES[dimension]?.[value] ?? inWords(value);
+  // A sender can choose a value such as `constructor`, which every object has.
+  const name = VALUES[dimension]?.[value];
+  return typeof name === "string" ? name : inWords(value);
 }
 
 /** Converts a value of `published_at` to Unix seconds. Only RFC 3339 counts, because browsers guess a time for almost any text. */
@@ -134,6 +136,11 @@ export function linkOf(text: string): Link | undefined {
   const kept = query.split("&").filter((part) => part !== "" && !ANALYTICS.test(part.split("=")[0] ?? ""));
   const site = host.toLowerCase().replace(/^www\./, "").replace(/:\d+$/, "");
   return { site, url: typedUrl((path || "/") + (kept.length > 0 ? `?${kept.join("&")}` : "")) };
+}
+
+/** Returns true if a URL as a link stays on its site. Browsers read `//a` and `/\a` as the host `a`, and drop tabs and ends of lines. */
+export function isOwnPath(url: string): boolean {
+  return /^\/(?!\/)[^\\\s\p{Cc}]*$/u.test(url);
 }
 
 /** Returns the address of the page, or undefined if the URL does not belong to the site. */

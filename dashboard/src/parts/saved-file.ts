@@ -27,12 +27,15 @@ export function csvOf(rows: Entry[]): string {
   return BYTE_ORDER_MARK + line(columns) + rows.map((row) => line(columns.map((column) => row[column]))).join("");
 }
 
-/** Beginnings of texts that some spreadsheet evaluates as a formula, or removes. */
-const SPECIAL = /^[\s=+\-@'＝＋－＠]/u;
+/** Parts of a text that are cells of their own in a spreadsheet that splits at semicolons or tabs. */
+const PARTS = /[^;\t\r\n]*[;\t\r\n]?/g;
+/** Beginnings of cells that some spreadsheet evaluates as a formula, or removes. */
+const FORMULA = /^(?:'|[\s\p{Cc}"]*[=+\-@＝＋－＠])/u;
+const BLANK = /^[\s\p{Cc}]/u;
 
-/** Quotes a cell. An apostrophe in front keeps a text as it is. */
+/** Quotes a cell as coordinator/src/csv_writer.rs does. An apostrophe in front keeps a text as it is. */
 function quoted(cell: unknown): string {
   if (typeof cell !== "string") return cell === null || cell === undefined ? "" : String(cell);
-  const harmless = SPECIAL.test(cell) ? `'${cell}` : cell;
+  const harmless = cell.replaceAll(PARTS, (part, at: number) => (FORMULA.test(part) || (at === 0 && BLANK.test(part)) ? `'${part}` : part));
   return /[",\r\n]/.test(harmless) ? `"${harmless.replaceAll('"', '""')}"` : harmless;
 }

@@ -10,6 +10,7 @@
 use super::ParseOptions;
 use std::collections::BTreeMap;
 use tidemark_model::data::canonical::is_host_of;
+use tidemark_model::data::text::one_line;
 
 /// Largest number and length of hosts with a count of their own. Clients choose the host that they send.
 const MAX_HOSTS: usize = 1_000;
@@ -139,7 +140,7 @@ impl LogHosts {
 fn normal(host: &[u8]) -> String {
     let host = String::from_utf8_lossy(host.trim_ascii()).to_ascii_lowercase();
     // Reports show hosts in terminals.
-    let host = host.replace(char::is_control, "\u{fffd}");
+    let host = one_line(&host, "\u{fffd}");
     // The colons of an IPv6 address are within brackets.
     let without_port = host.rsplit_once(':').filter(|(name, port)| {
         (!name.contains(':') || name.ends_with(']')) && port.bytes().all(|byte| byte.is_ascii_digit())

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use tidemark_model::data::text::one_line;
 
 /// Characters of a name in the cookie.
 const MAX_NAME_CHARS: usize = 80;
@@ -57,7 +58,7 @@ impl Claims {
 }
 
 pub(super) fn short_name(name: &str) -> String {
-    name.chars().filter(|letter| !letter.is_control()).take(MAX_NAME_CHARS).collect()
+    one_line(name, "").chars().take(MAX_NAME_CHARS).collect()
 }
 
 #[cfg(test)]
