@@ -98,12 +98,16 @@ impl RefusedEventService {
         if request.limit == 0 {
             request.limit = search::MAX_EVENTS;
         }
-        let listed = self.list(request, caller).await?;
+        let listed = self.list(request.clone(), caller).await?;
         let mut tally = Tally::default();
         let mut events = Vec::new();
         for copy in &listed.events {
             match ResentEvent::of(copy, event_json::read_one) {
-                Some(event) if caller.may_send(&event.event.site) => events.push(event),
+                Some(event)
+                    if event.is_permitted(copy, &request.reasons) && caller.may_send(&event.event.site) =>
+                {
+                    events.push(event)
+                }
                 Some(_) => tally.reject(Reason::SiteNotAllowed),
                 None => tally.reject(Reason::Unreadable),
             }

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::canonical;
 use tidemark_model::data::event::{TimeRules, visitor_hash};
-use tidemark_model::data::event_ref::EventRef;
+use tidemark_model::data::event_ref::{self, EventRef};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
@@ -76,17 +76,15 @@ impl RefusedBatch<'_> {
     pub(crate) fn encoded(&self, position: u64, reason: Reason, event: &[u8]) -> v1::RefusedEvent {
         let mut parsed = EventRef::default();
         if parsed.read(event).is_err() || event.len() > MAX_CONTENT_BYTES {
-            return self.copy(
-                position,
-                reason,
-                &site_of(parsed.site),
-                Content::Other(cut(event)),
-                event.len(),
-            );
+            // The permission was checked for this site. The fields before the damage can name another one.
+            let site = event_ref::site_of(event).map(site_of).unwrap_or_default();
+            return self.copy(position, reason, &site, Content::Other(cut(event)), event.len());
         }
         let content = Content::Event(without_visitor(&parsed, event));
         let copy = self.copy(position, reason, &site_of(parsed.site), content, event.len());
-        v1::RefusedEvent { id: own_id(&parsed).unwrap_or(copy.id), ..copy }
+        // With the id of another site's event, the copy would hide that one in lists.
+        let id = own_id(&parsed).filter(|_| reason != Reason::SiteNotAllowed);
+        v1::RefusedEvent { id: id.unwrap_or(copy.id), ..copy }
     }
 
     /// Copies an element of a posted body that is not an event. `site` may be empty.
@@ -170,6 +168,13 @@ pub(crate) fn with_unacceptable_times(
 pub(crate) fn site_of(site: &[u8]) -> String {
     let site = std::str::from_utf8(site).ok().and_then(|site| canonical::site_spelling(site).ok());
     site.unwrap_or_default().into_owned()
+}
+
+/// Removes the site of a copy or count whose sender was not allowed to write to it. So it is neither shown to that site nor uses its share.
+pub(crate) fn disown(site: &mut String, reason: i32) {
+    if reason == i32::from(Reason::SiteNotAllowed) {
+        site.clear();
+    }
 }
 
 /// Returns the encoded event with the hash of its visitor, because names of visitors are never stored. The event counts the same.

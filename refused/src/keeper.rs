@@ -179,7 +179,12 @@ impl v1::refused_events_server::RefusedEvents for KeeperService {
         let mut request = request.into_inner();
         limit_sites(&mut request, &caller)?;
         let listed = self.keeper()?.list(request).await;
-        listed.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))
+        let mut listed = listed.map_err(|error| Status::unavailable(error.to_string()))?;
+        if caller.only_sites().is_some() {
+            // These ids are of all sites.
+            listed.counted.clear();
+        }
+        Ok(Response::new(listed))
     }
 
     async fn resend(&self, _: Request<v1::ListRefusedRequest>) -> Result<Response<v1::ResendReply>, Status> {

@@ -6,7 +6,7 @@
 //! A site may fill a sixteenth of the space at once, and with one reason half of that. Over three days each may add three times as much.
 //! So a sender that is broken never pushes out the events of others, and its newest events still appear, as a sample.
 
-use crate::copy::{MAX_COPIES, RefusedBatch, site_of};
+use crate::copy::{MAX_COPIES, RefusedBatch, disown, site_of};
 use crate::search::{LeftOut, left_out_to_wire};
 use prost::Message as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -83,7 +83,8 @@ impl CopyQueue {
     }
 
     /// Adds a copy, or only counts the event if its site and reason have used up their share.
-    pub fn add(&self, copy: v1::RefusedEvent, now: EventTime) {
+    pub fn add(&self, mut copy: v1::RefusedEvent, now: EventTime) {
+        disown(&mut copy.site, copy.reason);
         let bytes = copy.encoded_len();
         let key = (copy.site.clone(), copy.reason);
         let has_share = self.by_site.check(&copy.site, now).is_ok()
@@ -100,7 +101,8 @@ impl CopyQueue {
     }
 
     /// Counts events without a copy.
-    pub fn leave_out(&self, site: String, reason: Reason, events: u64) {
+    pub fn leave_out(&self, mut site: String, reason: Reason, events: u64) {
+        disown(&mut site, reason.into());
         self.lock().leave_out((site, reason.into()), events);
         self.added.notify_one();
     }
@@ -227,5 +229,14 @@ mod tests {
         stop.cancel();
         assert_eq!(queue.next(&stop).await.unwrap().left_out[0].events, 3);
         assert_eq!(queue.next(&stop).await, None);
+    }
+
+    #[test]
+    fn events_that_were_not_allowed_are_neither_copied_nor_counted_under_their_site() {
+        let queue = CopyQueue::new(crate::DEFAULT_SPACE_BYTES);
+        add(&queue, "b.example", Reason::SiteNotAllowed, MAX_COPIES as u64 + 1, NOW);
+        let taken = queue.take();
+        assert!(taken.events.len() == MAX_COPIES && taken.events.iter().all(|copy| copy.site.is_empty()));
+        assert_eq!((taken.left_out[0].site.as_str(), taken.left_out[0].events), ("", 1));
     }
 }

@@ -8,11 +8,12 @@
 //! * A batch has the seal time of the refused one. So events keep their times, nodes judge them as at the first time unless a setting has
 //!   changed, and a block that nodes may have forgotten is refused by its age.
 
-use crate::copy::RESENT;
+use crate::copy::{RESENT, site_of};
 use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
+use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::derived_id::DerivedId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::refused_event::Content;
@@ -41,6 +42,16 @@ impl ResentEvent {
             Content::Other(_) => return None,
         };
         Some(Self { id: copy.id.clone(), sealed_at: EventTime::from_unix_ms(copy.sealed_at_ms), event })
+    }
+
+    /// Returns true if the event may count. Its sender had the permission only for the site of its copy. An event of any other site needs a
+    /// request whose `reasons` name `site_not_allowed`.
+    pub fn is_permitted(&self, copy: &v1::RefusedEvent, reasons: &[i32]) -> bool {
+        if copy.reason() == Reason::SiteNotAllowed {
+            return reasons.contains(&copy.reason);
+        }
+        let site = site_of(&self.event.site);
+        site.is_empty() || is_same_site(&site, &copy.site)
     }
 }
 

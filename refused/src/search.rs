@@ -3,6 +3,7 @@
 //! Owns: the limits of a reply, its order, and leaving out copies of the same event and events that count now.
 //! Does not own: reading files (`store`), the requests to the nodes.
 
+use crate::copy::disown;
 use bytes::Bytes;
 use prost::Message as _;
 use std::borrow::Cow;
@@ -87,7 +88,9 @@ impl<'a> Search<'a> {
     pub(crate) fn add(&mut self, record: v1::KeepRefusedRequest) -> bool {
         self.seen.extend(record.counted.iter().cloned());
         self.reply.counted.extend(record.counted);
-        for event in record.events.into_iter().rev() {
+        for mut event in record.events.into_iter().rev() {
+            // Files and nodes of earlier releases have such copies under a site.
+            disown(&mut event.site, event.reason);
             let is_wanted =
                 event.refused_at_ms >= self.request.since_ms && self.matches(&event.site, event.reason);
             if !is_wanted || self.seen.contains(&event.id) {
@@ -106,7 +109,8 @@ impl<'a> Search<'a> {
     }
 
     fn add_left_out(&mut self, counts: Vec<v1::LeftOutEvents>) {
-        for v1::LeftOutEvents { site, reason, events } in counts {
+        for v1::LeftOutEvents { mut site, reason, events } in counts {
+            disown(&mut site, reason);
             if self.matches(&site, reason) {
                 *self.left_out.entry((site, reason)).or_default() += events;
             }
@@ -152,5 +156,18 @@ mod tests {
         assert_eq!(merged.missing, ["n3 did not answer"]);
         let first = merge_to(1);
         assert_eq!((first.events, first.has_more), (vec![event(1, 9)], true));
+    }
+
+    #[test]
+    fn a_site_does_not_see_what_an_earlier_release_kept_of_other_tokens() {
+        let site = "b.example".to_owned();
+        let reason = v1::Reason::SiteNotAllowed.into();
+        let reply = v1::ListRefusedReply {
+            events: vec![v1::RefusedEvent { site: site.clone(), reason, ..event(1, 9) }],
+            left_out: vec![v1::LeftOutEvents { site: site.clone(), reason, events: 5 }],
+            ..v1::ListRefusedReply::default()
+        };
+        let request = v1::ListRefusedRequest { sites: vec![site], ..v1::ListRefusedRequest::default() };
+        assert_eq!(merge(&request, [Ok(reply)].into_iter()), v1::ListRefusedReply::default());
     }
 }

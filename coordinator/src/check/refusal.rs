@@ -108,7 +108,14 @@ impl Refusal {
                 !similar(&named_site, [site]).is_empty()
             };
 
-        let is_whole_post = copy.site.is_empty() && copy.reason() == Reason::SiteNotAllowed;
+        // A token of another site has sent it. That is a clue only while this site gets nothing.
+        let is_event =
+            matches!(copy.content, Some(Content::Event(_) | Content::Json(_))) || copy.message.is_empty();
+        let is_of_stranger = copy.site.is_empty()
+            && is_event
+            && (!named_site.is_empty() || copy.reason() == Reason::SiteNotAllowed);
+        let is_whole_post =
+            !is_of_stranger && copy.site.is_empty() && copy.reason() == Reason::SiteNotAllowed;
         let cause = if !is_whole_post {
             Cause::Rejected(copy.reason().name())
         } else if copy.message.contains("origin") {
@@ -146,7 +153,15 @@ impl Refusal {
             url: cut(without_query(&sent.url)),
             ..EventRow::default()
         };
-        Some(Self { time, row, is_related, is_own_page, path, cause, message: sent.message })
+        Some(Self {
+            time,
+            row,
+            is_related: is_related && !is_of_stranger,
+            is_own_page,
+            path,
+            cause,
+            message: sent.message,
+        })
     }
 }
 
