@@ -87,10 +87,10 @@ async fn run_http(
         return Err(UsageError::new(message).into());
     }
     let secured = ProcessContext::new().secured(&options.access, true)?;
-    // The coordinator applies the sites and scopes of a token.
+    // The tools apply the rights of a token, but they cannot protect an open coordinator.
     if options.access.tokens.is_some() && !coordinator.requires_tokens().await? {
         let message = format!(
-            "{address} asks for no token, so every token would see all sites: start it with --tokens, too"
+            "{address} asks for no token, so everyone who reaches it sees all sites: start it with --tokens, too"
         );
         return Err(UsageError::new(message).into());
     }

@@ -1,6 +1,6 @@
 //! Requests to a coordinator.
 //!
-//! Owns: adding the caller's token, the limit on the size of replies, and errors of connections.
+//! Owns: the caller's token and rights, the limit on the size of replies, and errors of connections.
 //! Does not own: the content of requests and replies (`tools`), the time limit of a call (`server`).
 
 use crate::error::ToolError;
@@ -10,6 +10,9 @@ use rmcp::model::JsonObject;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::error::Error;
 use tidemark_client::{ClientError, ClientTls, Credential, Dialer, QueryClient};
+use tidemark_model::data::canonical;
+use tidemark_server::access::token::Scope;
+use tidemark_server::access::{Caller, Forbidden};
 use tidemark_server::http_error::code_name;
 
 /// Far more than a result may have, so that a long answer can be cut instead of refused.
@@ -22,6 +25,8 @@ pub struct CoordinatorClient {
     http: reqwest::Client,
     tls: Option<ClientTls>,
     credential: Option<Credential>,
+    /// Rights by the token file of this process. The tools apply them too, because the coordinator may have restarted without tokens.
+    pub(crate) caller: Caller,
 }
 
 /// Sites that the caller may see.
@@ -34,11 +39,25 @@ impl CoordinatorClient {
     /// Returns a client without a token for `http://host:port` or `https://host:port`. `http` must add no token and follow no redirect.
     /// `tls` is for gRPC.
     pub fn new(address: &str, http: reqwest::Client, tls: Option<ClientTls>) -> Self {
-        Self { address: address.trim_end_matches('/').to_owned(), http, tls, credential: None }
+        Self {
+            address: address.trim_end_matches('/').to_owned(),
+            http,
+            tls,
+            credential: None,
+            caller: Caller::Anyone,
+        }
     }
 
-    pub(crate) fn with_credential(&self, credential: Option<Credential>) -> Self {
-        Self { credential, ..self.clone() }
+    pub(crate) fn for_caller(&self, caller: Caller, credential: Option<Credential>) -> Self {
+        Self { credential, caller, ..self.clone() }
+    }
+
+    /// Checks that the caller may see the numbers of a site. Any other text, such as `*`, needs the right for all sites.
+    pub(crate) fn may_query(&self, site: &str) -> Result<(), Forbidden> {
+        match canonical::site(site) {
+            Ok(site) => self.caller.may(Scope::Query, &site),
+            Err(_) => self.caller.may_for_all_sites(Scope::Query),
+        }
     }
 
     /// Returns true if the coordinator refuses queries without a token.
@@ -79,7 +98,12 @@ impl CoordinatorClient {
         let dialer = Dialer { tls: self.tls.clone(), credential: self.credential.clone() };
         let reply = async { QueryClient::connect_with(&self.address, &dialer).await?.sites().await };
         match reply.await {
-            Ok(reply) => Ok(SiteList { names: reply.sites, is_complete: reply.complete }),
+            Ok(mut reply) => {
+                reply.sites.retain(|site| {
+                    self.may_query(site).is_ok() || self.caller.may(Scope::Events, site).is_ok()
+                });
+                Ok(SiteList { names: reply.sites, is_complete: reply.complete })
+            }
             Err(ClientError::Other { code, message }) => Err(ToolError::new(code_name(code), message)),
             Err(ClientError::Busy(message)) => Err(ToolError::new("resource_exhausted", message)),
             Err(ClientError::Unreachable { message, .. }) => Err(self.unavailable(&message)),

@@ -5,6 +5,7 @@
 
 use serde::Deserialize;
 use std::fmt;
+use tidemark_server::access::Forbidden;
 
 /// Reason why a tool has no result, in the form of a coordinator's errors. The message has the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, thiserror::Error)]
@@ -25,6 +26,12 @@ impl ToolError {
 
     pub(crate) fn is_unauthenticated(&self) -> bool {
         self.code == "unauthenticated"
+    }
+}
+
+impl From<Forbidden> for ToolError {
+    fn from(forbidden: Forbidden) -> Self {
+        Self::new("permission_denied", forbidden.to_string())
     }
 }
 

@@ -17,6 +17,7 @@ use rmcp::{ErrorData, RoleServer, ServerHandler};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Credential;
+use tidemark_server::access::Caller;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -51,26 +52,28 @@ impl McpServer {
         Self { coordinator, token_source, permits: Arc::new(Semaphore::new(MAX_CALLS)) }
     }
 
-    fn credential(&self, context: &RequestContext<RoleServer>) -> Option<Credential> {
-        match &self.token_source {
-            TokenSource::Process(credential) => credential.clone(),
-            TokenSource::Request => {
-                context.extensions.get::<Parts>()?.extensions.get::<Credential>().cloned()
+    /// Returns the client with the token and rights of a call.
+    fn client(&self, context: &RequestContext<RoleServer>) -> CoordinatorClient {
+        let (caller, credential) = match (&self.token_source, context.extensions.get::<Parts>()) {
+            (TokenSource::Process(credential), _) => (Caller::Anyone, credential.as_ref()),
+            (TokenSource::Request, Some(request)) => {
+                (Caller::of(&request.extensions), request.extensions.get())
             }
-        }
+            (TokenSource::Request, None) => (Caller::Unauthenticated, None),
+        };
+        self.coordinator.for_caller(caller, credential.cloned())
     }
 
     async fn call(
         &self,
         tool: ToolKind,
         arguments: JsonObject,
-        credential: Option<Credential>,
+        coordinator: CoordinatorClient,
     ) -> Result<Report, ToolError> {
         let Ok(_permit) = self.permits.try_acquire() else {
             let message = format!("{MAX_CALLS} calls are running: retry in a moment");
             return Err(ToolError::new("resource_exhausted", message));
         };
-        let coordinator = self.coordinator.with_credential(credential);
         timeout(CALL_TIMEOUT, tool.call(&coordinator, arguments)).await.unwrap_or_else(|_| {
             let message = format!("the coordinator did not answer within {CALL_TIMEOUT:?}: retry later");
             Err(ToolError::new("deadline_exceeded", message))
@@ -115,7 +118,7 @@ impl ServerHandler for McpServer {
             let names = ToolKind::ALL.map(ToolKind::name).join(", ");
             return Err(ErrorData::invalid_params(format!("name: is not a tool: give one of {names}"), None));
         };
-        let call = self.call(tool, request.arguments.unwrap_or_default(), self.credential(&context));
+        let call = self.call(tool, request.arguments.unwrap_or_default(), self.client(&context));
         let result = match context.ct.run_until_cancelled(call).await {
             Some(Ok(report)) => CallToolResult::from(report),
             Some(Err(error)) => self.failure(&error),

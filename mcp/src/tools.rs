@@ -15,6 +15,7 @@ use crate::error::ToolError;
 use crate::report::Report;
 use rmcp::model::JsonObject;
 use serde_json::Value;
+use tidemark_server::access::token::Scope;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ToolKind {
@@ -43,6 +44,9 @@ impl ToolKind {
         coordinator: &CoordinatorClient,
         mut arguments: JsonObject,
     ) -> Result<Report, ToolError> {
+        if self != Self::Sites || coordinator.caller.may_for_some_site(Scope::Events).is_err() {
+            coordinator.caller.may_for_some_site(Scope::Query)?;
+        }
         drop_nulls(&mut arguments);
         match self {
             Self::Sites => sites::call(coordinator, only_argument(&arguments, "contains")?).await,

@@ -11,6 +11,7 @@ use crate::report::{Quality, Report, cut};
 use rmcp::model::object;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidemark_model::data::calendar::ALL_SITES;
 
 const MAX_FINDINGS: usize = 20;
 
@@ -50,10 +51,17 @@ struct Health {
 
 pub(super) async fn call(coordinator: &CoordinatorClient, site: Option<&str>) -> Result<Report, ToolError> {
     let (list, health) = tokio::join!(coordinator.get("/v1/alerts", site), coordinator.get("/v1/flow", None));
-    let list = list.map_err(|error| match error.code.as_str() {
+    let mut list: AlertList = list.map_err(|error| match error.code.as_str() {
         "not_found" => ToolError::new("unimplemented", "the coordinator cannot list alerts: upgrade it"),
         _ => error,
     })?;
+    if let Some(site) = site.filter(|site| !["", ALL_SITES].contains(site)) {
+        coordinator.may_query(site)?;
+    }
+    list.alerts.retain(|alert| alert.site == ALL_SITES || coordinator.may_query(&alert.site).is_ok());
+    list.incidents
+        .retain(|incident| coordinator.may_query(incident["site"].as_str().unwrap_or_default()).is_ok());
+    let health = coordinator.may_query(ALL_SITES).map_err(ToolError::from).and(health);
     let mut report = report(list);
     add_health(&mut report, health);
     Ok(report)

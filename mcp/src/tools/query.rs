@@ -48,7 +48,13 @@ async fn ask(coordinator: &CoordinatorClient, mut query: JsonObject) -> Result<A
         );
         return Err(ToolError::invalid("limit", message));
     }
-    coordinator.post("/v1/query", &query).await
+    // The coordinator is asked first, because its errors name the field to correct.
+    let mut answer: Answer = coordinator.post("/v1/query", &query).await?;
+    coordinator.may_query(query.get("site").and_then(Value::as_str).unwrap_or_default())?;
+    if let Some(Value::Array(sites)) = answer.facts.get_mut("similarSites") {
+        sites.retain(|site| coordinator.may_query(site.as_str().unwrap_or_default()).is_ok());
+    }
+    Ok(answer)
 }
 
 fn report(mut answer: Answer) -> Result<Report, ToolError> {
