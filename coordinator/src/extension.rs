@@ -6,6 +6,7 @@
 use crate::fanout::Deadline;
 use crate::http::AppState;
 use crate::query::{AnswerError, RefreshCache};
+use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use std::fmt;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -28,6 +29,11 @@ pub trait Extension: fmt::Debug + Send + Sync {
     /// # Errors
     /// If its settings are invalid. Then the coordinator does not start.
     fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Routes, ExtensionError>;
+
+    /// Waits for state that the first requests need, for a few seconds at most. Connections queue at the port meanwhile.
+    fn warm_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// Functions of a running coordinator. Cheap to clone.

@@ -38,6 +38,7 @@ pub mod metrics;
 
 mod answer_csv;
 mod answer_json;
+mod csv_writer;
 mod describe;
 mod duty;
 mod error;
@@ -64,6 +65,7 @@ mod readiness;
 mod record_batches;
 mod refused_events;
 mod regions;
+mod sign_outs;
 mod similar_sites;
 mod sites;
 mod stored_event_csv;
@@ -76,12 +78,14 @@ mod typed_file;
 pub use answer_csv::{answer_to_csv, rows_to_csv};
 pub use answer_json::{answer_to_json, change_to_json};
 pub use config::{ConfigError, CoordinatorConfig};
+pub use csv_writer::{CsvCell, CsvWriter};
 pub use extension::{CoordinatorApi, Extension, ExtensionError};
 pub use http::params::{Pairs, set_once};
 pub use http::{ProxyPath, ProxyPathError, read_body_within};
 pub use metrics::CoordinatorMetrics;
 pub use query::{AnswerError, RefreshCache};
 pub use readable::{isolated, readable_url};
+pub use sign_outs::SignOutReplica;
 pub use stored_event_csv::events_to_csv;
 pub use stored_event_json::{events_to_json, stored_event_to_json};
 pub use tidemark_server::http_error::ApiError;
@@ -249,7 +253,7 @@ impl Coordinator {
             peers: Arc::clone(&peers),
         };
         let telemetry = parts.telemetry;
-        let readiness = Arc::new(Readiness::new(regions, shutdown.clone()));
+        let readiness = Arc::new(Readiness::new(Arc::clone(&regions), shutdown.clone()));
         let services = (service, RefusedEventsApi(Arc::clone(&refused)));
         let grpc = grpc::routes(services, Arc::clone(&readiness), &telemetry, &access)?;
         let scheme = if parts.tls.is_some() { "https" } else { "http" };
@@ -260,6 +264,7 @@ impl Coordinator {
             flow,
             schema,
             peers,
+            regions,
             events,
             refused,
             readiness,
@@ -286,6 +291,9 @@ impl Coordinator {
         }
         let closed = match port {
             BoundPort::Listening(listener) => Either::Left(async move {
+                for extension in &config.extensions {
+                    shutdown.run_until_cancelled(extension.warm_up()).await;
+                }
                 let limits = Limits::of(config.max_connections);
                 let opened = Box::new(move || Some(telemetry.connection(ServerKind::coordinator)));
                 listener::serve(listener, router, limits, parts.tls, opened, shutdown).await;

@@ -1,4 +1,4 @@
-//! Way of notes to the store.
+//! Way of notes and sign-outs to the store.
 //!
 //! Owns: the choice of the node, and failover to the next one.
 //! Does not own: the route (`http::notes`), the notes themselves (nodes).
@@ -13,8 +13,9 @@ use tidemark_model::cluster::member::Member;
 use tidemark_proto::v1;
 use tidemark_proto::v1::note_store_client::NoteStoreClient;
 use tidemark_server::http_error::ApiError;
+use tidemark_server::link::Link;
 use tokio::time::timeout_at;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Response, Status};
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time after which no further node is asked.
@@ -22,6 +23,16 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Applies the change of a request, if it has one, and returns all notes of its site.
 pub(crate) async fn exchange(peers: &Peers, request: v1::NotesRequest) -> Result<Vec<v1::Note>, ApiError> {
+    let reply = call(peers, request, |mut client, request| async move { client.exchange(request).await });
+    Ok(reply.await?.notes)
+}
+
+/// Calls a method of the first node that answers.
+pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
+    peers: &Peers,
+    request: Q,
+    method: impl Fn(NoteStoreClient<Link>, Request<Q>) -> F,
+) -> Result<R, ApiError> {
     let plan = peers.plan();
     let mut nodes: Vec<&Member> = plan.view().nodes().collect();
     nodes.sort_by_key(|node| node.is_suspect);
@@ -31,8 +42,8 @@ pub(crate) async fn exchange(peers: &Peers, request: v1::NotesRequest) -> Result
         if deadline.remaining().is_zero() {
             break;
         }
-        match ask(peers, &node.address, request.clone()).await {
-            Ok(notes) => return Ok(notes),
+        match ask(peers, &node.address, request.clone(), &method).await {
+            Ok(reply) => return Ok(reply),
             Err(status) if status.code() == Code::Unimplemented => {}
             Err(status) if status.code() == Code::FailedPrecondition => {
                 return Err(ApiError::of(status.code(), status.message(), None));
@@ -50,10 +61,15 @@ pub(crate) async fn exchange(peers: &Peers, request: v1::NotesRequest) -> Result
     })
 }
 
-async fn ask(peers: &Peers, address: &str, request: v1::NotesRequest) -> Result<Vec<v1::Note>, Status> {
+async fn ask<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
+    peers: &Peers,
+    address: &str,
+    request: Q,
+    method: &impl Fn(NoteStoreClient<Link>, Request<Q>) -> F,
+) -> Result<R, Status> {
     let link = peers.link(address).map_err(|error| Status::unavailable(error.to_string()))?;
     let deadline = Deadline::after(NODE_TIMEOUT);
-    let mut client = NoteStoreClient::new(link);
-    let reply = timeout_at(deadline.at(), client.exchange(deadline.request(request))).await;
-    Ok(reply.map_err(|_| Status::deadline_exceeded("no reply"))??.into_inner().notes)
+    let reply =
+        timeout_at(deadline.at(), method(NoteStoreClient::new(link), deadline.request(request))).await;
+    Ok(reply.map_err(|_| Status::deadline_exceeded("no reply"))??.into_inner())
 }

@@ -15,6 +15,8 @@ use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tidemark_coordinator::SignOutReplica;
+use tidemark_model::cluster::sign_outs::SignOut;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_server::access::Access;
 use tidemark_server::access::Requirement;
@@ -26,6 +28,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Time that streams outlast the last request that the proxy has let through.
 const PROXY_STREAM_LIFETIME: Duration = Duration::from_secs(3600);
+
+/// Time that a sign-out outlasts its cookie. A coordinator that does not have the sign-out yet may renew a copy.
+const SIGN_OUT_MARGIN: Duration = Duration::from_secs(24 * 3600);
 
 const NO_SESSION: SessionRejection = SessionRejection::Token(TokenRejection::Missing);
 
@@ -39,6 +44,10 @@ pub(crate) struct Authenticator {
     lifetime: Duration,
     clock: Arc<dyn Clock>,
     open: Mutex<OpenSessions>,
+    pub(crate) sign_outs: SignOutReplica,
+    /// Other processes can have the key, and so accept the same cookies.
+    pub(crate) shares_sessions: bool,
+    started: EventTime,
 }
 
 /// Person with a valid session.
@@ -102,6 +111,7 @@ impl Authenticator {
         tokens: Access,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, SignInError> {
+        let shares_sessions = config.key.is_some() && !tokens.is_open();
         let key = config.key.map_or_else(|| random_bytes().map(SessionKey), Ok)?;
         Ok(Self {
             tokens,
@@ -110,6 +120,9 @@ impl Authenticator {
             provider: config.oidc.map(|oidc| Provider::new(oidc, Arc::clone(&clock))).transpose()?,
             proxy: config.proxy,
             lifetime: config.lifetime,
+            sign_outs: SignOutReplica::default(),
+            shares_sessions,
+            started: clock.now(),
             clock,
             open: Mutex::default(),
         })
@@ -150,9 +163,20 @@ impl Authenticator {
             Rights::Token(grant) => Some(&grant.ended),
             Rights::Groups(..) => None,
         };
-        let ended =
-            self.open().admit(session.id, expires, token_ended, now).ok_or(SessionRejection::Ended)?;
+        if self.is_signed_out(&session) || self.is_unconfirmed(&session) {
+            return Err(SessionRejection::Ended);
+        }
+        let ended = self.open().admit(session.id, expires, token_ended, now);
         Ok(Person { session: Some(session), name, rights, ended })
+    }
+
+    fn is_signed_out(&self, session: &Session) -> bool {
+        self.sign_outs.lock().refuses(session.id.as_u128(), session.owner(), session.issued())
+    }
+
+    /// Returns true if the session may have a sign-out from before the start of this coordinator.
+    pub(crate) fn is_unconfirmed(&self, session: &Session) -> bool {
+        self.shares_sessions && session.issued() < self.started && !self.sign_outs.loaded().is_cancelled()
     }
 
     /// Returns `None` for an account of a provider that is not configured.
@@ -163,7 +187,7 @@ impl Authenticator {
                 self.provider.as_ref().filter(|provider| provider.id == account.provider)?.config.lifetime
             }
         };
-        Some(EventTime::from_unix_ms(session.issued_ms).plus(lifetime))
+        Some(session.issued().plus(lifetime))
     }
 
     fn check_proxy_user(&self, user: &ProxyUser<'_>) -> Result<Person, SessionRejection> {
@@ -173,10 +197,7 @@ impl Authenticator {
         // Streams that were opened with other groups must not live on by later requests.
         let id = SessionId(digest("proxy session", format!("{}\n{groups:?}", user.name)));
         let now = self.now();
-        let ended = self
-            .open()
-            .admit(id, now.plus(PROXY_STREAM_LIFETIME), None, now)
-            .ok_or(SessionRejection::Ended)?;
+        let ended = self.open().admit(id, now.plus(PROXY_STREAM_LIFETIME), None, now);
         Ok(Person {
             session: None,
             name: Some(user.name.to_owned()),
@@ -211,17 +232,29 @@ impl Authenticator {
     }
 
     /// Ends the session of a request, if it has one.
-    pub(crate) fn sign_out(&self, request: &Parts, response: &mut HeaderMap) {
+    pub(crate) async fn sign_out(&self, request: &Parts, response: &mut HeaderMap) {
         if let Some(session) = self.session_of(request)
-            && let Some(expires) = self.expiry_of(&session)
+            && !self.sign_outs.lock().contains(session.id.as_u128())
         {
-            self.open().sign_out(session.id, expires, self.now());
+            // The clock of the coordinator that issued the cookie may be ahead.
+            let at = self.now().max(session.issued());
+            // A copy may have been renewed later than this cookie.
+            let expires = at.plus(self.lifetime).max(self.expiry_of(&session).unwrap_or(at));
+            let sign_out = SignOut {
+                at,
+                until: expires.plus(SIGN_OUT_MARGIN),
+                owner: session.owner(),
+                session: session.id.as_u128(),
+            };
+            self.sign_outs.lock().merge([sign_out], self.now());
+            self.end_expired_sessions();
+            self.sign_outs.publish(sign_out).await;
         }
         self.cookies.remove(response, SESSION_COOKIE);
     }
 
     pub(crate) fn end_expired_sessions(&self) {
-        self.open().end_expired(self.now());
+        self.open().end_expired(&self.sign_outs.lock(), self.now());
     }
 
     fn open(&self) -> MutexGuard<'_, OpenSessions> {

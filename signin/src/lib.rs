@@ -11,7 +11,7 @@
 //!                           headers of a proxy ------+
 //! ```
 //!
-//! A session is its cookie, so it is valid at every coordinator with the same key, also after a restart.
+//! A session is its cookie, so it is valid at every coordinator with the same key, also after a restart. Only sign-outs are shared.
 #![forbid(unsafe_code)]
 
 mod authenticator;
@@ -34,6 +34,7 @@ pub use groups::{Group, MAX_GROUPS};
 pub use proxy::{HeaderName, ProxyConfig, ProxyNetwork};
 
 use crate::authenticator::Authenticator;
+use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,8 +44,10 @@ use tidemark_server::access::Access;
 use tidemark_server::routes::Routes;
 use tokio_util::sync::CancellationToken;
 
-/// Interval at which the streams of expired sessions are ended.
+/// Interval at which the streams of expired and signed-out sessions are ended.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time that a starting coordinator waits for the sign-outs, so that a restart refuses no valid session.
+const WARM_UP: Duration = Duration::from_secs(2);
 
 /// Reason why sign-in is not available.
 #[derive(Debug, thiserror::Error)]
@@ -92,8 +95,24 @@ impl SignIn {
 }
 
 impl Extension for SignIn {
-    fn start(&self, _: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Routes, ExtensionError> {
+    fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Routes, ExtensionError> {
+        if self.0.shares_sessions {
+            let authenticator = Arc::clone(&self.0);
+            let api = api.clone();
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
+                authenticator.sign_outs.follow(&api).await;
+            }));
+        }
         Ok(self.serve(shutdown))
+    }
+
+    fn warm_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let loaded = self.0.sign_outs.loaded().cancelled();
+            if self.0.shares_sessions && tokio::time::timeout(WARM_UP, loaded).await.is_err() {
+                tracing::info!("earlier sessions wait for the cluster's sign-outs");
+            }
+        })
     }
 }
 

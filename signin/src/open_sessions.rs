@@ -1,10 +1,11 @@
 //! Sessions that have made requests to this coordinator.
 //!
-//! Owns: ending their streams when they expire or sign out, and refusing copies of a cookie after its sign-out.
+//! Owns: ending their streams when they expire or sign out.
 //! Does not own: the validity of a cookie (`authenticator`). A session that is missing here is valid.
 
 use crate::session::SessionId;
 use std::collections::HashMap;
+use tidemark_model::cluster::sign_outs::SignOuts;
 use tidemark_model::data::time::EventTime;
 use tokio_util::sync::CancellationToken;
 
@@ -18,41 +19,31 @@ struct OpenSession {
     ended: CancellationToken,
     expires: EventTime,
     used: EventTime,
-    is_signed_out: bool,
 }
 
 impl OpenSessions {
-    /// Returns the signal that ends the streams of a session, or `None` after its sign-out. `token_ended` ends them as well.
+    /// Returns the signal that ends the streams of a session. `token_ended` ends them as well.
     pub(crate) fn admit(
         &mut self,
         id: SessionId,
         expires: EventTime,
         token_ended: Option<&CancellationToken>,
         now: EventTime,
-    ) -> Option<CancellationToken> {
+    ) -> CancellationToken {
         let signal = || token_ended.map_or_else(CancellationToken::new, CancellationToken::child_token);
         let session = self.entry(id, signal, now);
         session.expires = session.expires.max(expires);
-        if session.is_signed_out {
-            return None;
-        }
         // A token whose permissions were edited has ended its streams, and is still valid.
         if session.ended.is_cancelled() {
             session.ended = signal();
         }
-        Some(session.ended.clone())
+        session.ended.clone()
     }
 
-    /// Ends the streams of a session, and refuses the session until `expires`.
-    pub(crate) fn sign_out(&mut self, id: SessionId, expires: EventTime, now: EventTime) {
-        let session = self.entry(id, CancellationToken::new, now);
-        session.expires = session.expires.max(expires);
-        session.is_signed_out = true;
-        session.ended.cancel();
-    }
-
-    pub(crate) fn end_expired(&mut self, now: EventTime) {
-        for (_, session) in self.0.extract_if(|_, session| session.expires <= now) {
+    pub(crate) fn end_expired(&mut self, sign_outs: &SignOuts, now: EventTime) {
+        for (_, session) in
+            self.0.extract_if(|id, session| session.expires <= now || sign_outs.contains(id.as_u128()))
+        {
             session.ended.cancel();
         }
     }
@@ -69,7 +60,7 @@ impl OpenSessions {
                 evicted.ended.cancel();
             }
         }
-        let create = || OpenSession { ended: signal(), expires: now, used: now, is_signed_out: false };
+        let create = || OpenSession { ended: signal(), expires: now, used: now };
         let session = self.0.entry(id).or_insert_with(create);
         session.used = now;
         session
@@ -85,7 +76,7 @@ mod tests {
         let mut sessions = OpenSessions::default();
         let mut admit = |number: usize, ms: usize| {
             let id = SessionId((number as u128).to_le_bytes());
-            sessions.admit(id, EventTime::MAX, None, EventTime::from_unix_ms(ms as i64)).unwrap()
+            sessions.admit(id, EventTime::MAX, None, EventTime::from_unix_ms(ms as i64))
         };
         let signals: Vec<_> = (0..MAX_SESSIONS).map(|number| admit(number, number)).collect();
         admit(0, MAX_SESSIONS);

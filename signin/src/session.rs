@@ -6,12 +6,19 @@
 use crate::groups::GroupKey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use tidemark_model::data::time::EventTime;
 
 pub(crate) const SESSION_COOKIE: &str = "session";
 
 /// Identity of a session. A renewal keeps it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct SessionId(pub(crate) [u8; 16]);
+
+impl SessionId {
+    pub(crate) const fn as_u128(self) -> u128 {
+        u128::from_be_bytes(self.0)
+    }
+}
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Session {
@@ -21,6 +28,20 @@ pub(crate) struct Session {
     /// The browser reaches the dashboard over HTTPS.
     pub(crate) is_secure: bool,
     pub(crate) credential: Credential,
+}
+
+impl Session {
+    pub(crate) const fn issued(&self) -> EventTime {
+        EventTime::from_unix_ms(self.issued_ms)
+    }
+
+    /// Returns a digest of the token or account.
+    pub(crate) fn owner(&self) -> u64 {
+        u64::from_be_bytes(match &self.credential {
+            Credential::Token(token) => crate::digest("token of a session", token),
+            Credential::Account(account) => crate::digest("account of a session", account.subject),
+        })
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]

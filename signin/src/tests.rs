@@ -533,3 +533,29 @@ async fn a_provider_that_never_answers_is_given_up() {
     let reply = coordinator.send("GET /sign-in?link=%3Fsite%3Da", &[]).await;
     assert_eq!(reply.location(), format!("{DASHBOARD}?site=a&sign_in=provider_unreachable"));
 }
+
+#[tokio::test]
+async fn a_sign_out_outlasts_a_copy_that_was_renewed_elsewhere() {
+    let cluster = Cluster::new();
+    let [first, second] = [cluster.start(config()), cluster.start(config())];
+    let cookie = first.sign_in(1).await;
+    cluster.advance(DAY * 29);
+    let copy = cookie_of(&second.send("GET /session", &[("cookie", &cookie)]).await.headers);
+    first.send("DELETE /session", &[("cookie", &cookie)]).await;
+    cluster.advance(DAY * 29);
+    first.sign_in.0.sign_outs.lock().merge([], cluster.clock.now());
+    assert_eq!(first.query(&copy).await.err(), Some(401));
+}
+
+#[tokio::test]
+async fn a_coordinator_without_the_earlier_sign_outs_accepts_only_new_sessions() {
+    let cluster = Cluster::new();
+    let cookie = cluster.start(config()).sign_in(1).await;
+    cluster.advance(DAY);
+    let later = cluster.start(config());
+    assert_eq!(later.query(&cookie).await.err(), Some(401));
+    assert_eq!(later.state(&cookie).await["problem"], "unconfirmed_session");
+    assert!(later.query(&later.sign_in(1).await).await.is_ok());
+    later.sign_in.0.sign_outs.loaded().cancel();
+    assert!(later.query(&cookie).await.is_ok());
+}

@@ -8,6 +8,7 @@ use crate::peers::Peers;
 use crate::query::{CheckedSearch, QueryService};
 use crate::readiness::Readiness;
 use crate::refused_events::RefusedEventService;
+use crate::regions::Regions;
 use crate::similar_sites::SimilarSites;
 use crate::subscriptions::{SubscriptionError, Subscriptions};
 use prometheus_client::registry::Registry;
@@ -25,6 +26,7 @@ pub(crate) struct AppState {
     pub(crate) flow: Arc<FlowMonitor>,
     pub(crate) schema: Arc<Schema>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) regions: Arc<Regions>,
     pub(crate) events: Arc<EventForwarder>,
     pub(crate) refused: Arc<RefusedEventService>,
     pub(crate) readiness: Arc<Readiness>,

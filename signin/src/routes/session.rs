@@ -51,15 +51,17 @@ pub(super) async fn get(
 }
 
 fn signed_out(authenticator: &Authenticator, request: &Parts, rejection: SessionRejection) -> Value {
-    let had_account = authenticator
-        .session_of(request)
-        .is_some_and(|session| matches!(session.credential, Credential::Account(_)));
+    let session = authenticator.session_of(request);
+    let is_unconfirmed = rejection == SessionRejection::Ended
+        && session.as_ref().is_some_and(|session| authenticator.is_unconfirmed(session));
+    let problem = if is_unconfirmed { Some(Problem::UnconfirmedSession) } else { Problem::of(rejection) };
+    let had_account = session.is_some_and(|session| matches!(session.credential, Credential::Account(_)));
     // The sign-in has to begin on the host on which it ends, because that one gets the cookie of the attempt.
     let provider = authenticator.provider.as_ref();
     let sign_in_url = provider.map(|provider| format!("{}sign-in", provider.config.redirect_url.dashboard));
     json!({
         "state": "signed_out",
-        "problem": Problem::of(rejection).map(Problem::name),
+        "problem": problem.map(Problem::name),
         "signInUrl": sign_in_url,
         "canResume": had_account && provider.is_some() && rejection == SessionRejection::Ended,
     })
@@ -104,7 +106,7 @@ pub(super) async fn delete(
 ) -> Result<(StatusCode, HeaderMap), ApiError> {
     check_origin(&request)?;
     let mut headers = uncached();
-    authenticator.sign_out(&request, &mut headers);
+    authenticator.sign_out(&request, &mut headers).await;
     Ok((StatusCode::NO_CONTENT, headers))
 }
 
