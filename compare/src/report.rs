@@ -7,8 +7,8 @@ use crate::comparison::{Cause, CauseKind, Comparison, Counts, PageDay};
 use crate::export::Export;
 use crate::numbers::Numbers;
 use crate::zone::zone_title;
-use csv::{Terminator, WriterBuilder};
 use serde_json::{Value, json};
+use tidemark_coordinator::{CsvCell, CsvWriter};
 use tidemark_model::data::digits::thousands;
 
 impl CauseKind {
@@ -120,37 +120,21 @@ fn row(row: &PageDay) -> Value {
 
 /// Converts all rows to CSV.
 pub fn to_csv(comparison: &Comparison) -> Vec<u8> {
-    let mut writer = WriterBuilder::new().terminator(Terminator::CRLF).from_writer(Vec::new());
-    // Writing to a vector cannot fail.
-    let _ = writer.write_record([
-        "date",
-        "page",
-        "views",
-        "views_there",
-        "difference",
-        "bots",
-        "unexplained",
-        "visitors",
-        "visitors_there",
-    ]);
+    let mut writer = CsvWriter::default();
+    let header = "date,page,views,views_there,difference,bots,unexplained,visitors,visitors_there";
+    writer.row(header.split(',').map(CsvCell::text));
     for row in &comparison.rows {
-        let _ = writer.write_record([
-            row.day.map_or_else(String::new, |day| day.to_string()),
-            as_text(&row.url),
-            row.views.ours.to_string(),
-            row.views.theirs.to_string(),
-            row.views.difference().to_string(),
-            row.bots.to_string(),
-            row.unexplained().to_string(),
-            row.visitors.ours.to_string(),
-            row.visitors.theirs.to_string(),
+        writer.row([
+            row.day.map(|day| CsvCell::text(&day.to_string())).unwrap_or_default(),
+            CsvCell::text(&row.url),
+            CsvCell::integer(row.views.ours),
+            CsvCell::integer(row.views.theirs),
+            CsvCell::integer(row.views.difference()),
+            CsvCell::integer(row.bots),
+            CsvCell::integer(row.unexplained()),
+            CsvCell::integer(row.visitors.ours),
+            CsvCell::integer(row.visitors.theirs),
         ]);
     }
-    writer.into_inner().unwrap_or_default()
-}
-
-/// Marks a text that a spreadsheet would run as a formula.
-pub(crate) fn as_text(text: &str) -> String {
-    let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n', '\'']);
-    if is_formula { format!("'{text}") } else { text.to_owned() }
+    writer.finish()
 }

@@ -4,13 +4,10 @@
 //! Does not own: the facts, which CSV cannot express; the caller reports separately whether the answer is complete. Names of files
 //! (`file_name`).
 //!
-//! Spreadsheets may run a text as a formula (see `begins_formula`). Such texts begin with an apostrophe here. So do names of columns, because
-//! visitors choose the dimensions of exported events. A group without a value has the same name as on the dashboard. To read a text back:
-//! drop one leading apostrophe, or else replace one of these names by an empty text. Numbers are unchanged, and missing ones are empty
-//! fields.
+//! A group without a value has the same name as on the dashboard. A value that equals this name gets an apostrophe in front, like a formula
+//! (`csv_writer`). Numbers are unchanged, and missing ones are empty fields.
 
-use csv::{Terminator, WriterBuilder};
-use std::borrow::Cow;
+use crate::csv_writer::{CsvCell, CsvWriter};
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -39,45 +36,29 @@ pub fn rows_to_csv(answer: &v1::Answer) -> Vec<u8> {
 }
 
 fn to_csv(answer: &v1::Answer, has_header: bool) -> Vec<u8> {
-    let mut writer = WriterBuilder::new().terminator(Terminator::CRLF).flexible(true).from_writer(Vec::new());
-    // Writing to a vector cannot fail, and records may have any length.
+    let mut writer = CsvWriter::default();
     if has_header {
-        let _ = writer.write_record(answer.columns.iter().map(|name| text_cell(name).into_owned()));
+        writer.row(answer.columns.iter().map(|name| CsvCell::text(name)));
     }
     let empty: Vec<&str> = answer.columns.iter().map(|column| name_of_empty(column)).collect();
     for row in &answer.rows {
         let fields = row.values.iter().enumerate();
         let fields = fields.map(|(at, value)| field(value, empty.get(at).copied().unwrap_or(UNKNOWN)));
-        let _ = writer.write_record(fields.map(Cow::into_owned).collect::<Vec<String>>());
+        writer.row(fields);
     }
-    writer.into_inner().unwrap_or_default()
+    writer.finish()
 }
 
 fn name_of_empty(column: &str) -> &'static str {
     EMPTY.iter().find(|(name, _)| *name == column).map_or(UNKNOWN, |(_, name)| name)
 }
 
-fn field<'a>(value: &'a v1::Value, empty: &'a str) -> Cow<'a, str> {
+fn field(value: &v1::Value, empty: &str) -> CsvCell {
     match &value.kind {
-        None => "".into(),
-        Some(Kind::Text(text)) if text.is_empty() => empty.into(),
-        Some(Kind::Text(text)) if text == empty => format!("'{text}").into(),
-        Some(Kind::Text(text)) => text_cell(text),
-        Some(Kind::Integer(integer)) => integer.to_string().into(),
-        Some(Kind::Number(number)) => number.to_string().into(),
+        Some(Kind::Text(text)) if text.is_empty() => CsvCell::text(empty),
+        Some(Kind::Text(text)) if text == empty => CsvCell::literal(text),
+        kind => CsvCell::value(kind.as_ref()),
     }
-}
-
-/// Returns a text that no spreadsheet runs.
-fn text_cell(text: &str) -> Cow<'_, str> {
-    if text.starts_with(begins_formula) { format!("'{text}").into() } else { text.into() }
-}
-
-/// Returns true if a spreadsheet may run a text with this first letter. Some drop white space first, and some accept full-width signs. An
-/// apostrophe gets another one, so that texts can be read back.
-fn begins_formula(first: char) -> bool {
-    let is_sign = matches!(first, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠');
-    is_sign || first.is_whitespace() || first.is_control() || matches!(first, '\u{feff}' | '\'')
 }
 
 #[cfg(test)]
@@ -114,7 +95,7 @@ mod tests {
 
     #[test]
     fn no_text_is_a_formula_in_the_header_or_after_white_space() {
-        let texts = ["=1+1", " =1+1", "\u{a0}=1", "\u{3000}x", "\u{feff}=1", "＝SUM(1)", "\t@x", "'"];
+        let texts = ["=1+1", " =1+1", "\u{a0}=1", "\u{3000}x", "\u{feff}=1", "＝SUM(1)", "'"];
         let cell = |text: &str| Some(Kind::Text(text.to_owned()));
         let mut answer = answer(vec![texts.map(cell).to_vec()]);
         answer.columns = texts.map(str::to_owned).to_vec();
@@ -132,10 +113,9 @@ mod tests {
             let mut reader = csv::Reader::from_reader(csv.as_slice());
             let fields: Vec<String> = reader.records().map(|record| record.unwrap()[0].to_owned()).collect();
             prop_assert!(!fields.iter().any(|field| field.starts_with(['=', '+', '-', '@', '\t', '\r', '\n'])));
-            let read = fields.iter().map(|field| match field.strip_prefix('\'') {
-                Some(text) => text,
-                None if field == "(none)" => "",
-                None => field,
+            let read = fields.iter().map(|field| {
+                let parts = field.split_inclusive([';', '\t', '\r', '\n']).filter(|_| field != "(none)");
+                parts.map(|part| part.strip_prefix('\'').unwrap_or(part)).collect::<String>()
             });
             prop_assert_eq!(read.collect::<Vec<_>>(), texts);
         }

@@ -1,9 +1,8 @@
 //! Comparisons of two clusters as JSON and CSV.
 
 use super::{ClusterComparison, EventComparison, NoEvents, OneSidedEvent, Pair};
-use crate::report::as_text;
-use csv::{Terminator, WriterBuilder};
 use serde_json::{Value, json};
+use tidemark_coordinator::{CsvCell, CsvWriter};
 use tidemark_model::data::calendar::Calendar;
 use tidemark_proto::v1::value::Kind;
 
@@ -102,14 +101,13 @@ fn calendar(comparison: &ClusterComparison) -> Calendar {
 
 /// Converts all differences to CSV, one number per line. An event that only one cluster has is a line of the dimension `event`.
 pub fn clusters_to_csv(comparison: &ClusterComparison) -> Vec<u8> {
-    let mut writer = WriterBuilder::new().terminator(Terminator::CRLF).from_writer(Vec::new());
-    // Writing to a vector cannot fail.
-    let _ = writer.write_record(["time", "dimension", "value", "measure", "here", "there"]);
+    let mut writer = CsvWriter::default();
+    writer.row(["time", "dimension", "value", "measure", "here", "there"].map(CsvCell::text));
     for row in &comparison.rows {
         for Pair { measure, ours, theirs } in &row.numbers {
-            let [ours, theirs] = [ours, theirs].map(shown_number);
-            let value = as_text(&row.value);
-            let _ = writer.write_record([&row.time, &row.dimension, &value, measure, &ours, &theirs]);
+            let texts = [&row.time, &row.dimension, &row.value, measure].map(|text| CsvCell::text(text));
+            let numbers = [ours, theirs].map(|number| CsvCell::value(number.as_ref()));
+            writer.row(texts.into_iter().chain(numbers));
         }
     }
     let calendar = calendar(comparison);
@@ -117,8 +115,7 @@ pub fn clusters_to_csv(comparison: &ClusterComparison) -> Vec<u8> {
     for event in events {
         let (ours, theirs) = if event.is_ours { ("1", "0") } else { ("0", "1") };
         let time = calendar.format(event.time);
-        let kind = as_text(&event.kind);
-        let _ = writer.write_record([&time, "event", &event.id, &kind, ours, theirs]);
+        writer.row([&time, "event", &event.id, &event.kind, ours, theirs].map(CsvCell::text));
     }
-    writer.into_inner().unwrap_or_default()
+    writer.finish()
 }
