@@ -76,16 +76,18 @@ impl Inner {
         Ok(others.zip(told).filter(|(_, told)| told.is_none()).map(|(node, _)| node.id.to_string()).collect())
     }
 
-    /// Adds what senders of events and other regions need to know.
-    fn with_rules(&self, placement: v1::PlacementReply) -> v1::PlacementReply {
+    /// Adds what senders of events and other regions need to know, about the sites of the caller.
+    fn with_rules(&self, placement: v1::PlacementReply, caller: &Caller) -> v1::PlacementReply {
         let ShardRules { schema, times, .. } = &self.rules;
+        let mut bindings = self.regions.bindings().to_wire();
+        bindings.retain(|binding| caller.only_sites().is_none_or(|sites| sites.contains(&binding.site)));
         v1::PlacementReply {
             // 0 would mean that it is not known.
             accepted_since_ms: self.clock.now().minus(times.oldest()).as_unix_ms().max(1),
             dimensions: schema.dimensions().to_vec(),
             measures: schema.measures().iter().map(ToString::to_string).collect(),
             region: self.regions.name().to_owned(),
-            bindings: self.regions.bindings().to_wire(),
+            bindings,
             ..placement
         }
     }
@@ -162,12 +164,12 @@ impl v1::admin_server::Admin for Services {
 
     async fn placement(
         &self,
-        _: Request<v1::PlacementRequest>,
+        request: Request<v1::PlacementRequest>,
     ) -> Result<Response<v1::PlacementReply>, Status> {
         let routing = Arc::clone(&self.0.router.routing.borrow());
         Ok(Response::new(v1::PlacementReply {
             store: self.0.history.identity().map(|store| store.to_string()).unwrap_or_default(),
-            ..self.0.with_rules(routing.placement.to_wire())
+            ..self.0.with_rules(routing.placement.to_wire(), &Caller::of(request.extensions()))
         }))
     }
 
@@ -184,7 +186,7 @@ impl v1::admin_server::Admin for Services {
             Some((placement.to_wire(), (routing, Some(placement))))
         });
         let inner = Arc::clone(&self.0);
-        let placements = placements.map(move |placement| Ok(inner.with_rules(placement)));
+        let placements = placements.map(move |placement| Ok(inner.with_rules(placement, &caller)));
         let stopped = self.0.shutdown.clone().cancelled_owned();
         Ok(Response::new(placements.take_until(stopped).boxed()))
     }
