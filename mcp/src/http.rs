@@ -46,7 +46,7 @@ type Endpoint = StreamableHttpService<McpServer, NeverSessionManager>;
 pub struct HttpParts {
     /// Open port.
     pub listener: TcpListener,
-    /// Tokens that may use the port. The coordinator decides what each of them sees.
+    /// Tokens that may use the port. Each sees what both these rights and the coordinator permit.
     pub access: Access,
     /// Certificate of the port.
     pub tls: Option<MemberTls>,
