@@ -189,7 +189,7 @@ impl Sender {
     }
 }
 
-fn client() -> Result<Client, String> {
+pub(crate) fn client() -> Result<Client, String> {
     // Global to the process: reqwest takes rustls' provider from it. An error means that a provider is set already, which is fine.
     let _ = rustls::crypto::ring::default_provider().install_default();
     // A redirect could lead a message to another receiver.

@@ -6,6 +6,7 @@
 //! The token is valid for one question. So visitors cannot ask another one, and cannot add entries to the cache.
 
 mod cache;
+mod feed;
 mod question;
 mod ranking;
 
@@ -32,6 +33,7 @@ const PARAMETERS: &[Field] = &[
     Field::optional("top", Integer).about("Number of pages."),
     Field::optional("minimum", Integer).about("Readers that a page needs."),
     Field::optional("where", Shape::TEXTS).about("Conditions, like `section=sport`."),
+    Field::optional("feed", Shape::TEXTS).about("Feeds with the only stories that the list may have."),
     Field::optional("numbers", Boolean).about("Shows the number of readers."),
     Field::optional("token", Text).about("Token for exactly these parameters."),
 ];
@@ -106,6 +108,10 @@ fn permitted_question(api: &CoordinatorApi, uri: &Uri) -> Result<(MostReadQuesti
         let message = format!("{problem}: make an address with `tidemark token most-read`");
         ApiError::new(StatusCode::UNAUTHORIZED, "unauthenticated", message)
     })?;
+    // Otherwise every caller could make the coordinator fetch any address.
+    if !question.feeds.is_empty() && matches!(caller, Caller::Anyone) {
+        return Err(ApiError::invalid_field("feed", "needs a token: start the coordinator with --tokens"));
+    }
     Ok((question, caller))
 }
 

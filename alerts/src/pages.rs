@@ -21,7 +21,7 @@ const MAX_ROWS: u32 = 10_000;
 /// Headlines by URL.
 #[derive(Debug)]
 pub(crate) struct Headlines {
-    by_url: HashMap<String, String>,
+    pub(crate) by_url: HashMap<String, String>,
     pub(crate) is_complete: bool,
 }
 

@@ -34,6 +34,15 @@ pub(super) struct Ranking {
     pub(super) is_empty: bool,
 }
 
+/// Failure of a refresh. The last good list stays.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RankingError {
+    #[error(transparent)]
+    Query(#[from] AnswerError),
+    #[error("feed {address}: {reason}")]
+    Feed { address: String, reason: String },
+}
+
 #[derive(Default)]
 pub(super) struct ListCache {
     slots: Mutex<HashMap<String, Arc<Slot>>>,
@@ -60,7 +69,7 @@ impl ListCache {
         &self,
         question: String,
         now: EventTime,
-        refresh: impl Future<Output = Result<Ranking, AnswerError>> + Send + 'static,
+        refresh: impl Future<Output = Result<Ranking, RankingError>> + Send + 'static,
     ) -> Result<Bytes, ApiError> {
         let slot = self.slot(question);
         let wait = {
@@ -110,7 +119,7 @@ impl SlotState {
         self.tried_at.is_none_or(|tried_at| now.since(tried_at).max(tried_at.since(now)) >= interval)
     }
 
-    fn update(&mut self, outcome: Result<Ranking, AnswerError>) {
+    fn update(&mut self, outcome: Result<Ranking, RankingError>) {
         match outcome {
             Ok(new) => {
                 let is_outdated =
@@ -119,7 +128,7 @@ impl SlotState {
                     self.list = Some(new);
                 }
             }
-            Err(error @ AnswerError::Invalid(_)) => self.invalid = Some(error.into()),
+            Err(RankingError::Query(error @ AnswerError::Invalid(_))) => self.invalid = Some(error.into()),
             // Visitors do not get this text, because it can name nodes.
             Err(error) => tracing::warn!(%error, "cannot read the most read pages"),
         }
@@ -176,7 +185,7 @@ mod tests {
         for (at, outcome, expected) in [
             (0, partial("", 0), None),
             (2, Ok(complete("good", minute(2))), Some("good")),
-            (4, Err(AnswerError::Failed), Some("good")),
+            (4, Err(AnswerError::Failed.into()), Some("good")),
             (6, partial("part", 6), Some("good")),
             (30, partial("", 30), Some("good")),
             (32, partial("part", 32), Some("part")),

@@ -15,9 +15,11 @@ use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::parse_offset;
 use tidemark_model::query::condition::parse_query_filter;
 use tidemark_proto::v1;
+use url::Url;
 use url::form_urlencoded::Serializer;
 
 pub(super) const PATH: &str = "/v1/most-read";
+pub(super) const MAX_FEEDS: usize = 8;
 const MAX_FILTERS: usize = 8;
 const MAX_FILTER_BYTES: usize = 500;
 const WINDOWS: RangeInclusive<Duration> = Duration::from_secs(300)..=Duration::from_secs(7 * 86_400);
@@ -33,16 +35,19 @@ pub struct MostReadQuestion {
     /// Conditions, each with its text.
     pub(super) filters: Vec<(String, v1::Filter)>,
     pub(super) shows_numbers: bool,
+    /// Feeds with the only stories and headlines that the list may have. Without any, events have the headlines.
+    pub(super) feeds: Vec<Url>,
 }
 
 impl MostReadQuestion {
-    /// Parses the parameters `site`, `since`, `top`, `minimum`, `where` and `numbers`.
+    /// Parses the parameters `site`, `since`, `top`, `minimum`, `where`, `feed` and `numbers`.
     ///
     /// # Errors
     /// Names the parameter to correct.
     pub fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, ApiError> {
         let [mut site, mut since, mut top, mut minimum, mut numbers] = [const { String::new() }; 5];
         let mut filters = Vec::new();
+        let mut feeds = Vec::new();
         for (name, value) in pairs {
             match name.as_str() {
                 "site" => set_once(&mut site, name, value)?,
@@ -50,6 +55,13 @@ impl MostReadQuestion {
                 "top" => set_once(&mut top, name, value)?,
                 "minimum" => set_once(&mut minimum, name, value)?,
                 "numbers" => set_once(&mut numbers, name, value)?,
+                "feed" if feeds.len() == MAX_FEEDS => {
+                    return Err(ApiError::invalid_field(
+                        name,
+                        format!("is too much: give up to {MAX_FEEDS}"),
+                    ));
+                }
+                "feed" => feeds.push(feed_address(&value)?),
                 "where" if filters.len() >= MAX_FILTERS || value.len() > MAX_FILTER_BYTES => {
                     let message =
                         format!("is too much: give up to {MAX_FILTERS} of {MAX_FILTER_BYTES} bytes");
@@ -61,7 +73,7 @@ impl MostReadQuestion {
                 }
                 _ => {
                     let message =
-                        "is not a parameter: give site, since, top, minimum, where, numbers and token";
+                        "is not a parameter: give site, since, top, minimum, where, feed, numbers and token";
                     return Err(ApiError::invalid_field(name, message));
                 }
             }
@@ -77,6 +89,7 @@ impl MostReadQuestion {
             limit: count("top", &top, 10, 1..=50)?,
             minimum: count("minimum", &minimum, 10, 2..=1_000_000)?,
             filters,
+            feeds,
             shows_numbers: match numbers.as_str() {
                 "" | "false" => false,
                 "true" => true,
@@ -101,6 +114,9 @@ impl MostReadQuestion {
         if self.shows_numbers {
             parameters.append_pair("numbers", "true");
         }
+        for feed in &self.feeds {
+            parameters.append_pair("feed", feed.as_str());
+        }
         parameters.finish()
     }
 
@@ -108,6 +124,14 @@ impl MostReadQuestion {
     pub fn address(&self, coordinator: &str, token: &str) -> String {
         format!("{coordinator}{PATH}?{}&token={token}", self.parameters())
     }
+}
+
+fn feed_address(text: &str) -> Result<Url, ApiError> {
+    // The address of a list is public.
+    let url = Url::parse(text).ok().filter(|url| url.username().is_empty() && url.password().is_none());
+    url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(|| {
+        ApiError::invalid_field("feed", "is no public address: give one like https://example.com/feed.xml")
+    })
 }
 
 fn count(field: &str, text: &str, default: u32, range: RangeInclusive<u32>) -> Result<u32, ApiError> {
@@ -149,6 +173,9 @@ mod tests {
             ("site=a.de&minimum=1", "minimum"),
             ("site=a.de&where=sport", "where"),
             ("site=a.de&numbers=1", "numbers"),
+            ("site=a.de&feed=feed.xml", "feed"),
+            ("site=a.de&feed=https://ann:secret@a.example/", "feed"),
+            (&"feed=https://a.example/&".repeat(MAX_FEEDS + 1), "feed"),
             ("site=a.de&_=123", "_"),
         ] {
             assert_eq!(parsed(query).expect_err(query).field.as_deref(), Some(field));

@@ -3,14 +3,16 @@
 //! Owns: the queries, the pages that are left out, and the JSON of a list.
 //! Does not own: headlines and links (`pages`).
 //!
-//! Any sender can make up events. So each decision counts distinct readers, and a few of them change nothing.
+//! Any sender can make up events. So each decision counts distinct readers, and a few of them change nothing. With feeds, events decide
+//! only the order: pages and headlines come from the site.
 
-use super::cache::Ranking;
+use super::cache::{Ranking, RankingError};
+use super::feed::Stories;
 use super::question::MostReadQuestion;
 use crate::config::VISITORS;
 use crate::message::printable;
 use crate::pages::{self, Headlines};
-use crate::rows::{Rows, has_value};
+use crate::rows::{Rows, has_value, one_of};
 use reqwest::Url;
 use serde_json::json;
 use std::time::Duration;
@@ -24,7 +26,7 @@ const SPARE_PAGES: u32 = 50;
 const STORY_WINDOW: Duration = Duration::from_secs(86_400);
 const READERS_PER_STORY_READER: u64 = 10;
 
-pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> Result<Ranking, AnswerError> {
+pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> Result<Ranking, RankingError> {
     let now = api.now();
     let readers = |window: Duration| v1::Query {
         site: question.site.clone(),
@@ -33,7 +35,9 @@ pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> R
         filters: question.filters.iter().map(|(_, filter)| filter.clone()).collect(),
         ..v1::Query::default()
     };
-    let has_stories = has_stories(api, readers(STORY_WINDOW.max(question.window))).await?;
+    let published = Stories::fetch(&question.site, &question.feeds).await?;
+    let has_stories =
+        published.is_none() && has_stories(api, readers(STORY_WINDOW.max(question.window))).await?;
     let mut query = v1::Query {
         group_by: vec!["url".to_owned()],
         limit: question.limit + SPARE_PAGES,
@@ -41,6 +45,9 @@ pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> R
     };
     if has_stories {
         query.filters.push(has_value(PUBLISHED_AT));
+    }
+    if let Some(published) = &published {
+        query.filters.push(one_of("url", published.urls()));
     }
     let ranked = Rows::read(api, &query).await?;
     let minimum = u64::from(question.minimum);
@@ -51,14 +58,17 @@ pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> R
         }
     }
     let urls = candidates.iter().map(|(row, _)| row.group(0).to_owned()).collect();
-    let headlines = Headlines::read(api, &query, urls, minimum).await?;
+    let headlines = match &published {
+        Some(published) => published.headlines(urls),
+        None => Headlines::read(api, &query, urls, minimum).await?,
+    };
     let has_titles = api.schema().dimension_index("title").is_some();
     let mut listed = Vec::new();
     for (row, link) in candidates {
         let path = row.group(0);
         let title = match headlines.of(path) {
             Some(headline) => headline,
-            None if has_stories && has_titles => continue,
+            None if published.is_some() || (has_stories && has_titles) => continue,
             None => printable("url", path),
         };
         let mut page = json!({ "title": title, "url": link.as_str(), "path": path });

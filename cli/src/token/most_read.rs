@@ -24,6 +24,10 @@ pub(crate) struct MostReadOptions {
     #[arg(long, value_name = "SITE", value_parser = values::site_spelling)]
     site: String,
 
+    /// RSS, Atom or news sitemap with the only stories and headlines that the list may have; repeat it for several
+    #[arg(long = "feed", value_name = "URL")]
+    feeds: Vec<String>,
+
     /// Time in which readers count, from 5m to 7d [default: 1h]
     #[arg(long, value_name = "DURATION")]
     since: Option<String>,
@@ -64,6 +68,7 @@ impl MostReadOptions {
             pairs.extend(value.clone().map(|value| (name, value)));
         }
         pairs.extend(self.conditions.iter().map(|condition| ("where", condition.clone())));
+        pairs.extend(self.feeds.iter().map(|feed| ("feed", feed.clone())));
         let question =
             MostReadQuestion::parse(pairs.into_iter().map(|(name, value)| (name.to_owned(), value)));
         question.map_err(|error| {
@@ -83,5 +88,10 @@ pub(super) fn make(options: &MostReadOptions) -> anyhow::Result<()> {
     };
     let token = add_to_file(&entry, |token| token.hash_with(&question.parameters()))?;
     output::note("This address is shown only once. It may be public: its token allows only this list.");
+    if options.feeds.is_empty() {
+        output::note(
+            "warning: without --feed, a sender who makes up readers can put any headline into the list",
+        );
+    }
     Ok(output::print(&format!("{}\n", question.address(&options.at, token.text())))?)
 }
