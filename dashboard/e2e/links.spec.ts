@@ -74,7 +74,9 @@ test.describe("a news site", () => {
       ...times(199, (n) => ({ url: "/", visitor: `r${n}` })),
       ...[earlier(1, 200), earlier(2, 120), earlier(3, 80), earlier(4, 20), earlier(14, 4)].flat(),
       ...[clicks(1, 98), clicks(2, 9), clicks(3, 40), clicks(4, 50), clicks(14, 2)].flat(),
-      ...times(60, (n) => ({ url: "/whale", visitor: `w${n}`, dimensions: { title: "A <b>whale</b> in the harbour" } })),
+      ...times(60, (n) => ({ url: "/whale", visitor: `w${n}`, dimensions: { title: "A <b>whale</b>\u202e in the harbour" } })),
+      // Pages that are no links to the site must not take the place of a story.
+      ...["//", "///", "//[", "//other.example/", "//a:b"].flatMap((path) => times(61, () => ({ url: `https://${SITE}${path}` }))),
     ]);
     const page = await openLinks();
     const first = page.getByTestId("link").first();
@@ -113,6 +115,34 @@ test.describe("a news site", () => {
       await page.context().close();
     });
   }
+
+  test("the overlay skips an invalid address from a dashboard of an earlier release", async () => {
+    const dashboard = await openLinks();
+    const missing = ["//", "/kept"].map((href) => ({ href, title: href, text: "" }));
+    await dashboard.evaluate((missing) => addEventListener("message", (event) => {
+      event.stopImmediatePropagation();
+      event.source?.postMessage({ tidemark: "report", summary: "", notes: [], labels: {}, missing }, { targetOrigin: event.origin });
+    }, true), missing);
+    const [page] = await Promise.all([dashboard.waitForEvent("popup"), dashboard.getByRole("button", { name: "Open overlay" }).click()]);
+    await expect(page.locator("#tidemark-overlay a")).toHaveText(["/kept"]);
+    await page.context().close();
+  });
+
+  test("no view shows a direction mark or fails on an odd page", async () => {
+    const odd = "odd\u2069\u202e\u2028text";
+    const dimensions = { title: odd, author: odd, section: odd, channel: "__proto__", previous_url: "/", [odd]: "1" };
+    await cluster.send(["//", "/%", "/odd"].map((url) => ({ url, dimensions })));
+    const page = await browser.newPage();
+    const errors: Error[] = [];
+    page.on("pageerror", (error) => errors.push(error));
+    for (const view of ["now", "url&url=//", "url&url=/%25", "links", "authors", "check"]) {
+      await page.goto(cluster.url(`/?site=${SITE}&view=${view}`));
+      await expect(view === "now" ? page.getByTestId("ignored") : page.locator("body"), view).toContainText("odd text");
+      expect(await page.locator("html").textContent(), view).not.toMatch(/[\u202e\u2028]/);
+    }
+    expect(errors).toEqual([]);
+    await page.context().close();
+  });
 
   test("the bookmarklet works on a page that lets no script load another one", async () => {
     site.isStrictest = true;

@@ -1,8 +1,10 @@
 // Readable and typed forms of URLs, without a browser.
 
+import { readFileSync } from "node:fs";
 import { expect, test } from "@playwright/test";
 import { measureTitle } from "../src/parts/measures";
 import { linkOf, pageOf, readableUrl, typedUrl, valueName } from "../src/parts/names";
+import { shownText } from "../src/parts/shown-text";
 
 test("URLs are decoded, except for invisible and bidirectional characters", () => {
   expect(readableUrl("/%E6%97%A5%E6%9C%AC/%F0%9F%8C%8A?q=a%2Fb")).toBe("/日本/🌊?q=a%2Fb");
@@ -31,6 +33,7 @@ test("values have names in words", () => {
   expect(valueName("channel", "ai")).toBe("AI assistants");
   expect(valueName("channel", "paid search")).toBe("Paid search");
   expect(valueName("country", "DE")).toBe("Germany");
+  expect(valueName("channel", "constructor")).toBe("Constructor");
   expect(valueName("author", "ann")).toBe("ann");
   expect(valueName("country", "")).toBe("Unknown");
   expect(measureTitle("load_ms.p50")).toBe("Load time, median");
@@ -41,6 +44,7 @@ test("a link leads only to the site of the URL", () => {
   expect(pageOf("shop.example", "/a?b=c")).toBe("https://shop.example/a?b=c");
   for (const [site, url] of [
     ["*", "/a"],
+    ["shop.example", "//"],
     ["localhost", "/a"],
     ["shop.example", "//evil.example/a"],
     ["shop.example", "https://evil.example/a"],
@@ -48,4 +52,9 @@ test("a link leads only to the site of the URL", () => {
   ] as const) {
     expect(pageOf(site, url), `${site} ${url}`).toBeUndefined();
   }
+});
+
+test("texts are shown as the program shows them", () => {
+  const cases: [string, string][] = JSON.parse(readFileSync(new URL("../../tests/data/shown-texts.json", import.meta.url), "utf8"));
+  for (const [sent, shown] of cases) expect(shownText(sent)).toBe(shown);
 });

@@ -1,5 +1,6 @@
 // Names and content of saved files, without a browser.
 
+import { readFileSync } from "node:fs";
 import { expect, test } from "@playwright/test";
 import { exportPath, parseExport } from "../src/parts/all-rows";
 import { csvOf, fileName } from "../src/parts/saved-file";
@@ -63,4 +64,13 @@ test("texts of an export are read back unchanged", () => {
     { title: '=a,\n"b"', views: 1 },
     { title: "007", views: null },
   ]);
+});
+
+test("cells are those of the coordinator, and are read back unchanged", () => {
+  const cases: [string, string][] = JSON.parse(readFileSync(new URL("../../tests/data/csv-cells.json", import.meta.url), "utf8"));
+  for (const [title, cell] of cases) {
+    const csv = `title,views\r\n${cell},4\r\n`;
+    expect(csvOf([{ title, views: 4 }])).toBe(`\ufeff${csv}`);
+    expect(parseExport(csv, ["title"])).toEqual([{ title, views: 4 }]);
+  }
 });
