@@ -19,6 +19,9 @@ use std::io::{self, Read};
 /// First bytes of a gzip file. No text begins with them.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
+/// Number of first bytes that tell a text from compressed data.
+const SNIFFED_BYTES: usize = 256;
+
 /// Body that has not been read yet.
 #[derive(Debug)]
 pub struct RequestBody {
@@ -100,6 +103,10 @@ impl ReceivedBody {
     pub async fn decompress(&self, max_bytes: usize) -> Result<Bytes, RequestBodyError> {
         let encoding = match self.encoding.as_str() {
             _ if self.bytes.is_empty() => return Ok(Bytes::new()),
+            // A short stream of deflate may have no control character.
+            "deflate" if str::from_utf8(&self.bytes).is_err() => "deflate",
+            // Some senders name a character set in the header, and some proxies decompress a body and keep the header.
+            _ if is_text(&self.bytes) => return Ok(self.bytes.clone()),
             "gzip" | "x-gzip" => "gzip",
             "deflate" => "deflate",
             // A file that was compressed before, and sent without the header.
@@ -125,8 +132,13 @@ fn encoding(headers: &HeaderMap) -> String {
     let values = headers.get_all(CONTENT_ENCODING).iter();
     let names = values.flat_map(|value| value.as_bytes().split(|&byte| byte == b','));
     let names = names.map(|name| String::from_utf8_lossy(name).trim().to_ascii_lowercase());
-    let names: Vec<String> = names.filter(|name| !matches!(name.as_str(), "" | "identity")).collect();
+    let names: Vec<String> =
+        names.filter(|name| !matches!(name.as_str(), "" | "identity") && !name.starts_with("utf")).collect();
     names.join(", ")
+}
+
+fn is_text(bytes: &[u8]) -> bool {
+    bytes.iter().take(SNIFFED_BYTES).all(|byte| !byte.is_ascii_control() || byte.is_ascii_whitespace())
 }
 
 fn has_zlib_header(bytes: &[u8]) -> bool {
@@ -202,9 +214,16 @@ mod tests {
             assert!(error.to_string().ends_with("with gzip, with deflate, or uncompressed"), "{error}");
         }
         let cut = gzip(TEXT)[..15].to_vec();
-        for body in [TEXT.to_vec(), cut] {
-            let error = read("gzip", body).await.unwrap_err();
-            assert!(matches!(error, RequestBodyError::Damaged { encoding: "gzip", .. }), "{error}");
+        let error = read("gzip", cut).await.unwrap_err();
+        assert!(matches!(error, RequestBodyError::Damaged { encoding: "gzip", .. }), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_text_is_read_whatever_its_header_says() {
+        for encoding in ["UTF-8", "ISO-8859-1", "none", "application/json", "gzip", "deflate", "br"] {
+            assert_eq!(read(encoding, TEXT.to_vec()).await.as_deref(), Ok(TEXT), "{encoding}");
         }
+        assert_eq!(read("utf-8, gzip", gzip(TEXT)).await.as_deref(), Ok(TEXT));
+        assert_eq!(read("UTF-16", b"{\0}\0".to_vec()).await.as_deref(), Ok(&b"{\0}\0"[..]));
     }
 }

@@ -413,7 +413,7 @@ async fn compressed_posts_count_at_every_route_and_are_forwarded_as_they_came() 
         assert!(reply.status().is_success(), "{path}: {}", reply.text().await.unwrap());
         let large = post(path, "gzip", gzip(&" ".repeat(2_001))).send().await.unwrap();
         assert_eq!(code(large).await, (413, "too_large".to_owned()), "{path}");
-        let other = post(path, "br", body.clone().into_bytes()).send().await.unwrap();
+        let other = post(path, "br", gzip(body)).send().await.unwrap();
         assert_eq!(other.status(), StatusCode::UNSUPPORTED_MEDIA_TYPE, "{path}");
         let message = other.json::<Value>().await.unwrap()["message"].to_string();
         assert!(message.contains("br") && message.contains("gzip"), "{message}");

@@ -85,7 +85,7 @@ async fn compressed_bodies_are_read_at_every_route_within_the_same_limits() {
     let answer = post("/v1/query", "gzip", &gzip(r#"{"site":"s.de"}"#)).await.json();
     assert_eq!(answer["rows"][0][0], 1);
     for path in ["/v1/events", "/v1/query"] {
-        let reply = post(path, "br", GOOD.as_bytes()).await;
+        let reply = post(path, "br", &gzip(GOOD)).await;
         assert_eq!((reply.status, reply.json()["field"].clone()), (415, json!("Content-Encoding")), "{path}");
         assert!(reply.text().contains("uncompressed"), "{}", reply.text());
     }
