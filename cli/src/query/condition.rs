@@ -12,9 +12,6 @@ pub(crate) fn parse(text: &str) -> Result<v1::Filter, String> {
 }
 
 /// Parses URLs that are separated by commas. A URL with a comma is in quotes.
-///
-/// # Errors
-/// If a space follows a comma.
 pub(crate) fn parse_urls(text: &str) -> Result<v1::Filter, String> {
     let r#in = parse_query_values("url", text).map_err(|error| error.to_string())?;
     Ok(v1::Filter { dimension: "url".to_owned(), r#in, ..v1::Filter::default() })

@@ -85,10 +85,9 @@ pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> 
     Ok(query)
 }
 
-/// Parses a limit. The largest one depends on the route.
+/// Parses a limit; 0 means the default, as in JSON. The largest one depends on the route.
 pub(super) fn parse_limit(text: &str) -> Result<u32, ApiError> {
-    let limit = text.parse().ok().filter(|&limit| limit > 0);
-    limit.ok_or_else(|| {
+    text.parse().map_err(|_| {
         ApiError::invalid_field("limit", format!("{} is not a whole number from 1 to 10000", quoted(text)))
     })
 }
@@ -176,9 +175,8 @@ mod tests {
         for (query, field, hint) in [
             ("sites=s.de", "sites", "site, from"),
             ("limit=many", "limit", "whole number"),
-            ("limit=0", "limit", "from 1"),
+            ("limit=-1", "limit", "from 1"),
             ("fill=yes", "fill", "true"),
-            ("filter=title=Berlin,+Germany", "filter", "title=\"Berlin, Germany\""),
             ("site=a&site=b", "site", "twice"),
             ("filter=device", "filter", "dimension!=value"),
         ] {

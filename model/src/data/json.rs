@@ -72,7 +72,7 @@ fn syntax_error(json: &str, error: &serde_json::Error) -> String {
     }
 }
 
-/// Parses the value of a field. Numbers with an exponent become texts, because [`number`] and [`time_ms`] need the digits as they were written.
+/// Parses the value of a field. Numbers with an exponent become texts, because [`number`] needs the digits as they were written.
 ///
 /// # Errors
 /// If the value is nested too deep, or has a text with an invalid escape.
@@ -81,6 +81,12 @@ pub fn value(field: &str, raw: &RawValue) -> Result<Value, WrongValue> {
     if text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) && text.contains(['e', 'E']) {
         return Ok(Value::String(text.to_owned()));
     }
+    plain_value(field, raw)
+}
+
+/// Parses the value of a field, and keeps every number a number. Java writes times like `1.7978202E9`.
+pub(super) fn plain_value(field: &str, raw: &RawValue) -> Result<Value, WrongValue> {
+    let text = raw.get();
     serde_json::from_str(text).map_err(|_| WrongValue {
         field: field.to_owned(),
         value: shortened(text).into_owned(),
@@ -106,14 +112,14 @@ pub fn text(field: &str, value: Value) -> Result<String, WrongValue> {
 pub struct Number {
     /// The number.
     pub whole: i64,
-    /// True if the value had a fraction, or an exponent that hides its last digits.
+    /// True if the value had a fraction, an exponent that hides its last digits, or a point that may separate thousands.
     pub is_rounded: bool,
 }
 
 /// Converts a value to a whole number. Numbers may be strings, `true` is 1, and decimals are rounded.
 ///
 /// # Errors
-/// For any other value, for numbers beyond 64 bits, and for a text like `1.240`, which spreadsheets of many countries write for 1240.
+/// For any other value, and for numbers beyond 64 bits.
 pub fn number(field: &str, value: &Value) -> Result<Number, WrongValue> {
     let exact = |whole| Number { whole, is_rounded: false };
     let parsed = match value {
@@ -122,16 +128,13 @@ pub fn number(field: &str, value: &Value) -> Result<Number, WrongValue> {
             Some(whole) => Some(exact(whole)),
             None => number.as_f64().and_then(rounded),
         },
-        Value::String(text) if may_have_separator(text.trim()) => {
-            return Err(WrongValue::new(field, value, "a number without a separator, or not as text"));
-        }
         Value::String(text) => number_in_text(text.trim()),
         _ => None,
     };
     parsed.ok_or_else(|| WrongValue::new(field, value, "a number"))
 }
 
-/// Returns true for one to three digits, a point, and three digits.
+/// Returns true for a text like `1.000`, which spreadsheets of many countries write for 1000.
 fn may_have_separator(text: &str) -> bool {
     let Some((whole, fraction)) = text.trim_start_matches(['+', '-']).split_once('.') else { return false };
     let are_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -149,7 +152,7 @@ fn number_in_text(text: &str) -> Option<Number> {
     // Rust also parses `inf` and `nan` as numbers.
     let is_plain = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e' | b'E'));
     let number = rounded(text.parse().ok().filter(|_| is_plain)?)?;
-    Some(Number { is_rounded: number.is_rounded || hides_digits(text), ..number })
+    Some(Number { is_rounded: number.is_rounded || hides_digits(text) || may_have_separator(text), ..number })
 }
 
 /// Returns true if a number was shortened like `1.24E+05`: it has two decimals or more, but not all that its exponent needs.
@@ -412,10 +415,13 @@ mod tests {
             ("1.24E+05", (124_000, true)),
             ("123.45", (123, true)),
             ("0.125", (0, true)),
+            ("1.240", (1, true)),
+            ("1.000", (1, true)),
+            ("-98.765", (-99, true)),
         ] {
             assert_eq!(whole(json!(value)), Some(expected), "{value}");
         }
-        for value in ["1.240", "-98.765", "1,240", "1.240.000", "1 240", "12 KB", "12 %", "n/a", "#VALUE!"] {
+        for value in ["1,240", "1.240.000", "1 240", "12 KB", "12 %", "n/a", "#VALUE!"] {
             let error = number("values.x", &json!(value)).expect_err(value).to_string();
             assert!(error.starts_with(&format!("values.x is \"{value}\": give a number")), "{error}");
         }

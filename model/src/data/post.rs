@@ -60,8 +60,10 @@ impl<'a> JsonPost<'a> {
     /// # Errors
     /// If a field of the post is invalid, or an array has no end: its last elements are missing.
     pub fn of_any_form(text: &'a str, limit: usize) -> Result<Self, BodyError> {
-        if let Some(post) = Self::of_post(text, limit) {
-            return post;
+        if let Some((fields, events)) = json::separate_events(text)
+            && !is_single_event(&fields, events)
+        {
+            return Self::with_fields(&fields)?.with_array(events, limit);
         }
         let mut post = Self::default();
         if text.starts_with('[') {
@@ -93,7 +95,7 @@ impl<'a> JsonPost<'a> {
             "site" | "id" | "sent" if is_null(raw) => {}
             "site" => self.site = site(raw)?,
             "id" => self.id = Some(text("id", raw)?).filter(|id| !id.is_empty()),
-            "sent" => self.clock = SenderClock::of_post(&json::value("sent", raw)?)?,
+            "sent" => self.clock = SenderClock::of_post(&json::plain_value("sent", raw)?)?,
             _ => self.unknown.push(name),
         }
         Ok(())
@@ -165,7 +167,7 @@ impl<'a> JsonEvent<'a> {
                 "url" => event.url = string("url", raw, "a path like /news, or a whole address")?,
                 "kind" => event.kind = text("kind", raw)?,
                 "visitor" => event.visitor = text("visitor", raw)?,
-                "time" => event.time_ms = Some(clock.time_ms("time", &json::value("time", raw)?)?),
+                "time" => event.time_ms = Some(clock.time_ms("time", &json::plain_value("time", raw)?)?),
                 "dimensions" => event.set_dimensions(raw)?,
                 "values" => event.set_values(raw)?,
                 "properties" => event.properties = raw.get(),
@@ -230,6 +232,17 @@ pub struct RejectedElement {
     pub message: Option<String>,
 }
 
+/// Returns true if an object is an event that happens to have a field `events`: it has a URL, and no element of that field has one.
+fn is_single_event(fields: &str, events: &str) -> bool {
+    has_url(fields) && !Elements::of_array(events).into_iter().flatten().flatten().any(has_url)
+}
+
+fn has_url(object: &str) -> bool {
+    let repaired = json::repaired(object);
+    let fields = serde_json::from_str::<json::Fields<'_>>(repaired.as_deref().unwrap_or(object));
+    fields.is_ok_and(|fields| fields.keys().any(|name| name.trim() == "url"))
+}
+
 fn is_null(raw: &RawValue) -> bool {
     raw.get() == "null"
 }
@@ -268,4 +281,27 @@ fn set_fields<'a>(
     let mut fields = fields.or_else(|_| Err(WrongValue::new(field, &json::value(field, raw)?, takes)))?;
     fields.retain(|_, value| !is_null(value));
     Ok(fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_may_have_an_exponent() {
+        let time = JsonEvent::parse(r#"{"time": 1.7978202E9}"#, SenderClock::default(), "", |event| {
+            Ok(event.time_ms)
+        });
+        assert_eq!(time, Ok(Some(1_797_820_200_000)));
+    }
+
+    #[test]
+    fn an_event_with_a_field_events_is_not_a_post() {
+        for events in [r#"["a"]"#, "[]", r#"[{"name": "click"}]"#] {
+            let event = format!(r#"{{"site": "a.example", "url": "/", "events": {events}}}"#);
+            assert_eq!(JsonPost::of_any_form(&event, 10).unwrap().elements, [&event]);
+        }
+        let post = r#"{"url": "/", "events": [7, {"url": "/a"}]}"#;
+        assert_eq!(JsonPost::of_any_form(post, 10).unwrap().elements, ["7", r#"{"url": "/a"}"#]);
+    }
 }

@@ -15,7 +15,7 @@ pub enum ConditionError {
         quoted(.0)
     )]
     Malformed(String),
-    /// A space follows a comma. Put the text in quotes if it is one value, or leave out the space.
+    /// No function returns this variant. It stays for programs that name it.
     #[error("a space after a comma: write {one} for one value, or {several} for several")]
     Ambiguous {
         /// The condition on one value, which contains the comma.
@@ -25,39 +25,34 @@ pub enum ConditionError {
     },
 }
 
-/// Parses a condition that a person wrote for a query.
+/// Parses a condition that a person wrote for a query. Its values are those of [`parse_query_values`].
 ///
 /// # Errors
-/// If the text has another form, or if a space follows a comma: `title=Berlin, Germany` means one title, and would select another one.
+/// If the text has another form.
 pub fn parse_query_filter(text: &str) -> Result<v1::Filter, ConditionError> {
-    let filter = parse_filter(text)?;
-    let is_list = !filter.r#in.is_empty() || !filter.not_in.is_empty();
-    if let Some((left, values)) = text.split_once('=').filter(|_| is_list) {
-        check_spaces(left, values)?;
+    let mut filter = parse_filter(text)?;
+    let values = text.split_once('=').map_or("", |(_, values)| values);
+    for list in [&mut filter.r#in, &mut filter.not_in] {
+        if !list.is_empty() {
+            *list = parse_query_values(&filter.dimension, values)?;
+        }
     }
     Ok(filter)
 }
 
 /// Parses the values of a condition `dimension=value,value` that a person wrote for a query.
 ///
+/// A space after a comma has two meanings: `de, fr` is a list, and `Berlin, Germany` is one title. The result has the values of both.
+///
 /// # Errors
-/// If a space follows a comma.
-pub fn parse_query_values(dimension: &str, values: &str) -> Result<Vec<String>, ConditionError> {
-    check_spaces(dimension, values)?;
-    Ok(read_list(values))
-}
-
-fn check_spaces(left: &str, values: &str) -> Result<(), ConditionError> {
-    let listed = split_list(values);
-    let is_continued = |value: &&str| value.starts_with(char::is_whitespace) && quoted_len(value).is_none();
-    if !listed.iter().skip(1).any(is_continued) {
-        return Ok(());
+/// None: every text is a list. Released programs rely on this signature.
+pub fn parse_query_values(_dimension: &str, values: &str) -> Result<Vec<String>, ConditionError> {
+    let mut list = read_list(values);
+    let mut after_commas = split_list(values).into_iter().skip(1);
+    if after_commas.any(|value| value.starts_with(char::is_whitespace) && quoted_len(value).is_none()) {
+        list.push(values.to_owned());
     }
-    let several: Vec<&str> = listed.iter().map(|value| value.trim()).collect();
-    Err(ConditionError::Ambiguous {
-        one: format!("{left}={}", quote_value(values)),
-        several: format!("{left}={}", several.join(",")),
-    })
+    Ok(list)
 }
 
 /// Writes a value as [`parse_filter`] reads it in a list.
@@ -200,11 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn a_space_after_a_comma_is_an_error_with_both_meanings() {
-        let error = parse_query_filter("title!=Berlin, Germany").unwrap_err().to_string();
-        assert!(error.contains(r#"title!="Berlin, Germany" for one"#), "{error}");
-        assert!(error.contains("title!=Berlin,Germany for several"), "{error}");
-        assert!(parse_query_values("url", "/a, b").is_err());
+    fn a_space_after_a_comma_has_both_meanings() {
+        assert_eq!(parse_query_filter("country=de, fr").unwrap().r#in, ["de", " fr", "de, fr"]);
+        let excluded = parse_query_filter("title!=Berlin, Germany").unwrap().not_in;
+        assert_eq!(excluded, ["Berlin", " Germany", "Berlin, Germany"]);
         assert_eq!(parse_query_values("url", "/a,/b"), Ok(vec!["/a".to_owned(), "/b".to_owned()]));
         // Settings of earlier versions stay valid.
         assert_eq!(parse_filter("title=a, b").unwrap().r#in, ["a", " b"]);
