@@ -2,6 +2,7 @@
 
 mod support;
 
+mod released_items;
 mod released_names;
 mod routing;
 mod spool;

@@ -13,3 +13,4 @@
 pub mod cluster;
 pub mod data;
 pub mod query;
+mod released;

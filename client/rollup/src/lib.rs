@@ -6,8 +6,17 @@
 
 pub use tidemark_model::cluster::{member, ownership, placement, quota, rates, site_mask};
 pub use tidemark_model::data::{
-    active, block, bucket, canonical, coverage, dictionary, enrich, event, event_ref, measure, rows, schema,
-    shard, sharding, site_events, slice, split, table, time,
+    active, block, bucket, canonical, coverage, dictionary, event, event_ref, measure, rows, schema, shard,
+    sharding, site_events, slice, split, table, time,
 };
 pub use tidemark_model::query;
 pub use tidemark_model::query::{answer, change, partial, scan};
+
+/// Names for user agents, referrers and requests.
+pub mod enrich {
+    pub use tidemark_model::data::enrich::*;
+
+    /// Site or app of the built-in table of sources.
+    #[deprecated(note = "use `tidemark_model::data::enrich::Source`, which has a lifetime")]
+    pub type Source = tidemark_model::data::enrich::Source<'static>;
+}

@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 /// Number of producers for requests with a key, and for events with an id but no time.
 const PRODUCERS: u64 = 16;
 const EVENTS_WITH_TIME: u64 = 1 << 32;
-const EVENTS_WITHOUT_TIME: u64 = 2 << 32;
+pub(crate) const EVENTS_WITHOUT_TIME: u64 = 2 << 32;
 
 /// Producer and sequence number that are derived from a key or id. The shard follows from the events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -23,6 +23,8 @@ use crate::data::schema::Schema;
 use crate::data::sharding::{ShardCount, ShardId};
 use crate::data::table::SiteFacts;
 use crate::data::time::{BucketStart, EventTime};
+#[allow(deprecated, reason = "its released path")]
+pub use crate::released::CommitOverlap;
 use scratch_pool::{ApplyScratch, BlockScratch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

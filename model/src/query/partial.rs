@@ -289,7 +289,7 @@ impl Partial {
     }
 
     /// Truncates the time steps before `end` as [`truncate_to_limit`](Self::truncate_to_limit) does. Later steps keep all rows.
-    pub(super) fn truncate_steps_before(&mut self, end: u32, query: &Query) {
+    pub fn truncate_steps_before(&mut self, end: u32, query: &Query) {
         let kept = self.top_rows(end, query);
         if kept.len() < self.len() {
             self.select(&kept);

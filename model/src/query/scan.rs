@@ -27,6 +27,8 @@ use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::{Partial, PartialFacts};
 use crate::query::{Field, Query, QueryColumn};
+#[allow(deprecated, reason = "its released path")]
+pub use crate::released::scan_order;
 pub use groups::Groups;
 use part::{Part, Period, SelectedRows, note_facts, parts_of, selected_sites};
 pub use result::{ScanContext, ScanResult};
