@@ -112,9 +112,9 @@ impl AlertConfig {
             return Err(self.error("an alert about all sites compares sites: give watch = [\"site\"]"));
         }
         if schema.measure(VIEWS).is_none() {
-            return Err(
-                self.error(format!("needs the measure {VIEWS}: add it to the measures of the cluster"))
-            );
+            return Err(self.error(format!(
+                "needs the measure {VIEWS}: give all members --add-measures 'views=count(view)'"
+            )));
         }
         Ok(())
     }

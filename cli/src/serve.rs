@@ -23,6 +23,7 @@ use tidemark_coordinator::{
 use tidemark_edge::EdgeMetrics;
 use tidemark_membership::{Membership, MembershipConfig, MembershipMetrics, Timing};
 use tidemark_model::cluster::member::{NodeId, Role, View};
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::Clock;
 use tidemark_node::clock::SystemClock;
 use tidemark_node::{Node, NodeConfig, NodeMetrics};
@@ -228,6 +229,15 @@ pub(crate) struct SecurityContext {
     pub(crate) connect: Arc<dyn Connect>,
 }
 
+fn warn_of_missing_defaults(schema: &Schema) {
+    let missing = schema.missing_defaults().join(",");
+    if !missing.is_empty() {
+        let remedy = "use only --add-dimensions and --add-measures, with other names than these: \
+                      docs/numbers.md#your-own-dimensions-and-measures";
+        tracing::warn!(%missing, remedy, "the schema lacks names that the dashboard needs");
+    }
+}
+
 /// Runs a node, and with `single` also a coordinator, until `shutdown` or until the node is drained.
 pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToken) -> anyhow::Result<()> {
     let mut coordinator_config = settings.coordinator_config()?;
@@ -240,6 +250,7 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
     let listener = listen(settings.listen, "--listen").await?;
     let address = listener.local_addr()?;
     let mut config = settings.node_config(address)?;
+    warn_of_missing_defaults(&config.schema);
     config.keep_params = config.keep_params.with_sources(settings.source_table.load()?);
     match coordinator_config.as_mut().filter(|_| settings.single) {
         Some(coordinator) => {
@@ -325,6 +336,7 @@ pub(crate) async fn run_coordinator(
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     let mut config = settings.config()?;
+    warn_of_missing_defaults(&config.schema);
     [config.max_connections] = open_files::fit([config.max_connections]);
     settings.access.check("--http", config.http)?;
     settings.gossip.check(config.http)?;

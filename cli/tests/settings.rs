@@ -53,6 +53,13 @@ fn the_environment_can_name_the_file_and_set_switches_and_lists() {
     server.line_with("coordinator is listening");
 }
 
+#[test]
+fn a_list_without_the_defaults_is_a_warning() {
+    let arguments = ["node", "--listen", "127.0.0.1:0", "--measures", "signups=count(signup)"];
+    let line = Server::start(tidemark(&arguments)).line_with("the dashboard needs");
+    assert!(line.contains("views,visitors") && line.contains("--add-measures"), "{line}");
+}
+
 /// Returns the path of a file in `deploy/`.
 fn example(name: &str) -> String {
     format!(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/{}"), name)

@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig, Totals};
 use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::query::change::apply;
 use tidemark_node::clock::SystemClock;
@@ -83,10 +82,8 @@ fn now() -> EventTime {
 }
 
 fn new_schema() -> [String; 4] {
-    let dimensions = DEFAULT_DIMENSIONS.iter().chain(&["colour"]).copied().collect::<Vec<_>>().join(",");
-    let measures = DEFAULT_MEASURES.iter().chain(&["likes=count(like)", "read_ms=sum(read_ms)"]).copied();
-    let measures = measures.collect::<Vec<_>>().join(", ");
-    ["--dimensions".to_owned(), dimensions, "--measures".to_owned(), measures]
+    ["--add-dimensions", "colour", "--add-measures", "likes=count(like), read_ms=sum(read_ms)"]
+        .map(str::to_owned)
 }
 
 fn borrowed(flags: &[String]) -> Vec<&str> {

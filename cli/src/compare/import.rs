@@ -47,9 +47,9 @@ pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Ex
     let missing = MEASURES.iter().filter(|(name, _)| is_missing(name)).map(|(_, definition)| *definition);
     let missing: Vec<&str> = missing.collect();
     if !missing.is_empty() {
-        let missing = missing.join(" and ");
+        let missing = missing.join(",");
         return Err(UsageError::new(format!(
-            "the cluster cannot store these days: add {missing} to its measures"
+            "the cluster cannot store these days: start its members with --add-measures '{missing}'"
         ))
         .into());
     }

@@ -163,6 +163,10 @@ fn example_file(name: &str, file_name: &str, introduction: &str, own_lines: &[&s
             let line = match own_lines.iter().find(|line| key_of(line) == Some(entry.key())) {
                 Some(line) => (*line).to_owned(),
                 None if entry.arg.get_default_values().is_empty() => format!("# {}", entry.assignment()),
+                // A copy of these lists would miss the defaults of later versions.
+                None if matches!(entry.key(), "dimensions" | "measures") => {
+                    format!("# {}", entry.assignment().replace('\n', "\n# "))
+                }
                 None => entry.assignment(),
             };
             _ = writeln!(text, "\n{}\n{line}", comment(&entry.arg, &entries));

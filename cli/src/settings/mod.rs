@@ -33,7 +33,7 @@ use tidemark_history::cold::OldEvents;
 use tidemark_model::cluster::rates::RateMultipliers;
 use tidemark_model::data::calendar::{SiteCalendars, Timezone, WeekStart};
 use tidemark_model::data::cardinality;
-use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, Schema};
+use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, Schema, SchemaLists};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_server::settings::{Flag, Flatten};
 use values::MeasureList;
@@ -66,17 +66,29 @@ tidemark_server::settings! {
         pub(crate) shards: ShardCount = ShardCount::DEFAULT
             => Flag::new("COUNT", values::shard_count).format(|shards| shards.get().to_string()).under(SCHEMA),
 
-        /// Dimensions for filters and groups, separated by commas
+        /// Your own dimensions for filters and groups, separated by commas
         ///
-        /// At most 32. Each dimension multiplies the rows of the same events, in memory and in every scan. Other dimensions of events are
-        /// ignored.
+        /// At most 32, with the default ones. Each dimension multiplies the rows of the same events, in memory and in every scan. Other
+        /// dimensions of events are ignored.
+        pub(crate) add_dimensions: Vec<String>
+            => Flag::new("NAME", StringValueParser::new()).list().example("plan,paywall").under(SCHEMA),
+
+        /// Your own measures: name=count(kind), or sum(value), unique(visitor), distribution(value)
+        ///
+        /// Separated by commas; at most 64, with the default ones. The last three accept a kind of event as a second argument:
+        /// sum(engaged_ms, engage). Counts and sums take 8 bytes per row, unique counts and distributions up to a few kilobytes per row.
+        pub(crate) add_measures: Vec<MeasureList>
+            => Flag::new("MEASURE", values::measures).repeated().example("signups=count(signup)").under(SCHEMA),
+
+        /// Dimensions that replace the default ones
+        ///
+        /// The dashboard needs the default ones, and later versions have more of them. To keep them, use --add-dimensions.
         pub(crate) dimensions: Vec<String> = DEFAULT_DIMENSIONS.map(str::to_owned).to_vec()
             => Flag::new("NAME", StringValueParser::new()).list().format(|names| names.join(",")).under(SCHEMA),
 
-        /// Measures: name=count(kind), name=sum(value), name=unique(visitor), name=distribution(value)
+        /// Measures that replace the default ones
         ///
-        /// Separated by commas; at most 64. The last three accept a kind of event as a second argument: sum(engaged_ms, engage). Counts and
-        /// sums take 8 bytes per row, unique counts and distributions up to a few kilobytes per row.
+        /// The dashboard needs the default ones, and later versions have more of them. To keep them, use --add-measures.
         pub(crate) measures: Vec<MeasureList> = vec![MeasureList(Schema::default().measures().to_vec())]
             => Flag::new("MEASURE", values::measures).repeated().format(|_| DEFAULT_MEASURES.join(", ")).under(SCHEMA),
 
@@ -117,8 +129,13 @@ impl ClusterSettings {
     /// # Errors
     /// If the dimensions and measures do not fit together.
     pub(crate) fn schema(&self) -> Result<Arc<Schema>, UsageError> {
-        let measures = self.measures.iter().flat_map(|MeasureList(measures)| measures.iter().cloned());
-        let schema = Schema::new(self.dimensions.clone(), measures.collect());
+        let lists = SchemaLists {
+            dimensions: self.dimensions.clone(),
+            measures: self.measures.iter().flat_map(|list| list.0.clone()).collect(),
+            added_dimensions: self.add_dimensions.clone(),
+            added_measures: self.add_measures.iter().flat_map(|list| list.0.clone()).collect(),
+        };
+        let schema = lists.into_schema();
         schema.map(Arc::new).map_err(|error| UsageError::new(format!("dimensions and measures: {error}")))
     }
 }

@@ -223,9 +223,26 @@ fn a_coordinator_needs_a_seed() {
 
 #[test]
 fn measures_and_dimensions_share_one_set_of_names() {
-    let settings = node_settings("", &["--dimensions", "views"]);
+    let settings = node_settings("", &["--dimensions", "views", "--measures", "views=count(page)"]);
     let error = settings.node_config(settings.listen).unwrap_err();
     assert!(error.to_string().contains("\"views\" is taken"), "{error}");
+}
+
+#[test]
+fn a_name_of_the_user_wins_over_a_default() {
+    let schema =
+        node_config(r#"measures = ["views=count(view)", "title=count(title)", "author=count(author)"]"#, &[])
+            .schema;
+    assert!(schema.measure("title").is_some() && schema.measure("author").is_some());
+    assert_eq!(node_config("", &["--dimensions", "link_clicks"]).schema.dimensions(), ["link_clicks"]);
+}
+
+#[test]
+fn added_dimensions_and_measures_keep_the_defaults() {
+    let schema =
+        node_config(r#"add_dimensions = ["plan"]"#, &["--add-measures", "a=count(a), b=sum(b, c)"]).schema;
+    assert!(schema.dimension_index("plan").is_some() && schema.measure("b").is_some());
+    assert!(schema.missing_defaults().is_empty());
 }
 
 #[test]

@@ -200,7 +200,7 @@ fn unmeasured_kinds(events: &[CountedEvent]) -> Vec<Finding> {
             Finding::notice(
                 "unknown-kind",
                 format!("No measure counts the kind {}: {count}.", quoted(&kind)),
-                "To count it, add NAME=count(KIND) to --measures of nodes and coordinators.",
+                "To count it, start nodes and coordinators with --add-measures 'NAME=count(KIND)'.",
             )
         };
         findings.push(finding.on(urls));
@@ -211,11 +211,11 @@ fn unmeasured_kinds(events: &[CountedEvent]) -> Vec<Finding> {
 fn ignored_fields(events: &[CountedEvent], Subject { schema, .. }: &Subject) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, urls) in urls_by(events, |event| event.row.ignored_dimensions.clone()) {
-        let remedy = "To query it as it is, add it to --dimensions of nodes and coordinators.";
+        let remedy = "To query it as it is, start nodes and coordinators with --add-dimensions NAME.";
         findings.push(ignored_field("dimension", &name, schema.dimensions(), remedy, urls));
     }
     for (name, urls) in urls_by(events, |event| event.row.ignored_values.clone()) {
-        let remedy = "To query it as it is, add NAME=sum(VALUE) or NAME=distribution(VALUE) to --measures of nodes and coordinators.";
+        let remedy = "To query it as it is, start nodes and coordinators with --add-measures 'NAME=sum(VALUE)' or 'NAME=distribution(VALUE)'.";
         findings.push(ignored_field("value", &name, schema.values(), remedy, urls));
     }
     findings

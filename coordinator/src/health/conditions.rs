@@ -116,7 +116,7 @@ pub const CONDITIONS: &[Condition] = &[
         .remedy("Finish the upgrade.")
         .of_cluster(|cluster| cluster.versions_differ()),
     Condition::new("settings-differ", "Members have different numbers of shards or owners")
-        .remedy("Start all members with the same --shards, --replication, --dimensions and --measures.")
+        .remedy("Start all members with the same --shards, --replication, dimensions and measures.")
         .of_cluster(|cluster| cluster.settings_differ()),
     Condition::new("strangers", "A node drops gossip with another key, other settings or another version, or many repeated datagrams")
         .remedy("Give all members the same release, --cluster-key, --cluster and schema, or keep others away from this port.")
@@ -236,7 +236,7 @@ pub const CONDITIONS: &[Condition] = &[
             })
         }),
     Condition::new("names-ignored", "Events of the last hour have a dimension or value that the schema lacks")
-        .remedy("Add them to `dimensions` or `measures` in the settings of all nodes and coordinators, or stop sending them.")
+        .remedy("List them under `add_dimensions` or `add_measures` in the settings of all nodes and coordinators, or stop sending them.")
         .of_visit(|visit| {
             visit.probe(|probe| {
                 let names = probe.facts.ignored.join(", ");

@@ -74,7 +74,7 @@ export function AuthorsView(props: ViewProps) {
       <Problems known={live} answers={current} />
       {shown.dimension === undefined ? (
         <p class="panel">
-          This cluster counts neither authors nor sections. Add <code>author</code> and <code>section</code> to its setting <code>dimensions</code>.
+          This cluster counts neither authors nor sections. Add <code>author</code> and <code>section</code> to its setting <code>add_dimensions</code>.
         </p>
       ) : (
         <Table answers={answers} scope={shown.scope} dimension={shown.dimension} address={address} navigate={navigate} />

@@ -23,7 +23,7 @@ export function LinksView(props: ViewProps) {
   return (
     <section class="panel choose">
       <h1>Homepage</h1>
-      <p class="muted">{address.site === "*" ? "Choose a site to see the links that its readers follow." : "To count clicks, add previous_url to the dimensions in the settings of the cluster."}</p>
+      <p class="muted">{address.site === "*" ? "Choose a site to see the links that its readers follow." : "To count clicks, list previous_url under add_dimensions in the settings of the cluster."}</p>
     </section>
   );
 }

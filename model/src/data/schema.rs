@@ -6,13 +6,17 @@
 //! A new dimension or measure is one line of configuration. Rollups and blocks store the names of their columns, so a column that older data lacks
 //! reads as empty.
 
+mod lists;
+
+pub use lists::SchemaLists;
+
 use crate::data::event::OTHER_REQUEST;
 use crate::data::visits::is_mark;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// Dimensions of the default schema.
+/// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
 pub const DEFAULT_DIMENSIONS: [&str; 20] = [
     "referrer",
     "channel",
@@ -39,7 +43,7 @@ pub const DEFAULT_DIMENSIONS: [&str; 20] = [
 /// Dimension with the page of the same site whose link a reader followed.
 pub const PREVIOUS_URL: &str = "previous_url";
 
-/// Measures of the default schema.
+/// Measures of the default schema. New ones go to the end.
 pub const DEFAULT_MEASURES: [&str; 13] = [
     "views=count(view)",
     "visitors=unique(visitor)",
@@ -67,7 +71,7 @@ pub const MAX_MEASURES: usize = 64;
 
 /// Name of the measure [`Aggregate::Active`] in queries.
 pub const ACTIVE: &str = "active";
-/// Names with a special meaning in queries.
+/// Names with a special meaning in queries. A further one would stop clusters that use it, so new fields must give way to the schema.
 const RESERVED: [&str; 4] = ["site", "url", "time", ACTIVE];
 
 /// Dimensions and measures of a cluster.

@@ -165,8 +165,10 @@ impl DerivedQuery {
 
     /// Converts the answer to the query for the inputs.
     pub fn finish(&self, mut answer: v1::Answer) -> v1::Answer {
-        let position = |name: &str| answer.columns.iter().position(|column| column == name);
-        let keys = self.inputs.measures.first().and_then(|first| position(first)).unwrap_or_default();
+        let first = self.inputs.measures.first();
+        let keys = answer.columns.iter().position(|column| Some(column) == first).unwrap_or_default();
+        // A user's dimension may have the name of a derived measure.
+        let position = |name: &str| (keys..answer.columns.len()).find(|&at| answer.columns[at] == name);
         let prefixes: &[&str] =
             if answer.columns.len() > keys + self.inputs.measures.len() { &["", "versus."] } else { &[""] };
         let mut columns = answer.columns[..keys].to_vec();
@@ -290,5 +292,24 @@ mod tests {
         assert_eq!(finished.columns, ["url", "bounce_rate", "versus.bounce_rate"]);
         let numbers: Vec<_> = finished.rows[0].values[1..].iter().map(|value| value.kind.clone()).collect();
         assert_eq!(numbers, [Some(Kind::Number(0.75)), None]);
+    }
+
+    #[test]
+    fn no_derived_measure_collides_with_a_name_of_the_user() {
+        let defaults = Schema::default();
+        for DerivedMeasure { name, .. } in &DERIVED {
+            let names = vec![(*name).to_owned()];
+            let query = v1::Query { measures: names.clone(), ..v1::Query::default() };
+            let measures = [defaults.measures(), &[format!("{name}=count(own)").parse().unwrap()]].concat();
+            assert!(DerivedQuery::of(&query, &Schema::new(Vec::new(), measures).unwrap()).is_none());
+
+            let with_dimension = Schema::new(names.clone(), defaults.measures().to_vec()).unwrap();
+            let derived = DerivedQuery::of(&query, &with_dimension).unwrap();
+            let columns = [names, derived.inputs.measures.clone()].concat();
+            let mut values = vec![v1::Value { kind: Some(Kind::Integer(1)) }; columns.len()];
+            values[0].kind = None;
+            let answer = v1::Answer { columns, rows: vec![v1::Row { values }], ..v1::Answer::default() };
+            assert!(derived.finish(answer).rows[0].values[1].kind.is_some(), "{name} is a copy of the group");
+        }
     }
 }

@@ -348,7 +348,7 @@ impl Inner {
             && let Some(left_out) = self.ignored_names.due()
         {
             let names: Vec<&str> = names.take(MAX_LOGGED_NAMES).collect();
-            let remedy = "add them to the dimensions or measures of the schema, or stop sending them";
+            let remedy = "count them with --add-dimensions or --add-measures, or stop sending them";
             tracing::info!(node = %self.id, ?names, left_out, remedy, "events have names that the schema lacks");
         }
     }

@@ -1,0 +1,167 @@
+//! Combines the lists of dimensions and measures in settings.
+//!
+//! Owns: the precedence of names, and finding the defaults that a schema lacks.
+//! Does not own: the validation of the result (`schema`).
+//!
+//! Invariant: settings that are valid stay valid if a later version has more defaults, and the user's names keep their meanings.
+
+use super::{DEFAULT_DIMENSIONS, MAX_DIMENSIONS, MAX_MEASURES, Measure, Schema, SchemaError};
+
+/// Dimensions and measures as settings give them.
+///
+/// A default gives way to a user's dimension or measure of the same name. The last defaults also give way if added names need their room.
+#[derive(Clone, Debug, Default)]
+pub struct SchemaLists {
+    /// Default dimensions, or a list that replaces them.
+    pub dimensions: Vec<String>,
+    /// Default measures, or a list that replaces them.
+    pub measures: Vec<Measure>,
+    /// Further dimensions.
+    pub added_dimensions: Vec<String>,
+    /// Further measures. One with a listed name takes the place of that measure.
+    pub added_measures: Vec<Measure>,
+}
+
+impl SchemaLists {
+    /// Makes the schema.
+    ///
+    /// # Errors
+    /// If the user's own names do not make a valid schema: see [`Schema::new`].
+    pub fn into_schema(self) -> Result<Schema, SchemaError> {
+        let Self { mut dimensions, mut measures, added_dimensions, added_measures } = self;
+        let defaults = Schema::default();
+        let own_dimensions = own_entries(&dimensions, &added_dimensions, defaults.dimensions());
+        let own_measures = own_entries(&measures, &added_measures, defaults.measures());
+        dimensions
+            .retain(|name| own_dimensions.contains(name) || own_measures.iter().all(|own| own.name != *name));
+        measures.retain(|measure| own_measures.contains(measure) || !own_dimensions.contains(&measure.name));
+
+        for name in added_dimensions {
+            if !dimensions.contains(&name) {
+                make_room(&mut dimensions, &own_dimensions, MAX_DIMENSIONS);
+                dimensions.push(name);
+            }
+        }
+        // All replacements come first, so that none of them loses its place to make room.
+        for listed in &mut measures {
+            if let Some(added) = added_measures.iter().find(|added| added.name == listed.name) {
+                listed.clone_from(added);
+            }
+        }
+        for measure in added_measures {
+            if !measures.contains(&measure) {
+                make_room(&mut measures, &own_measures, MAX_MEASURES);
+                measures.push(measure);
+            }
+        }
+        Schema::new(dimensions, measures)
+    }
+}
+
+fn own_entries<T: Clone + PartialEq>(listed: &[T], added: &[T], defaults: &[T]) -> Vec<T> {
+    listed.iter().filter(|entry| !defaults.contains(entry)).chain(added).cloned().collect()
+}
+
+/// Removes the last default of a full list.
+fn make_room<T: PartialEq>(list: &mut Vec<T>, own: &[T], limit: usize) {
+    if list.len() >= limit
+        && let Some(at) = list.iter().rposition(|entry| !own.contains(entry))
+    {
+        list.remove(at);
+    }
+}
+
+impl Schema {
+    /// Returns the names of the default dimensions and measures that this schema lacks. The dashboard leaves out the parts that need them.
+    pub fn missing_defaults(&self) -> Vec<String> {
+        let dimensions = DEFAULT_DIMENSIONS.into_iter().filter(|name| self.dimension_index(name).is_none());
+        let measures = Self::default().measures.into_iter().map(|measure| measure.name);
+        dimensions.map(str::to_owned).chain(measures.filter(|name| self.measure(name).is_none())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::schema::RESERVED;
+
+    fn defaults() -> SchemaLists {
+        let Schema { dimensions, measures, .. } = Schema::default();
+        SchemaLists { dimensions, measures, ..SchemaLists::default() }
+    }
+
+    fn count(name: &str) -> Measure {
+        format!("{name}=count(own)").parse().unwrap()
+    }
+
+    #[test]
+    fn added_names_follow_the_defaults() {
+        assert_eq!(defaults().into_schema(), Ok(Schema::default()));
+        let added_dimensions = vec!["plan".to_owned(), "device".to_owned()];
+        let lists = SchemaLists { added_dimensions, added_measures: vec![count("signups")], ..defaults() };
+        let schema = lists.into_schema().unwrap();
+        assert_eq!(schema.dimensions(), [defaults().dimensions, vec!["plan".to_owned()]].concat());
+        assert_eq!(schema.measures(), [defaults().measures, vec![count("signups")]].concat());
+        assert!(schema.missing_defaults().is_empty());
+    }
+
+    #[test]
+    fn every_default_gives_way_to_a_name_of_the_user() {
+        let measures = defaults().measures.into_iter().map(|measure| measure.name);
+        for name in measures.chain(defaults().dimensions) {
+            for lists in [
+                SchemaLists { measures: vec![count(&name)], ..defaults() },
+                SchemaLists { added_measures: vec![count(&name)], ..defaults() },
+            ] {
+                assert_eq!(lists.into_schema().unwrap().measure(&name), Some(&count(&name)));
+            }
+            for lists in [
+                SchemaLists { dimensions: vec![name.clone()], ..defaults() },
+                SchemaLists { added_dimensions: vec![name.clone()], ..defaults() },
+            ] {
+                assert!(lists.into_schema().unwrap().dimension_index(&name).is_some(), "{name}");
+            }
+        }
+        assert_eq!(RESERVED, ["site", "url", "time", "active"], "all other names belong to users");
+    }
+
+    #[test]
+    fn a_redefined_measure_keeps_its_place() {
+        let schema =
+            SchemaLists { added_measures: vec![count("views")], ..defaults() }.into_schema().unwrap();
+        assert_eq!(schema.measures()[0], count("views"), "queries without a measure take the first");
+    }
+
+    #[test]
+    fn two_meanings_of_the_user_for_one_name_are_refused() {
+        for name in ["title", "views", "plan"] {
+            let other = format!("{name}=count(other)").parse().unwrap();
+            for lists in [
+                SchemaLists { added_measures: vec![count(name), other], ..defaults() },
+                SchemaLists {
+                    added_dimensions: vec![name.to_owned()],
+                    added_measures: vec![count(name)],
+                    ..defaults()
+                },
+            ] {
+                assert_eq!(lists.into_schema(), Err(SchemaError::Taken(name.to_owned())));
+            }
+        }
+    }
+
+    #[test]
+    fn the_last_defaults_make_room_for_added_names() {
+        let add = |dimensions: usize, measures: usize| {
+            let added_dimensions = (0..dimensions).map(|at| format!("d{at}")).collect();
+            let added_measures = (0..measures).map(|at| count(&format!("m{at}"))).collect();
+            SchemaLists { added_dimensions, added_measures, ..defaults() }.into_schema()
+        };
+        let SchemaLists { mut dimensions, mut measures, .. } = defaults();
+        let free = (MAX_DIMENSIONS - dimensions.len(), MAX_MEASURES - measures.len());
+        assert!(add(free.0, free.1).unwrap().missing_defaults().is_empty());
+        let last = [dimensions.pop().unwrap(), measures.pop().unwrap().name];
+        assert_eq!(add(free.0 + 1, free.1 + 1).unwrap().missing_defaults(), last);
+        assert!(add(MAX_DIMENSIONS, MAX_MEASURES).is_ok());
+        assert!(add(MAX_DIMENSIONS + 1, 0).is_err() && add(0, MAX_MEASURES + 1).is_err());
+    }
+}
