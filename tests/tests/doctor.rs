@@ -126,7 +126,8 @@ async fn clocks_apart_late_and_rejected_events_and_a_journal_that_is_not_trimmed
     taken(&to, 1, 50, now_ms, now_ms).await;
     let without_url = v1::Event { site: "doctor.example".into(), time_ms: now_ms, ..v1::Event::default() };
     assert!(send_batch(&to, 2, vec![without_url; 10], now_ms).await);
-    until_found(&to, &at, "events-rejected", "cluster").await;
+    let checks = until_found(&to, &at, "events-rejected", "cluster").await;
+    assert!(checks.contains(&("way-of-events".to_owned(), "rejected".to_owned())), "{checks:?}");
     taken(&to, 3, 50, now_ms - 900_000, now_ms).await;
     let (_, report) = examine(&to, &at, "100ms").await;
     assert!(

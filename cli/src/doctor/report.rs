@@ -4,7 +4,9 @@ use super::gather::Observation;
 use serde_json::json;
 use tidemark_proto::v1::{Finding, Severity};
 
-/// Conditions that the released versions report as the check `way-of-events` of a stage. Programs rely on that in JSON.
+const STAGE_CHECK: &str = "way-of-events";
+
+/// Conditions that the released versions report only as the check of their stage. Programs rely on that in JSON.
 const WAY_OF_EVENTS: [&str; 11] = [
     "no-nodes",
     "events-refused",
@@ -69,20 +71,38 @@ pub(super) fn json(observed: &Observation, findings: &[Finding]) -> String {
         .iter()
         .map(|member| json!({ "id": member.id, "role": member.role, "state": member.state, "version": member.version }))
         .collect();
-    let to_json = |finding: &Finding| {
-        let is_of_stage = WAY_OF_EVENTS.contains(&&*finding.condition);
-        json!({
-            "severity": finding.severity().name(),
-            "check": if is_of_stage { "way-of-events" } else { &finding.condition },
-            "subject": if is_of_stage { &finding.stage } else { subject(finding) },
-            "what": finding.problem,
-            "remedy": finding.remedy,
-            "condition": finding.condition,
-            "member": finding.member,
-        })
-    };
-    let problems: Vec<_> = findings.iter().filter(|finding| is_problem(finding)).map(to_json).collect();
-    let notices: Vec<_> = findings.iter().filter(|finding| !is_problem(finding)).map(to_json).collect();
+    let mut problems = Vec::new();
+    let mut notices = Vec::new();
+    for finding in findings {
+        let list = if is_problem(finding) { &mut problems } else { &mut notices };
+        if WAY_OF_EVENTS.contains(&&*finding.condition) {
+            list.push(entry(finding, STAGE_CHECK, &finding.stage));
+        } else {
+            list.push(entry(finding, &finding.condition, subject(finding)));
+        }
+    }
+    // Programs written for 0.1.0 find every stage with a problem under one check.
+    for finding in findings.iter().filter(|finding| is_problem(finding) && !finding.stage.is_empty()) {
+        let stage = entry(finding, STAGE_CHECK, &finding.stage);
+        if !problems
+            .iter()
+            .any(|listed| ["check", "subject", "severity"].iter().all(|&key| listed[key] == stage[key]))
+        {
+            problems.push(stage);
+        }
+    }
     let report = json!({ "healthy": problems.is_empty(), "members": members, "findings": problems, "notices": notices });
     format!("{report}\n")
+}
+
+fn entry(finding: &Finding, check: &str, subject: &str) -> serde_json::Value {
+    json!({
+        "severity": finding.severity().name(),
+        "check": check,
+        "subject": subject,
+        "what": finding.problem,
+        "remedy": finding.remedy,
+        "condition": finding.condition,
+        "member": finding.member,
+    })
 }
