@@ -10,10 +10,18 @@ use crate::day::DayStart;
 use crate::day_rows::DayRows;
 use crate::paths::{DaySegment, ObjectPath};
 use crate::segment::is_table;
+use crate::store::Store;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_proto::v1;
 
 impl Compactor {
+    /// Writes rows to another store, so that read access to the history is enough. Such a compactor must only export rows.
+    #[must_use]
+    pub fn exporting_to(mut self, output: Store) -> Self {
+        self.loader.segment_store.output = output;
+        self
+    }
+
     /// Returns segments with the rows of a compacted day. For cold tables it writes them, and garbage collection deletes them a day later.
     ///
     /// # Errors

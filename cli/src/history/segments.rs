@@ -3,6 +3,8 @@
 //! A store also has Parquet files that do not count: replaced segments, and segments of interrupted flushes, stay for a day. This command
 //! prints only valid segments, which have each block exactly once.
 
+mod local_rows;
+
 use super::{BucketRange, open};
 use crate::output;
 use crate::settings::ConfigFileOption;
@@ -15,7 +17,8 @@ use std::sync::Arc;
 use tidemark_history::catalog::History;
 use tidemark_history::compact::{Compactor, CompactorSettings};
 use tidemark_history::day::DayStart;
-use tidemark_history::store::StoreLocation;
+use tidemark_history::segment::is_table;
+use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
@@ -38,9 +41,15 @@ pub(crate) struct SegmentsOptions {
     /// Kind of segments: five-minute rows, daily rows, or raw events
     ///
     /// Segments of compacted days contain whole days: filter them by time. Only compacted days have daily rows. Rows are computed from the events,
-    /// and written into the store, which keeps them for a day.
+    /// and kept for a day in the temporary folder of this machine (TMPDIR).
     #[arg(long, value_name = "KIND", value_enum, default_value_t = SegmentKind::FiveMinutes)]
     kind: SegmentKind,
+
+    /// Write computed rows into the store, so that other users and machines can read them
+    ///
+    /// The store keeps them for a day. Without this flag, read access to the store is enough.
+    #[arg(long)]
+    write: bool,
 
     #[command(flatten)]
     sources: ConfigFileOption,
@@ -82,11 +91,25 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
         location => format!("{location}/"),
     };
     let settings = CompactorSettings::new(shards, u32::MAX, NodeId::new("segments")?, 0);
-    let compactor = Compactor::new(store, catalog, settings, Arc::new(SystemClock));
-    let mut listed = BTreeSet::new();
+    let mut compactor = Compactor::new(store, catalog, settings, Arc::new(SystemClock));
+    let mut stored_paths = BTreeSet::new();
     let mut stored = segments(&history, options.kind, from, to);
     // The commits of a compacted day share tables.
-    stored.retain(|(_, segment)| listed.insert(&segment.path));
+    stored.retain(|(_, segment)| stored_paths.insert(&segment.path));
+    let days =
+        history.all_days().filter(|day| from.time() < day.start().end() && day.start().time() < to.time());
+    let compacted: Vec<_> = days.filter_map(|day| Some((day.start(), &day.replacement()?.day))).collect();
+    let computes_rows = match options.kind {
+        SegmentKind::FiveMinutes => stored.iter().any(|(_, segment)| is_table(segment)),
+        SegmentKind::Days => compacted.iter().any(|(_, record)| !record.cold.is_empty()),
+        SegmentKind::Raw => false,
+    };
+    let mut computed_root = root.clone();
+    if computes_rows && !options.write {
+        let folder = local_rows::prepare(&std::env::temp_dir())?;
+        computed_root = format!("{}/", folder.display());
+        compactor = compactor.exporting_to(Store::open(&StoreLocation::Folder(folder))?);
+    }
     let compactor = &compactor;
     let segments: Vec<Vec<v1::Segment>> = match options.kind {
         SegmentKind::FiveMinutes => {
@@ -94,21 +117,20 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
             stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
         }
         SegmentKind::Days => {
-            let days = history
-                .all_days()
-                .filter(|day| from.time() < day.start().end() && day.start().time() < to.time());
-            let rows =
-                days.filter_map(|day| Some(compactor.rows_of_day(day.start(), &day.replacement()?.day)));
+            let rows = compacted.into_iter().map(|(day, record)| compactor.rows_of_day(day, record));
             stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
         }
         SegmentKind::Raw => vec![stored.into_iter().map(|(_, segment)| segment.clone()).collect()],
     };
-    let paths: String =
-        segments.iter().flatten().map(|segment| format!("{root}{}\n", segment.path)).collect();
+    let mut paths = String::new();
+    for v1::Segment { path, .. } in segments.iter().flatten() {
+        let root = if stored_paths.contains(path) { &root } else { &computed_root };
+        paths.push_str(&format!("{root}{path}\n"));
+    }
     Ok(output::print(&paths)?)
 }
 
-/// Returns the stored segments of five minutes or raw events.
+/// Returns the stored segments of a kind.
 fn segments(
     history: &History,
     kind: SegmentKind,
@@ -128,7 +150,7 @@ fn segments(
             };
             match kind {
                 SegmentKind::FiveMinutes => segments.extend(&holds.day.five_minutes),
-                SegmentKind::Days => {}
+                SegmentKind::Days => segments.extend(&holds.day.days),
                 SegmentKind::Raw => {
                     segments.extend(holds.day.buckets.iter().filter(asked).flat_map(|bucket| &bucket.raw))
                 }

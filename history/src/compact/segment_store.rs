@@ -61,6 +61,8 @@ impl ObjectError {
 #[derive(Clone, Debug)]
 pub(crate) struct SegmentStore {
     pub(crate) store: Store,
+    /// Target of new segments: `store`, except for exported rows.
+    pub(crate) output: Store,
     pub(crate) shards: ShardCount,
     backoff: Backoff,
     give_up: Duration,
@@ -70,7 +72,7 @@ pub(crate) struct SegmentStore {
 impl SegmentStore {
     pub(crate) fn new(store: Store, shards: ShardCount, seed: u64) -> Self {
         let CatalogSettings { backoff, give_up, .. } = CatalogSettings::new(seed);
-        Self { store, shards, backoff, give_up, seed }
+        Self { output: store.clone(), store, shards, backoff, give_up, seed }
     }
 
     pub(crate) fn retry(&self, path: &str) -> RetryPolicy {
@@ -79,7 +81,7 @@ impl SegmentStore {
     }
 
     pub(crate) async fn put(&self, path: &str, bytes: Bytes) -> Result<(), RetryError<StoreError>> {
-        retry(&self.retry(path), pending(), || self.store.put(path, bytes.clone())).await
+        retry(&self.retry(path), pending(), || self.output.put(path, bytes.clone())).await
     }
 
     pub(crate) async fn range(&self, path: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
