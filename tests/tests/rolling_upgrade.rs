@@ -1,4 +1,4 @@
-//! A cluster whose members have the program of the last release and this one, under load: every event counts once, and every complete
+//! A cluster whose members have a released program and this one, under load: every event counts once, and every complete
 //! answer has all acknowledged events.
 //!
 //! Owns: the order of the changes, and senders of both versions.
@@ -20,7 +20,7 @@ use tidemark_tests::churn::members::{Member, assert_same, find_unsettled, until,
 use tidemark_tests::churn::probes::Probes;
 use tidemark_tests::http::{Http, until_ready};
 use tidemark_tests::processes::{Process, free_port, program, run};
-use tidemark_tests::released::released_program;
+use tidemark_tests::released::unpack_release;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +39,14 @@ fn address() -> String {
 /// Writes to the terminal directly, because the test runner hides the output of passing tests.
 fn print_notice(line: &str) {
     let _ = writeln!(std::io::stderr().lock(), "rolling upgrade: {line}");
+}
+
+/// Way in which a node ends before it gets another program.
+#[derive(Clone, Copy, Debug)]
+enum Stop {
+    Terminate,
+    /// `kill -9`: the next program finds a journal with uncommitted blocks.
+    Kill,
 }
 
 struct Cluster {
@@ -78,11 +86,14 @@ impl Cluster {
     }
 
     /// Restarts a node with another program.
-    async fn change(&mut self, node: usize, program: &Path, version: &str) {
-        self.nodes[node].terminate().await;
+    async fn change(&mut self, node: usize, stop: Stop, program: &Path, version: &str) {
+        match stop {
+            Stop::Terminate => self.nodes[node].terminate().await,
+            Stop::Kill => self.nodes[node].kill().await,
+        }
         self.nodes[node].run(program);
         self.nodes[node].start().await;
-        self.until_settled(&format!("{} has the {version} version", self.nodes[node].id)).await;
+        self.until_settled(&format!("{} has the {version} version ({stop:?})", self.nodes[node].id)).await;
     }
 }
 
@@ -170,9 +181,19 @@ async fn assert_versions_differ(node: &str, coordinator: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes a minute: `tests/long` runs it"]
-async fn members_senders_and_coordinators_of_two_versions_lose_and_double_nothing() {
+async fn an_upgrade_from_0_1_0_loses_and_doubles_nothing() {
+    upgrade_under_load("0.1.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes a minute: `tests/long` runs it"]
+async fn an_upgrade_from_0_3_0_loses_and_doubles_nothing() {
+    upgrade_under_load("0.3.0").await;
+}
+
+async fn upgrade_under_load(version: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = released_program("a rolling upgrade", folder.path()) else { return };
+    let Some(old) = unpack_release(version, "a rolling upgrade", folder.path()) else { return };
     let new = program();
     let mut cluster = Cluster::start(&old, folder.path()).await;
     let nodes = cluster.addresses();
@@ -201,12 +222,12 @@ async fn members_senders_and_coordinators_of_two_versions_lose_and_double_nothin
         probes.add(&coordinator.address, &here);
     }
 
-    cluster.change(0, &new, "new").await;
+    cluster.change(0, Stop::Terminate, &new, "new").await;
     assert_versions_differ(&nodes[0], &new_coordinator).await;
-    cluster.change(1, &new, "new").await;
-    cluster.change(0, &old, "released").await;
-    cluster.change(2, &new, "new").await;
-    cluster.change(0, &new, "new").await;
+    cluster.change(1, Stop::Kill, &new, "new").await;
+    cluster.change(0, Stop::Terminate, &old, "released").await;
+    cluster.change(2, Stop::Terminate, &new, "new").await;
+    cluster.change(0, Stop::Kill, &new, "new").await;
 
     finish_client(old_client, "blocks of the released client").await;
     finish_client(old_rows, "rows of the released client").await;
@@ -232,15 +253,40 @@ async fn members_senders_and_coordinators_of_two_versions_lose_and_double_nothin
     }
 }
 
-/// Runs a single node, posts a late view, and waits for its commit. Returns the views of the site.
-async fn commit_a_view(program: &Path, data: &Path, settings: &[&str]) -> Value {
+async fn start_single(program: &Path, data: &Path, settings: &[&str]) -> (Process, Http) {
     let grpc = address();
     let address = address();
     let node = ["node", "--single", "--listen", &grpc, "--http", &address, "--data", data.to_str().unwrap()];
-    let arguments = [&node[..], &["--settle", "100ms", "--keep", "0s"], settings].concat();
-    let node = Process::start_program(program, &[], &arguments, "the node serves").await.unwrap();
+    let node =
+        Process::start_program(program, &[], &[&node, settings].concat(), "the node serves").await.unwrap();
     until_ready(std::slice::from_ref(&address)).await;
-    let http = Http::new(&address);
+    (node, Http::new(&address))
+}
+
+/// Without a second owner, the journal has the only copy.
+#[tokio::test]
+async fn events_of_a_killed_single_node_count_once_after_its_upgrade() {
+    for version in ["0.1.0", "0.3.0"] {
+        let folder = tempfile::tempdir().unwrap();
+        let Some(old) = unpack_release(version, "an upgrade after kill -9", folder.path()) else { continue };
+        let data = folder.path().join("data");
+        let event = json!({ "site": "example.com", "url": "/", "id": "order 1" }).to_string();
+        let (node, http) = start_single(&old, &data, &[]).await;
+        assert_eq!(http.post("/v1/events", event.clone()).await.1["accepted"], 1);
+        node.kill().await;
+
+        let (node, http) = start_single(&program(), &data, &[]).await;
+        http.until_complete().await;
+        assert_eq!(http.post("/v1/events", event).await.1["duplicate"], 1, "{version}");
+        assert_eq!(http.query(json!({ "site": "example.com" })).await["rows"], json!([[1]]), "{version}");
+        node.terminate().await;
+    }
+}
+
+/// Runs a single node, posts a late view, and waits for its commit. Returns the views of the site.
+async fn commit_a_view(program: &Path, data: &Path, settings: &[&str]) -> Value {
+    let settings = [&["--settle", "100ms", "--keep", "0s"], settings].concat();
+    let (node, http) = start_single(program, data, &settings).await;
     let before = count_files(&data.join("history/commits"));
     let time = SystemClock.now().minus(Duration::from_secs(1_200)).to_string();
     let event = json!({ "site": "example.com", "url": "/", "time": time });
@@ -272,7 +318,7 @@ fn count_files(folder: &Path) -> usize {
 #[tokio::test]
 async fn a_store_of_the_released_version_gets_tables_only_after_the_time_to_go_back() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = released_program("going back", folder.path()) else { return };
+    let Some(old) = unpack_release("0.1.0", "going back", folder.path()) else { return };
     let new = program();
     let data = folder.path().join("data");
     let rollups = || count_files(&data.join("history/rollup"));
@@ -284,4 +330,33 @@ async fn a_store_of_the_released_version_gets_tables_only_after_the_time_to_go_b
     // A store with tables gets no other format.
     assert_eq!(commit_a_view(&new, &data, &[]).await, 5);
     assert_eq!((rollups(), count_files(&data.join("history/raw"))), (3, 5));
+}
+
+#[tokio::test]
+async fn a_node_can_go_back_to_0_3_0() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_release("0.3.0", "going back", folder.path()) else { return };
+    let data = folder.path().join("data");
+    for (views, program) in (1..).zip([&old, &program(), &old]) {
+        assert_eq!(commit_a_view(program, &data, &[]).await, views);
+    }
+}
+
+#[tokio::test]
+async fn segments_writes_to_the_store_only_if_asked() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    commit_a_view(&program(), &data, &[]).await;
+    let files = count_files(&data);
+    for (flags, written) in [(&[][..], 0), (&["--write"], 1)] {
+        let mut command = Command::new(program());
+        command
+            .args(["segments", "--since", "2h", "--data"])
+            .arg(&data)
+            .args(flags)
+            .env("TMPDIR", folder.path());
+        let listed = String::from_utf8(command.output().await.unwrap().stdout).unwrap();
+        assert!(Path::new(listed.trim()).is_file(), "{listed}");
+        assert_eq!(count_files(&data), files + written);
+    }
 }
