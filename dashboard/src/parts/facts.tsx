@@ -61,7 +61,7 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
         </span>
       ))}
       {facts.ignored.length > 0 && (
-        <span data-testid="ignored" title="Under dimensions or measures, in the settings of all nodes and coordinators">
+        <span data-testid="ignored" title="Under add_dimensions or add_measures, in the settings of all nodes and coordinators">
           Your pages send <bdi>{facts.ignored.join(", ")}</bdi>. To see it here, add a line for it to the settings
         </span>
       )}
