@@ -163,8 +163,8 @@ def routes(session: Session) -> None:
                 session.record(f"access {line} at {member} with {name}", {"status": status})
     for line in ["GET /nothing", "GET /v1/query/", "PUT /v1/events"]:
         session.record(f"route {line}", request(node.http, line))
-    token = {"Authorization": f"Bearer {tokens['query for b.example']}"}
-    session.record("duty", {"status": request(secured.grpc, "GET /duties/alerts", None, token)["status"]})
+    headers = {"Authorization": f"Bearer {tokens['query for b.example']}"}
+    session.record("duty", {"status": request(secured.grpc, "GET /duties/alerts", None, headers)["status"]})
 
 
 def problems(session: Session) -> None:
@@ -197,7 +197,8 @@ def imports(session: Session) -> None:
     lines = [f'192.0.2.1 - - [{at(0, "%d/%b/%Y:%H:%M:%S")} +0000] "{text} 5 "-" "{cases.BROWSER}"\n' for text in requests]
     # The first hundred lines identify a log.
     log = "".join(lines[:1] * 100 + lines[1:4])
-    for name, text in {"new": log, "same": log, "longer": log + lines[4] + "broken\n", "edited": log.replace(" 404 ", " 200 ") + lines[0] * 3}.items():
+    edited = log.replace(" 404 ", " 200 ") + lines[0] * 3
+    for name, text in {"new": log, "same": log, "longer": log + lines[4] + "broken\n", "edited": edited}.items():
         (session.folder / "access.log").write_text(text)
         ended = session.command(f"import --json --site a.example --node {node.grpc} access.log")
         session.record(f"import {name} log", ended | {"body": names(ended["body"]), "counted": counted(node, "a.example")})

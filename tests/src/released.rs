@@ -19,8 +19,3 @@ pub fn unpack_release(version: &str, test: &str, folder: &Path) -> Option<PathBu
     }
     Some(program)
 }
-
-/// Returns the program of 0.1.0, which stores rows instead of tables.
-pub fn released_program(test: &str, folder: &Path) -> Option<PathBuf> {
-    unpack_release("0.1.0", test, folder)
-}

@@ -16,7 +16,7 @@ use tidemark_tests::history_support::{DAY, files};
 use tidemark_tests::http::{Http, until_ready};
 use tidemark_tests::in_process::Cluster;
 use tidemark_tests::processes::{Process, free_port, program};
-use tidemark_tests::released::released_program;
+use tidemark_tests::released::unpack_release;
 
 /// Its days are those of New York, and so is the salt of its visitors.
 pub(super) const DAILY: &str = "daily.example";
@@ -210,7 +210,7 @@ async fn start(program: &Path, data: &Path, settings: &[&str]) -> (Process, Http
 #[tokio::test]
 async fn days_of_the_released_version_give_its_answers_as_months() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = released_program("months of its days", folder.path()) else { return };
+    let Some(old) = unpack_release("0.1.0", "months of its days", folder.path()) else { return };
     let data = folder.path().join("data");
     let history = data.join("history");
     let first = days_before(SystemClock.now(), 20);

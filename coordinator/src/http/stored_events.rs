@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn errors_name_the_parameter() {
         for (parameters, field) in
-            [("limit=all", "limit"), ("limit=0", "limit"), ("format=xml", "format"), ("url=/a", "url")]
+            [("limit=all", "limit"), ("limit=-1", "limit"), ("format=xml", "format"), ("url=/a", "url")]
         {
             assert_eq!(parse_text(parameters).unwrap_err().field.as_deref(), Some(field));
         }
