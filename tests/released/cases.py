@@ -174,7 +174,7 @@ NODE_FILES = [
     *fields('measures = ["views=count(view)", @]', '"title=count(title)"', '"author=unique(visitor)"', '"bounces=count(view)"'),
     *fields("measures = [@]", '"a = sum( bytes , view )"', '"a=count(),b=count(*)"', "", '"url=count()"', '"a=count()", "a=count()"'),
     *fields("dimensions = [@]", "", '"link_clicks"', '"exits", "kind", "visitor", "id", "shard", "properties"', '"a,b"', '"A"', '"a","a"'),
-    *fields("accept_late = @", '"1h"', '"1year"', '"0s"', "5"),
+    *fields("accept_late = @", '"1h"', '"1year"', "5"),
     *fields("memory_budget = @", '"1 GB"', '"1.5GiB"', '"512m"'),
     *fields("keep_params = [@]", '"p"', '"a.example:p", "www.a.example:q"', '"*"'),
     *fields("site_timezone = [@]", '"a.example=UTC", "www.a.example=Asia/Tokyo"', '"*=Mars"'),

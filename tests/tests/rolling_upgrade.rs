@@ -19,7 +19,7 @@ use tidemark_tests::churn::load::Load;
 use tidemark_tests::churn::members::{Member, assert_same, find_unsettled, until, views};
 use tidemark_tests::churn::probes::Probes;
 use tidemark_tests::http::{Http, until_ready};
-use tidemark_tests::processes::{Process, free_port, program, run};
+use tidemark_tests::processes::{Process, READY_COORDINATOR, free_port, program, run};
 use tidemark_tests::released::unpack_release;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
@@ -258,7 +258,7 @@ async fn start_single(program: &Path, data: &Path, settings: &[&str]) -> (Proces
     let address = address();
     let node = ["node", "--single", "--listen", &grpc, "--http", &address, "--data", data.to_str().unwrap()];
     let node =
-        Process::start_program(program, &[], &[&node, settings].concat(), "the node serves").await.unwrap();
+        Process::start_program(program, &[], &[&node, settings].concat(), READY_COORDINATOR).await.unwrap();
     until_ready(std::slice::from_ref(&address)).await;
     (node, Http::new(&address))
 }
