@@ -38,7 +38,7 @@ impl Life<'_> {
         let times: Vec<i64> =
             times.filter(|&time| among > 40 || time >= self.expired_before).take(among).collect();
         let focus = if times.is_empty() { now } else { self.dice.pick(&times) };
-        Question::draw(&mut self.dice, &self.schedule.quirks, focus, now)
+        Question::draw(&mut self.dice, &self.schedule.quirks, focus, now, self.cluster.shared.zone)
     }
 
     /// Returns the question that notices every event which cannot have expired.
@@ -83,7 +83,7 @@ impl Life<'_> {
 
     pub(crate) fn subscribe(&mut self, question: Question) -> LiveAnswer {
         let coordinator = self.any_coordinator();
-        let query = question.to_wire(self.cluster.shared.zone);
+        let query = question.to_wire();
         let answer = Arc::new(Mutex::new(Err("no update".to_owned())));
         let updated = Arc::clone(&answer);
         let task = self.cluster.world.call(self.cluster.reader, duration(SECOND), |host| async move {
@@ -110,7 +110,7 @@ impl Life<'_> {
             self.cluster.wait(3 * SECOND);
         }
         let coordinator = self.any_coordinator();
-        let query = question.to_wire(self.cluster.shared.zone);
+        let query = question.to_wire();
         let reply = self.cluster.world.call(self.cluster.reader, duration(MINUTE), |host| async move {
             AnalyticsClient::new(link(&host, &coordinator)).query(query).await
         });
@@ -181,7 +181,7 @@ impl Life<'_> {
     }
 
     fn describe(&self, question: &Question, failure: &str) -> String {
-        let query = serde_json::to_string(&question.to_wire(self.cluster.shared.zone)).unwrap();
+        let query = serde_json::to_string(&question.to_wire()).unwrap();
         format!("{failure}\n  at {:.0}: {query}", timestamp(self.cluster.now()))
     }
 }

@@ -1,5 +1,6 @@
 //! Times of the model. All times and durations of this test are milliseconds.
 
+use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ZonedDateTime};
 use std::time::Duration;
@@ -40,8 +41,12 @@ impl Calendar {
         timestamp(time).to_zoned_datetime(self.zone.clone())
     }
 
-    pub(crate) fn date(&self, time: i64) -> String {
-        self.local(time).date().to_string()
+    pub(crate) fn date(&self, time: i64) -> Date {
+        self.local(time).date()
+    }
+
+    pub(crate) fn day_start(&self, date: Date) -> i64 {
+        date.to_zoned_datetime(self.zone.clone()).unwrap().timestamp().as_millisecond()
     }
 
     /// Returns the start of the step that contains `time`. The range of the granularity `all` is rounded to buckets.

@@ -5,6 +5,7 @@ use crate::dice::Dice;
 use crate::model::escaped;
 use crate::schedule::Quirk;
 use crate::traffic::{COUNTRIES, DEVICES, PAGES, SITES};
+use jiff::civil::Date;
 use std::ops::Range;
 use tidemark_proto::v1;
 
@@ -57,8 +58,8 @@ pub(crate) struct Question {
 pub(crate) enum Moment {
     At(i64),
     Ago(i64),
-    /// Local date of a time.
-    DateOf(i64),
+    /// Start of a local day. It moves if the time zone of the site changes during a subscription.
+    Day(Date),
     Yesterday,
 }
 
@@ -98,7 +99,7 @@ impl Question {
     }
 
     /// Draws a question about the time around `focus`, or about a later time in comparison with it.
-    pub(crate) fn draw(dice: &mut Dice, quirks: &[Quirk], focus: i64, now: i64) -> Self {
+    pub(crate) fn draw(dice: &mut Dice, quirks: &[Quirk], focus: i64, now: i64, site_zone: &str) -> Self {
         let granularity = dice.pick(&["all", "all", "5m", "1h", "1d", "1d", "1w", "1month"]);
         let versus = dice.one_in(3).then(|| match granularity {
             "1month" => dice.pick(&[28 * DAY, 364 * DAY]),
@@ -110,10 +111,11 @@ impl Question {
         let reach = dice.pick(&[20 * MINUTE, 5 * HOUR, 3 * DAY, 3 * DAY, 40 * DAY]);
         let start = focus - dice.between(MINUTE, reach);
         let end = focus + dice.between(MINUTE, reach);
-        let (from, mut to) = match dice.index(5) {
+        let calendar = Calendar::new(site_zone, false);
+        let (mut from, mut to) = match dice.index(5) {
             0 => (Moment::Ago(floor(now - start, MINUTE)), Moment::Ago(0)),
             1 if now - focus < DAY => (Moment::Yesterday, Moment::Ago(0)),
-            1 | 2 => (Moment::DateOf(start), Moment::DateOf(end + 25 * HOUR)),
+            1 | 2 => (Moment::Day(calendar.date(start)), Moment::Day(calendar.date(end + 25 * HOUR))),
             _ => (Moment::At(start), Moment::At(end)),
         };
         // The model does not compare a running month with a shorter one.
@@ -124,6 +126,10 @@ impl Question {
         if granularity == "all" && versus.is_none() && now - start > HOUR && dice.one_in(3) {
             measures.push("active");
             to = Moment::Ago(0);
+            // In another time zone, the day may not have begun yet.
+            if matches!(from, Moment::Day(_)) {
+                from = Moment::Day(calendar.date(start.min(now - DAY)));
+            }
         }
         let groups = dice.pick(&[0, 1, 1, 2, 3]);
         Self {
@@ -152,12 +158,11 @@ impl Question {
         Calendar::new(self.zone.unwrap_or(default_zone), self.weeks_start_on_sunday)
     }
 
-    pub(crate) fn to_wire(&self, default_zone: &str) -> v1::Query {
-        let calendar = self.calendar(default_zone);
+    pub(crate) fn to_wire(&self) -> v1::Query {
         v1::Query {
             site: self.site.clone(),
-            from: self.from.text(&calendar),
-            to: self.to.text(&calendar),
+            from: self.from.text(),
+            to: self.to.text(),
             granularity: self.granularity.to_owned(),
             measures: self.measures.iter().map(ToString::to_string).collect(),
             group_by: self.group_by.iter().map(ToString::to_string).collect(),
@@ -195,12 +200,12 @@ impl Question {
 }
 
 impl Moment {
-    fn text(self, calendar: &Calendar) -> String {
+    fn text(self) -> String {
         match self {
             Self::At(time) => timestamp(time).to_string(),
             Self::Ago(0) => "now".to_owned(),
             Self::Ago(age) => format!("-{}s", age / SECOND),
-            Self::DateOf(time) => calendar.date(time),
+            Self::Day(date) => date.to_string(),
             Self::Yesterday => "yesterday".to_owned(),
         }
     }
@@ -209,7 +214,7 @@ impl Moment {
         match self {
             Self::At(time) => time,
             Self::Ago(age) => now - age,
-            Self::DateOf(time) => calendar.step_start("1d", time),
+            Self::Day(date) => calendar.day_start(date),
             Self::Yesterday => calendar.add_days(calendar.step_start("1d", now), -1),
         }
     }
