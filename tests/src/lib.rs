@@ -22,7 +22,7 @@ pub mod released;
 pub mod rows;
 pub mod secured;
 pub mod single_node;
-mod tls;
+pub mod tls;
 
 use std::time::Duration;
 

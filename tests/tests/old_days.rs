@@ -143,7 +143,7 @@ async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event
 async fn after_a_long_stop_the_retention_of_an_absent_node_counts_for_a_day_and_no_longer() {
     let clock = clock();
     let day = days_before(clock.now(), 40);
-    let mut cluster = Cluster::start(1, 2, clock, |node, coordinator| {
+    let mut cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
         relax_timeouts(node, coordinator);
         node.compact_after = Duration::ZERO;
     })
@@ -169,7 +169,7 @@ async fn after_a_long_stop_the_retention_of_an_absent_node_counts_for_a_day_and_
         until_files(&history, "replacements", replacements).await;
     }
     assert_eq!(json!(cluster.http.rows(question(day)).await), json!([[3]]));
-    cluster.clock.set(cluster.clock.now().plus(DAY + Duration::from_secs(1)));
+    clock.set(clock.now().plus(DAY + Duration::from_secs(1)));
     until_expired(&cluster, day, 0).await;
 }
 

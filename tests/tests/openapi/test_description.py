@@ -1,0 +1,112 @@
+"""Sends generated requests, valid and invalid, to every route of a coordinator and an edge, with Schemathesis.
+
+No request may get a server error, or a status, media type or JSON outside the OpenAPI description. TIDEMARK_PROGRAM names the program,
+EXAMPLES the number of random requests per route, and SEED their seed.
+"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import schemathesis
+from schemathesis.checks import not_a_server_error
+from schemathesis.specs.openapi.checks import content_type_conformance, response_schema_conformance, status_code_conformance
+
+PROGRAM = os.environ["TIDEMARK_PROGRAM"]
+SITE = "example.com"
+CHECKS: list[Any] = [not_a_server_error, status_code_conformance, content_type_conformance, response_schema_conformance]
+TIMEOUT_S = 120
+
+
+def wait_until(condition: Callable[[], Any]) -> Any:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not (value := condition()):
+        assert time.monotonic() < deadline, "a process does not start"
+        time.sleep(0.05)
+    return value
+
+
+def is_ready(url: str) -> bool:
+    try:
+        urllib.request.urlopen(f"{url}/readyz").close()
+    except OSError:
+        return False
+    return True
+
+
+def strict_description(url: str) -> dict[str, Any]:
+    """Returns the description of a server. Clients must accept further fields, but this version may send none."""
+    with urllib.request.urlopen(f"{url}/openapi.json") as reply:
+        description: dict[str, Any] = json.load(reply)
+    for schema in description["components"]["schemas"].values():
+        schema["additionalProperties"] = False
+    return description
+
+
+class DescriptionTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        tokens = ["--tokens", f"{self.folder}/tokens"]
+        make = [PROGRAM, "token", "make", *tokens, "--site", "*", "--scope", "ingest,query,events,admin"]
+        token = subprocess.run(make, check=True, capture_output=True, text=True).stdout.strip()
+        (self.folder / "token").write_text(token)
+        self.bearer = f"Bearer {token}"
+        self.start("node", "--single", "--http", "127.0.0.1:0", "--shards", "2", "--data", f"{self.folder}/data", *tokens)
+        self.coordinator = self.url("node", "coordinator is listening")
+        to = ["--to", self.url("node", "the node serves"), "--token-file", f"{self.folder}/token"]
+        self.start("edge", *to, "--sites", SITE, "--spool", f"{self.folder}/spool", "--address-rate", "0", *tokens)
+        self.edge = self.url("edge", "edge is listening")
+
+    def start(self, command: str, *flags: str) -> None:
+        with open(self.folder / f"{command}.log", "wb") as log:
+            process = self.enterContext(subprocess.Popen([PROGRAM, command, "--listen", "127.0.0.1:0", *flags], stderr=log))
+        self.addCleanup(process.kill)
+
+    def url(self, command: str, message: str) -> str:
+        logged = wait_until(lambda: re.search(rf"{message}.* address=(\S+)", (self.folder / f"{command}.log").read_text()))
+        url = f"http://{logged[1]}"
+        wait_until(lambda: is_ready(url))
+        return url
+
+    def succeed(self, url: str, method: str, path: str, **parts: Any) -> None:
+        """Checks the reply to a valid request that chance would hardly find."""
+        case = schemathesis.openapi.from_dict(strict_description(url))[path][method].Case(**parts)
+        reply = case.call_and_validate(base_url=url, headers={"Authorization": self.bearer}, checks=CHECKS)
+        self.assertEqual(reply.status_code, 200, reply.text)
+
+    def fuzz(self, url: str) -> None:
+        (self.folder / "openapi.json").write_text(json.dumps(strict_description(url)))
+        (self.folder / "schemathesis.toml").write_text("max-stream-events = 1\n")
+        command = [str(Path(sys.executable).with_name("schemathesis")), "run", "openapi.json", "--url", url, "--no-color"]
+        command += ["--checks", ",".join(check.__name__ for check in CHECKS), "--header", f"Authorization: {self.bearer}"]
+        command += ["--max-examples", os.environ.get("EXAMPLES", "100"), "--seed", os.environ.get("SEED", "1")]
+        command += ["--phases", "examples,coverage,fuzzing", "--suppress-health-check", "all", "--request-timeout", str(TIMEOUT_S)]
+        hooks = {"SCHEMATHESIS_HOOKS": "hooks", "PYTHONPATH": str(Path(__file__).resolve().parent), "PYTHONDONTWRITEBYTECODE": "1"}
+        self.assertEqual(subprocess.run(command, cwd=self.folder, env=os.environ | hooks, check=False).returncode, 0)
+        for log in self.folder.glob("*.log"):
+            self.assertNotIn("panicked", log.read_text())
+
+    def test_coordinator(self) -> None:
+        views = [{"url": "/storm", "visitor": str(reader), "dimensions": {"title": "Storm", "colour": "red"}} for reader in range(20)]
+        post = {"site": SITE, "events": [*views, {"url": ""}]}
+        self.succeed(self.coordinator, "POST", "/v1/events", body=post, media_type="application/json")
+        export = f"date,page,views\n{time.strftime('%Y-%m-%d', time.gmtime())},/storm,21\n"
+        self.succeed(self.coordinator, "POST", "/v1/compare", query={"site": SITE}, body=export, media_type="application/octet-stream")
+        self.fuzz(self.coordinator)
+
+    def test_edge(self) -> None:
+        self.succeed(self.edge, "POST", "/v1/collect", body={"site": SITE, "events": [{"url": "/"}, {"url": ""}]})
+        self.fuzz(self.edge)
+
+
+if __name__ == "__main__":
+    unittest.main()
