@@ -246,6 +246,11 @@ impl Producer {
         self.routes.borrow().foreign_sites()
     }
 
+    /// Returns the sites that are bound to a region of which this producer has no address. Nodes refuse their events.
+    pub fn unreachable_sites(&self) -> SiteBindings {
+        self.routes.borrow().unreachable_sites()
+    }
+
     /// Returns the totals of the copies for [other regions](ProducerConfig::other_regions).
     pub fn copies(&self) -> CopyTotals {
         self.copies.totals()

@@ -48,6 +48,14 @@ impl RegionRoutes {
         self.nearest().bindings().outside(self.0[0].region())
     }
 
+    /// Returns the sites that are bound to none of the configured regions. Empty while one of these has not told its name.
+    pub(crate) fn unreachable_sites(&self) -> SiteBindings {
+        if self.placed().count() < self.0.len() {
+            return SiteBindings::default();
+        }
+        self.0.iter().fold(self.foreign_sites(), |sites, routes| sites.outside(routes.region()))
+    }
+
     fn has_bindings(&self) -> bool {
         self.0.iter().any(|routes| !routes.bindings().is_empty())
     }

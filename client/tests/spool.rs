@@ -211,8 +211,27 @@ async fn a_permanently_refused_block_is_reported_and_deleted_from_disk() {
 }
 
 #[tokio::test]
-async fn a_block_that_has_waited_too_long_is_reported_and_left_for_the_next_producer() {
+async fn a_block_that_a_setting_refuses_is_reported_and_left_for_the_next_producer() {
     assert_eq!(events_left_after(RefusalReason::BadSealTime).await, 5);
+    assert_eq!(events_left_after(RefusalReason::SiteNotAllowed).await, 5);
+}
+
+#[tokio::test]
+async fn deleting_the_folder_of_blocks_discards_them_and_later_events_count() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::of(&["a:1"]);
+    for run in 1..=2 {
+        cluster.set("a:1", NodeBehavior::Normal);
+        let mut producer = start(&cluster, &config(dir.path()), 1).await;
+        assert_eq!(producer.found().events, 0);
+        producer.try_send(events_of(0, 5), NOW).unwrap().await;
+        assert_eq!(cluster.events(), run * 5);
+        cluster.set("a:1", NodeBehavior::Down);
+        let _ticket = producer.try_send(events_of(0, 5), NOW).unwrap();
+        spooled(&mut producer, 5).await;
+        producer.close(Duration::ZERO).await;
+        std::fs::remove_dir_all(dir.path().join("blocks")).unwrap();
+    }
 }
 
 /// Returns the events that a spool has after nodes refused its five for good.

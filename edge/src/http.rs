@@ -259,6 +259,11 @@ impl AppState {
         self.sites.known(&site).ok_or_else(refusal::unknown_site)
     }
 
+    /// Refuses a site whose events the edge could acknowledge, but never deliver.
+    pub(crate) fn check_region(&self, site: &str) -> Result<(), ApiError> {
+        self.intake.unreachable_region(site).map_or(Ok(()), |region| Err(refusal::other_region(&region)))
+    }
+
     /// Refuses a retry while the outcome of the first attempt is unknown, which may wait for a full spool.
     fn in_progress(&self) -> ApiError {
         match self.intake.check() {
@@ -336,6 +341,7 @@ impl AppState {
         counted: OutcomeSender,
     ) -> Result<PostResult, ApiError> {
         let started = Instant::now();
+        self.check_region(context.site)?;
         self.admit_address(context.address, posted.len())?;
         let site_rate = self.site_rates.take(context.site, posted.len() as f64, context.now);
         site_rate.map_err(|after| refusal::over_rate(RefusalReason::SITE_RATE, "site", after))?;

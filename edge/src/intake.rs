@@ -17,7 +17,7 @@ use std::time::Duration;
 use tidemark_client::{
     ClientError, DeliveryError, Producer, ProducerConfig, ProducerParts, SpoolConfig, Ticket,
 };
-use tidemark_model::cluster::region::SiteBindings;
+use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
@@ -86,7 +86,15 @@ pub(crate) struct Intake {
     room: Arc<Semaphore>,
     status: watch::Receiver<IntakeStatus>,
     schema: watch::Receiver<Option<Arc<Schema>>>,
-    foreign_sites: watch::Receiver<SiteBindings>,
+    bound_sites: watch::Receiver<BoundSites>,
+}
+
+#[derive(Default)]
+struct BoundSites {
+    /// Sites of other regions than that of the first nodes.
+    foreign: SiteBindings,
+    /// Sites of regions that the edge does not send to.
+    unreachable: SiteBindings,
 }
 
 /// Accepted times of events; or the reason while none are accepted: [`TakeError::NotReady`] or [`TakeError::Full`].
@@ -111,14 +119,14 @@ impl Intake {
         let (arrivals, receiver) = mpsc::channel(1_024);
         let (status, status_receiver) = watch::channel(Err(TakeError::NotReady));
         let (schema, schema_receiver) = watch::channel(None);
-        let foreign_sites = watch::Sender::default();
+        let bound_sites = watch::Sender::default();
         let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
         let intake = Self {
             arrivals,
             room,
             status: status_receiver,
             schema: schema_receiver,
-            foreign_sites: foreign_sites.subscribe(),
+            bound_sites: bound_sites.subscribe(),
         };
         let producer_config = producer_config(config);
         let age = config.batch_age;
@@ -146,7 +154,7 @@ impl Intake {
                 forget,
                 status,
                 schema,
-                foreign_sites,
+                bound_sites,
                 accepted_since: None,
                 times: TimeRules::of_producers(),
             };
@@ -159,7 +167,12 @@ impl Intake {
 
     /// Returns true if a site is bound to another region than that of the first nodes.
     pub(crate) fn is_foreign(&self, site: &str) -> bool {
-        self.foreign_sites.borrow().is_bound(site)
+        self.bound_sites.borrow().foreign.is_bound(site)
+    }
+
+    /// Returns the region that a site is bound to, if the edge does not send there.
+    pub(crate) fn unreachable_region(&self, site: &str) -> Option<RegionName> {
+        self.bound_sites.borrow().unreachable.region_of(site).cloned()
     }
 
     /// Returns the accepted times of events.
@@ -300,7 +313,7 @@ struct EventBatcher {
     forget: PeriodicWork,
     status: watch::Sender<IntakeStatus>,
     schema: watch::Sender<Option<Arc<Schema>>>,
-    foreign_sites: watch::Sender<SiteBindings>,
+    bound_sites: watch::Sender<BoundSites>,
     /// Oldest accepted time of an event, as a node reported it last, and the rules that follow from it.
     accepted_since: Option<EventTime>,
     times: TimeRules,
@@ -407,7 +420,10 @@ impl EventBatcher {
                 accepted_since.map_or(Duration::MAX, |since| self.work.clock.now().since(since));
         }
         _ = self.schema.send_replace(self.producer.schema());
-        _ = self.foreign_sites.send_replace(self.producer.foreign_sites());
+        _ = self.bound_sites.send_replace(BoundSites {
+            foreign: self.producer.foreign_sites(),
+            unreachable: self.producer.unreachable_sites(),
+        });
         _ = self.status.send_replace(full.map_or(Ok(self.times), |why| Err(TakeError::Full(why))));
     }
 

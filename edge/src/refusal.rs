@@ -5,6 +5,7 @@
 
 use axum::http::StatusCode;
 use std::time::Duration;
+use tidemark_model::cluster::region::RegionName;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBodyError;
 
@@ -17,6 +18,7 @@ pub(crate) struct RefusalReason {
 
 impl RefusalReason {
     pub(crate) const UNKNOWN_SITE: Self = Self { name: "unknown_site", status: StatusCode::FORBIDDEN };
+    const OTHER_REGION: Self = Self { name: "other_region", status: StatusCode::FORBIDDEN };
     pub(crate) const ORIGIN: Self = Self { name: "origin", status: StatusCode::FORBIDDEN };
     pub(crate) const ADDRESS_RATE: Self =
         Self { name: "address_rate", status: StatusCode::TOO_MANY_REQUESTS };
@@ -30,8 +32,9 @@ impl RefusalReason {
     pub(crate) const DO_NOT_TRACK: Self = Self { name: "do_not_track", status: StatusCode::NO_CONTENT };
     pub(crate) const REPEATED: Self = Self { name: "repeated", status: StatusCode::NO_CONTENT };
 
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::UNKNOWN_SITE,
+        Self::OTHER_REGION,
         Self::ORIGIN,
         Self::ADDRESS_RATE,
         Self::SITE_RATE,
@@ -57,6 +60,11 @@ impl RefusalReason {
 pub(crate) fn unknown_site() -> ApiError {
     RefusalReason::UNKNOWN_SITE
         .refuse("this edge does not accept events of this site: add the site to --sites")
+}
+
+pub(crate) fn other_region(region: &RegionName) -> ApiError {
+    RefusalReason::OTHER_REGION
+        .refuse(format!("this site is bound to region {region}: add its nodes to --also-to"))
 }
 
 pub(crate) fn origin() -> ApiError {

@@ -23,7 +23,7 @@ use tidemark_model::data::time::EventTime;
 use tidemark_server::link::Dialer;
 use tidemark_server::telemetry::Telemetry;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::http::{Http, rows_of};
+use tidemark_tests::http::{Http, rows_of, until_ready};
 use tidemark_tests::in_process::{Cluster, TestClock};
 use tidemark_tests::processes::free_port;
 use tokio::net::TcpListener;
@@ -725,4 +725,20 @@ async fn the_tracker_is_cached_by_browsers_and_missing_paths_are_404() {
     assert!(rig.get("/tidemark.js").send().await.unwrap().text().await.unwrap().contains("localStorage"));
     assert_eq!(code(rig.get("/none").send().await.unwrap()).await, (404, "not_found".to_owned()));
     assert_eq!(code(rig.get("/v1/collect").send().await.unwrap()).await, (405, "unimplemented".to_owned()));
+}
+
+#[tokio::test]
+async fn an_edge_does_not_acknowledge_a_site_whose_region_it_cannot_reach() {
+    let clock = TestClock::at(NOW);
+    let cluster = Cluster::start(1, 4, clock.clone(), |node, _| {
+        node.regions.region = Some("us".parse().unwrap());
+        node.regions.site_region = vec![("shop.example".to_owned(), "eu".parse().unwrap())];
+    })
+    .await;
+    let rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await;
+    until_ready(&[rig.edge.address().to_string()]).await;
+    let bound = rig.get("/t.gif?site=shop.example&url=/").send().await.unwrap();
+    assert_eq!(bound.status(), StatusCode::FORBIDDEN);
+    assert!(bound.text().await.unwrap().contains("bound to region eu"));
+    assert_eq!(rig.get("/t.gif?site=other.example&url=/").send().await.unwrap().status(), StatusCode::OK);
 }

@@ -105,13 +105,16 @@ impl DeliveryScheduler {
         self.complete(key, BlockOutcome::Undelivered(DeliveryError::GivenUp { waited, last }));
     }
 
-    /// Removes a block from memory and disk, and reports its outcome. A block that has waited too long stays on disk: its sender was told that it
-    /// is safe, and the next producer delivers it if nodes then accept its age.
+    /// Removes a block from memory and disk, and reports its outcome. A block that a setting or a token refuses stays on disk: its sender was
+    /// told that it is safe, and the next producer delivers it if nodes then accept it.
     pub(super) fn complete(&mut self, key: BlockKey, outcome: BlockOutcome) {
         self.batches.remove(&(key.shard, key.seq));
         let stays = matches!(
             outcome,
-            BlockOutcome::Undelivered(DeliveryError::Refused { reason: RefusalReason::BadSealTime, .. })
+            BlockOutcome::Undelivered(DeliveryError::Refused {
+                reason: RefusalReason::BadSealTime | RefusalReason::SiteNotAllowed,
+                ..
+            })
         );
         let unspool = (!stays).then_some(Action::Unspool { key });
         if let Some(events) = self.only_on_disk.remove(&key) {
