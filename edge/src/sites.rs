@@ -92,25 +92,35 @@ impl Sites {
 
     /// Reports if pages of this origin may send events of a site; `false` for unknown sites. `origin` is in the form of browsers.
     pub(crate) fn allow(&self, site: &str, origin: &str) -> bool {
-        match self.0.get(site) {
-            None => false,
-            Some(AllowedOrigins::Any) => true,
-            Some(AllowedOrigins::Named(all)) => all.contains(origin),
-            Some(AllowedOrigins::Own) => is_of(site, origin),
-        }
+        self.0.get(site).is_some_and(|origins| origins.include(site, origin, web_host(origin).as_deref()))
     }
 
     /// Reports if pages of this origin may send events of any site. A preflight request does not name its site.
     pub(crate) fn any_allows(&self, origin: &str) -> bool {
-        self.0.keys().any(|site| self.allow(site, origin))
+        let host = web_host(origin);
+        self.0.iter().any(|(site, origins)| origins.include(site, origin, host.as_deref()))
     }
 }
 
-/// Reports if an origin belongs to the site itself.
-fn is_of(site: &str, origin: &str) -> bool {
-    let Ok(url) = Url::parse(origin) else { return false };
-    let web = matches!(url.scheme(), "http" | "https");
-    web && canonical::is_host_of(url.host_str().unwrap_or_default(), site)
+impl AllowedOrigins {
+    fn include(&self, site: &str, origin: &str, host: Option<&str>) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Named(all) => all.contains(origin),
+            Self::Own => host.is_some_and(|host| canonical::is_host_of(host, site)),
+        }
+    }
+}
+
+/// Returns the host of an origin with HTTP or HTTPS.
+fn web_host(origin: &str) -> Option<String> {
+    // The host is compared with every site. A real one has at most 253 bytes.
+    const MAX_ORIGIN_BYTES: usize = 512;
+    if origin.len() > MAX_ORIGIN_BYTES {
+        return None;
+    }
+    let url = Url::parse(origin).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    url.host_str().map(str::to_owned)
 }
 
 /// Returns the origin of a URL in the form of browsers: the part before the path.
@@ -123,6 +133,12 @@ pub(crate) fn origin_of(url: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_origin_past_the_limit_has_no_host() {
+        assert!(web_host(&format!("{:a<512}", "https://")).is_some());
+        assert!(web_host(&format!("{:a<513}", "https://")).is_none());
+    }
 
     #[test]
     fn a_site_without_origins_accepts_its_own_pages_with_or_without_www() {
