@@ -7,9 +7,12 @@ use std::time::Duration;
 use tidemark_client::QueryClient;
 use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::churn::members::until;
 use tidemark_tests::history_support::{Counts, DAY, MINUTE, SITE, Stream, advance, noon, quick};
-use tidemark_tests::http::Http;
+use tidemark_tests::http::{Http, client};
 use tidemark_tests::in_process::Cluster;
+use tidemark_tests::processes::READY_COORDINATOR;
+use tidemark_tests::single_node::SingleNode;
 
 /// Returns all events of a search, page by page, and asserts that the answers are complete and in order.
 async fn find_all(http: &Http, parameters: &str, limit: usize) -> Vec<Value> {
@@ -147,4 +150,25 @@ async fn a_follower_gets_the_newest_events_and_then_each_that_arrives() {
     }
     let ids: BTreeSet<&str> = seen.iter().map(|event| event.id.as_str()).collect();
     assert_eq!((ids.len(), seen.len() as u64), (seen.len(), stream.len()), "each event comes once");
+}
+
+#[tokio::test]
+async fn a_file_of_events_says_if_the_limit_has_cut_it() {
+    let node = SingleNode::start(&[]).await;
+    let http = node.http();
+    http.until_complete().await;
+    http.post("/v1/events", r#"{"site": "a.example", "events": [{"url": "/a"}, {"url": "/b"}, {}, {}]}"#)
+        .await;
+    let address = node.process.address(READY_COORDINATOR);
+    for route in ["events", "events/refused"] {
+        for (limit, is_cut) in [(1, "true"), (3, "false")] {
+            let url = format!("http://{address}/v1/{route}?site=a.example&format=csv&limit={limit}");
+            // Copies of rejected events are written in the background.
+            until("the header", WAIT_TIMEOUT, || async {
+                let reply = client(&address).get(&url).send().await.unwrap();
+                (reply.headers()["x-tidemark-truncated"] != is_cut).then(|| url.clone())
+            })
+            .await;
+        }
+    }
 }

@@ -4,7 +4,7 @@
 //! Does not own: searching and sending (`refused_events`).
 
 use super::app_state::AppState;
-use super::csv::{FormatParameters, csv_headers};
+use super::csv::{FormatParameters, TRUNCATED, csv_headers, flag};
 use super::params::{Pairs, set_once};
 use crate::answer_csv::answer_to_csv;
 use crate::file_name;
@@ -43,7 +43,8 @@ pub(super) async fn get(
         return Ok(([(CONTENT_TYPE, "application/json")], no_store, json).into_response());
     };
     let head = csv_headers(file_name, refused.missing.is_empty());
-    Ok((head, no_store, csv.begin(answer_to_csv(&refused_to_table(&refused)))).into_response())
+    let truncated = [(TRUNCATED, flag(refused.has_more))];
+    Ok((head, truncated, no_store, csv.begin(answer_to_csv(&refused_to_table(&refused)))).into_response())
 }
 
 pub(super) async fn resend(

@@ -8,7 +8,7 @@
 //! `events`, with the JSON of `GET /v1/events`, the oldest event first. It begins with the newest events that exist.
 
 use super::app_state::AppState;
-use super::csv::{CsvFormat, FormatParameters, csv_headers};
+use super::csv::{CsvFormat, FormatParameters, TRUNCATED, csv_headers, flag};
 use super::event_export::{ExportParameters, event_pages};
 use super::params::{self, Pairs};
 use super::typed::TypedRequest;
@@ -53,7 +53,8 @@ pub(super) async fn get(
     };
     let file_name = file_name::of_events(&checked.search, &calendar_of(&reply), app.queries.now());
     let head = csv_headers(file_name, reply.missing.is_empty());
-    Ok((head, work::run(move || csv.begin(events_to_csv(&reply))).await).into_response())
+    let truncated = [(TRUNCATED, flag(!reply.next.is_empty()))];
+    Ok((head, truncated, work::run(move || csv.begin(events_to_csv(&reply))).await).into_response())
 }
 
 pub(super) async fn follow(
