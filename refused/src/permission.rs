@@ -1,5 +1,6 @@
 //! Permission to read refused events.
 
+use tidemark_model::data::canonical;
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};
@@ -9,6 +10,11 @@ use tidemark_server::access::{Caller, Forbidden};
 /// # Errors
 /// If the selection names another site.
 pub fn limit_sites(request: &mut v1::ListRefusedRequest, caller: &Caller) -> Result<(), Forbidden> {
+    for site in &mut request.sites {
+        if let Ok(name) = canonical::site(site) {
+            *site = name.into_owned();
+        }
+    }
     if request.sites.is_empty() && caller.may_for_all_sites(Scope::Events).is_err() {
         request.sites = caller.only_sites().into_iter().flatten().cloned().collect();
     }
@@ -41,6 +47,7 @@ mod tests {
         let own = Sites::Named(["a.example".to_owned()].into());
         let caller = token(Scope::Events, own.clone());
         assert_eq!(selected(&caller, &[]), Ok(vec!["a.example".to_owned()]));
+        assert_eq!(selected(&caller, &["WWW.A.example"]), Ok(vec!["a.example".to_owned()]));
         assert_eq!(selected(&caller, &["b.example"]), Err(Forbidden::Site));
         assert_eq!(selected(&Caller::Member, &[]), Ok(Vec::new()));
         assert_eq!(selected(&token(Scope::Events, Sites::All), &[]), Ok(Vec::new()));

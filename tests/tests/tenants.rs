@@ -206,8 +206,7 @@ async fn tokens_groups_posts_and_queries_have_one_spelling_rule() {
                 assert_eq!(tenants.get(owner, &path).await["code"], Value::Null, "{path}");
                 assert_eq!(tenants.get(stranger, &path).await["code"], "permission_denied", "{path}");
             }
-            let request =
-                v1::ReceiptsRequest { site: site.to_ascii_lowercase(), ..v1::ReceiptsRequest::default() };
+            let request = v1::ReceiptsRequest { site: site.to_owned(), ..v1::ReceiptsRequest::default() };
             assert!(AdminClient::new(tenants.link(owner).await).receipts(request).await.is_ok(), "{site}");
         }
     }

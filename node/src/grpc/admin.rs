@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId, Role};
 use tidemark_model::cluster::placement::Placement;
+use tidemark_model::data::canonical;
 use tidemark_model::data::shard::ShardRules;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -112,7 +113,8 @@ impl Inner {
         };
         let from = bucket(request.from_s, "from_s")?;
         let to = bucket(request.to_s, "to_s")?;
-        let site = Some(request.site.as_str()).filter(|site| !matches!(*site, "" | "*"));
+        let name = canonical::site(&request.site);
+        let site = Some(name.as_deref().unwrap_or(&request.site)).filter(|site| !matches!(*site, "" | "*"));
         match site {
             None => caller.may_for_all_sites(Scope::Query)?,
             Some(site) => caller.may(Scope::Query, site)?,
