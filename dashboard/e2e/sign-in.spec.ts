@@ -1,7 +1,7 @@
 // Sign-in as docs/sign-in.md describes it: the settings are those of the page, with other addresses.
 
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { type IncomingMessage, type OutgoingHttpHeaders, type RequestListener, type Server, createServer, request as send } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -324,4 +324,20 @@ test("an open page leads to the sign-in of the proxy when the proxy's own sessio
   });
   await page.clock.fastForward("05:00");
   await expect(page.getByRole("heading", { name: "Company" })).toBeVisible();
+});
+
+test("a session waits while the store is away, and continues by itself", async ({ page }) => {
+  const reading = token("make", "--site", SITE, "--scope", "query");
+  const store = join(folder, "store");
+  await start(`store = "${store}"`);
+  await view();
+  await enterToken(await open(page, home + LINK), reading);
+  await expect(page.getByTestId("account")).toBeVisible();
+  await node?.kill();
+  renameSync(store, `${store}-away`);
+  await start(`store = "${store}"`);
+  await page.reload();
+  await expect(page.getByText("cannot check your session")).toBeVisible();
+  renameSync(`${store}-away`, store);
+  await expect(page.getByTestId("account")).toBeVisible();
 });
