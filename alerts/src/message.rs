@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tidemark_coordinator::{isolated, readable_url};
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::digits::thousands;
+use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
 
 /// Incidents in the text, and in the JSON of a message. Further ones are only counted.
@@ -134,6 +135,7 @@ pub(crate) fn printable(dimension: &str, value: &str) -> String {
         "url" | "referrer_url" => readable_url(value),
         _ => value.into(),
     };
+    let text = one_line(&text, " ");
     let mut letters = text.chars();
     let start: String = letters.by_ref().take(MAX_SUBJECT).collect();
     isolated(&if letters.next().is_some() { format!("{start}...") } else { start })

@@ -43,7 +43,7 @@ fn escaped_letter(text: &str) -> Option<char> {
 
 /// Returns a text in one line. Isolates it if it has letters that are written from right to left, so that the words beside it keep their places.
 pub fn isolated(text: &str) -> String {
-    let kept = one_line(text, " ").replace(ISOLATE, "");
+    let kept = one_line(text, "\u{fffd}").replace(ISOLATE, "");
     if kept.chars().any(|letter| matches!(bidi_class(letter), R | AL)) {
         let [start, end] = ISOLATE;
         return format!("{start}{kept}{end}");
@@ -78,7 +78,7 @@ mod tests {
             ("Straße 123, 東京", "Straße 123, 東京"),
             ("שלום עולם 123", "\u{2068}שלום עולם 123\u{2069}"),
             ("a مرحبا b", "\u{2068}a مرحبا b\u{2069}"),
-            ("a\u{2028}b\nc", "a b c"),
+            ("a\u{2028}b\nc", "a b\u{fffd}c"),
             // Never closed, and closed too early.
             ("\u{202e}gpj.exe", "gpj.exe"),
             ("\u{2069}שלום", "\u{2068}שלום\u{2069}"),
