@@ -24,6 +24,7 @@ use crate::ticket::{DeliveryError, Ticket};
 use crate::totals::Totals;
 use hdrhistogram::Histogram;
 use start::{first_routes, start_copies, watchers};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -249,6 +250,11 @@ impl Producer {
     /// Returns the sites that are bound to a region of which this producer has no address. Nodes refuse their events.
     pub fn unreachable_sites(&self) -> SiteBindings {
         self.routes.borrow().unreachable_sites()
+    }
+
+    /// Returns the names of the sites that the token is limited to. `None` if it is valid for all, or if no node has told them.
+    pub fn token_sites(&self) -> Option<Arc<BTreeSet<String>>> {
+        self.routes.borrow().nearest().token_sites().cloned()
     }
 
     /// Returns the totals of the copies for [other regions](ProducerConfig::other_regions).

@@ -3,6 +3,7 @@
 //! Owns: deriving the order from a placement.
 //! Does not own: fetching the placement (`placement_watcher`), the availability of nodes (`scheduler`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::schema::{Measure, Schema, SchemaError};
@@ -31,6 +32,7 @@ pub(crate) struct Routes {
     schema: Option<Arc<Schema>>,
     region: Option<RegionName>,
     bindings: SiteBindings,
+    token_sites: Option<Arc<BTreeSet<String>>>,
 }
 
 impl Routes {
@@ -100,6 +102,8 @@ impl Routes {
             schema: schema_of(reply),
             region: reply.region.parse().ok(),
             bindings: SiteBindings::from_wire(&reply.bindings),
+            token_sites: (!reply.token_sites.is_empty())
+                .then(|| Arc::new(reply.token_sites.iter().cloned().collect())),
         })
     }
 
@@ -122,6 +126,10 @@ impl Routes {
 
     pub(crate) fn bindings(&self) -> &SiteBindings {
         &self.bindings
+    }
+
+    pub(crate) fn token_sites(&self) -> Option<&Arc<BTreeSet<String>>> {
+        self.token_sites.as_ref()
     }
 
     pub(crate) fn addresses(&self) -> &[Arc<str>] {

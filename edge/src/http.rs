@@ -260,7 +260,10 @@ impl AppState {
     }
 
     /// Refuses a site whose events the edge could acknowledge, but never deliver.
-    pub(crate) fn check_region(&self, site: &str) -> Result<(), ApiError> {
+    pub(crate) fn check_deliverable(&self, site: &str) -> Result<(), ApiError> {
+        if self.intake.token_lacks(site) {
+            return Err(refusal::site_not_allowed());
+        }
         self.intake.unreachable_region(site).map_or(Ok(()), |region| Err(refusal::other_region(&region)))
     }
 
@@ -341,7 +344,7 @@ impl AppState {
         counted: OutcomeSender,
     ) -> Result<PostResult, ApiError> {
         let started = Instant::now();
-        self.check_region(context.site)?;
+        self.check_deliverable(context.site)?;
         self.admit_address(context.address, posted.len())?;
         let site_rate = self.site_rates.take(context.site, posted.len() as f64, context.now);
         site_rate.map_err(|after| refusal::over_rate(RefusalReason::SITE_RATE, "site", after))?;

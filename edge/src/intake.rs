@@ -12,6 +12,7 @@ use crate::metrics::EdgeMetrics;
 use crate::retries::OutcomeSender;
 use crate::visitor::Visitors;
 use crate::visits::Visits;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{
@@ -19,6 +20,7 @@ use tidemark_client::{
 };
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
@@ -86,15 +88,16 @@ pub(crate) struct Intake {
     room: Arc<Semaphore>,
     status: watch::Receiver<IntakeStatus>,
     schema: watch::Receiver<Option<Arc<Schema>>>,
-    bound_sites: watch::Receiver<BoundSites>,
+    site_limits: watch::Receiver<SiteLimits>,
 }
 
 #[derive(Default)]
-struct BoundSites {
+struct SiteLimits {
     /// Sites of other regions than that of the first nodes.
     foreign: SiteBindings,
     /// Sites of regions that the edge does not send to.
     unreachable: SiteBindings,
+    token_sites: Option<Arc<BTreeSet<String>>>,
 }
 
 /// Accepted times of events; or the reason while none are accepted: [`TakeError::NotReady`] or [`TakeError::Full`].
@@ -119,14 +122,14 @@ impl Intake {
         let (arrivals, receiver) = mpsc::channel(1_024);
         let (status, status_receiver) = watch::channel(Err(TakeError::NotReady));
         let (schema, schema_receiver) = watch::channel(None);
-        let bound_sites = watch::Sender::default();
+        let site_limits = watch::Sender::default();
         let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
         let intake = Self {
             arrivals,
             room,
             status: status_receiver,
             schema: schema_receiver,
-            bound_sites: bound_sites.subscribe(),
+            site_limits: site_limits.subscribe(),
         };
         let producer_config = producer_config(config);
         let age = config.batch_age;
@@ -154,7 +157,7 @@ impl Intake {
                 forget,
                 status,
                 schema,
-                bound_sites,
+                site_limits,
                 accepted_since: None,
                 times: TimeRules::of_producers(),
             };
@@ -167,12 +170,17 @@ impl Intake {
 
     /// Returns true if a site is bound to another region than that of the first nodes.
     pub(crate) fn is_foreign(&self, site: &str) -> bool {
-        self.bound_sites.borrow().foreign.is_bound(site)
+        self.site_limits.borrow().foreign.is_bound(site)
+    }
+
+    /// Returns true if the edge's token is known to lack a site.
+    pub(crate) fn token_lacks(&self, site: &str) -> bool {
+        self.site_limits.borrow().token_sites.as_ref().is_some_and(|sites| !sites.contains(&*site_name(site)))
     }
 
     /// Returns the region that a site is bound to, if the edge does not send there.
     pub(crate) fn unreachable_region(&self, site: &str) -> Option<RegionName> {
-        self.bound_sites.borrow().unreachable.region_of(site).cloned()
+        self.site_limits.borrow().unreachable.region_of(site).cloned()
     }
 
     /// Returns the accepted times of events.
@@ -313,7 +321,7 @@ struct EventBatcher {
     forget: PeriodicWork,
     status: watch::Sender<IntakeStatus>,
     schema: watch::Sender<Option<Arc<Schema>>>,
-    bound_sites: watch::Sender<BoundSites>,
+    site_limits: watch::Sender<SiteLimits>,
     /// Oldest accepted time of an event, as a node reported it last, and the rules that follow from it.
     accepted_since: Option<EventTime>,
     times: TimeRules,
@@ -420,9 +428,10 @@ impl EventBatcher {
                 accepted_since.map_or(Duration::MAX, |since| self.work.clock.now().since(since));
         }
         _ = self.schema.send_replace(self.producer.schema());
-        _ = self.bound_sites.send_replace(BoundSites {
+        _ = self.site_limits.send_replace(SiteLimits {
             foreign: self.producer.foreign_sites(),
             unreachable: self.producer.unreachable_sites(),
+            token_sites: self.producer.token_sites(),
         });
         _ = self.status.send_replace(full.map_or(Ok(self.times), |why| Err(TakeError::Full(why))));
     }

@@ -18,6 +18,7 @@ pub(crate) struct RefusalReason {
 
 impl RefusalReason {
     pub(crate) const UNKNOWN_SITE: Self = Self { name: "unknown_site", status: StatusCode::FORBIDDEN };
+    const SITE_NOT_ALLOWED: Self = Self { name: "site_not_allowed", status: StatusCode::FORBIDDEN };
     const OTHER_REGION: Self = Self { name: "other_region", status: StatusCode::FORBIDDEN };
     pub(crate) const ORIGIN: Self = Self { name: "origin", status: StatusCode::FORBIDDEN };
     pub(crate) const ADDRESS_RATE: Self =
@@ -32,8 +33,9 @@ impl RefusalReason {
     pub(crate) const DO_NOT_TRACK: Self = Self { name: "do_not_track", status: StatusCode::NO_CONTENT };
     pub(crate) const REPEATED: Self = Self { name: "repeated", status: StatusCode::NO_CONTENT };
 
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::UNKNOWN_SITE,
+        Self::SITE_NOT_ALLOWED,
         Self::OTHER_REGION,
         Self::ORIGIN,
         Self::ADDRESS_RATE,
@@ -60,6 +62,11 @@ impl RefusalReason {
 pub(crate) fn unknown_site() -> ApiError {
     RefusalReason::UNKNOWN_SITE
         .refuse("this edge does not accept events of this site: add the site to --sites")
+}
+
+pub(crate) fn site_not_allowed() -> ApiError {
+    RefusalReason::SITE_NOT_ALLOWED
+        .refuse("the token of this edge is not valid for this site: give it another one")
 }
 
 pub(crate) fn other_region(region: &RegionName) -> ApiError {

@@ -73,7 +73,7 @@ impl Tenants {
             "--to",
             &node,
             "--sites",
-            OURS,
+            &format!("{OURS},{THEIRS}"),
             "--spool",
             &spool,
             "--tokens",
@@ -220,6 +220,15 @@ async fn a_token_cannot_probe_the_names_of_alerts() {
     for name in [SECRET, "unknown"] {
         let probe = request(&tenants.node, Method::GET, &format!("/duties/{name}"), Some(&tenants.our_token));
         assert_eq!(probe.send().await.unwrap().status(), 403);
+    }
+}
+
+#[tokio::test]
+async fn an_edge_acknowledges_only_the_sites_of_its_token() {
+    let tenants = Tenants::start().await;
+    for (site, status) in [(OURS, 200), (THEIRS, 403)] {
+        let pixel = request(&tenants.edge, Method::GET, &format!("/t.gif?site={site}&url=/"), None);
+        assert_eq!(pixel.send().await.unwrap().status(), status);
     }
 }
 

@@ -346,7 +346,9 @@ impl DeliveryScheduler {
             let rejected = ack.rejected;
             return self.complete(key, BlockOutcome::Acknowledged { accepted, duplicate, rejected, waited });
         };
-        if refusal.retry_after_ms == 0 {
+        // The next producer may deliver a block that reaches the disk, so its sender must not hear that it is lost. It is retried until then.
+        let is_writing = self.pending.get(&key).is_some_and(|pending| pending.on_disk == OnDisk::Writing);
+        if refusal.retry_after_ms == 0 && !is_writing {
             let error = DeliveryError::Refused { reason: refusal.reason(), message: refusal.message };
             return self.complete(key, BlockOutcome::Undelivered(error));
         }

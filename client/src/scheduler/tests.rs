@@ -459,3 +459,16 @@ proptest! {
         prop_assert!(fixture.scheduler.streams.states.values().all(|stream| stream.blocks == 0 && stream.parked.is_empty()));
     }
 }
+
+#[test]
+fn a_block_that_is_refused_on_its_way_to_disk_is_reported_as_safe_first() {
+    let rules = SpoolRules { after: Duration::ZERO, window: 9 };
+    let mut fixture = Fixture::new(SchedulerConfig { spool: Some(rules), ..config() });
+    fixture.add(block(0, 0));
+    assert!(fixture.after(MS).contains(&"spool 0/0".to_owned()));
+    fixture.refuse("a:1", 0, 0, RefusalReason::SiteNotAllowed, 0);
+    fixture.scheduler.spooled(key(0, 0), Ok(()), fixture.now);
+    assert_eq!(fixture.after(1_000 * MS), ["spooled", "send 0/0 b:1 again"]);
+    fixture.refuse("b:1", 0, 0, RefusalReason::SiteNotAllowed, 0);
+    assert_eq!(fixture.after(MS), ["refused 0/0"]);
+}

@@ -89,6 +89,7 @@ impl Inner {
             measures: schema.measures().iter().map(ToString::to_string).collect(),
             region: self.regions.name().to_owned(),
             bindings,
+            token_sites: caller.only_sites().into_iter().flatten().cloned().collect(),
             ..placement
         }
     }
