@@ -230,12 +230,15 @@ impl Exchange {
         ranges: &[(EventTime, EventTime)],
     ) -> Vec<String> {
         let mut gaps = self.gaps_of_bindings(site, ranges);
-        if site.is_some_and(|site| self.has_arrived(site)) {
+        let shared_until = site.and_then(|site| self.exclusive_since(site)).unwrap_or(EventTime::MAX);
+        let shared = ranges.iter().filter(|(from, _)| *from < shared_until);
+        let shared: Vec<_> = shared.map(|&(from, to)| (from, to.min(shared_until))).collect();
+        if shared.is_empty() {
             return gaps;
         }
         let reason = |region: &Arc<OtherRegion>| {
             let name = region.watcher.name();
-            Some(match self.gap(region, shards, ranges)? {
+            Some(match self.gap(region, shards, &shared)? {
                 Gap::Unheard if region.watcher.contact().is_none() => format!(
                     "may lack events of region {name}, which is unreachable: restore it, or give it up with `tidemark members --forget {name}`"
                 ),

@@ -417,7 +417,18 @@ async fn a_site_keeps_its_events_when_its_binding_is_added_and_removed() {
     us.start_node_with(0, bind).await;
     until_own(&eu, BOUND, 7).await;
     until_own(&us, SITE, 0).await;
+    eu.stop_node(0).await;
     send_blocks(&us.url(0), spooled).await;
+    us.stop_node(0).await;
+    eu.start_node_with(0, bind).await;
+    // Only the region that is away has the spooled event.
+    until("a partial answer", WAIT_TIMEOUT, || async {
+        let answer = eu.http.query(json!({ "site": BOUND, "from": "-3h" })).await;
+        assert_eq!(answer["facts"]["complete"], false);
+        (answer["rows"] != json!([[7]])).then(|| answer.to_string())
+    })
+    .await;
+    us.start_node_with(0, bind).await;
     until_own(&eu, BOUND, 8).await;
     post(&eu, json!([regions.views(BOUND, 5, LATE), regions.views(SITE, 3, LATE)].concat())).await;
     until_own(&us, SITE, 3).await;

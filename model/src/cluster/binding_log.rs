@@ -66,12 +66,12 @@ impl BindingLog {
         self.0.last().is_some_and(|last| last.bindings == *bindings && last.is_settled)
     }
 
-    /// Returns true if a site is bound to a region, which has pulled the events that others accepted before.
-    pub fn has_arrived(&self, site: &str, region: &RegionName) -> bool {
-        let records = self.0.iter().rev();
-        records
-            .take_while(|record| record.bindings.region_of(site) == Some(region))
-            .any(|record| record.is_settled)
+    /// Returns the time from which only `region` has events of a site that is bound to it. Spools may still deliver older ones to other
+    /// regions. `None` until the region has pulled the events that others accepted before.
+    pub fn exclusive_since(&self, site: &str, region: &RegionName) -> Option<EventTime> {
+        let unbound = self.0.iter().rposition(|record| record.bindings.region_of(site) != Some(region));
+        let settled = self.0[unbound.map_or(0, |at| at + 1)..].iter().find(|record| record.is_settled)?;
+        Some(if unbound.is_some() { settled.time.plus(MAX_AHEAD) } else { EventTime::EPOCH })
     }
 
     /// Returns the time since which the region `own` is known to refuse a site.
@@ -139,10 +139,10 @@ mod tests {
         let mut log = BindingLog::default();
         start(&mut log, &SiteBindings::default(), 0);
         start(&mut log, &bound(), 100);
-        assert!(!log.has_arrived(SITE, &region("eu")));
+        assert_eq!(log.exclusive_since(SITE, &region("eu")), None);
         assert_eq!(log.foreign_since(SITE, &region("us")), Some(at(100)));
         catch_up(&mut log, &bound(), 200);
-        assert!(log.has_arrived(SITE, &region("eu")));
+        assert_eq!(log.exclusive_since(SITE, &region("eu")), Some(at(200).plus(MAX_AHEAD)));
         assert_eq!(log.withheld(&region("us"), &bound()), [], "it does not answer for the site");
     }
 
@@ -165,7 +165,7 @@ mod tests {
         };
         for seconds in [0, 1_000] {
             start(&mut log, &bound(), seconds);
-            assert!(!log.has_arrived(SITE, &region("eu")));
+            assert_eq!(log.exclusive_since(SITE, &region("eu")), None);
             start(&mut log, &unbound, seconds + 100);
             assert_eq!(until(&log), [EventTime::MAX]);
             catch_up(&mut log, &unbound, seconds + 200);

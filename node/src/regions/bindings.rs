@@ -66,11 +66,13 @@ impl Exchange {
         self.binding_log.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns true if a site is bound, and no other region has events of it that its own one lacks.
-    pub(super) fn has_arrived(&self, site: &str) -> bool {
-        let Some(region) = self.bindings.region_of(site) else { return false };
-        self.foreign_sites.is_bound(site)
-            || self.binding_log().is_some_and(|log| log.has_arrived(site, region))
+    /// Returns the time from which no other region has events of a bound site that this one must pull.
+    pub(super) fn exclusive_since(&self, site: &str) -> Option<EventTime> {
+        let region = self.bindings.region_of(site)?;
+        if self.foreign_sites.is_bound(site) {
+            return Some(EventTime::EPOCH);
+        }
+        self.binding_log()?.exclusive_since(site, region)
     }
 
     /// Returns true if a site was bound to another region only after this time; `None` until the log is read.
