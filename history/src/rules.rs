@@ -28,6 +28,7 @@ use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::cardinality::DEFAULT_LIMIT;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::EventTime;
 
 pub(crate) const FOLDER: &str = "rules";
 const PREFIX: &str = "rules/node-";
@@ -35,7 +36,7 @@ const PREFIX: &str = "rules/node-";
 /// Interval at which a node records its rules again.
 pub const RECORD_EVERY: Duration = Duration::from_hours(1);
 /// Distance to the newest object within which the rules of a node count, also if the node has stopped.
-pub const CURRENT_WITHIN: Duration = Duration::from_hours(24);
+const CURRENT_WITHIN: Duration = Duration::from_hours(24);
 /// Distance to the newest object at which garbage collection deletes the rules of a node.
 const KEEP: Duration = Duration::from_hours(30 * 24);
 
@@ -237,6 +238,26 @@ impl StoreRules {
 /// # Errors
 /// See [`StoreError`].
 pub async fn current_nodes(store: &Store) -> Result<Vec<NodeId>, StoreError> {
+    Ok(current_records(store).await?.into_iter().map(|(_, node)| node).collect())
+}
+
+/// Writes the current rules again if the whole cluster was stopped for long. Otherwise the first node that records its own would be the only
+/// one that counts.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn renew_after_stop(store: &Store, starting: &NodeId, now: EventTime) -> Result<(), StoreError> {
+    let records = current_records(store).await?;
+    if records.first().is_some_and(|(newest, _)| now.since(*newest) > CURRENT_WITHIN) {
+        for (_, node) in records.iter().filter(|(_, node)| node != starting) {
+            let path = format!("{PREFIX}{node}");
+            store.put(&path, store.get(&path).await?).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn current_records(store: &Store) -> Result<Vec<(EventTime, NodeId)>, StoreError> {
     let mut nodes = Vec::new();
     for object in store.list(FOLDER).await? {
         let node = object.path.strip_prefix(PREFIX).and_then(|id| NodeId::new(id).ok());
@@ -245,7 +266,7 @@ pub async fn current_nodes(store: &Store) -> Result<Vec<NodeId>, StoreError> {
     nodes.sort_by_key(|(modified, _)| std::cmp::Reverse(*modified));
     let Some(&(newest, _)) = nodes.first() else { return Ok(Vec::new()) };
     nodes.retain(|(modified, _)| newest.since(*modified) <= CURRENT_WITHIN);
-    Ok(nodes.into_iter().map(|(_, node)| node).collect())
+    Ok(nodes)
 }
 
 fn milliseconds(duration: Duration) -> u64 {

@@ -4,7 +4,8 @@
 use super::history::{clock, relax_timeouts, restart};
 use super::months::{DAILY, ask_all, days_before, until_files};
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::fs::File;
+use std::time::{Duration, UNIX_EPOCH};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
@@ -155,21 +156,22 @@ async fn after_a_long_stop_the_retention_of_an_absent_node_counts_for_a_day_and_
     let own = std::fs::read_dir(history.join("rules")).unwrap().next().unwrap().unwrap().path();
     let absent = own.with_file_name("node-absent");
     std::fs::copy(&own, &absent).unwrap();
-    for path in [own, absent] {
-        let file = std::fs::File::open(path).unwrap();
-        file.set_modified(file.metadata().unwrap().modified().unwrap() - 3 * DAY).unwrap();
+    let stopped = UNIX_EPOCH + clock.now().minus(3 * DAY).since(EventTime::EPOCH);
+    for path in [&own, &absent] {
+        File::open(path).unwrap().set_modified(stopped).unwrap();
     }
 
     cluster.start_node_with(0, |node| node.retention.days = DAY).await;
-    cluster.until_history_is_read().await;
-    cluster.http.until_complete().await;
+    cluster.until("the rules are recorded", |_| own.metadata().unwrap().modified().unwrap() != stopped).await;
+    restart(&mut cluster, 1, |_| {}).await;
     // Retention runs between two compactions.
     for replacements in 2..=3 {
         post_clicks(&cluster, day.plus(39 * DAY), &[1]).await;
         until_files(&history, "replacements", replacements).await;
     }
     assert_eq!(json!(cluster.http.rows(question(day)).await), json!([[3]]));
-    clock.set(clock.now().plus(DAY + Duration::from_secs(1)));
+    let over_a_day_earlier = own.metadata().unwrap().modified().unwrap() - DAY - Duration::from_secs(1);
+    File::open(absent).unwrap().set_modified(over_a_day_earlier).unwrap();
     until_expired(&cluster, day, 0).await;
 }
 

@@ -12,12 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::rules::{
-    CURRENT_WITHIN, Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, losses,
-    losses_without_record,
+    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, losses, losses_without_record,
+    renew_after_stop,
 };
+use tidemark_history::store::StoreError;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::data::time::Clock;
 use tokio::time::Instant;
 
 const RECORD_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -28,9 +29,6 @@ pub(super) struct RulesKeeper {
     id: NodeId,
     /// Earlier name of this node, until its rules are withdrawn.
     former_id: Option<NodeId>,
-    started_at: EventTime,
-    /// Nodes whose rules counted when this one started. After a long stop of the whole cluster, its own record makes theirs look old.
-    current_at_start: Vec<NodeId>,
     shards: ShardCount,
     own: Arc<StoreRules>,
     /// Not set until the node has warned of its losses.
@@ -44,8 +42,6 @@ impl RulesKeeper {
             clock: Arc::clone(&context.clock),
             id: context.config.id.clone(),
             former_id: context.acceptance.former_id.clone(),
-            started_at: context.clock.now(),
-            current_at_start: Vec::new(),
             shards: context.config.shards,
             own: Arc::clone(context.compactors.rules()),
             record_at: None,
@@ -56,8 +52,6 @@ impl RulesKeeper {
     pub(super) async fn announce(&mut self) -> bool {
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return false };
         if self.record_at.is_none() {
-            let Ok(current) = current_nodes(self.history.store()).await else { return false };
-            self.current_at_start = current;
             let Some(losses) = self.find_losses(&history).await else { return false };
             for loss in losses {
                 warn(&loss);
@@ -65,7 +59,7 @@ impl RulesKeeper {
         }
         if self.record_at.is_none_or(|at| at <= Instant::now()) {
             // Retention must go on if this fails: the store may be full.
-            let pause = match self.own.record(self.history.store(), &self.id).await {
+            let pause = match self.record().await {
                 Ok(()) => RECORD_EVERY,
                 Err(error) => {
                     tracing::debug!(%error, "cannot record the rules; retrying later");
@@ -75,6 +69,11 @@ impl RulesKeeper {
             self.record_at = Some(Instant::now() + pause);
         }
         true
+    }
+
+    async fn record(&self) -> Result<(), StoreError> {
+        renew_after_stop(self.history.store(), &self.id, self.clock.now()).await?;
+        self.own.record(self.history.store(), &self.id).await
     }
 
     /// Withdraws the rules of this node's earlier name. If a member has that name, the data folder is a copy, and the rules are that member's.
@@ -107,10 +106,7 @@ impl RulesKeeper {
     /// Returns the rules that keep what any node keeps: those of the view, failed ones, and those that have stopped recently.
     pub(super) async fn agreed(&self, view: &View) -> Result<StoreRules, RulesError> {
         // A node that restarts leaves the view.
-        let mut current = current_nodes(self.history.store()).await?;
-        if self.clock.now().since(self.started_at) <= CURRENT_WITHIN {
-            current.extend_from_slice(&self.current_at_start);
-        }
+        let current = current_nodes(self.history.store()).await?;
         let nodes = view.nodes().chain(view.read_only()).map(|node| &node.id).chain(view.absent());
         let others: BTreeSet<&NodeId> = nodes.chain(&current).filter(|id| **id != self.id).collect();
         let mut agreed = StoreRules::clone(&self.own);
