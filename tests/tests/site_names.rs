@@ -63,6 +63,9 @@ async fn assert_found_together(cluster: &Cluster, day: EventTime) {
     assert_eq!(rows(filtered).await, json!([[242]]));
     let prefixed = json!({"site": "*", "filters": [{"dimension": "site", "prefix": "www.a."}]});
     assert_eq!(rows(prefixed).await, json!([[242]]));
+    let unrelated =
+        json!({"site": "*", "groupBy": ["site"], "filters": [{"dimension": "site", "prefix": "www.b"}]});
+    assert_eq!(rows(unrelated).await, json!([]));
     assert_eq!(sites(cluster).await.sites, ["a.example", "bücher.example"]);
 }
 

@@ -315,7 +315,8 @@ impl Predicate {
             *sites = names.collect();
         }
         if let Self::Prefix(prefix) | Self::NotPrefix(prefix) = &mut self
-            && let Some(rest) = prefix.strip_prefix("www.").filter(|rest| !rest.is_empty())
+            && let Some(rest) =
+                prefix.strip_prefix("www.").filter(|rest| rest.contains('.') && !rest.starts_with("www."))
         {
             *prefix = rest.to_owned();
         }
