@@ -72,11 +72,14 @@ fn make_room<T: PartialEq>(list: &mut Vec<T>, own: &[T], limit: usize) {
 }
 
 impl Schema {
-    /// Returns the names of the default dimensions and measures that this schema lacks. The dashboard leaves out the parts that need them.
+    /// Returns the names of the default dimensions and measures that this schema lacks or defines otherwise. The dashboard needs them.
     pub fn missing_defaults(&self) -> Vec<String> {
         let dimensions = DEFAULT_DIMENSIONS.into_iter().filter(|name| self.dimension_index(name).is_none());
-        let measures = Self::default().measures.into_iter().map(|measure| measure.name);
-        dimensions.map(str::to_owned).chain(measures.filter(|name| self.measure(name).is_none())).collect()
+        let measures = Self::default()
+            .measures
+            .into_iter()
+            .filter(|default| self.measure(&default.name) != Some(default));
+        dimensions.map(str::to_owned).chain(measures.map(|measure| measure.name)).collect()
     }
 }
 
@@ -130,6 +133,7 @@ mod tests {
         let schema =
             SchemaLists { added_measures: vec![count("views")], ..defaults() }.into_schema().unwrap();
         assert_eq!(schema.measures()[0], count("views"), "queries without a measure take the first");
+        assert_eq!(schema.missing_defaults(), ["views"]);
     }
 
     #[test]
