@@ -6,27 +6,23 @@
 //! Senders of events cannot write to a feed, and cannot choose an address to fetch: the token of a list covers its feeds.
 
 use super::cache::RankingError;
-use super::question::MAX_FEEDS;
 use crate::delivery::client;
 use crate::message::printable;
 use crate::pages::{self, Headlines};
 use encoding_rs::{Encoding, UTF_8};
 use futures::future::try_join_all;
 use quick_xml::Reader;
-use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
 use reqwest::header::{LOCATION, USER_AGENT};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use tidemark_model::data::canonical::{self, KeepParams};
-use tidemark_model::query::MAX_FILTER_VALUES;
 use tidemark_server::work;
 use url::Url;
 
 const MAX_BYTES: usize = 8 << 20;
 /// Stories of one feed, as in a news sitemap. Feeds begin with the newest, and the rest is ignored.
 const MAX_STORIES: usize = 1_000;
-const _: () = assert!(MAX_FEEDS * MAX_STORIES <= MAX_FILTER_VALUES);
 /// The word `bot` keeps the request out of the views that are counted from access logs.
 const AGENT: &str = concat!("tidemark-feed-bot/", env!("CARGO_PKG_VERSION"));
 
@@ -54,9 +50,9 @@ impl Stories {
         let entries = entries(&decode(body)).map_err(|error| format!("it is not valid XML: {error}"))?;
         let keep = KeepParams::all();
         let mut stories = Self::default();
-        for Entry { link, title } in entries {
+        for Entry { link, title, is_html } in entries {
             // Content systems escape headlines as HTML, and then again as XML.
-            let title = unescaped(&title);
+            let title = unescaped(&if is_html { without_tags(&title) } else { title });
             let title = title.split_whitespace().collect::<Vec<_>>().join(" ");
             if let Ok(page) = canonical::url(site, link.trim(), &keep)
                 && pages::link(site, &page.url).is_some()
@@ -71,10 +67,6 @@ impl Stories {
             ));
         }
         Ok(stories)
-    }
-
-    pub(super) fn urls(&self) -> Vec<String> {
-        self.0.keys().cloned().collect()
     }
 
     /// Returns the headlines of counted URLs.
@@ -144,6 +136,8 @@ fn decode(body: &[u8]) -> Cow<'_, str> {
 struct Entry {
     link: String,
     title: String,
+    /// True if Atom says that the title has markup.
+    is_html: bool,
 }
 
 /// Meaning of an open element.
@@ -184,6 +178,8 @@ fn entries(xml: &str) -> Result<Vec<Entry>, Box<dyn std::error::Error>> {
             Event::Start(tag) => {
                 let element = open.last().unwrap_or(&Element::Outside).child(&tag);
                 open.push(element);
+                entry.is_html |= element == Element::Title
+                    && tag.try_get_attribute("type")?.is_some_and(|kind| *kind.value == *b"html");
                 if element != Element::Link || !entry.link.is_empty() {
                     continue;
                 }
@@ -219,9 +215,16 @@ fn atom_link(tag: &BytesStart<'_>) -> Option<String> {
     Some(unescaped(&String::from_utf8_lossy(&href.value)))
 }
 
+/// Decodes entities by the rules for attributes, which leave the `&copy=1` of a link alone.
 fn unescaped(text: &str) -> String {
-    let text = text.replace("&nbsp;", " ");
-    unescape(&text).map(Cow::into_owned).unwrap_or(text)
+    htmlize::unescape_attribute(text).into_owned()
+}
+
+fn without_tags(html: &str) -> String {
+    let pieces = html.split_inclusive('>');
+    pieces
+        .map(|piece| piece.rsplit_once('<').filter(|_| piece.ends_with('>')).map_or(piece, |(text, _)| text))
+        .collect()
 }
 
 #[cfg(test)]
@@ -247,15 +250,16 @@ mod tests {
         ]);
         let latin = format!("\n<?xml version='1.0' encoding='ISO-8859-1'?>{plain}");
         let atom = r#"<feed><entry><link rel="edit" href="/edit"/><link href="https://a.example/tür"/>
-            <title type="html">Tür &amp;amp; Tor</title><source><title>Agency</title></source></entry></feed>"#;
+            <title type="html">&lt;em>Tür&lt;/em> &amp;amp; Tor</title><source><title>Agency</title></source></entry></feed>"#;
         let sitemap = "<urlset><url><loc>https://a.example/tür</loc><n:news><n:title>Tür & Tor</n:title></n:news>
             <image:image><image:loc>/a.png</image:loc><image:title>Photo</image:title></image:image></url></urlset>";
-        let bodies: [Vec<u8>; 7] = [
+        let bodies: [Vec<u8>; 8] = [
             plain.clone().into(),
             format!("\u{feff}{plain}").into(),
             format!("\u{feff}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
             latin.chars().map(|letter| letter as u8).collect(),
             rss(&[("\r\n /t%C3%BCr\r\n", "<![CDATA[ T&#252;r\r\n&#038;&nbsp;Tor]]>")]).into(),
+            rss(&[("/tür", "<![CDATA[T&uuml;r & Tor]]>")]).into(),
             atom.into(),
             sitemap.into(),
         ];

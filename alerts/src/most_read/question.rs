@@ -19,7 +19,7 @@ use url::Url;
 use url::form_urlencoded::Serializer;
 
 pub(super) const PATH: &str = "/v1/most-read";
-pub(super) const MAX_FEEDS: usize = 8;
+const MAX_FEEDS: usize = 8;
 const MAX_FILTERS: usize = 8;
 const MAX_FILTER_BYTES: usize = 500;
 const WINDOWS: RangeInclusive<Duration> = Duration::from_secs(300)..=Duration::from_secs(7 * 86_400);

@@ -12,7 +12,7 @@ use super::question::MostReadQuestion;
 use crate::config::VISITORS;
 use crate::message::printable;
 use crate::pages::{self, Headlines};
-use crate::rows::{Rows, has_value, one_of};
+use crate::rows::{Rows, has_value};
 use reqwest::Url;
 use serde_json::json;
 use std::time::Duration;
@@ -22,6 +22,8 @@ use tidemark_proto::v1;
 const PUBLISHED_AT: &str = "published_at";
 /// Pages that are read beyond the limit, in place of those that are left out.
 const SPARE_PAGES: u32 = 50;
+/// Pages among which the stories of feeds are found. A filter on their links would need a lookup for those with parameters.
+const PAGES_FOR_FEEDS: u32 = 5_000;
 /// A site marks its stories if one of ten readers has read one in the last day. At night a shorter time may have no reader of a story.
 const STORY_WINDOW: Duration = Duration::from_secs(86_400);
 const READERS_PER_STORY_READER: u64 = 10;
@@ -40,14 +42,11 @@ pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> R
         published.is_none() && has_stories(api, readers(STORY_WINDOW.max(question.window))).await?;
     let mut query = v1::Query {
         group_by: vec!["url".to_owned()],
-        limit: question.limit + SPARE_PAGES,
+        limit: if published.is_some() { PAGES_FOR_FEEDS } else { question.limit + SPARE_PAGES },
         ..readers(question.window)
     };
     if has_stories {
         query.filters.push(has_value(PUBLISHED_AT));
-    }
-    if let Some(published) = &published {
-        query.filters.push(one_of("url", published.urls()));
     }
     let ranked = Rows::read(api, &query).await?;
     let minimum = u64::from(question.minimum);

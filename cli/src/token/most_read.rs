@@ -24,7 +24,9 @@ pub(crate) struct MostReadOptions {
     #[arg(long, value_name = "SITE", value_parser = values::site_spelling)]
     site: String,
 
-    /// RSS, Atom or news sitemap with the only stories and headlines that the list may have; repeat it for several
+    /// RSS, Atom or news sitemap with the only stories that the list may have
+    ///
+    /// Headlines come from it, too. Repeat the flag for several feeds.
     #[arg(long = "feed", value_name = "URL")]
     feeds: Vec<String>,
 
