@@ -189,7 +189,11 @@ impl RunningParts {
     }
 
     /// Returns the routes of gRPC and HTTP.
-    pub(super) fn routes(&self, services: Services, parts: &NodeParts) -> Result<axum::Router, StartError> {
+    pub(super) fn routes(
+        &self,
+        services: Services,
+        parts: &NodeParts,
+    ) -> Result<axum::Router, tonic_reflection::server::Error> {
         let pages = http::Pages {
             registry: Arc::clone(&parts.registry),
             shards: self.shards(),
