@@ -30,10 +30,10 @@ RUN apt-get update && apt-get install -y --no-install-recommends make=4.3-4.1 py
 WORKDIR /src
 COPY --from=code /src .
 # Builds the dashboard first. Cargo only warns if it is missing, but an image must have it.
-RUN npm --prefix dashboard ci --no-audit --no-fund \
-    && cp dashboard/package-lock.json dashboard/node_modules/installed-lock.json \
-    && npm --prefix dashboard run generate \
-    && npm --prefix dashboard run check
+RUN npm --prefix coordinator/dashboard ci --no-audit --no-fund \
+    && cp coordinator/dashboard/package-lock.json coordinator/dashboard/node_modules/installed-lock.json \
+    && npm --prefix coordinator/dashboard run generate \
+    && npm --prefix coordinator/dashboard run check
 ENV CARGO_INCREMENTAL=0 \
     TIDEMARK_PACKAGED=1 \
     RUSTFLAGS="--remap-path-prefix=/src=. --remap-path-prefix=/usr/local/cargo=cargo"

@@ -104,5 +104,5 @@ def bill_matches(bill, code):
     names = {name for name, _ in listed}
     tools = names & {"proptest", "protox", "serde_derive", "tidemark-tests", "typescript", "vite"}
     expect(not tools, f"the bill has {tools}")
-    imported = set(json.loads((ROOT / "dashboard/package.json").read_text())["dependencies"])
+    imported = set(json.loads((ROOT / "coordinator/dashboard/package.json").read_text())["dependencies"])
     expect(imported <= names or b"assets/index" not in code, f"the bill lacks {imported - names}")

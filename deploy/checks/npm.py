@@ -40,7 +40,7 @@ def check(report, program):
         project = Path(name)
         with report.check("npm installs the package, its types hold, and a server can run code that uses it"):
             install(project)
-            tsc = [tools_of("dashboard") / ".bin/tsc", "--strict", "--target", "es2022", "app.ts"]
+            tsc = [tools_of("coordinator/dashboard") / ".bin/tsc", "--strict", "--target", "es2022", "app.ts"]
             run(*tsc, "--module", "nodenext", cwd=project)
             run("node", "app.js", cwd=project)
         if not (project / "app.js").exists():
@@ -49,7 +49,7 @@ def check(report, program):
             chromium = os.environ.get("CHROMIUM") or on_machine("chromium")
             tools_of("edge/e2e")
             (project / "index.html").write_text('<!doctype html><script type="module" src="/app.ts"></script>')
-            run(tools_of("dashboard") / ".bin/vite", "build", cwd=project)
+            run(tools_of("coordinator/dashboard") / ".bin/vite", "build", cwd=project)
             bundle = next(project.glob("dist/assets/*.js"))
             settings = {"CHROMIUM": chromium, "TIDEMARK_PROGRAM": str(program.there()), "BUNDLE": str(bundle)}
             run("node", "--test", "bundle.test.mjs", env=program.environment(settings), cwd=ROOT / "edge/e2e")

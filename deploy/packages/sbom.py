@@ -91,7 +91,7 @@ def add_crates(graph, program, checksums):
 
 def add_npm_packages(graph, dashboard):
     """Adds the packages that the dashboard needs in a browser."""
-    lock = json.loads((ROOT / "dashboard/package-lock.json").read_text())["packages"]
+    lock = json.loads((ROOT / "coordinator/dashboard/package-lock.json").read_text())["packages"]
 
     def add_dependencies(folder, parent):
         optional = lock[folder].get("peerDependenciesMeta", {})

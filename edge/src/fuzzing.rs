@@ -1,4 +1,4 @@
-//! Entry points for `fuzz/`: posts of browsers and servers without a port.
+//! Entry points for `tests/fuzz/`: posts of browsers and servers without a port.
 //!
 //! Owns: building events from a body and from a pixel's query, as requests do.
 //! Does not own: parsing (`post`), building (`event`), access (`http`).

@@ -1,6 +1,6 @@
-//! End-to-end scenarios of `bench/README.md`: processes of the release build under load by `tidemark loadgen`.
+//! End-to-end scenarios of `tests/bench/README.md`: processes of the release build under load by `tidemark loadgen`.
 //!
-//! `bench/run.sh` runs it. The benchmark only prints its results; it asserts nothing.
+//! `tests/bench/run.sh` runs it. The benchmark only prints its results; it asserts nothing.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -282,7 +282,7 @@ fn resident_bytes(pid: u32) -> u64 {
 /// Runs the generator. Returns its report and its CPU time.
 async fn load(to: &[&str], flags: &[&str]) -> (Value, f64) {
     // In production, the generator runs on other machines.
-    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../bench/beside.sh"));
+    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/bench/beside.sh"));
     command.arg(program()).args(["loadgen", "--json"]).args(to).args(flags);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let pid = child.id().unwrap();

@@ -48,6 +48,7 @@ mod store_mounts;
 mod stored_events;
 mod tenants;
 mod tracker;
+mod tree;
 mod two_writers;
 mod typed_answers;
 mod upgrade;

@@ -1,7 +1,7 @@
-//! The dashboard in a browser: runs the Playwright tests of `dashboard/e2e` with the system's Chromium.
+//! The dashboard in a browser: runs the Playwright tests of `coordinator/dashboard/e2e` with the system's Chromium.
 //!
 //! Owns: the notice with the reason if the tests cannot run.
-//! Does not own: the prerequisites (`tidemark_tests::browser`), the tests (`dashboard/e2e/*.spec.ts`), and the clusters, which those tests
+//! Does not own: the prerequisites (`tidemark_tests::browser`), the tests (`coordinator/dashboard/e2e/*.spec.ts`), and the clusters, which those tests
 //! start, kill and restart themselves.
 //!
 //! To run a single test and print the browser's log if it fails: `TIDEMARK_E2E="part of its name" cargo test -p tidemark-tests --test
@@ -20,7 +20,7 @@ const PLAYWRIGHT: &str = "node_modules/@playwright/test/cli.js";
 #[test]
 #[ignore = "takes minutes: `tests/long` runs it"]
 fn the_browser_tests_of_the_dashboard_pass() {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("dashboard/e2e");
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("coordinator/dashboard/e2e");
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let chromium = match tidemark_dashboard::MISSING_REASON {
         "" => ready(&tests, temporary),

@@ -3,6 +3,7 @@
 //! Packages with a `tests/all.rs` list their test programs explicitly (`autotests = false`). A new file would be ignored silently.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
+use super::tree::packages;
 use std::fs;
 use std::path::Path;
 
@@ -11,8 +12,8 @@ fn every_test_file_belongs_to_a_program() {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut named = 0;
     let mut left_out = Vec::new();
-    for package in fs::read_dir(workspace).unwrap() {
-        let package = package.unwrap().path();
+    for package in packages() {
+        let package = workspace.join(package.folder);
         let Ok(all) = fs::read_to_string(package.join("tests/all.rs")) else { continue };
         // The package of the program is the workspace root.
         let manifest = fs::read_to_string(package.join("Cargo.toml"));

@@ -86,7 +86,7 @@ impl QueryLoad {
     }
 }
 
-/// Name of the thread that sends queries. `bench/beside.sh` finds the thread by it, to raise its priority.
+/// Name of the thread that sends queries. `tests/bench/beside.sh` finds the thread by it, to raise its priority.
 const THREAD_NAME: &str = "queries";
 
 /// Runtime with a single thread.

@@ -1,0 +1,25 @@
+import { defineConfig } from "vite";
+
+export default defineConfig({
+  // A proxy can serve the dashboard below any path, so its files name each other by relative addresses.
+  base: "./",
+  // The compiler transforms JSX, so no plugin is needed.
+  oxc: { jsx: { runtime: "automatic", importSource: "preact" } },
+  build: {
+    outDir: process.env.TIDEMARK_DASHBOARD_OUT ?? "dist",
+    emptyOutDir: true,
+    target: "es2022",
+    // A single file for styles, because all of it is small and needed at once.
+    cssCodeSplit: false,
+    assetsInlineLimit: 0,
+    modulePreload: { polyfill: false },
+    // One script for the first paint. Otherwise each part that a lazy view shares with it becomes a request of its own.
+    rolldownOptions: { output: { codeSplitting: { groups: [{ name: "shell", tags: ["$initial"] }] } } },
+  },
+  server: {
+    // The bookmarklet contains the overlay.
+    fs: { allow: [".", "../../edge/tracker"] },
+    // For `npm run dev` next to a running demo.
+    proxy: { "/tidemark.v1": "http://127.0.0.1:8100", "/v1": "http://127.0.0.1:8100", "/session": "http://127.0.0.1:8100" },
+  },
+});

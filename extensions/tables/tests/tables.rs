@@ -1,0 +1,298 @@
+//! Tables for other engines have the same totals as history, at each moment of its changes.
+#![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
+
+#[path = "../../../node/history/tests/support/world.rs"]
+mod world;
+
+use crate::world::{World, after, bucket, day, events, old_schema};
+use parquet::file::reader::{FileReader as _, SerializedFileReader};
+use parquet::record::{Field, Row};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tidemark_history::faults::Action;
+use tidemark_history::flat_files::FlatFiles;
+use tidemark_history::retention::Retention;
+use tidemark_history::store::Operation;
+use tidemark_model::data::hot_keys::salted_page;
+use tidemark_tables::{TableError, TableName, TableReport, Tables};
+
+const ALL: [TableName; 4] = TableName::ALL;
+
+async fn update(
+    world: &World,
+    writer: u64,
+    tables: &[TableName],
+) -> Result<BTreeMap<TableName, TableReport>, TableError> {
+    Tables(tables.iter().copied().collect())
+        .update(&FlatFiles::new(world.compactor(writer), old_schema()))
+        .await
+}
+
+/// Reads the newest version of a table as any reader does, from its first one on.
+async fn rows_of(world: &World, table: TableName) -> Vec<BTreeMap<String, Field>> {
+    let log = world.store.list(&format!("{}/_delta_log", table.folder())).await.unwrap();
+    let mut files = BTreeSet::new();
+    for version in log.iter().filter(|object| object.path.ends_with(".json")) {
+        let text = String::from_utf8(world.store.get(&version.path).await.unwrap().into()).unwrap();
+        for action in text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()) {
+            let path = |of: &str| action[of]["path"].as_str().map(str::to_owned);
+            if let Some(path) = path("remove") {
+                assert!(files.remove(&path), "{path} is removed without having been added");
+            }
+            if let Some(path) = path("add") {
+                assert!(files.insert(path), "a file is added twice");
+            }
+        }
+    }
+    let mut rows = Vec::new();
+    for file in files {
+        let bytes = world.store.get(&format!("{}/{file}", table.folder())).await.unwrap();
+        let reader = SerializedFileReader::new(bytes).unwrap();
+        let fields =
+            |row: Row| row.get_column_iter().map(|(name, field)| (name.clone(), field.clone())).collect();
+        rows.extend(reader.get_row_iter(None).unwrap().map(|row| fields(row.unwrap())));
+    }
+    rows
+}
+
+fn sum(rows: &[BTreeMap<String, Field>], column: &str) -> i64 {
+    let number = |row: &BTreeMap<String, Field>| match &row[column] {
+        Field::Long(number) => *number,
+        Field::ULong(number) => *number as i64,
+        _ => 0,
+    };
+    rows.iter().map(number).sum()
+}
+
+/// Updates all tables, and compares them with the committed events.
+async fn check(world: &World, periods: &[&str]) {
+    update(world, 1, &ALL).await.unwrap();
+    let views = world.events.iter().filter(|event| event.kind == "view").count() as i64;
+    let bytes: u64 = world.events.iter().filter_map(|event| event.values.get("bytes")).sum();
+    let rows = rows_of(world, TableName::Rows).await;
+    assert_eq!((sum(&rows, "views"), sum(&rows, "bytes")), (views, bytes as i64));
+    let found: BTreeSet<String> = rows.iter().map(|row| row["period"].to_string().replace('"', "")).collect();
+    assert_eq!(found.iter().map(String::as_str).collect::<Vec<_>>(), periods);
+    let receipts = rows_of(world, TableName::Receipts).await;
+    assert_eq!(sum(&receipts, "events_counted"), world.events.len() as i64);
+    let raw = rows_of(world, TableName::Raw).await;
+    assert_eq!((raw.len(), sum(&raw, "bytes")), (world.events.len(), bytes as i64));
+}
+
+#[tokio::test]
+async fn tables_follow_commits_compaction_rebuild_and_retention() {
+    follow_changes(World::new(4, 10_000).await).await;
+    follow_changes(World::of_tables(4, 10_000).await).await;
+}
+
+async fn follow_changes(mut world: World) {
+    world.commit(&events(1, 300, day(), &[0, 7, 100])).await;
+    check(&world, &["5m"]).await;
+    assert_eq!(rows_of(&world, TableName::Events).await.len(), 300);
+    world.commit(&events(2, 200, day(), &[7, 8])).await;
+    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    world.commit(&events(3, 100, day(), &[8])).await;
+    check(&world, &["5m"]).await;
+    assert_eq!(rows_of(&world, TableName::Events).await.len(), 600);
+    let rebuilt = world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &old_schema()).await;
+    rebuilt.unwrap().unwrap();
+    check(&world, &["5m"]).await;
+    // Five-minute rows have expired.
+    world.clock.set(day().end().plus(Duration::from_secs(20 * 86_400)));
+    let days = |days: u64| Duration::from_secs(days * 86_400);
+    let retention = Retention { five_minutes: days(9), raw: days(30), days: days(700) };
+    world.compactor(1).expire(&retention).await.unwrap().unwrap();
+    check(&world, &["1d"]).await;
+    // Nothing has changed since.
+    let reports = update(&world, 1, &ALL).await.unwrap();
+    assert!(reports.values().all(|report| report.added + report.removed == 0), "{reports:?}");
+}
+
+#[tokio::test]
+async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
+    let mut world = World::of_tables(2, 10_000).await;
+    world.store.put("raw/readme", "mine".into()).await.unwrap();
+    for seed in 0..12 {
+        world.commit(&events(seed, 10, day(), &[seed as usize])).await;
+        if seed == 5 {
+            world.compactor(1).compact(day()).await.unwrap().unwrap();
+        }
+        let before = world.paths().await;
+        // The checkpoint of version 10 deletes files that no version has had for a day.
+        world.clock.set(day().end().plus(Duration::from_secs(seed * 86_400)));
+        update(&world, 1, &[TableName::Raw]).await.unwrap();
+        let outside_log = |path: &&String| !path.starts_with("raw/_delta_log/");
+        assert!(world.paths().await.iter().filter(outside_log).eq(before.iter().filter(outside_log)));
+    }
+    assert!(world.paths().await.iter().any(|path| path.ends_with("00010.checkpoint.parquet")));
+}
+
+#[tokio::test]
+async fn a_hot_url_is_one_url_with_one_row_per_key() {
+    let mut world = World::new(4, 10_000).await;
+    let mut hot = events(1, 400, day(), &[3, 4]);
+    for (at, event) in hot.iter_mut().enumerate() {
+        event.site = "hot.example".to_owned();
+        event.url = if at % 3 == 0 { "/a".to_owned() } else { salted_page("/a", at as u32 % 16) };
+        event.dimensions.clear();
+    }
+    world.commit(&hot).await;
+    world.commit(&events(2, 50, day(), &[3])).await;
+    world.compactor(1).compact(day()).await.unwrap().unwrap();
+    check(&world, &["5m"]).await;
+    let rows = rows_of(&world, TableName::Rows).await;
+    let hot: Vec<_> = rows.iter().filter(|row| row["site"].to_string().contains("hot.example")).collect();
+    let urls: BTreeSet<String> = hot.iter().map(|row| row["url"].to_string()).collect();
+    assert_eq!((hot.len(), urls), (2, ["\"/a\"".to_owned()].into()), "{hot:?}");
+}
+
+#[tokio::test]
+async fn a_lost_or_damaged_log_is_written_again() {
+    let mut world = World::new(2, 10_000).await;
+    for seed in 0..25 {
+        world.commit(&events(seed, 10, day(), &[seed as usize])).await;
+        check_versions(&world).await;
+    }
+    let log = world.store.list("tables/rows/_delta_log").await.unwrap();
+    assert!(log.iter().any(|object| object.path.ends_with("00020.checkpoint.parquet")), "{log:?}");
+    world.store.put("tables/rows/_delta_log/00000000000000000024.json", "{".into()).await.unwrap();
+    let report = update(&world, 1, &ALL).await.unwrap();
+    assert_eq!((report[&TableName::Rows].version, report[&TableName::Rows].added), (25, 25));
+    let logs = world.store.list("raw/_delta_log").await.unwrap();
+    for object in world.store.list("tables").await.unwrap().into_iter().chain(logs) {
+        world.store.delete(&object.path).await.unwrap();
+    }
+    check(&world, &["5m"]).await;
+}
+
+async fn check_versions(world: &World) {
+    let report = update(world, 1, &ALL).await.unwrap();
+    assert!(report.values().all(|report| report.added == 1), "{report:?}");
+}
+
+#[tokio::test]
+async fn concurrent_writers_and_lost_replies_double_nothing() {
+    let mut world = World::new(4, 10_000).await;
+    for seed in 0..6 {
+        world.commit(&events(seed, 40, day(), &[seed as usize, 9])).await;
+        let action = [Action::AsSet, Action::Fail, Action::LoseReply][seed as usize % 3];
+        // Faults end before the retries do.
+        let faults = AtomicU32::new(2);
+        world.faulty.set_hook(move |operation, path| {
+            let is_log = operation == Operation::Create && path.contains("_delta_log");
+            let left = |left: u32| left.checked_sub(1);
+            if is_log && faults.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok() {
+                action
+            } else {
+                Action::AsSet
+            }
+        });
+        let _ = tokio::join!(update(&world, 1, &ALL), update(&world, 2, &ALL));
+        world.faulty.set_hook(|_, _| Action::AsSet);
+        check(&world, &["5m"]).await;
+    }
+}
+
+/// Copies the tables to a folder, each file before the log that names it.
+async fn publish(world: &World, folder: &Path) {
+    let mut paths: Vec<String> = world
+        .paths()
+        .await
+        .into_iter()
+        .filter(|path| path.starts_with("tables/") || path.starts_with("raw/"))
+        .collect();
+    paths.sort_by_key(|path| (path.contains("_delta_log"), path.ends_with("_last_checkpoint"), path.clone()));
+    for path in paths {
+        let file = folder.join(&path);
+        if file.exists() && !path.ends_with("_last_checkpoint") {
+            continue;
+        }
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        let unfinished = folder.join("unfinished");
+        fs::write(&unfinished, world.store.get(&path).await.unwrap()).unwrap();
+        fs::rename(unfinished, file).unwrap();
+    }
+}
+
+/// Changes history like a node. Every tenth step is a compaction, a rebuild, or the end of five-minute rows.
+async fn change(world: &mut World, step: usize) {
+    match step % 10 {
+        5 => _ = world.compactor(1).compact(day()).await.unwrap(),
+        8 => {
+            let rebuilt =
+                world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &old_schema()).await;
+            _ = rebuilt.unwrap();
+        }
+        _ => world.commit(&events(step as u64, 30, day(), &[step % 288, step * 7 % 288])).await,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "installs other engines, and takes minutes: `tests/long` runs it"]
+#[allow(clippy::disallowed_methods, reason = "readers in another process name the same time")]
+async fn foreign_readers_agree_at_random_moments() {
+    let mut world = World::of_tables(4, 10_000).await;
+    let folder = tempfile::tempdir().unwrap();
+    let mut known: Vec<(f64, [i64; 4])> = Vec::new();
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+    change(&mut world, 0).await;
+    update(&world, 1, &ALL).await.unwrap();
+    known.push((now(), totals(&world)));
+    publish(&world, folder.path()).await;
+
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/readers.py");
+    let mut readers = Command::new("python3")
+        .arg(script)
+        .arg(folder.path())
+        .args([env!("CARGO_TARGET_TMPDIR"), "1000"])
+        // ClickHouse reads only files below its working folder.
+        .current_dir(folder.path())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let output = readers.stdout.take().unwrap();
+    let output = std::thread::spawn(move || std::io::read_to_string(output).unwrap());
+    let mut step = 0;
+    while readers.try_wait().unwrap().is_none() {
+        step += 1;
+        change(&mut world, step).await;
+        update(&world, 1, &ALL).await.unwrap();
+        // From this moment on, readers may see the new numbers. The old ones are gone when all is copied.
+        known.push((now(), totals(&world)));
+        publish(&world, folder.path()).await;
+        known.push((now(), totals(&world)));
+    }
+    assert!(readers.wait().unwrap().success());
+    let output = output.join().unwrap();
+    if output.starts_with("SKIPPED") {
+        // Written to the terminal directly, because the test runner hides the output of passing tests.
+        _ = write!(std::io::stderr().lock(), "{output}");
+        return;
+    }
+    for line in output.lines() {
+        let parts: Vec<&str> = line.split(' ').collect();
+        let table = ALL.iter().position(|table| table.folder() == parts[1]).unwrap();
+        let number: i64 = parts[2].parse().unwrap();
+        let from: f64 = parts[3].parse().unwrap();
+        let to: f64 = parts[4].parse().unwrap();
+        let first = known.partition_point(|(at, _)| *at <= from).saturating_sub(2);
+        let possible = known[first..].iter().take_while(|(at, _)| *at <= to);
+        let possible: Vec<i64> = possible.map(|(_, totals)| totals[table]).collect();
+        assert!(possible.contains(&number), "{line}: one of {possible:?} is right");
+    }
+    assert_eq!(output.lines().count(), 1000);
+}
+
+/// Returns the numbers of the committed events, by table.
+fn totals(world: &World) -> [i64; 4] {
+    let views = world.events.iter().filter(|event| event.kind == "view").count() as i64;
+    let visitors: BTreeSet<_> = world.events.iter().filter_map(|event| event.visitor).collect();
+    let events = world.events.len() as i64;
+    [views, events, events, events + visitors.len() as i64]
+}
