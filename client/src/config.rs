@@ -10,7 +10,7 @@ use tidemark_journal::SyncPolicy;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_server::backoff::Backoff;
-use tidemark_server::link::{Connect, Dialer};
+use tidemark_server::net::link::{Connect, Dialer};
 
 /// Settings of a producer.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 //! Owns: the errors of connecting, queries, sending and the spool.
 //! Does not own: errors of single blocks (`ticket::DeliveryError`).
 
-use crate::ticket::DeliveryError;
+use crate::producer::ticket::DeliveryError;
 use std::path::PathBuf;
 use std::time::Duration;
 use tidemark_journal::{OpenError, ReadError};

@@ -5,8 +5,8 @@
 //! Does not own: the source of events, and the meaning of answers.
 //!
 //! ```text
-//! batch.rs ──> producer.rs ── blocks ──> delivery_task.rs ──> block_stream.rs (one per node) ──> nodes
-//!                  ^                      │  ^   └─────> spool.rs, sequence_file.rs ──> disk
+//! batch.rs ──> producer ───── blocks ──> delivery_task.rs ──> block_stream.rs (one per node) ──> nodes
+//!                  ^                      │  ^   └─────> spool ──> disk
 //!                  └─ delivery_tracker.rs ┘  └────────── placement_watcher.rs <── Admin.WatchPlacement
 //! ```
 //!
@@ -16,58 +16,45 @@
 //! `examples/page_views.rs` sends events, runs a query and subscribes to it.
 #![forbid(unsafe_code)]
 
-mod batch;
-mod block;
-mod block_stream;
 mod config;
-mod copies;
-mod delivery_task;
-mod delivery_tracker;
+mod delivery;
 mod error;
-mod placement_watcher;
+mod placement;
 mod producer;
 mod queries;
-mod region_routes;
-mod routes;
-mod scheduler;
-mod seal;
-mod sequence_file;
-mod sequence_numbers;
 mod spool;
 mod subscription;
-mod ticket;
-mod totals;
 
-pub use batch::{BatchConfig, Batcher};
 pub use config::{ProducerConfig, ProducerParts, SpoolConfig};
-pub use copies::CopyTotals;
+pub use delivery::copies::CopyTotals;
 pub use error::{ClientError, SendError, SpoolError};
 pub use producer::Producer;
+pub use producer::batch::{BatchConfig, Batcher};
+pub use producer::ticket::{BatchOutcome, DeliveryError, Ticket, Undelivered};
+pub use producer::totals::Totals;
 pub use queries::{EventStream, QueryClient, open};
 pub use spool::SpoolRecovery;
 pub use subscription::{Subscription, SubscriptionEvent};
-pub use ticket::{BatchOutcome, DeliveryError, Ticket, Undelivered};
 pub use tidemark_journal::{Damage, SyncPolicy};
 pub use tidemark_server::backoff::Backoff;
-pub use tidemark_server::link::{Credential, Dialer, Link};
-pub use tidemark_server::tls::{ClientTls, TlsError};
-pub use totals::Totals;
+pub use tidemark_server::net::link::{Credential, Dialer, Link};
+pub use tidemark_server::net::tls::{ClientTls, TlsError};
 
 /// Earlier name of [`ProducerParts`].
 #[doc(hidden)]
 pub use config::ProducerParts as Parts;
+/// Earlier name of [`BatchOutcome`].
+#[doc(hidden)]
+pub use producer::ticket::BatchOutcome as Outcome;
+/// Earlier name of [`DeliveryError`].
+#[doc(hidden)]
+pub use producer::ticket::DeliveryError as Why;
 /// Earlier name of [`SpoolRecovery`].
 #[doc(hidden)]
 pub use spool::SpoolRecovery as SpoolFound;
 /// Earlier name of [`SubscriptionEvent`].
 #[doc(hidden)]
 pub use subscription::SubscriptionEvent as Event;
-/// Earlier name of [`BatchOutcome`].
-#[doc(hidden)]
-pub use ticket::BatchOutcome as Outcome;
-/// Earlier name of [`DeliveryError`].
-#[doc(hidden)]
-pub use ticket::DeliveryError as Why;
 /// Earlier name of [`Dialer`].
 #[doc(hidden)]
-pub use tidemark_server::link::Dialer as Dial;
+pub use tidemark_server::net::link::Dialer as Dial;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
-use tidemark_server::link::{Dialer, Link};
+use tidemark_server::net::link::{Dialer, Link};
 use tonic::transport::Endpoint;
 
 /// Client for queries. Cheap to clone; clones share one connection.

@@ -14,7 +14,7 @@ use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_server::backoff::Backoff;
-use tidemark_server::link::Dialer;
+use tidemark_server::net::link::Dialer;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_stream::StreamExt as _;
 use tokio_util::task::AbortOnDropHandle;

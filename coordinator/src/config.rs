@@ -3,9 +3,9 @@
 //! Owns: the fields, their defaults and their validation, and the flags that set exactly one of them.
 //! Does not own: flags that other commands share (`cli`); clock, view and metrics ([`CoordinatorParts`](crate::CoordinatorParts)).
 
-use crate::extension::Extension;
-use crate::http::ProxyPath;
-use crate::quotas::SiteQuotas;
+use crate::api::extension::Extension;
+use crate::api::http::ProxyPath;
+use crate::query::quotas::SiteQuotas;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;

@@ -6,17 +6,10 @@
 //! argument), connections (`tidemark_server`), time and randomness (arguments).
 //!
 //! ```text
-//!                port (HTTP/1, HTTP/2)
-//!              /          |          \
-//!          grpc         http        readiness
-//!          |   \       /    \            |
-//!          |  subscriptions  event_forwarder
-//!          |      |                |     |
-//!           query                  |     |
-//!             | collector, merge   |     |
-//!             | round, scheduler   |     |
-//!              \                   |    /
-//!               peers (read plan, connections) --- nodes
+//!        .--> live, check --> query --.
+//! api ---+--> events -----------------+--> cluster --> nodes
+//!  |     '--> health -----------------'
+//!  '--> output
 //! ```
 //!
 //! Other crates add routes and background tasks as an [`Extension`].
@@ -31,75 +24,46 @@
 //! port and the time.
 #![forbid(unsafe_code)]
 
+pub mod api;
 pub mod check;
+mod cluster;
 pub mod config;
+mod events;
 pub mod health;
 pub mod metrics;
+mod output;
 
-mod answer_csv;
-mod answer_json;
-mod csv_writer;
-mod describe;
-mod duty;
-mod error;
-mod event_feed;
-mod event_forwarder;
-mod event_json;
-mod extension;
-mod fanout;
-mod file_name;
-mod flow;
-#[cfg(feature = "fuzzing")]
-#[doc(hidden)]
-pub mod fuzzing;
-mod grpc;
-mod http;
-mod notes;
-mod peers;
+mod live;
 mod permit;
-mod plan;
-mod query;
-pub mod quotas;
-mod readable;
-mod readiness;
-mod record_batches;
-mod refused_events;
-mod regions;
-mod sign_outs;
-mod similar_sites;
-mod sites;
-mod stored_event_csv;
-mod stored_event_json;
-mod subscriptions;
+pub mod query;
 #[cfg(test)]
 mod tests;
-mod typed_file;
 
-pub use answer_csv::{answer_to_csv, rows_to_csv};
-pub use answer_json::{answer_to_json, change_to_json};
+pub use api::extension::{CoordinatorApi, Extension, ExtensionError};
+pub use api::http::params::{Pairs, set_once};
+pub use api::http::{ProxyPath, ProxyPathError, read_body_within};
+pub use cluster::sign_outs::SignOutReplica;
 pub use config::{ConfigError, CoordinatorConfig};
-pub use csv_writer::{CsvCell, CsvWriter};
-pub use extension::{CoordinatorApi, Extension, ExtensionError};
-pub use http::params::{Pairs, set_once};
-pub use http::{ProxyPath, ProxyPathError, read_body_within};
 pub use metrics::CoordinatorMetrics;
+pub use output::answer_csv::{answer_to_csv, rows_to_csv};
+pub use output::answer_json::{answer_to_json, change_to_json};
+pub use output::csv_writer::{CsvCell, CsvWriter};
+pub use output::readable::{isolated, readable_url};
+pub use output::stored_event_csv::events_to_csv;
+pub use output::stored_event_json::{events_to_json, stored_event_to_json};
 pub use query::{AnswerError, RefreshCache};
-pub use readable::{isolated, readable_url};
-pub use sign_outs::SignOutReplica;
-pub use stored_event_csv::events_to_csv;
-pub use stored_event_json::{events_to_json, stored_event_to_json};
 pub use tidemark_server::http_error::ApiError;
 
-use crate::event_forwarder::EventForwarder;
-use crate::flow::FlowMonitor;
-use crate::http::AppState;
-use crate::peers::Peers;
+use crate::api::http::AppState;
+use crate::cluster::peers::Peers;
+use crate::cluster::readiness::Readiness;
+use crate::cluster::regions::Regions;
+use crate::events::event_forwarder::EventForwarder;
+use crate::events::refused_events::{RefusedEventService, RefusedEventsApi};
+use crate::health::flow::FlowMonitor;
+use crate::live::Subscriptions;
 use crate::query::QueryService;
-use crate::readiness::Readiness;
-use crate::refused_events::{RefusedEventService, RefusedEventsApi};
-use crate::regions::Regions;
-use crate::similar_sites::SimilarSites;
-use crate::subscriptions::Subscriptions;
+use crate::query::similar_sites::SimilarSites;
 use axum::Router;
 use futures::future::{BoxFuture, Either};
 use prometheus_client::registry::Registry;
@@ -110,12 +74,12 @@ use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock;
 use tidemark_refused::CopyTask;
 use tidemark_server::access::Access;
-use tidemark_server::link::Connect;
-use tidemark_server::listener::{self, Limits};
-use tidemark_server::port::Port;
+use tidemark_server::net::link::Connect;
+use tidemark_server::net::listener::{self, Limits};
+use tidemark_server::net::port::Port;
+use tidemark_server::net::tls::MemberTls;
 use tidemark_server::routes::Routes;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
-use tidemark_server::tls::MemberTls;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -216,7 +180,7 @@ impl Coordinator {
             let queries = Arc::clone(&queries);
             let every = config.compare_regions_every;
             let following = async move {
-                tokio::join!(regions.watch(), regions::compare_receipts(&regions, &queries, every))
+                tokio::join!(regions.watch(), cluster::regions::compare_receipts(&regions, &queries, every))
             };
             tokio::spawn(tasks.clone().run_until_cancelled_owned(following));
         }
@@ -244,7 +208,7 @@ impl Coordinator {
             let refused = Arc::clone(&refused);
             async move |stop| refused.run(stop).await
         });
-        let service = grpc::AnalyticsService {
+        let service = api::grpc::AnalyticsService {
             similar_sites: Arc::clone(&similar_sites),
             queries: Arc::clone(&queries),
             subscriptions: Arc::clone(&subscriptions),
@@ -255,7 +219,7 @@ impl Coordinator {
         let telemetry = parts.telemetry;
         let readiness = Arc::new(Readiness::new(Arc::clone(&regions), shutdown.clone()));
         let services = (service, RefusedEventsApi(Arc::clone(&refused)));
-        let grpc = grpc::routes(services, Arc::clone(&readiness), &telemetry, &access)?;
+        let grpc = api::grpc::routes(services, Arc::clone(&readiness), &telemetry, &access)?;
         let scheme = if parts.tls.is_some() { "https" } else { "http" };
         let app = Arc::new(AppState {
             similar_sites,
@@ -269,8 +233,8 @@ impl Coordinator {
             refused,
             readiness,
             node: config.node.clone(),
-            body_permits: Semaphore::new(http::MAX_QUERY_BODIES),
-            file_permits: Arc::new(Semaphore::new(http::MAX_FILES)),
+            body_permits: Semaphore::new(api::http::MAX_QUERY_BODIES),
+            file_permits: Arc::new(Semaphore::new(api::http::MAX_FILES)),
             access: access.clone(),
             url: (!address.ip().is_unspecified()).then(|| format!("{scheme}://{address}/")),
             metrics: parts.metrics,
@@ -281,7 +245,7 @@ impl Coordinator {
         for extension in &config.extensions {
             added = added.merge(extension.start(&api, &tasks).map_err(StartError::Extension)?);
         }
-        let mut router = http::router(app, added, grpc, &access);
+        let mut router = api::http::router(app, added, grpc, &access);
         if let Some(path) = &config.proxy_path {
             router = path.add_to(router);
         }

@@ -3,9 +3,9 @@
 //! Owns: the fields, their defaults, the flags that set exactly one of them, and checks across settings.
 //! Does not own: flags that are combined into a field (`cli`), the rules of sites (`sites`).
 
+use crate::event::visitor::VisitorMode;
 use crate::forwarding::ForwardingTargets;
 use crate::sites::Sites;
-use crate::visitor::VisitorMode;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -3,9 +3,9 @@
 //! Owns: building events from a body and from a pixel's query, as requests do.
 //! Does not own: parsing (`post`), building (`event`), access (`http`).
 
+use crate::event::visitor::{VisitorMode, Visitors};
 use crate::event::{EventBuilder, RequestContext};
 use crate::post::{self, Post};
-use crate::visitor::{VisitorMode, Visitors};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -50,7 +50,7 @@ impl Default for Collector {
 impl Collector {
     /// Returns the events of `POST /v1/collect`; `None` if the body is not a post.
     pub fn body(&self, body: &[u8]) -> Option<Vec<CollectedEvent>> {
-        self.events(post::from_json(&crate::json::readable(body)).ok()?)
+        self.events(post::from_json(&crate::api::json::readable(body)).ok()?)
     }
 
     /// Returns the event of `GET /t.gif`.

@@ -8,9 +8,9 @@
 //! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`].
 
 use crate::config::EdgeConfig;
+use crate::event::visitor::Visitors;
 use crate::metrics::EdgeMetrics;
-use crate::retries::OutcomeSender;
-use crate::visitor::Visitors;
+use crate::post::retries::OutcomeSender;
 use crate::visits::Visits;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
-use tidemark_server::link::Connect;
+use tidemark_server::net::link::Connect;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};

@@ -12,46 +12,34 @@
 //! ```
 #![forbid(unsafe_code)]
 
-mod address;
-mod check;
+mod api;
 mod config;
 mod event;
 mod forwarding;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod geo;
-mod http;
 mod intake;
-mod json;
 mod metrics;
 mod post;
-mod post_result;
-mod refusal;
-mod refused_events;
-mod retries;
-mod routes;
-mod setting_warnings;
 mod sites;
-mod tracker;
 mod trackers;
-mod visitor;
 mod visits;
 
 pub use config::{ConfigError, EdgeConfig};
+pub use event::geo::{CountryDatabase, CountryDatabaseError};
+pub use event::visitor::{RandomSource, VisitorMode};
 pub use forwarding::{ForwardingTargetError, ForwardingTargets};
-pub use geo::{CountryDatabase, CountryDatabaseError};
 pub use metrics::EdgeMetrics;
 pub use sites::{SiteError, Sites};
-pub use visitor::{RandomSource, VisitorMode};
 
+use crate::api::http::AppState;
+use crate::api::tracker::PageScript;
 use crate::event::EventBuilder;
+use crate::event::visitor::Visitors;
 use crate::forwarding::Forwarder;
-use crate::http::AppState;
 use crate::intake::{Intake, IntakeParts};
-use crate::refused_events::RefusedEvents;
-use crate::tracker::PageScript;
-use crate::visitor::Visitors;
+use crate::post::refused_events::RefusedEvents;
 use crate::visits::Visits;
 use futures::future::{BoxFuture, Either};
 use prometheus_client::registry::Registry;
@@ -64,11 +52,11 @@ use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Access;
-use tidemark_server::link::Connect;
-use tidemark_server::listener::{self, Limits};
-use tidemark_server::port::Port;
+use tidemark_server::net::link::Connect;
+use tidemark_server::net::listener::{self, Limits};
+use tidemark_server::net::port::Port;
+use tidemark_server::net::tls::MemberTls;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
-use tidemark_server::tls::MemberTls;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -206,17 +194,17 @@ impl Edge {
             ),
             site_rates: RateLimiter::new(Rate::new(config.site_rate, SITE_BURST_SECONDS), usize::MAX),
 
-            retries: retries::Retries::default(),
+            retries: post::retries::Retries::default(),
             refused,
-            reading: Semaphore::new(http::MAX_BODIES),
+            reading: Semaphore::new(api::http::MAX_BODIES),
             clock: parts.clock,
             tracker: PageScript::tracker(config.ignore_do_not_track),
             overlay: PageScript::overlay(),
-            warnings: setting_warnings::SettingWarnings::default(),
+            warnings: api::setting_warnings::SettingWarnings::default(),
             metrics: parts.metrics,
             registry: parts.registry,
         };
-        let router = routes::router(Arc::new(app), &parts.access);
+        let router = api::routes::router(Arc::new(app), &parts.access);
         let router = parts.telemetry.http(ServerKind::edge, router);
         tracing::info!(%address, "the edge is listening");
         // Browsers open connections in advance, so heads may arrive late. Headers are most of a `GET /t.gif`.

@@ -3,7 +3,7 @@
 //! Owns: the metrics.
 //! Does not own: the registry.
 
-use crate::refusal::RefusalReason;
+use crate::api::refusal::RefusalReason;
 use tidemark_client::{CopyTotals, Totals};
 use tidemark_proto::v1::Reason;
 use tidemark_server::metrics::{Counter, Family, Gauge, Histogram, Registry};

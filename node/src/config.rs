@@ -3,17 +3,17 @@
 //! Owns: the fields, their defaults, and the flags that set exactly one of them.
 //! Does not own: flags that other commands share, or that are combined into a field (`cli`).
 
-use crate::quotas::SiteQuotas;
+use crate::ingest::quotas::SiteQuotas;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::cold::OldEvents;
 use tidemark_history::export::Destination;
-use tidemark_history::flat_files::Publisher;
-use tidemark_history::retention::Retention;
+use tidemark_history::format::cold::OldEvents;
+use tidemark_history::jobs::flat_files::Publisher;
+use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::{StoreIdentity, StoreLocation};
 use tidemark_journal::SyncPolicy;
 use tidemark_model::cluster::member::NodeId;

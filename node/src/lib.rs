@@ -6,54 +6,26 @@
 //! (`tidemark-coordinator`).
 //!
 //! ```text
-//!                                          membership
-//!                                              | view
-//! grpc --- router --- shard x N <--- query     |
-//!   |        |   \        |                    |
-//! admission peers \    journal --- flush       |
-//!                  \     |          |          |
-//!                   `-- anti_entropy ------ routing (placement, ready shards)
+//! api --> ingest --> replication --> shard x N --> journal --> flush --> store <-- upkeep
+//!  |                  ^       ^          ^                                 |
+//!  |          other nodes   regions      |                                 v
+//!  '-------------------------------->  query  ------------------------> committed
 //! ```
 #![forbid(unsafe_code)]
 
-mod acceptance;
-pub mod admission;
-mod anti_entropy;
-mod background;
-mod change_notifier;
+mod api;
 pub mod clock;
-mod closed_tables;
-mod commit_snapshot;
-mod committed_blocks;
-mod completeness;
+mod committed;
 pub mod config;
 mod flush;
-mod grpc;
-mod hand_over;
-mod history;
-mod http;
+pub mod ingest;
 pub mod metrics;
-mod notes;
-mod peers;
-mod quarantine;
 pub mod query;
-mod query_context;
-pub mod quotas;
-mod read_only;
-mod read_pass;
-mod rebuild;
-mod refusal;
 mod regions;
-mod router;
-mod routing;
-mod segment_selection;
-mod serve;
+mod replication;
 pub mod shard;
-mod sign_outs;
 mod start;
-mod startup_server;
-mod stored_events;
-mod unreadable;
+mod upkeep;
 
 pub use config::NodeConfig;
 pub use metrics::{DestinationSeries, NodeMetrics, NodeSeries, RegionSeries};

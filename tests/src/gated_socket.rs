@@ -7,7 +7,7 @@ use bytes::Bytes;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tidemark_server::datagrams::Datagrams;
+use tidemark_server::net::datagrams::Datagrams;
 use tokio::net::UdpSocket;
 
 /// Socket that drops all datagrams until it is opened.

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
-use tidemark_history::s3_server::S3Server;
+use tidemark_history::store::s3_server::S3Server;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;

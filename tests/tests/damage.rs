@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::compact::Compactor;
+use tidemark_history::catalog::known_records::KnownRecords;
 use tidemark_history::day::DayStart;
-use tidemark_history::known_records::KnownRecords;
+use tidemark_history::jobs::compact::Compactor;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::history_support::{

@@ -5,7 +5,7 @@ use super::months::until_files;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::faults::Faults;
+use tidemark_history::store::faults::Faults;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;

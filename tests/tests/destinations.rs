@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig};
-use tidemark_history::retry::SplitMix64;
+use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;

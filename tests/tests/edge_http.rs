@@ -20,7 +20,7 @@ use tidemark_edge::{
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::event::{DEFAULT_ACCEPT_LATE, MAX_VALUE};
 use tidemark_model::data::time::EventTime;
-use tidemark_server::link::Dialer;
+use tidemark_server::net::link::Dialer;
 use tidemark_server::telemetry::Telemetry;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::http::{Http, rows_of, until_ready};
@@ -81,7 +81,7 @@ impl TestEdge {
             access: tidemark_server::access::Access::OPEN,
             tls: None,
             clock: clock.clone(),
-            port: tidemark_server::port::Port::Listener(TcpListener::bind("127.0.0.1:0").await.unwrap()),
+            port: tidemark_server::net::port::Port::Listener(TcpListener::bind("127.0.0.1:0").await.unwrap()),
             connect: Arc::new(Dialer::default()),
             producer: ProducerId::from_u128(7),
             entropy: Arc::new(|bytes| {

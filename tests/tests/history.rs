@@ -6,7 +6,7 @@ use std::process::Output;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_coordinator::CoordinatorConfig;
-use tidemark_history::retention::Retention;
+use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::StoreLocation;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;

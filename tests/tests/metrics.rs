@@ -17,7 +17,7 @@ use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::ingest_client::IngestClient;
-use tidemark_server::link::Dialer;
+use tidemark_server::net::link::Dialer;
 use tidemark_server::telemetry::Telemetry;
 use tidemark_tests::http::Http;
 use tidemark_tests::in_process::Cluster;
@@ -265,7 +265,7 @@ impl TestEdge {
             access: tidemark_server::access::Access::OPEN,
             tls: None,
             clock: Arc::new(SystemClock),
-            port: tidemark_server::port::Port::Listener(TcpListener::bind("127.0.0.1:0").await.unwrap()),
+            port: tidemark_server::net::port::Port::Listener(TcpListener::bind("127.0.0.1:0").await.unwrap()),
             connect: Arc::new(Dialer::default()),
             producer: ProducerId::from_u128(0xED),
             entropy: Arc::new(|bytes| {

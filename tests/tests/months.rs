@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
-use tidemark_history::retry::SplitMix64;
+use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;

@@ -467,7 +467,9 @@ async fn members_need_a_valid_member_certificate_of_the_same_ca() {
     make_expired(&world.secured);
     let dial = |folder: &str| Dialer {
         tls: Some(
-            tidemark_server::tls::MemberTls::open(&world.secured.folder().join(folder)).unwrap().client(),
+            tidemark_server::net::tls::MemberTls::open(&world.secured.folder().join(folder))
+                .unwrap()
+                .client(),
         ),
         credential: None,
     };

@@ -5,8 +5,8 @@
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tidemark_history::faults::{Action, Faults};
 use tidemark_history::store::Operation;
+use tidemark_history::store::faults::{Action, Faults};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::WAIT_TIMEOUT;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_client::ProducerConfig;
-use tidemark_history::compact::{Compactor, plan};
-use tidemark_history::faults::{Action, Faults, FaultyStore};
-use tidemark_history::retry::SplitMix64;
+use tidemark_history::jobs::compact::{Compactor, plan};
+use tidemark_history::store::faults::{Action, Faults, FaultyStore};
+use tidemark_history::store::retry::SplitMix64;
 use tidemark_history::store::{Operation, Store};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::ProducerId;
@@ -218,8 +218,10 @@ async fn a_day_that_two_compact_at_once_is_replaced_as_a_whole_and_answers_stay(
     let days = plan(&catalogs[0].current(), clock.now(), Some(Duration::ZERO));
     assert_eq!(days.len(), 2);
     let compactors = [0, 1].map(|who| {
-        let settings =
-            tidemark_history::compact::CompactorSettings { seed: who as u64, ..compactor_settings(SHARDS) };
+        let settings = tidemark_history::jobs::compact::CompactorSettings {
+            seed: who as u64,
+            ..compactor_settings(SHARDS)
+        };
         Compactor::new(store.clone(), Arc::clone(&catalogs[who]), settings, clock.clone())
     });
     for day in days {

@@ -13,7 +13,7 @@ use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tidemark_history::flat_files::columns_of_raw;
+use tidemark_history::jobs::flat_files::columns_of_raw;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_tests::WAIT_TIMEOUT;

@@ -1,7 +1,7 @@
 //! Settings for encryption and tokens.
 //!
 //! Owns: the flags, their help, and the rule that ports beyond loopback need both.
-//! Does not own: certificates (`tidemark_server::tls`), tokens (`tidemark_server::access`).
+//! Does not own: certificates (`tidemark_server::net::tls`), tokens (`tidemark_server::access`).
 
 use crate::failure::UsageError;
 use std::net::SocketAddr;

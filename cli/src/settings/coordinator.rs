@@ -8,10 +8,10 @@ use super::alerts::AlertSettings;
 use super::gossip::GossipSettings;
 use super::sign_in::SignInSettings;
 use super::{ClusterSettings, ConfigFileOption, LogSettings, SiteMultiples, TraceSettings};
+use crate::commands::serve::coordinator_extensions;
 use crate::failure::UsageError;
-use crate::serve::coordinator_extensions;
 use tidemark_coordinator::CoordinatorConfig;
-use tidemark_coordinator::quotas::SiteQuotas;
+use tidemark_coordinator::query::quotas::SiteQuotas;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_server::settings::{Flag, Flatten};
 

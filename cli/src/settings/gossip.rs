@@ -5,7 +5,7 @@
 
 use super::{ClusterSettings, values};
 use crate::failure::UsageError;
-use crate::listen::local_address;
+use crate::process::listen::local_address;
 use std::net::{IpAddr, SocketAddr};
 use tidemark_membership::{ClusterConfig, ClusterKey};
 use tidemark_model::cluster::placement::Replication;

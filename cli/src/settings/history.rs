@@ -6,7 +6,7 @@
 use super::values;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tidemark_history::retention::Retention;
+use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::StoreLocation;
 use tidemark_node::NodeConfig;
 use tidemark_server::settings::Flag;

@@ -29,7 +29,7 @@ use clap::builder::StringValueParser;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tidemark_history::cold::OldEvents;
+use tidemark_history::format::cold::OldEvents;
 use tidemark_model::cluster::rates::RateMultipliers;
 use tidemark_model::data::calendar::{SiteCalendars, Timezone, WeekStart};
 use tidemark_model::data::cardinality;

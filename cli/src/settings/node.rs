@@ -12,14 +12,14 @@ use super::sources::SourceSettings;
 use super::{
     ClusterSettings, ConfigFileOption, DEFAULT_LISTEN, LogSettings, SiteMultiples, TraceSettings, values,
 };
+use crate::commands::serve::coordinator_extensions;
 use crate::failure::UsageError;
-use crate::serve::coordinator_extensions;
 use clap::builder::BoolValueParser;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_coordinator::quotas::SiteQuotas as QueryQuotas;
+use tidemark_coordinator::query::quotas::SiteQuotas as QueryQuotas;
 use tidemark_coordinator::{CoordinatorConfig, ProxyPath};
 use tidemark_destinations::DestinationConfig;
 use tidemark_destinations::config::DestinationSettings;
@@ -27,7 +27,7 @@ use tidemark_model::cluster::member::{NodeId, Zone};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::{DEFAULT_ACCEPT_LATE, TimeRules};
 use tidemark_node::NodeConfig;
-use tidemark_node::quotas::SiteQuotas as IngestQuotas;
+use tidemark_node::ingest::quotas::SiteQuotas as IngestQuotas;
 use tidemark_server::settings::{Flag, Flatten};
 use tidemark_tables::{TableName, Tables};
 

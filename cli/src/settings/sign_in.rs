@@ -7,7 +7,7 @@ use super::access::AccessSettings;
 use super::gossip::GossipSettings;
 use super::values;
 use crate::failure::UsageError;
-use crate::random;
+use crate::process::random;
 use anyhow::Context as _;
 use clap::builder::NonEmptyStringValueParser;
 use serde::Deserialize;

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 use tidemark_edge::Sites;
-use tidemark_history::cold::OldEvents;
+use tidemark_history::format::cold::OldEvents;
 use tidemark_history::store::StoreLocation;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;

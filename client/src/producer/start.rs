@@ -1,15 +1,15 @@
 //! Start of a producer: its regions, their first placement, and the tasks for their copies.
 
 use crate::config::ProducerConfig;
-use crate::copies::{self, Copies};
-use crate::delivery_task::{DeliveryParts, DeliveryTask};
+use crate::delivery::copies::{self, Copies};
+use crate::delivery::delivery_task::{DeliveryParts, DeliveryTask};
 use crate::error::ClientError;
-use crate::placement_watcher::PlacementWatcher;
-use crate::region_routes::RegionRoutes;
-use crate::routes::Routes;
+use crate::placement::placement_watcher::PlacementWatcher;
+use crate::placement::region_routes::RegionRoutes;
+use crate::placement::routes::Routes;
 use std::sync::Arc;
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_server::link::LinkPool;
+use tidemark_server::net::link::LinkPool;
 use tidemark_server::work;
 
 /// Returns a watcher for each region.

@@ -20,7 +20,7 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::RefusalReason;
 use tidemark_proto::v1::admin_server::{Admin, AdminServer};
 use tidemark_proto::v1::ingest_server::{Ingest, IngestServer};
-use tidemark_server::link::{AddressError, Connect, Link, LinkError};
+use tidemark_server::net::link::{AddressError, Connect, Link, LinkError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};

@@ -5,7 +5,7 @@
 
 use crate::record::{self, FILE_HEADER_BYTES, FRAME_BYTES, FileHeader, MARKER};
 use crate::recovery::read_buckets;
-use crate::scan::scan;
+use crate::recovery::scan::scan;
 use bytes::Bytes;
 use std::ops::Range;
 use tidemark_model::data::block::BlockId;

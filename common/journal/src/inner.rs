@@ -4,12 +4,12 @@
 //! Does not own: the lifetime of the writer (`journal`), writing (`writer`).
 
 use crate::config::JournalConfig;
+use crate::disk::disk_budget::DiskBudget;
+use crate::disk::health::DiskHealth;
 use crate::disk::{Disk, FileNumber, file_name, file_path};
-use crate::disk_budget::DiskBudget;
 use crate::error::Full;
-use crate::health::DiskHealth;
 use crate::index::Index;
-use crate::queue::Queue;
+use crate::writer::queue::Queue;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -4,15 +4,15 @@
 //! Does not own: writing (`writer`), reading files at the start (`recovery`).
 
 use crate::config::JournalConfig;
+use crate::disk::disk_budget::{DiskBudget, DiskLoad, REFRESH_INTERVAL};
 use crate::disk::{Disk, LOCK, RealDisk, file_path};
-use crate::disk_budget::{DiskBudget, DiskLoad, REFRESH_INTERVAL};
 use crate::error::{AppendError, Full, OpenError, ReadError};
 use crate::index::Entry;
 use crate::inner::JournalInner;
-use crate::queue::{AppendCallback, AppendJob};
 use crate::record::{Record, record_bytes};
 use crate::recovery::{self, Recovered};
 use crate::writer::Writer;
+use crate::writer::queue::{AppendCallback, AppendJob};
 use bytes::Bytes;
 use prost::Message as _;
 use std::fmt;
@@ -75,7 +75,7 @@ enum WriterDriver {
     },
     /// A simulation runs it step by step.
     #[cfg(feature = "test-util")]
-    Manual(Arc<crate::manual_driver::ManualWriter>),
+    Manual(Arc<crate::writer::manual_driver::ManualWriter>),
 }
 
 /// Journal of a node. Cheap to clone. Dropping the last clone closes it.
@@ -160,7 +160,7 @@ impl Journal {
         disk: Arc<dyn Disk>,
     ) -> Result<(Self, Recovered, crate::ManualDriver), OpenError> {
         let (inner, writer, recovered) = read(config, shards, disk, REFRESH_INTERVAL)?;
-        let writer = Arc::new(crate::manual_driver::ManualWriter::new(Arc::clone(&inner), writer));
+        let writer = Arc::new(crate::writer::manual_driver::ManualWriter::new(Arc::clone(&inner), writer));
         let handle = JournalHandle { inner, driver: WriterDriver::Manual(Arc::clone(&writer)) };
         Ok((Self { handle: Arc::new(handle) }, recovered, crate::ManualDriver::new(writer)))
     }

@@ -9,32 +9,25 @@
 //! * Damage loses only the records that it touches, and never produces a record that was not written.
 //!
 //! ```text
-//! journal.rs ── queue ──> writer.rs (one thread) ──> active_file.rs ──> disk.rs
+//! journal.rs ── queue ──> writer (one thread) ─────> active_file.rs ──> disk.rs
 //!     │                        │ when durable
-//!     └──── index.rs <─────────┘          recovery.rs: scan.rs over every file, at open
+//!     └──── index.rs <─────────┘          recovery: scan.rs over every file, at open
 //! ```
 
 #![forbid(unsafe_code)]
 
-mod active_file;
 mod config;
 #[cfg_attr(not(feature = "test-util"), allow(unreachable_pub, reason = "public for simulations only"))]
 mod disk;
-mod disk_budget;
 mod error;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod health;
 mod index;
 mod inner;
 mod journal;
-#[cfg(feature = "test-util")]
-mod manual_driver;
-mod queue;
 mod record;
 mod recovery;
-mod scan;
 mod writer;
 
 #[cfg(test)]
@@ -46,7 +39,7 @@ pub use disk::{Disk, DiskFile};
 pub use error::{AppendError, Full, OpenError, ReadError};
 pub use index::Entry;
 pub use journal::{Journal, Progress, Reservation, Usage};
-#[cfg(feature = "test-util")]
-pub use manual_driver::ManualDriver;
-pub use queue::AppendCallback;
 pub use recovery::{Damage, Recovered, TornTail};
+#[cfg(feature = "test-util")]
+pub use writer::manual_driver::ManualDriver;
+pub use writer::queue::AppendCallback;

@@ -3,7 +3,7 @@
 //! Owns: its values, their fingerprint and encoding, and the comparison of two members' configurations.
 //! Does not own: what follows from a difference (`config_handshake`).
 
-use crate::plain_text::{MAX_CLUSTER_BYTES, is_plain};
+use crate::wire::plain_text::{MAX_CLUSTER_BYTES, is_plain};
 use serde::{Deserialize, Serialize};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::fingerprint::SchemaFingerprint;

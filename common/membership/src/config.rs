@@ -4,9 +4,9 @@
 //! Does not own: flags and files that settings come from (the program).
 
 use crate::cluster_config::ClusterConfig;
-use crate::key::ClusterKey;
 use crate::metrics::MembershipMeter;
-use crate::plain_text::{MAX_ADDRESS_BYTES, MAX_CLUSTER_BYTES, MAX_VERSION_BYTES, is_plain};
+use crate::wire::key::ClusterKey;
+use crate::wire::plain_text::{MAX_ADDRESS_BYTES, MAX_CLUSTER_BYTES, MAX_VERSION_BYTES, is_plain};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::{NodeId, Role, Zone};
 use tidemark_model::data::time::Clock;
-use tidemark_server::datagrams::Datagrams;
+use tidemark_server::net::datagrams::Datagrams;
 
 /// Intervals and timeouts of gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

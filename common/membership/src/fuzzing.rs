@@ -7,10 +7,10 @@
 
 use crate::cluster_config::ClusterConfig;
 use crate::config::{MembershipConfig, Timing};
-use crate::key::ClusterKey;
-use crate::message::Envelope;
 use crate::protocol::{Action, Now, Protocol};
-use crate::seal::{MAX_SEALED_BYTES, Opener, SEAL_BYTES, Sealer};
+use crate::wire::key::ClusterKey;
+use crate::wire::message::Envelope;
+use crate::wire::seal::{MAX_SEALED_BYTES, Opener, SEAL_BYTES, Sealer};
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;

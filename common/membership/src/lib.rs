@@ -17,34 +17,21 @@
 #![forbid(unsafe_code)]
 
 mod actor;
-mod address_throttle;
 mod cluster_config;
-mod compatible_configs;
 mod config;
-mod config_handshake;
-mod drop_reason;
 mod event;
 mod failure;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod handle;
-mod identity;
-mod key;
-mod message;
 mod metrics;
-mod persister;
-mod plain_text;
 mod protocol;
-mod replay;
-mod seal;
-mod state_folder;
-mod timers;
 mod view;
+mod wire;
 
+pub use actor::handle::Membership;
 pub use cluster_config::{ClusterConfig, ConfigDifference};
 pub use config::{MembershipConfig, MembershipParts, StartError, Timing};
 pub use failure::MembershipFailure;
-pub use handle::Membership;
-pub use key::ClusterKey;
 pub use metrics::{MembershipMeter, MembershipMetrics};
+pub use wire::key::ClusterKey;

@@ -3,7 +3,7 @@
 //! Owns: the metrics of gossip.
 //! Does not own: the registry, which is an argument.
 
-use crate::drop_reason::DropReason;
+use crate::wire::drop_reason::DropReason;
 use tidemark_model::cluster::member::{MemberState, NodeId, View};
 use tidemark_server::metrics::{Counter, Family, Gauge, Registered, Registry};
 

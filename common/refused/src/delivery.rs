@@ -7,7 +7,7 @@ use crate::queue::CopyQueue;
 use std::time::Duration;
 use tidemark_proto::v1;
 use tidemark_proto::v1::refused_events_client::RefusedEventsClient;
-use tidemark_server::link::{AddressError, Link};
+use tidemark_server::net::link::{AddressError, Link};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};

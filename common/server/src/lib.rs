@@ -3,7 +3,7 @@
 //! Owns: connections, ports, TLS and datagrams; tokens and permissions ([`access`]); metrics and traces ([`telemetry`]); tables of
 //! [`routes`] and settings ([`settings!`]); the nodes of other [`regions`];
 //! the thread pool for computations ([`work`]). A simulated network provides its own
-//! [`Connect`](link::Connect), [`Datagrams`](datagrams::Datagrams) and [`Port`](port::Port).
+//! [`Connect`](net::link::Connect), [`Datagrams`](net::datagrams::Datagrams) and [`Port`](net::port::Port).
 //! Does not own: the services that are served.
 #![forbid(unsafe_code)]
 
@@ -11,23 +11,13 @@
 pub mod access;
 pub mod backoff;
 #[cfg(feature = "net")]
-pub mod datagrams;
-#[cfg(feature = "net")]
 pub mod http_error;
-#[cfg(feature = "net")]
-pub mod link;
-#[cfg(feature = "net")]
-pub mod listener;
 #[cfg(feature = "net")]
 pub mod log_throttle;
 #[cfg(feature = "net")]
-pub mod maybe_tls_stream;
-#[cfg(feature = "net")]
 pub mod metrics;
 #[cfg(feature = "net")]
-pub mod open_files;
-#[cfg(feature = "net")]
-pub mod port;
+pub mod net;
 #[cfg(feature = "regions")]
 pub mod regions;
 #[cfg(feature = "bodies")]
@@ -38,6 +28,4 @@ pub mod routes;
 pub mod settings;
 #[cfg(feature = "telemetry")]
 pub mod telemetry;
-#[cfg(feature = "net")]
-pub mod tls;
 pub mod work;

@@ -4,7 +4,7 @@
 
 use super::Subject;
 use super::report::{EventRow, Outcome, cut, quoted};
-use crate::stored_event_json::text;
+use crate::output::stored_event_json::text;
 use tidemark_model::data::enrich::PAGE;
 use tidemark_model::data::event::OTHER_REQUEST;
 use tidemark_model::data::schema::{Aggregate, Measure};

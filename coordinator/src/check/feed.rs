@@ -5,11 +5,11 @@
 
 use super::event::without_query;
 use super::{MAX_EVENTS, Report, Sample, Subject};
-use crate::event_feed::EventFeed;
-use crate::fanout::Deadline;
-use crate::http::AppState;
-use crate::sites::list_sites;
-use crate::subscriptions::SubscriptionError;
+use crate::api::http::AppState;
+use crate::cluster::fanout::Deadline;
+use crate::live::SubscriptionError;
+use crate::live::event_feed::EventFeed;
+use crate::query::sites::list_sites;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
 use tidemark_server::http_error::ApiError;
-use tidemark_server::listener::RequestConnection;
+use tidemark_server::net::listener::RequestConnection;
 use tokio::time::sleep;
 
 /// Pause between requests for arrivals. So a check gets at most [`MAX_EVENTS`] a second, however busy the site is.

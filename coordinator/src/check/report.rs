@@ -3,7 +3,7 @@
 //! Owns: its fields, which are also its JSON, and the verdict that follows from its findings.
 //! Does not own: the rules that make findings.
 
-use crate::readable::isolated;
+use crate::output::readable::isolated;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Errors of queries.
 //!
 //! Owns: the reasons for which a query gets no answer.
-//! Does not own: their gRPC codes and HTTP statuses (`crate::error`).
+//! Does not own: their gRPC codes and HTTP statuses (`crate::api::error`).
 
 use crate::metrics::query_outcome;
 use std::num::NonZeroUsize;

@@ -1,15 +1,15 @@
 //! Searches for single events.
 //!
 //! Owns: checking a search and the caller's permission, and merging the events of all nodes.
-//! Does not own: following events (`crate::event_feed`), failover between nodes (`round`), the events of a node.
+//! Does not own: following events (`crate::live::event_feed`), failover between nodes (`round`), the events of a node.
 
 use super::collector::refused;
 use super::round::{FanoutRound, NodeReply, ReplyData};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
 use super::stored_urls::UrlQuestion;
 use super::{AnswerError, QueryService, missing};
-use crate::fanout::{Deadline, NodeFailure};
-use crate::plan::ReadPlan;
+use crate::cluster::fanout::{Deadline, NodeFailure};
+use crate::cluster::plan::ReadPlan;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;

@@ -6,9 +6,9 @@
 //! An answer always comes from one region. Merging shards of several would hide which events it may lack.
 
 use super::{AnswerError, QueryService};
-use crate::fanout::Deadline;
-use crate::peers::Peers;
-use crate::sites::list_sites;
+use crate::cluster::fanout::Deadline;
+use crate::cluster::peers::Peers;
+use crate::query::sites::list_sites;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::query::SiteSelection;

@@ -6,7 +6,7 @@
 
 use super::missing;
 use super::node_partial::CollectedPartials;
-use crate::plan::ReadPlan;
+use crate::cluster::plan::ReadPlan;
 use std::collections::BTreeSet;
 use tidemark_model::data::time::Clock;
 use tidemark_model::query::Query;

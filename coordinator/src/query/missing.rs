@@ -4,7 +4,7 @@
 //! Does not own: the set of these shards (`scheduler`), events that a node may lack (the node tells it with its reply).
 
 use super::scheduler::MissingShard;
-use crate::plan::{NO_NODES, ReadPlan};
+use crate::cluster::plan::{NO_NODES, ReadPlan};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::event::DEFAULT_ACCEPT_LATE;

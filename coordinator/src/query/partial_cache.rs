@@ -1,12 +1,12 @@
 //! Cache of partials for a query that is repeated.
 //!
 //! Owns: the last replies of the nodes, and detecting whether any of them changed since the last answer.
-//! Does not own: the choice of the replies that count (`scheduler`), the time of repetitions (`crate::subscriptions`).
+//! Does not own: the choice of the replies that count (`scheduler`), the time of repetitions (`crate::live`).
 
 use super::node_partial::{CollectedPartials, NodePartial};
 use super::round::NodeReply;
 use super::scheduler::ShardRequest;
-use crate::plan::ReadPlan;
+use crate::cluster::plan::ReadPlan;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidemark_model::cluster::member::View;

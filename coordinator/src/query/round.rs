@@ -4,10 +4,10 @@
 //! Does not own: the order of requests and the choice of replies (`scheduler`), the content of requests (`collector`).
 
 use super::scheduler::{FanoutScheduler, MissingShard, ReplyVerdict, RequestId, RequestReason, ShardRequest};
-use crate::fanout::{Deadline, NodeFailure, NodeRefusal};
+use crate::cluster::fanout::{Deadline, NodeFailure, NodeRefusal};
+use crate::cluster::peers::{Peers, ViewChanges};
+use crate::cluster::plan::{Peer, ReadPlan};
 use crate::metrics::CoordinatorMetrics;
-use crate::peers::{Peers, ViewChanges};
-use crate::plan::{Peer, ReadPlan};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};

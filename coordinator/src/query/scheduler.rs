@@ -19,8 +19,8 @@
 #[cfg(test)]
 mod tests;
 
-use crate::fanout::{NodeFailure, NodeRefusal};
-use crate::plan::{Peer, ReadPlan};
+use crate::cluster::fanout::{NodeFailure, NodeRefusal};
+use crate::cluster::plan::{Peer, ReadPlan};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,8 +5,8 @@
 
 use super::partial_cache::PartialCache;
 use super::{AnswerError, QueryService};
-use crate::fanout::Deadline;
-use crate::peers::Peers;
+use crate::cluster::fanout::Deadline;
+use crate::cluster::peers::Peers;
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::scan::ranges_of;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tidemark_model::query::change::apply;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
-use tidemark_server::link::Link;
+use tidemark_server::net::link::Link;
 use tokio::runtime::Builder;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status, Streaming};

@@ -7,7 +7,7 @@
 //! deleted files on the disk cannot be read either.
 
 use super::request::StoredRequest;
-use crate::visitor::RandomSource;
+use crate::event::visitor::RandomSource;
 use chacha20poly1305::aead::Aead as _;
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 use std::fs;

@@ -16,7 +16,7 @@ const MAX_PROPERTIES: usize = 16;
 const MAX_ENGAGED: Duration = Duration::from_secs(30 * 86_400);
 
 pub(super) fn parse_json(body: &[u8]) -> Result<Value, String> {
-    serde_json::from_str(&crate::json::readable(body))
+    serde_json::from_str(&crate::api::json::readable(body))
         .map_err(|error| format!("the body is not valid JSON: {error}"))
 }
 

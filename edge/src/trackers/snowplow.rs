@@ -6,7 +6,7 @@ use super::fields::{
     add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, text, wrong,
 };
 use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, order_id, text_reply};
-use crate::http::pixel_reply;
+use crate::api::http::pixel_reply;
 use crate::post::PostedEvent;
 use axum::http::StatusCode;
 use axum::response::Response;

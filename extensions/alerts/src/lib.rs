@@ -16,20 +16,16 @@
 mod config;
 mod delivery;
 pub mod detection;
-mod email;
-mod message;
 mod metrics;
 mod most_read;
-mod pages;
+mod reading;
 mod route;
-mod rows;
 mod status;
 mod summary;
 mod task;
 mod test_route;
 #[cfg(test)]
 mod tests;
-mod views;
 
 pub use config::{AlertConfig, AlertError, Destination, EmailDestination, Secret};
 pub use most_read::MostReadQuestion;

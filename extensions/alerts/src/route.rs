@@ -3,9 +3,9 @@
 //! Owns: the part that a caller may see, the order, the limit, and the JSON.
 //! Does not own: the records (`status`).
 
+use crate::delivery::message::incident_json;
 use crate::detection::detector::Readiness;
 use crate::detection::incident::Incident;
-use crate::message::incident_json;
 use crate::status::{AlertStatus, SharedStatus};
 use axum::extract::State;
 use axum::http::Uri;

@@ -5,13 +5,13 @@
 
 use crate::config::AlertConfig;
 use crate::delivery::DeliveryQueue;
+use crate::delivery::message::{self, AlertMessage};
 use crate::detection::detector::Detector;
 use crate::detection::outbox::Outbox;
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
-use crate::message::{self, AlertMessage};
+use crate::reading::views::{ReadError, ViewsReader};
 use crate::status::SharedStatus;
 use crate::summary::{Occasion, Summary};
-use crate::views::{ReadError, ViewsReader};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::CoordinatorApi;

@@ -2,9 +2,9 @@
 
 use crate::config::{AlertConfig, Destination, EmailDestination, Secret};
 use crate::delivery::DeliveryQueue;
+use crate::delivery::message::{self, AlertMessage};
 use crate::detection::incident::{Direction, Incident, IncidentId};
 use crate::detection::outbox::IncidentReport;
-use crate::message::{self, AlertMessage};
 use crate::metrics::AlertMetrics;
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};

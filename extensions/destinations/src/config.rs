@@ -3,18 +3,18 @@
 //! Owns: the settings in the table `[destinations.NAME]`, and errors that name the setting.
 //! Does not own: the configuration file (the program), the protocols (`webhook`, `file`).
 
-use crate::datadog::Datadog;
 use crate::destination::Destination;
 use crate::event::{ArchivedEvent, EventId};
 use crate::exporter::SegmentExporter;
-use crate::file::FileFolder;
 use crate::filter::EventFilter;
-use crate::kafka::Kafka;
 use crate::mapping::Mapping;
-use crate::mixpanel::Mixpanel;
 use crate::secret::Secret;
-use crate::webhook::Webhook;
-use crate::{datadog, mixpanel};
+use crate::services::datadog::Datadog;
+use crate::services::file::FileFolder;
+use crate::services::kafka::Kafka;
+use crate::services::mixpanel::Mixpanel;
+use crate::services::webhook::Webhook;
+use crate::services::{datadog, mixpanel};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -13,19 +13,14 @@
 mod batch;
 pub mod config;
 pub mod consume;
-mod datadog;
 mod destination;
 mod event;
 mod exporter;
-mod file;
 mod filter;
-mod http;
-mod kafka;
 mod mapping;
-mod mixpanel;
 mod secret;
 mod segment_events;
-mod webhook;
+mod services;
 
 pub use config::DestinationConfig;
-pub use http::client_with;
+pub use services::http::client_with;

@@ -10,7 +10,7 @@ use tidemark_client::{ClientError, Producer, ProducerConfig, ProducerParts, Tota
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
-use tidemark_server::link::Connect;
+use tidemark_server::net::link::Connect;
 
 /// Events that are put into blocks together: enough to justify the overhead of a block on each of 64 shards.
 ///

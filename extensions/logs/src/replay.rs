@@ -21,7 +21,7 @@ use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock;
 use tidemark_model::data::visitor::Salt;
 use tidemark_proto::v1;
-use tidemark_server::link::Connect;
+use tidemark_server::net::link::Connect;
 use tokio::time::Instant;
 
 /// Longest time between two batches, if a speed is set.

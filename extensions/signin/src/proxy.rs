@@ -10,7 +10,7 @@ use axum::http::request::Parts;
 use ipnet::IpNet;
 use std::net::IpAddr;
 use std::str::FromStr;
-use tidemark_server::maybe_tls_stream::PeerInfo;
+use tidemark_server::net::maybe_tls_stream::PeerInfo;
 
 /// Settings of a proxy that signs people in.
 #[derive(Clone, Debug)]

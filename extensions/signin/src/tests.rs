@@ -18,7 +18,7 @@ use tidemark_server::access::metrics::AccessMetrics;
 use tidemark_server::access::token::{RANDOM_BYTES, Scope, Token};
 use tidemark_server::access::token_file::{TokenEntry, TokenFile};
 use tidemark_server::access::{Caller, Requirement};
-use tidemark_server::maybe_tls_stream::PeerInfo;
+use tidemark_server::net::maybe_tls_stream::PeerInfo;
 use tidemark_server::routes::Route;
 use tower::ServiceExt as _;
 

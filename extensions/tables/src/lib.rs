@@ -1,7 +1,7 @@
 //! Tables of history for other engines, in the format of Delta Lake.
 //!
 //! Owns: the files that each table consists of, and their replacement when history changes.
-//! Does not own: the log of a table (`log`), the columns and the content of the files (`tidemark_history::flat_files`).
+//! Does not own: the log of a table (`log`), the columns and the content of the files (`tidemark_history::jobs::flat_files`).
 //!
 //! ```text
 //! commits and replacements ─> units of a day ─> Parquet files ─> next version of the table's log
@@ -23,16 +23,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use tidemark_history::catalog::{DayHistory, History};
-use tidemark_history::compact::CompactError;
 use tidemark_history::day::DayStart;
 use tidemark_history::export::raw_segments_of;
-use tidemark_history::flat_files::{
+use tidemark_history::format::segment::is_table;
+use tidemark_history::jobs::compact::CompactError;
+use tidemark_history::jobs::flat_files::{
     FlatFiles, Publisher, RowSource, TableColumn, TableFile, columns_of_events, columns_of_raw,
     columns_of_receipts, columns_of_rows, name_of, row_sources,
 };
-use tidemark_history::retry::RetryError;
-use tidemark_history::segment::is_table;
 use tidemark_history::store::StoreError;
+use tidemark_history::store::retry::RetryError;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;

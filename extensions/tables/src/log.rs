@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::time::Duration;
-use tidemark_history::flat_files::{ColumnType, FlatFiles, TableColumn};
-use tidemark_history::retry::{RetryError, retry};
+use tidemark_history::jobs::flat_files::{ColumnType, FlatFiles, TableColumn};
+use tidemark_history::store::retry::{RetryError, retry};
 use tidemark_history::store::{CreateOutcome, ObjectInfo, StoreError};
 use tidemark_model::data::time::EventTime;
 

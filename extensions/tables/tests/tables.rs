@@ -15,10 +15,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tidemark_history::faults::Action;
-use tidemark_history::flat_files::FlatFiles;
-use tidemark_history::retention::Retention;
+use tidemark_history::jobs::flat_files::FlatFiles;
+use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::Operation;
+use tidemark_history::store::faults::Action;
 use tidemark_model::data::hot_keys::salted_page;
 use tidemark_tables::{TableError, TableName, TableReport, Tables};
 

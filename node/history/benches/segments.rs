@@ -12,7 +12,7 @@ use rand_distr::{Distribution as _, LogNormal, Zipf};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidemark_history::segment::{
+use tidemark_history::format::segment::{
     EncodedSegment, Footer, RowGroup, Selection, read_raw, write_raw, write_rollup,
 };
 use tidemark_model::data::bucket::Bucket;

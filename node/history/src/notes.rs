@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! * The id is a hash of the content. So writers need no agreement, retries are idempotent, and a cached note never becomes outdated.
-//! * The paths are no [`ObjectPath`](crate::paths::ObjectPath)s, so garbage collection and verification of every version ignore them.
+//! * The paths are no [`ObjectPath`](crate::store::paths::ObjectPath)s, so garbage collection and verification of every version ignore them.
 
 use crate::store::{Store, StoreError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};

@@ -7,15 +7,15 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use object_store::memory::InMemory;
 use std::sync::Arc;
+use tidemark_history::catalog::commit::{CommitOutcome, commit as make};
+use tidemark_history::catalog::known_records::KnownRecords;
+use tidemark_history::catalog::replacement::{DayCoverage, ReplaceOutcome, ReplacementRecord, replace};
 use tidemark_history::catalog::{
     Catalog, CatalogSettings, CommitStatus, CoverageError, DamageScope, History, HistoryFault, RefreshScope,
 };
-use tidemark_history::commit::{CommitOutcome, commit as make};
-use tidemark_history::faults::{Action, Faults, FaultyStore};
-use tidemark_history::known_records::KnownRecords;
-use tidemark_history::paths::ObjectPath;
-use tidemark_history::record::RecordFault;
-use tidemark_history::replacement::{DayCoverage, ReplaceOutcome, ReplacementRecord, replace};
+use tidemark_history::format::record::RecordFault;
+use tidemark_history::store::faults::{Action, Faults, FaultyStore};
+use tidemark_history::store::paths::ObjectPath;
 use tidemark_history::store::{Operation, Store, StoreLocation};
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
@@ -415,7 +415,7 @@ async fn what_history_needs_is_what_its_records_name() {
     let kept = commit(bucket(3), "n1", 2, [2]);
     committed(&store, 1, &commit(bucket(3), "n1", 1, [1])).await;
     committed(&store, 2, &kept).await;
-    let raw = ObjectPath::Raw(tidemark_history::paths::BucketSegment {
+    let raw = ObjectPath::Raw(tidemark_history::store::paths::BucketSegment {
         bucket: bucket(3),
         writer: tidemark_model::cluster::member::NodeId::new("n9").unwrap(),
         attempt: 9,

@@ -6,10 +6,10 @@ use crate::records::{commit, commit_record, day, replacement};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidemark_history::catalog::commit::{CommitRecord, commit as make};
+use tidemark_history::catalog::replacement::{ReplacementRecord, replace};
 use tidemark_history::catalog::{Catalog, CatalogSettings, History, RefreshScope};
-use tidemark_history::commit::{CommitRecord, commit as make};
 use tidemark_history::day::DayStart;
-use tidemark_history::replacement::{ReplacementRecord, replace};
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::time::BucketStart;
 
@@ -132,7 +132,7 @@ proptest! {
             events.iter().enumerate().map(|(attempt, event)| model.record(event, attempt as u64)).collect();
 
         let mut shuffled = records.clone();
-        let mut random = tidemark_history::retry::SplitMix64::new(order);
+        let mut random = tidemark_history::store::retry::SplitMix64::new(order);
         shuffled.sort_by_cached_key(|_| random.next());
         let history = shuffled.iter().fold(History::default(), |history, record| match record {
             Record::Commit(record) => history.with_commit(Arc::clone(record)),

@@ -4,9 +4,9 @@
 
 use bytes::Bytes;
 use std::sync::Arc;
-use tidemark_history::probe::probe;
-use tidemark_history::s3_server::{Behaviour, S3Server};
 use tidemark_history::store::Store;
+use tidemark_history::store::probe::probe;
+use tidemark_history::store::s3_server::{Behaviour, S3Server};
 
 #[tokio::test]
 async fn values_with_a_line_end_are_used_without_it() {

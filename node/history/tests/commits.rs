@@ -5,10 +5,10 @@
 use crate::records::{bucket, commit, replacement};
 use object_store::memory::InMemory;
 use std::sync::Arc;
-use tidemark_history::commit::{CommitError, CommitOutcome, commit as make};
-use tidemark_history::faults::{Action, Faults, FaultyStore};
-use tidemark_history::replacement::{ReplaceOutcome, replace};
-use tidemark_history::retry::{Backoff, RetryPolicy, Retryable as _, retry};
+use tidemark_history::catalog::commit::{CommitError, CommitOutcome, commit as make};
+use tidemark_history::catalog::replacement::{ReplaceOutcome, replace};
+use tidemark_history::store::faults::{Action, Faults, FaultyStore};
+use tidemark_history::store::retry::{Backoff, RetryPolicy, Retryable as _, retry};
 use tidemark_history::store::{Operation, Store, StoreLocation};
 use tidemark_proto::v1;
 use tokio::task::JoinSet;

@@ -7,10 +7,10 @@ use crate::world::{
 use futures::FutureExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use tidemark_history::compact::{CompactorSettings, plan};
-use tidemark_history::faults::{Action, Faults};
-use tidemark_history::receipts::receipts;
-use tidemark_history::replacement::replace;
+use tidemark_history::catalog::receipts::receipts;
+use tidemark_history::catalog::replacement::replace;
+use tidemark_history::jobs::compact::{CompactorSettings, plan};
+use tidemark_history::store::faults::{Action, Faults};
 use tidemark_history::store::{Operation, Store};
 use tidemark_proto::v1;
 
@@ -94,7 +94,7 @@ async fn two_compactors_at_once_leave_one_result() {
     second = {
         let clock = Arc::clone(&world.clock) as Arc<dyn tidemark_model::data::time::Clock>;
         drop(second);
-        tidemark_history::compact::Compactor::new(world.store.clone(), other, world.settings(2), clock)
+        tidemark_history::jobs::compact::Compactor::new(world.store.clone(), other, world.settings(2), clock)
     };
     let (a, b, c, d) =
         tokio::join!(first.compact(day()), second.compact(day()), first.compact(next), second.compact(next));
@@ -166,7 +166,7 @@ async fn compacting(world: &World, at: usize, action: Action) -> usize {
     if let Ok(catalog) = catalog {
         let clock = Arc::clone(&world.clock) as Arc<dyn tidemark_model::data::time::Clock>;
         let settings = world.settings(1_000 + at as u64);
-        let compactor = tidemark_history::compact::Compactor::new(
+        let compactor = tidemark_history::jobs::compact::Compactor::new(
             world.store.clone(),
             Arc::new(catalog),
             settings,
@@ -220,8 +220,12 @@ async fn a_store_that_fails_now_and_then_is_asked_again() {
         }
     };
     let clock = Arc::clone(&world.clock) as Arc<dyn tidemark_model::data::time::Clock>;
-    let compactor =
-        tidemark_history::compact::Compactor::new(world.store.clone(), catalog, world.settings(1), clock);
+    let compactor = tidemark_history::jobs::compact::Compactor::new(
+        world.store.clone(),
+        catalog,
+        world.settings(1),
+        clock,
+    );
     compactor.compact(day()).await.unwrap().unwrap();
     world.faulty.set(Faults::default());
     assert_compacted(&world).await;

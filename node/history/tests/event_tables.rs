@@ -7,15 +7,15 @@ use crate::world::{
 };
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_history::archive::ArchiveReader;
-use tidemark_history::compact::CompactorSettings;
+use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::export::raw_segments;
-use tidemark_history::forget::{ForgetReport, ForgetRequest};
-use tidemark_history::receipts::receipts;
-use tidemark_history::retention::Retention;
-use tidemark_history::segment::{
+use tidemark_history::format::segment::{
     ArchivedBlocks, Footer, ReadPlan, SegmentError, Selection, is_table, read_table,
 };
+use tidemark_history::jobs::compact::CompactorSettings;
+use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
+use tidemark_history::jobs::retention::Retention;
+use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::rows::{RollupPart, SegmentRows};

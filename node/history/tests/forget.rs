@@ -4,10 +4,10 @@
 use crate::world::{World, after, assert_same, bucket, day, events, naive};
 use std::sync::Arc;
 use tidemark_history::export::{exported, mark, raw_segments};
-use tidemark_history::faults::Action;
-use tidemark_history::forget::{ForgetReport, ForgetRequest};
-use tidemark_history::segment::read_raw;
+use tidemark_history::format::segment::read_raw;
+use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
 use tidemark_history::store::Operation;
+use tidemark_history::store::faults::Action;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_proto::v1;

@@ -10,12 +10,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tempfile::TempDir;
+use tidemark_history::catalog::commit::{CommitOutcome, CommitRecord, commit as make};
 use tidemark_history::catalog::{Catalog, CatalogError, CatalogSettings, CommitStatus, RefreshScope};
-use tidemark_history::commit::{CommitOutcome, CommitRecord, commit as make};
-use tidemark_history::faults::{Action, Faults, FaultyStore};
-use tidemark_history::join::{JoinError, join};
-use tidemark_history::probe::check_cluster;
-use tidemark_history::retry::Retryable as _;
+use tidemark_history::store::faults::{Action, Faults, FaultyStore};
+use tidemark_history::store::join::{JoinError, join};
+use tidemark_history::store::probe::check_cluster;
+use tidemark_history::store::retry::Retryable as _;
 use tidemark_history::store::{CreateOutcome, Operation, Store, StoreError, StoreIdentity, StoreLocation};
 use tidemark_model::data::sharding::ShardCount;
 

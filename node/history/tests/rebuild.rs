@@ -5,12 +5,12 @@ use crate::world::{
     TestEvent, World, after, assert_same, bucket, day, days, events, naive, new_schema, old_schema,
 };
 use std::sync::Arc;
-use tidemark_history::faults::Action;
-use tidemark_history::known_records::KnownRecords;
-use tidemark_history::paths::ObjectPath;
-use tidemark_history::rebuild::{RebuildError, Rebuilt};
-use tidemark_history::retention::Retention;
+use tidemark_history::catalog::known_records::KnownRecords;
+use tidemark_history::jobs::rebuild::{RebuildError, Rebuilt};
+use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::Operation;
+use tidemark_history::store::faults::Action;
+use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 
@@ -103,7 +103,7 @@ async fn numbers_of_duplicate_events_are_copied() {
     world.commit(&events(1, 300, day(), &[0, 7])).await;
     let receipts = async |world: &World| {
         let range = (bucket(day(), 0), after(day()));
-        tidemark_history::receipts::receipts(&world.store, &world.catalog, world.shards, None, range)
+        tidemark_history::catalog::receipts::receipts(&world.store, &world.catalog, world.shards, None, range)
             .await
             .unwrap()
     };

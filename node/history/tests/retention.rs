@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
 use tidemark_history::export::{mark, raw_segments};
-use tidemark_history::retention::{Expiry, GarbageError, Retention, plan};
+use tidemark_history::jobs::retention::{Expiry, GarbageError, Retention, plan};
 use tidemark_model::data::time::EventTime;
 
 const GRACE: Duration = Duration::from_secs(86_400);

@@ -4,11 +4,11 @@
 
 use crate::records::{bucket, commit};
 use bytes::Bytes;
+use tidemark_history::catalog::commit::{CommitOutcome, commit as make};
 use tidemark_history::catalog::{Catalog, CatalogSettings};
-use tidemark_history::commit::{CommitOutcome, commit as make};
-use tidemark_history::probe::{join_cluster, probe};
-use tidemark_history::retry::{Backoff, RetryPolicy, retry};
-use tidemark_history::s3_server::S3Server;
+use tidemark_history::store::probe::{join_cluster, probe};
+use tidemark_history::store::retry::{Backoff, RetryPolicy, retry};
+use tidemark_history::store::s3_server::S3Server;
 use tidemark_history::store::{CreateOutcome, Store, StoreError, StoreLocation};
 use tidemark_model::data::sharding::ShardCount;
 use tokio::task::JoinSet;

@@ -5,7 +5,9 @@ use crate::segment_common::*;
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::sync::LazyLock;
-use tidemark_history::segment::{EncodedSegment, Footer, SegmentError, Selection, read_raw, write_raw};
+use tidemark_history::format::segment::{
+    EncodedSegment, Footer, SegmentError, Selection, read_raw, write_raw,
+};
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;

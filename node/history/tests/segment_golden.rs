@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use tidemark_history::segment::{Selection, read_raw, write_raw};
+use tidemark_history::format::segment::{Selection, read_raw, write_raw};
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::table::SiteFacts;
 use tidemark_proto::v1;

@@ -8,7 +8,9 @@ use proptest::prelude::*;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::segment::{Footer, RowGroup, Selection, WriteError, read_raw, write_raw, write_rollup};
+use tidemark_history::format::segment::{
+    Footer, RowGroup, Selection, WriteError, read_raw, write_raw, write_rollup,
+};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;

@@ -14,9 +14,9 @@ use object_store::{
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::faults::{Action, Faults, FaultyStore};
-use tidemark_history::probe::{ClusterError, ProbeError, join_cluster, probe};
-use tidemark_history::retry::{Backoff, RetryPolicy, Retryable as _, retry};
+use tidemark_history::store::faults::{Action, Faults, FaultyStore};
+use tidemark_history::store::probe::{ClusterError, ProbeError, join_cluster, probe};
+use tidemark_history::store::retry::{Backoff, RetryPolicy, Retryable as _, retry};
 use tidemark_history::store::{CreateOutcome, Operation, Store, StoreError, StoreLocation};
 use tidemark_model::data::sharding::ShardCount;
 

@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::probe::{ProbeError, probe};
-use tidemark_history::retry::Retryable as _;
-use tidemark_history::s3_server::{Behaviour, ReceivedRequest, S3Server};
+use tidemark_history::store::probe::{ProbeError, probe};
+use tidemark_history::store::retry::Retryable as _;
+use tidemark_history::store::s3_server::{Behaviour, ReceivedRequest, S3Server};
 use tidemark_history::store::{Store, StoreError};
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use crate::world::{Flush, TestEvent, World, bucket, day, days, events};
-use tidemark_history::verify::{ComparedPart, DifferenceKind, VerifyReport};
+use tidemark_history::jobs::verify::{ComparedPart, DifferenceKind, VerifyReport};
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::SegmentRows;
 

@@ -2,7 +2,7 @@
 
 use super::write::Duplicates;
 use super::{Flusher, HAND_OUT_WITHIN};
-use crate::commit_snapshot::{CommitSnapshot, UnloadedDay};
+use crate::committed::commit_snapshot::{CommitSnapshot, UnloadedDay};
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;

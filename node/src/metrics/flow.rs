@@ -8,7 +8,7 @@
 
 use super::destinations::DestinationMeter;
 use super::{DestinationSeries, NodeSeries};
-use crate::commit_snapshot::CommitSnapshot;
+use crate::committed::commit_snapshot::CommitSnapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

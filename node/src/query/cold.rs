@@ -1,7 +1,7 @@
 //! Reads cold tables for a query.
 //!
 //! Owns: the requests for a table, its part in the limit on values, and dividing its rows into pieces by day.
-//! Does not own: selecting the tables (`crate::segment_selection`), choosing between events and totals (`tidemark_history::cold`).
+//! Does not own: selecting the tables (`crate::query::segment_selection`), choosing between events and totals (`tidemark_history::format::cold`).
 //!
 //! A cold table has the limit on values applied. Late events beside it can exceed the limit again, so the node reports the number of values in
 //! their buckets. If the coordinator then agrees on a cutoff, these buckets are read one by one, and the cutoff applies to them.
@@ -9,14 +9,14 @@
 use super::QueryExecutor;
 use super::day_merger::ScannedPiece;
 use super::read::{PendingPieces, ReadAttempt, refs};
-use crate::query_context::QueryContext;
-use crate::read_pass::ReadPass;
-use crate::segment_selection::SelectedCold;
+use crate::query::query_context::QueryContext;
+use crate::query::read_pass::ReadPass;
+use crate::query::segment_selection::SelectedCold;
 use futures::FutureExt as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::cold::{ColdRequest, ColdRows};
 use tidemark_history::day::DayStart;
+use tidemark_history::format::cold::{ColdRequest, ColdRows};
 use tidemark_history::reader::{ReadError, ShardSet};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::{DistinctCounts, ScanResult};

@@ -4,7 +4,7 @@
 //! Does not own: reading the pieces (`read`).
 
 use super::QueryRefused;
-use crate::query_context::QueryContext;
+use crate::query::query_context::QueryContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;

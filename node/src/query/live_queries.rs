@@ -12,8 +12,8 @@ use super::partial_cache::{CacheBasis, CacheEntry, CacheKey, CachedPartial, merg
 use super::read::ShardViews;
 
 use super::{NodePartial, QueryExecutor, QueryRefused};
-use crate::query_context::QueryContext;
-use crate::read_pass::ReadPass;
+use crate::query::query_context::QueryContext;
+use crate::query::read_pass::ReadPass;
 use crate::shard::ShardHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;

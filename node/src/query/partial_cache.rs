@@ -5,7 +5,7 @@
 //!
 //! Eviction is LRU, limited by queries and rows. Queries that are not repeated are dropped after [`IDLE`].
 
-use crate::query_context::OpenPositions;
+use crate::query::query_context::OpenPositions;
 use crate::shard::{LiveView, ShardHandle, ShardView};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

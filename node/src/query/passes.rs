@@ -7,9 +7,9 @@
 
 use super::read::ReadResult;
 use super::{NodePartial, QueryExecutor, QueryRefused};
-use crate::query_context::QueryContext;
-use crate::read_pass::ReadPass;
-use crate::segment_selection::{SelectedSegments, select_segments};
+use crate::query::query_context::QueryContext;
+use crate::query::read_pass::ReadPass;
+use crate::query::segment_selection::{SelectedSegments, select_segments};
 use crate::shard::ShardHandle;
 use futures::future::join_all;
 use std::sync::Arc;

@@ -1,17 +1,17 @@
 //! Reads memory, journal and history.
 //!
 //! Owns: dividing the data between them, so that each block counts once; and restarting when commits change.
-//! Does not own: selecting segments (`crate::segment_selection`), reading them (`tidemark-history`), merging pieces (`day_merger`), the
-//! scan of each piece (`crate::read_pass`), the number of passes (`passes`).
+//! Does not own: selecting segments (`crate::query::segment_selection`), reading them (`tidemark-history`), merging pieces (`day_merger`), the
+//! scan of each piece (`crate::query::read_pass`), the number of passes (`passes`).
 
 use super::day_merger::{DayMerger, ScannedPiece};
 use super::partial_cache::{ShardBasis, merge_active};
 use super::{QueryExecutor, QueryRefused, TRIES};
-use crate::history::HistoryError;
-use crate::query_context::QueryContext;
-use crate::read_pass::ReadPass;
-use crate::rebuild::{UncommittedBlocks, build_rollup, uncommitted_blocks};
-use crate::segment_selection::{SelectedSegment, SelectedSegments, select_segments};
+use crate::committed::history::HistoryError;
+use crate::query::query_context::QueryContext;
+use crate::query::read_pass::ReadPass;
+use crate::query::segment_selection::{SelectedSegment, SelectedSegments, select_segments};
+use crate::shard::rebuild::{UncommittedBlocks, build_rollup, uncommitted_blocks};
 use crate::shard::{ShardHandle, ShardView};
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _};

@@ -1,16 +1,16 @@
 //! Other reads of history: receipts, censuses and sites.
 
 use super::{QueryExecutor, TRIES};
-use crate::commit_snapshot::CommitSnapshot;
-use crate::history::HistoryError;
-use crate::segment_selection::{SelectedCold, select_segments};
+use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::committed::history::HistoryError;
+use crate::query::segment_selection::{SelectedCold, select_segments};
 use crate::shard::{ShardError, ShardHandle};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::cold::ColdRequest;
 use tidemark_history::day::DayStart;
+use tidemark_history::format::cold::ColdRequest;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::{is_same_site, site_name};

@@ -7,11 +7,11 @@
 //! must be read. They are upper bounds: a census decides.
 
 use super::QueryExecutor;
-use crate::query_context::QueryContext;
-use crate::segment_selection::SelectedSegment;
+use crate::query::query_context::QueryContext;
+use crate::query::segment_selection::SelectedSegment;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::cold::ColdRequest;
+use tidemark_history::format::cold::ColdRequest;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::time::BucketStart;

@@ -1,7 +1,7 @@
 //! Carries out `tidemark forget` in all regions.
 //!
 //! Owns: pulling the requests of other regions, and the times at which a request runs.
-//! Does not own: the requests in the store (`tidemark_history::regions::erasures`), forgetting (`tidemark_history::forget`).
+//! Does not own: the requests in the store (`tidemark_history::regions::erasures`), forgetting (`tidemark_history::jobs::forget`).
 //!
 //! A request of another region runs when it arrives. Events of the visitor may still be uncommitted, or on their way between regions. So
 //! each region runs every request again, once it has been in step with all others for as long as a commit takes.
@@ -11,7 +11,7 @@ use super::{ALL_TIMES, Exchange, ExchangeError, LIST_WITHIN};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::forget::{ForgetRequest, UNCOMMITTED};
+use tidemark_history::jobs::forget::{ForgetRequest, UNCOMMITTED};
 use tidemark_history::regions::erasures;
 use tidemark_proto::v1;
 use tidemark_server::log_throttle::LogThrottle;

@@ -8,15 +8,15 @@
 
 use super::wire::{read_bucket, unpack, within, write_bucket, write_coverage};
 use super::{Exchange, ExchangeError, LIST_WITHIN, OtherRegion, POLL_EVERY, TRANSFER_WITHIN};
+use crate::committed::history::HistoryError;
 use crate::flush::{COMMIT_BYTES, GROUP_EVENTS, TABLE_EVENTS};
-use crate::history::HistoryError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::commit::{CommitOutcome, listed_sites};
-use tidemark_history::compact::CompactError;
+use tidemark_history::catalog::commit::{CommitOutcome, listed_sites};
 use tidemark_history::day::DayStart;
-use tidemark_history::paths::{BucketSegment, ObjectPath};
+use tidemark_history::jobs::compact::CompactError;
 use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts, table_of};
+use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;

@@ -9,7 +9,7 @@
 use super::progress::OwnDay;
 use super::wire::{read_coverage, unpack, within, write_coverage};
 use super::{Exchange, ExchangeError, LIST_WITHIN, OtherRegion, POLL_EVERY, SHARD_WITHIN, TRANSFER_WITHIN};
-use crate::router::AdmittedBlock;
+use crate::replication::router::AdmittedBlock;
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,7 @@ use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_proto::v1;
 use tidemark_proto::v1::regions_client::RegionsClient;
-use tidemark_server::link::Link;
+use tidemark_server::net::link::Link;
 use tidemark_server::work;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;

@@ -5,7 +5,7 @@
 
 use super::wire::{malformed, within};
 use super::{Exchange, ExchangeError, OtherRegion, POLL_EVERY, TRANSFER_WITHIN};
-use crate::history::HistoryError;
+use crate::committed::history::HistoryError;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -10,15 +10,15 @@ use super::wire::{
     MESSAGE_BYTES, digest, malformed, pack, read_bucket, read_coverage, write_bucket, write_coverage,
 };
 use super::{Exchange, ExchangeError, OtherRegion};
-use crate::history::HistoryError;
+use crate::committed::history::HistoryError;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use prost::Message;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::archive::ArchiveReader;
 use tidemark_history::catalog::DayHistory;
 use tidemark_history::day::DayStart;
+use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts};
 use tidemark_history::regions::{erasures, old_days};
 use tidemark_journal::{Entry, ReadError};

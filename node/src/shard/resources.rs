@@ -1,12 +1,12 @@
 //! Resources that all shards of a node share.
 
-use crate::change_notifier::ChangeNotifier;
-use crate::commit_snapshot::CommitSnapshot;
-use crate::committed_blocks::CommittedBlocks;
+use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::committed::committed_blocks::CommittedBlocks;
 use crate::metrics::NodeMeter;
-use crate::quarantine::Quarantine;
-use crate::routing::ShardRouting;
-use crate::unreadable::UnreadableBlocks;
+use crate::query::change_notifier::ChangeNotifier;
+use crate::replication::routing::ShardRouting;
+use crate::shard::quarantine::Quarantine;
+use crate::shard::unreadable::UnreadableBlocks;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 

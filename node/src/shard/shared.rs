@@ -17,11 +17,13 @@ use super::resources::ShardResources;
 use super::state::ShardState;
 use super::state::commits::CommitChange;
 use super::state::view::ViewError;
-use crate::closed_tables::ClosedTables;
-use crate::commit_snapshot::CommitSnapshot;
-use crate::query_context::QueryContext;
-use crate::read_pass::ReadPass;
-use crate::rebuild::{RebuiltShard, UncommittedBlocks, rebuild_shard, uncommitted_blocks, wait_for_journal};
+use crate::committed::closed_tables::ClosedTables;
+use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::query::query_context::QueryContext;
+use crate::query::read_pass::ReadPass;
+use crate::shard::rebuild::{
+    RebuiltShard, UncommittedBlocks, rebuild_shard, uncommitted_blocks, wait_for_journal,
+};
 
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ mod passes;
 mod priority;
 mod test_cluster;
 
-use crate::quarantine::Quarantine;
+use crate::shard::quarantine::Quarantine;
 use bytes::Bytes;
 use std::time::Duration;
 use test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event, pages};

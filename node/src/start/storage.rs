@@ -1,22 +1,22 @@
 //! Opens the journal and the store of a starting node.
 //!
 //! Owns: their settings, and the time for which a node waits for its store.
-//! Does not own: the journal (`tidemark-journal`), history (`crate::history`).
+//! Does not own: the journal (`tidemark-journal`), history (`crate::committed::history`).
 
 use super::{NodeParts, StartError};
-use crate::acceptance::Acceptance;
-use crate::completeness::Completeness;
+use crate::api::grpc::ingest::earlier_releases::EarlierReleases;
+use crate::committed::history::{HistoryParts, NodeHistory};
 use crate::config::NodeConfig;
-use crate::grpc::ingest::earlier_releases::EarlierReleases;
-use crate::history::{HistoryParts, NodeHistory};
+use crate::ingest::acceptance::Acceptance;
 use crate::metrics::NodeMeter;
-use crate::peers::store_discovery::StoreDiscovery;
+use crate::replication::completeness::Completeness;
+use crate::replication::peers::store_discovery::StoreDiscovery;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::known_store::KnownStoreFile;
 use tidemark_history::reader::{Reader, ReaderConfig};
-use tidemark_history::retry::{Backoff, RetryError, RetryPolicy};
 use tidemark_history::store::Store;
+use tidemark_history::store::known_store::KnownStoreFile;
+use tidemark_history::store::retry::{Backoff, RetryError, RetryPolicy};
 use tidemark_journal::{Damage, Journal, JournalConfig, Recovered};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::time::EventTime;

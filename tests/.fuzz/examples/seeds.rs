@@ -15,9 +15,9 @@ use std::time::Duration;
 use tidemark_fuzz::counting::{NOW, shards, split_as_node};
 use tidemark_fuzz::frames::Frame;
 use tidemark_fuzz::pages::Page;
-use tidemark_history::cold::fuzzing::sample_tables;
-use tidemark_history::segment::fuzzing::{ColumnContent, UnpackedPage, pages, read_column};
-use tidemark_history::segment::{
+use tidemark_history::format::cold::fuzzing::sample_tables;
+use tidemark_history::format::segment::fuzzing::{ColumnContent, UnpackedPage, pages, read_column};
+use tidemark_history::format::segment::{
     EncodedSegment, Footer, RowGroup, TableWriter, read_table, write_raw, write_rollup,
 };
 use tidemark_journal::fuzzing as journal;
@@ -221,7 +221,7 @@ fn commits() -> io::Result<()> {
     };
     let of_bucket = v1::BucketCoverage { bucket_start_s: seconds, shards: coverage };
     let covered = v1::DayCoverage { buckets: vec![of_bucket] };
-    use tidemark_history::record::{RecordKind, encode};
+    use tidemark_history::format::record::{RecordKind, encode};
     let raw = |record: Bytes| [&[0][..], &record].concat();
     write("commit", "commit-record", &raw(encode(RecordKind::Commit, &commit)))?;
     write("commit", "replacement-record", &raw(encode(RecordKind::Replacement, &replacement)))?;

@@ -7,10 +7,10 @@
 use libfuzzer_sys::fuzz_target;
 use prost::Message;
 use tidemark_fuzz as _;
-use tidemark_history::commit::CommitRecord;
-use tidemark_history::paths::ObjectPath;
-use tidemark_history::record::{self, RecordKind};
-use tidemark_history::replacement::ReplacementRecord;
+use tidemark_history::catalog::commit::CommitRecord;
+use tidemark_history::catalog::replacement::ReplacementRecord;
+use tidemark_history::format::record::{self, RecordKind};
+use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;

@@ -7,7 +7,7 @@
 use libfuzzer_sys::fuzz_target;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
-use tidemark_coordinator::fuzzing;
+use tidemark_coordinator::api::fuzzing;
 use tidemark_fuzz as _;
 use tidemark_proto::v1;
 

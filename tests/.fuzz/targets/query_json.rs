@@ -6,7 +6,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use std::sync::LazyLock;
-use tidemark_coordinator::fuzzing;
+use tidemark_coordinator::api::fuzzing;
 use tidemark_fuzz::counting::NOW;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::query::Query;

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use std::sync::Arc;
 use tidemark_fuzz::counting::{NOW, shards};
-use tidemark_history::cold::fuzzing::{is_small, read_slices, seal};
-use tidemark_history::cold::{ColdFooter, ColdRequest, ColdRows, Purpose, Span};
 use tidemark_history::day::DayStart;
+use tidemark_history::format::cold::fuzzing::{is_small, read_slices, seal};
+use tidemark_history::format::cold::{ColdFooter, ColdRequest, ColdRows, Purpose, Span};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::Field;
 

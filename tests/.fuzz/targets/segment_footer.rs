@@ -8,7 +8,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use std::ops::Range;
 use tidemark_fuzz as _;
-use tidemark_history::segment::{Footer, Selection};
+use tidemark_history::format::segment::{Footer, Selection};
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;

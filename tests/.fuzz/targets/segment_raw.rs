@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use tidemark_fuzz as _;
-use tidemark_history::segment::{read_raw, write_raw};
+use tidemark_history::format::segment::{read_raw, write_raw};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;

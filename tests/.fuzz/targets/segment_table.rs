@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use tidemark_fuzz as _;
-use tidemark_history::segment::{Footer, Selection, TableWriter, read_table};
+use tidemark_history::format::segment::{Footer, Selection, TableWriter, read_table};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 

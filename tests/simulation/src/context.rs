@@ -3,25 +3,25 @@
 //! Owns: access to the simulated clock, network, disk and store for one process.
 //! Does not own: their behaviour (their modules).
 
-use crate::datagrams::SimDatagrams;
 use crate::disk::SimDisk;
-use crate::link::SimConnect;
+use crate::net::datagrams::SimDatagrams;
+use crate::net::link::SimConnect;
+use crate::net::serve::serve;
 use crate::net::{HostId, Net, Process};
-use crate::serve::serve;
 use crate::time::SimClock;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tidemark_history::faults::FaultyStore;
 use tidemark_history::store::Store;
+use tidemark_history::store::faults::FaultyStore;
 use tidemark_journal::{Disk, Journal, JournalConfig, ManualDriver, OpenError, Recovered};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
-use tidemark_server::datagrams::Datagrams;
-use tidemark_server::link::Connect;
-use tidemark_server::port::Port;
+use tidemark_server::net::datagrams::Datagrams;
+use tidemark_server::net::link::Connect;
+use tidemark_server::net::port::Port;
 
 /// Simulated services of one process. Cheap to clone. Use it only within the host's own process.
 #[derive(Clone)]

@@ -17,7 +17,7 @@
 //! use axum::Router;
 //! use axum::routing::get;
 //! use std::time::Duration;
-//! use tidemark_server::port::Port;
+//! use tidemark_server::net::port::Port;
 //! use tidemark_simulation::{World, repeatable};
 //! use tower::ServiceExt as _;
 //!
@@ -49,28 +49,24 @@
 )]
 #![deny(unsafe_code)]
 
-mod body;
 pub mod cluster;
 mod context;
-mod datagrams;
 mod disk;
 mod entropy;
 mod host;
-mod link;
 mod net;
 mod random;
 pub mod seeds;
-mod serve;
 mod store;
 mod time;
 mod trace;
 mod world;
 
 pub use context::HostContext;
-pub use datagrams::SimDatagrams;
 pub use disk::{DiskFaults, SimDisk};
 pub use entropy::repeatable;
-pub use link::SimConnect;
+pub use net::datagrams::SimDatagrams;
+pub use net::link::SimConnect;
 pub use net::{HostId, LinkQuality};
 pub use time::SimClock;
 pub use world::{World, WorldConfig};

@@ -1,11 +1,11 @@
 //! Random numbers of a simulation.
 //!
 //! Owns: random choices in the forms that a simulation needs.
-//! Does not own: the generator (`tidemark_history::retry`), the seed (an argument).
+//! Does not own: the generator (`tidemark_history::store::retry`), the seed (an argument).
 
 use std::ops::Range;
 use std::time::Duration;
-use tidemark_history::retry::SplitMix64;
+use tidemark_history::store::retry::SplitMix64;
 
 /// Seeded generator.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Object store that hosts share.
 //!
 //! Owns: one store in memory whose objects have simulated times, and each host's access to it, which may fail.
-//! Does not own: the faults (`tidemark_history::faults`).
+//! Does not own: the faults (`tidemark_history::store::faults`).
 
 use crate::time::Time;
 use futures::stream::BoxStream;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
-use tidemark_history::faults::FaultyStore;
+use tidemark_history::store::faults::FaultyStore;
 
 /// Store in memory. The inner store dates objects by the system's clock, so this one replaces their times.
 #[derive(Clone, Debug)]

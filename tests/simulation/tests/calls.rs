@@ -8,7 +8,7 @@ use futures::stream;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidemark_proto::v1::*;
-use tidemark_server::link::Link;
+use tidemark_server::net::link::Link;
 use tidemark_simulation::{HostContext, HostId, LinkQuality, World, WorldConfig};
 use tokio::sync::mpsc;
 use tokio::time::Instant;

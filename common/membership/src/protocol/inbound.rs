@@ -5,11 +5,11 @@
 //! Does not own: the effect of all other packets (`foca`).
 
 use super::{Lifecycle, MetricUpdate, Now, Protocol};
-use crate::config_handshake::{ConfigRelation, HandshakeOutcome};
-use crate::drop_reason::DropReason;
 use crate::failure::MembershipFailure;
-use crate::identity::Identity;
-use crate::message::{Envelope, MAX_NAMES, Message};
+use crate::protocol::config_handshake::{ConfigRelation, HandshakeOutcome};
+use crate::wire::drop_reason::DropReason;
+use crate::wire::identity::Identity;
+use crate::wire::message::{Envelope, MAX_NAMES, Message};
 use bytes::Buf as _;
 use foca::{Codec as _, Header, PostcardCodec};
 use std::net::SocketAddr;

@@ -5,7 +5,7 @@
 
 use super::{CONFIRM_DELAY, Lifecycle, Now, Protocol, REJOIN_DELAY};
 use crate::event::MembershipEvent;
-use crate::identity::{Identity, Phase};
+use crate::wire::identity::{Identity, Phase};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Incarnation, MemberState, Role};
 use tokio::time::Instant;

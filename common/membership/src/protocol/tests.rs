@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster_config::tests::config as cluster_config;
-use crate::key::ClusterKey;
+use crate::wire::key::ClusterKey;
 use tidemark_model::cluster::member::{MemberState, Role};
 
 fn protocol(name: &str, port: u16, seeds: &[&str], now: Instant) -> Protocol {

@@ -21,7 +21,7 @@ use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_server::datagrams::Datagrams;
+use tidemark_server::net::datagrams::Datagrams;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -3,8 +3,8 @@
 //! Owns: polling their placement, checking that the settings of both regions fit together, and the connections to the nodes.
 //! Does not own: any other call to them.
 
-use crate::link::{AddressError, Connect, Link, LinkPool, cause_of};
 use crate::log_throttle::LogThrottle;
+use crate::net::link::{AddressError, Connect, Link, LinkPool, cause_of};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, MemberState, View};

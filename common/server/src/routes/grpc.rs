@@ -3,7 +3,7 @@
 //! Invariant: a client reaches only the calls that are declared. Any other one is `UNIMPLEMENTED`, even if the service has it.
 
 use crate::access::{Access, Requirement};
-use crate::listener::limit_streams;
+use crate::net::listener::limit_streams;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;

@@ -1,9 +1,9 @@
 //! Traces of calls to other members.
 //!
 //! Owns: passing the trace context on, and a span for each call.
-//! Does not own: connections (`crate::link`).
+//! Does not own: connections (`crate::net::link`).
 
-use crate::link::{AddressError, Connect, Link, LinkError};
+use crate::net::link::{AddressError, Connect, Link, LinkError};
 use crate::telemetry::incoming::{CallBody, code};
 use crate::telemetry::methods::MethodTable;
 use crate::telemetry::server_kind::ServerKind;

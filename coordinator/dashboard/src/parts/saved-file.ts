@@ -33,7 +33,7 @@ const PARTS = /[^;\t\r\n]*[;\t\r\n]?/g;
 const FORMULA = /^(?:'|[\s\p{Cc}"]*[=+\-@＝＋－＠])/u;
 const BLANK = /^[\s\p{Cc}]/u;
 
-/** Quotes a cell as coordinator/src/csv_writer.rs does. An apostrophe in front keeps a text as it is. */
+/** Quotes a cell as coordinator/src/output/csv_writer.rs does. An apostrophe in front keeps a text as it is. */
 function quoted(cell: unknown): string {
   if (typeof cell !== "string") return cell === null || cell === undefined ? "" : String(cell);
   const harmless = cell.replaceAll(PARTS, (part, at: number) => (FORMULA.test(part) || (at === 0 && BLANK.test(part)) ? `'${part}` : part));

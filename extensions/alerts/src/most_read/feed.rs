@@ -7,8 +7,8 @@
 
 use super::cache::RankingError;
 use crate::delivery::client;
-use crate::message::printable;
-use crate::pages::{self, Headlines};
+use crate::delivery::message::printable;
+use crate::reading::pages::{self, Headlines};
 use encoding_rs::{Encoding, UTF_8};
 use futures::future::try_join_all;
 use quick_xml::Reader;

@@ -6,7 +6,7 @@
 //! Invariant: the spelling of a question never changes, because the hashes of tokens cover it. A new parameter is left out if it has its
 //! default.
 
-use crate::pages;
+use crate::reading::pages;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use tidemark_coordinator::{ApiError, set_once};

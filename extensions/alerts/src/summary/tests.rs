@@ -1,7 +1,7 @@
 //! Words, forms and statistics of summaries.
 
 use super::*;
-use crate::rows::{Row, Rows};
+use crate::reading::rows::{Row, Rows};
 
 fn at(text: &str) -> EventTime {
     EventTime::parse_rfc3339(text).unwrap()

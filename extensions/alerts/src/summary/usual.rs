@@ -4,7 +4,7 @@
 //! Does not own: queries (`read`).
 
 use super::Compared;
-use crate::rows::Rows;
+use crate::reading::rows::Rows;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use tidemark_model::data::cardinality::OTHER;

@@ -5,8 +5,8 @@
 
 use super::usual::MIN_WEEKS;
 use super::{Compared, Summary, group};
+use crate::delivery::message::{printable, site_name};
 use crate::detection::summary::SummaryInterval;
-use crate::message::{printable, site_name};
 use jiff::civil::Date;
 use reqwest::Url;
 use tidemark_model::data::calendar::ALL_SITES;

@@ -5,7 +5,7 @@
 
 use super::{ConsumeError, ConsumerConfig};
 use crate::destination::SendError;
-use crate::http;
+use crate::services::http;
 use bytes::Bytes;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};

@@ -1,7 +1,7 @@
 //! Consumers that are killed, with a broker and a coordinator that counts each identity once, as nodes do.
 
 use super::*;
-use crate::kafka::broker::{Broker, PARTITIONS, TOPIC};
+use crate::services::kafka::broker::{Broker, PARTITIONS, TOPIC};
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use rskafka::chrono::DateTime;
@@ -9,7 +9,7 @@ use rskafka::client::partition::Compression;
 use rskafka::record::Record;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use tidemark_server::link::Credential;
+use tidemark_server::net::link::Credential;
 
 const NOW: EventTime = EventTime::from_unix_ms(1_797_820_200_000);
 

@@ -34,7 +34,7 @@ use tidemark_client::{ClientError, ProducerConfig, Totals};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1::RefusalReason;
-use tidemark_server::link::Connect;
+use tidemark_server::net::link::Connect;
 use tokio::time::Instant;
 
 /// Lines in a chunk. After a crash, at most this many are sent again.

@@ -5,10 +5,10 @@
 
 use super::error::CatalogError;
 use super::history::History;
+use crate::catalog::replacement::DayCoverage;
 use crate::day::DayStart;
-use crate::record::{RecordError, RecordFault};
-use crate::replacement::DayCoverage;
-use crate::retry::{RetryError, RetryPolicy, retry};
+use crate::format::record::{RecordError, RecordFault};
+use crate::store::retry::{RetryError, RetryPolicy, retry};
 use crate::store::{Store, StoreError};
 use lru::LruCache;
 use std::future::pending;

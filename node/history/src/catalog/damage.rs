@@ -3,7 +3,7 @@
 //! Owns: the kinds of damage, the days and buckets that each kind affects, and their texts.
 
 use crate::day::DayStart;
-use crate::record::RecordFault;
+use crate::format::record::RecordFault;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 

@@ -8,11 +8,11 @@
 //! * It contains no replaced commit.
 
 use super::damage::{Damage, DamageScope, HistoryFault};
-use crate::commit::CommitRecord;
+use crate::catalog::commit::CommitRecord;
+use crate::catalog::replacement::ReplacementRecord;
 use crate::day::DayStart;
-use crate::paths::ObjectPath;
-use crate::replacement::ReplacementRecord;
-use crate::segment::is_table;
+use crate::format::segment::is_table;
+use crate::store::paths::ObjectPath;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::sharding::ShardId;

@@ -1,7 +1,7 @@
 //! Errors of reading commits and replacements.
 
-use crate::retry::RetryError;
 use crate::store::StoreError;
+use crate::store::retry::RetryError;
 
 /// History that cannot be read. The history that was read before stays available.
 #[derive(Debug, thiserror::Error)]

@@ -10,12 +10,12 @@
 
 use super::damage::{Damage, DamageScope, HistoryFault};
 use super::day::{BucketHistory, DayHistory, DayReplacement};
-use crate::commit::CommitRecord;
+use crate::catalog::commit::CommitRecord;
+use crate::catalog::known_records::KnownRecords;
+use crate::catalog::replacement::ReplacementRecord;
 use crate::day::DayStart;
-use crate::known_records::KnownRecords;
-use crate::paths::ObjectPath;
-use crate::replacement::ReplacementRecord;
-use crate::segment::is_table;
+use crate::format::segment::is_table;
+use crate::store::paths::ObjectPath;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::coverage::Coverage;

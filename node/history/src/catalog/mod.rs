@@ -6,13 +6,19 @@
 //! Invariant: a published history equals the state of the store at some moment of the refresh that read it, except for the
 //! damage that it lists.
 
+pub mod commit;
 mod coverage;
 mod damage;
 mod day;
 mod error;
 mod history;
+pub mod known_records;
+#[cfg(feature = "test-util")]
+pub mod receipts;
 mod refresh;
+pub mod replacement;
 mod settings;
+pub mod usage;
 
 pub use coverage::{CoverageError, DAY_COVERAGES};
 pub use damage::{Damage, DamageScope, HistoryFault};
@@ -22,13 +28,13 @@ pub use error::CatalogError;
 pub use history::{History, KnownSites};
 pub use settings::{CatalogSettings, RefreshScope};
 
-use crate::commit::CommitRecord;
 use crate::day::DayStart;
-use crate::known_records::KnownRecords;
-use crate::replacement::{DayCoverage, ReplacementRecord};
-use crate::retry::{RetryPolicy, retry};
 use crate::store::Store;
+use crate::store::retry::{RetryPolicy, retry};
+use commit::CommitRecord;
 use coverage::CoverageCache;
+use known_records::KnownRecords;
+use replacement::{DayCoverage, ReplacementRecord};
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,7 +1,7 @@
 //! Settings of a catalog, and the scope of a refresh.
 
 use crate::day::DayStart;
-use crate::retry::Backoff;
+use crate::store::retry::Backoff;
 use std::time::Duration;
 
 /// Settings of a catalog.

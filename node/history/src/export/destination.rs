@@ -2,8 +2,8 @@
 
 use super::DestinationName;
 use crate::catalog::History;
-use crate::paths::BucketSegment;
 use crate::store::Store;
+use crate::store::paths::BucketSegment;
 use async_trait::async_trait;
 use std::fmt;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use super::error::ReadError;
 use super::fetch::ByteSource;
 use super::memory_cache::{ColdKey, SegmentKey};
 use super::{Inner, Reader, unreadable};
-use crate::cold::{ColdFooter, ColdRequest, ColdRows};
+use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_proto::v1;

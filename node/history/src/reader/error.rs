@@ -2,9 +2,9 @@
 //!
 //! Owns: classifying errors by their remedy.
 
-use crate::retry::RetryError;
-use crate::segment::SegmentError;
+use crate::format::segment::SegmentError;
 use crate::store::StoreError;
+use crate::store::retry::RetryError;
 use std::sync::Arc;
 
 /// Failure to read rows of a segment. Cheap to clone: all callers that wait for the same rows get it.

@@ -6,8 +6,8 @@
 use super::disk_cache::DiskCache;
 use super::error::ReadError;
 use super::piece::{Piece, object_of};
-use crate::retry::{RetryPolicy, retry};
 use crate::store::Store;
+use crate::store::retry::{RetryPolicy, retry};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use super::decode::{LoadedRollups, OpenSegment};
 use super::lru::Lru;
 use super::scan_request::ScanRequest;
 use super::shard_filter::RowShardFilter;
-use crate::cold::{ColdFooter, ColdRequest, ColdRows};
+use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
 use std::hash::{BuildHasher as _, Hash, Hasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidemark_model::data::time::BucketStart;

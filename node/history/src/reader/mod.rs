@@ -21,6 +21,7 @@
 //! If a filter excludes some rows of a segment, the filter is a part of the cache key. Caching pays off, because a node
 //! that shares a segment with other nodes reads the same rows of it repeatedly.
 
+pub mod archive;
 mod cold;
 mod decode;
 mod disk_cache;
@@ -39,10 +40,10 @@ pub use scan_request::ScanRequest;
 pub use shard_filter::ShardFilter;
 pub use shard_set::ShardSet;
 
-use crate::cold::{ColdFooter, ColdRows};
-use crate::retry::RetryPolicy;
-use crate::segment::{ReadPlan, SegmentError};
+use crate::format::cold::{ColdFooter, ColdRows};
+use crate::format::segment::{ReadPlan, SegmentError};
 use crate::store::Store;
+use crate::store::retry::RetryPolicy;
 use bytes::Bytes;
 use decode::{LoadedRollups, OpenSegment, RollupDecoder, check_whole};
 use disk_cache::DiskCache;

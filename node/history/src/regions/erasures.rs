@@ -9,7 +9,7 @@
 //! | `regions/erasures/<id>` | a request, with the hash of the visitor |
 //! | `regions/erased/<id>` | this region has carried the request out for the last time |
 //!
-//! The paths are no [`ObjectPath`](crate::paths::ObjectPath)s: they are not part of history.
+//! The paths are no [`ObjectPath`](crate::store::paths::ObjectPath)s: they are not part of history.
 
 use crate::store::{ObjectInfo, Store, StoreError};
 use bytes::Bytes;

@@ -8,15 +8,15 @@
 //! * Days that share a file are adopted together or not at all. A month that had the events of a day in two files would count them twice.
 
 use crate::catalog::{DayHistory, History};
-use crate::cold::ColdWriter;
-use crate::compact::cold_files::ColdFile;
-use crate::compact::replace::ReplaceAttempt;
-use crate::compact::{CompactError, Compactor, ObjectError};
 use crate::day::DayStart;
-use crate::paths::ObjectPath;
-use crate::retention::{GARBAGE_AFTER, Retention};
-use crate::retry::retry;
-use crate::segment::{EncodedSegment, RollupWriter, RowGroup, SegmentError, Selection, is_table};
+use crate::format::cold::ColdWriter;
+use crate::format::segment::{EncodedSegment, RollupWriter, RowGroup, SegmentError, Selection, is_table};
+use crate::jobs::compact::cold_files::ColdFile;
+use crate::jobs::compact::replace::ReplaceAttempt;
+use crate::jobs::compact::{CompactError, Compactor, ObjectError};
+use crate::jobs::retention::{GARBAGE_AFTER, Retention};
+use crate::store::paths::ObjectPath;
+use crate::store::retry::retry;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -260,7 +260,7 @@ impl Compactor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replacement::ReplacementRecord;
+    use crate::catalog::replacement::ReplacementRecord;
 
     fn day(number: u32, months: &[u32]) -> v1::ReplacedDay {
         let file = |n: &u32| v1::Segment {

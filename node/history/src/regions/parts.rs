@@ -8,10 +8,10 @@
 //!
 //! Invariant: each wanted block is sent, if necessary without any event. So both regions end with the same coverage.
 
-use crate::archive::ArchiveReader;
 use crate::catalog::History;
-use crate::compact::{CompactError, Compactor};
-use crate::segment::{ArchivedBlocks, FlushId, TableWriter, is_table};
+use crate::format::segment::{ArchivedBlocks, FlushId, TableWriter, is_table};
+use crate::jobs::compact::{CompactError, Compactor};
+use crate::reader::archive::ArchiveReader;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::cluster::region::SiteBindings;

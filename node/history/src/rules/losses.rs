@@ -1,11 +1,11 @@
 //! Stored data that a change of rules deletes or hides. Pure.
 
 use super::StoreRules;
+use crate::catalog::usage::{StoredSize, sizes_by_day};
 use crate::catalog::{DayHistory, DayStage, History};
-use crate::cold::OldEvents;
-use crate::retention::Retention;
-use crate::segment::is_table;
-use crate::usage::{StoredSize, sizes_by_day};
+use crate::format::cold::OldEvents;
+use crate::format::segment::is_table;
+use crate::jobs::retention::Retention;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;

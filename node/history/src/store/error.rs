@@ -4,7 +4,7 @@
 
 use super::identity::StoreIdentity;
 use super::transport::Refusal;
-use crate::retry::Retryable;
+use crate::store::retry::Retryable;
 use std::error::Error;
 use std::fmt;
 use std::io;

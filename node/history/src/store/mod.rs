@@ -7,23 +7,32 @@
 
 mod cloud;
 mod error;
+#[cfg(feature = "test-util")]
+pub mod faults;
 mod folder;
 mod identity;
+pub mod join;
+pub mod known_store;
 mod location;
 mod open;
+pub mod paths;
 mod pin;
+pub mod probe;
+pub mod retry;
+#[cfg(feature = "test-util")]
+pub mod s3_server;
 mod transport;
 
 pub use error::{Operation, StoreCall, StoreError};
 pub use identity::{IdentityError, StoreIdentity};
 pub use location::{LocationError, OpenError, StoreLocation};
 
-use crate::paths::ObjectPath;
 use bytes::Bytes;
 use folder::Backend;
 use futures::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions};
+use paths::ObjectPath;
 use pin::IdentityPin;
 use std::fmt;
 use std::ops::Range;

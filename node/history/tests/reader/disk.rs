@@ -4,8 +4,8 @@ use crate::segments::{TestSegment, all, config, keep_all, large, of_site, path, 
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
-use tidemark_history::faults::{Action, FaultyStore};
 use tidemark_history::reader::{Reader, ReaderConfig, ScanRequest};
+use tidemark_history::store::faults::{Action, FaultyStore};
 use tidemark_history::store::{Operation, Store};
 
 fn cached(folder: &Path, disk_bytes: u64, made: &TestSegment) -> ReaderConfig {

@@ -10,8 +10,8 @@ use object_store::{ObjectStore, PutOptions};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
-use tidemark_history::faults::{Action, Faults, FaultyStore};
 use tidemark_history::reader::{ReadError, Reader, ScanRequest, ShardFilter};
+use tidemark_history::store::faults::{Action, Faults, FaultyStore};
 use tidemark_history::store::{Operation, Store};
 use tidemark_proto::v1;
 

@@ -2,9 +2,9 @@
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, reason = "each test uses some of it")]
 
 use std::sync::Arc;
-use tidemark_history::commit::CommitRecord;
+use tidemark_history::catalog::commit::CommitRecord;
 use tidemark_history::day::DayStart;
-use tidemark_history::paths::{BucketSegment, ObjectPath};
+use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::coverage::Coverage;

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_history::segment::{EncodedSegment, Footer, RowGroup, SegmentError, Selection, write_rollup};
+use tidemark_history::format::segment::{
+    EncodedSegment, Footer, RowGroup, SegmentError, Selection, write_rollup,
+};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::measure::MeasureColumn;

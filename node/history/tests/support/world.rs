@@ -14,17 +14,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
+use tidemark_history::catalog::commit::{CommitOutcome, commit};
 use tidemark_history::catalog::{Catalog, CatalogSettings, RefreshScope};
-use tidemark_history::commit::{CommitOutcome, commit};
-use tidemark_history::compact::{Compactor, CompactorSettings};
 use tidemark_history::day::DayStart;
-use tidemark_history::faults::FaultyStore;
-use tidemark_history::paths::{BucketSegment, ObjectPath};
-use tidemark_history::segment::{
+use tidemark_history::format::segment::{
     EncodedSegment, Footer, RowGroup, Selection, TableWriter, write_raw, write_rollup,
 };
+use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
+use tidemark_history::jobs::verify::{Verifier, VerifyReport};
 use tidemark_history::store::Store;
-use tidemark_history::verify::{Verifier, VerifyReport};
+use tidemark_history::store::faults::FaultyStore;
+use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::bucket::Bucket;

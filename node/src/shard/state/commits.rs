@@ -1,7 +1,7 @@
 //! Relation of a shard's buckets to commits.
 //!
 //! Owns: comparing a bucket with its commits when either changes, and the result until the next change.
-//! Does not own: the order of hand-overs (`crate::hand_over`), the tables (`crate::closed_tables`).
+//! Does not own: the order of hand-overs (`crate::committed::hand_over`), the tables (`crate::committed::closed_tables`).
 //!
 //! An owner may have more or fewer blocks than a commit, which any owner may have made:
 //!
@@ -13,9 +13,9 @@
 //! | some are committed, and other committed ones are missing | is rebuilt from its uncommitted blocks | the store |
 
 use super::ShardState;
-use crate::closed_tables::ClosedTables;
-use crate::commit_snapshot::CommitSnapshot;
-use crate::rebuild::{UncommittedBlocks, restore_bucket};
+use crate::committed::closed_tables::ClosedTables;
+use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::shard::rebuild::{UncommittedBlocks, restore_bucket};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::block::BlockId;

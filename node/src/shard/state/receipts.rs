@@ -4,9 +4,9 @@
 //! Does not own: receipts of commits (`crate::query`), reading the journal without the shard's lock (`shared`).
 
 use super::ShardState;
-use crate::commit_snapshot::{CommitSnapshot, UnloadedDay};
-use crate::rebuild::UncommittedBlocks;
+use crate::committed::commit_snapshot::{CommitSnapshot, UnloadedDay};
 use crate::shard::message::Receipts;
+use crate::shard::rebuild::UncommittedBlocks;
 use std::collections::BTreeMap;
 use tidemark_history::day::DayStart;
 use tidemark_model::data::coverage::Coverage;

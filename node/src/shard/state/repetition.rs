@@ -1,13 +1,13 @@
 //! Blocks that arrive although a commit covers them.
 //!
 //! Owns: deciding if such a copy has the times of the committed one.
-//! Does not own: the identities of committed blocks (`crate::committed_blocks`), counting the copy (`state`).
+//! Does not own: the identities of committed blocks (`crate::committed::committed_blocks`), counting the copy (`state`).
 //!
 //! Commits cover a block bucket by bucket. A copy with the same times may have events that are not committed yet, and these count. A copy
 //! with other times has the same events in other buckets, and none of them may count.
 
 use super::ShardState;
-use crate::commit_snapshot::CommitSnapshot;
+use crate::committed::commit_snapshot::CommitSnapshot;
 use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::shard::BlockOrigin;

@@ -1,11 +1,11 @@
 //! Order of queries and blocks at a shard.
 
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
-use crate::admission::Admission;
+use crate::ingest::admission::Admission;
 
-use crate::commit_snapshot::CommitSnapshot;
-use crate::query_context::QueryContext;
-use crate::read_pass::ReadPass;
+use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::query::query_context::QueryContext;
+use crate::query::read_pass::ReadPass;
 use crate::shard::{AckCollector, ShardHandle};
 use futures::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};

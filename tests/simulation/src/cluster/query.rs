@@ -12,7 +12,7 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::value::Kind;
-use tidemark_server::link::Link;
+use tidemark_server::net::link::Link;
 use tonic::{Request, Status};
 
 /// Deadline of a query. It is longer than the coordinator's own timeouts.

@@ -8,7 +8,7 @@ use crate::net::LinkQuality;
 use crate::random::Random;
 use std::fmt;
 use std::time::Duration;
-use tidemark_history::faults::Faults;
+use tidemark_history::store::faults::Faults;
 
 /// Fault, or the end of one. Nodes and coordinators are numbered from 0.
 #[derive(Clone, Debug)]

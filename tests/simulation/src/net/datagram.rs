@@ -9,7 +9,7 @@ use bytes::Bytes;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tidemark_server::datagrams::MAX_DATAGRAM_BYTES;
+use tidemark_server::net::datagrams::MAX_DATAGRAM_BYTES;
 use tokio::sync::mpsc;
 use xxhash_rust::xxh3::xxh3_64;
 

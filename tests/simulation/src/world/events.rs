@@ -10,7 +10,7 @@ use crate::store::SharedStore;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::faults::{Faults, FaultyStore};
+use tidemark_history::store::faults::{Faults, FaultyStore};
 
 impl World {
     /// Kills the host's process. Its machine keeps running: it completes pending writes, and refuses connections.

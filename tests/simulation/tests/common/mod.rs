@@ -13,8 +13,8 @@ use tidemark_proto::v1::admin_server::{Admin, AdminServer};
 use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_proto::v1::ingest_server::{Ingest, IngestServer};
 use tidemark_proto::v1::*;
-use tidemark_server::link::Link;
-use tidemark_server::port::Port;
+use tidemark_server::net::link::Link;
+use tidemark_server::net::port::Port;
 use tidemark_simulation::HostContext;
 use tonic::{Request, Response, Status, Streaming};
 

@@ -9,7 +9,7 @@ use crate::question::Question;
 use std::sync::{Arc, Mutex};
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::{self, update};
-use tidemark_server::link::Link;
+use tidemark_server::net::link::Link;
 use tokio::task::AbortHandle;
 
 /// Time within which a live answer must show a change.

@@ -7,9 +7,9 @@ use crate::members::{self, NodeHandle, NodeStatus, PORT, Place};
 use crate::schedule::Shape;
 use crate::settings::{NodeSettings, SharedSettings};
 use std::sync::Arc;
-use tidemark_history::faults::{Action, FaultyStore};
+use tidemark_history::store::faults::{Action, FaultyStore};
 use tidemark_history::store::{Operation, Store};
-use tidemark_server::link::Link;
+use tidemark_server::net::link::Link;
 use tidemark_simulation::{DiskFaults, HostContext, HostId, LinkQuality, World, WorldConfig};
 
 /// Duration of each message. A long tick makes a life cheap, but a probe of gossip must return within 120 ms.

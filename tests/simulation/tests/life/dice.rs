@@ -1,6 +1,6 @@
 //! Random choices.
 
-use tidemark_history::retry::SplitMix64;
+use tidemark_history::store::retry::SplitMix64;
 
 /// Seeded generator.
 pub(crate) struct Dice(SplitMix64);

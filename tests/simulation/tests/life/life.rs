@@ -9,7 +9,7 @@ use crate::logs::Log;
 use crate::model::Model;
 use crate::schedule::{Operation, Schedule, Shape};
 use crate::sending::SentPost;
-use tidemark_history::faults::Faults;
+use tidemark_history::store::faults::Faults;
 
 /// Random questions after each operation, beside the census and the live one.
 const QUESTIONS: usize = 3;

@@ -1,0 +1,79 @@
+//! Queries of a comparison and searches for events, sent to a coordinator.
+//!
+//! Owns: retries while a coordinator is busy.
+//! Does not own: the queries (`tidemark_compare`).
+
+use crate::commands::query::name_remedy;
+use std::time::Duration;
+use tidemark_client::{ClientError, Dialer, QueryClient};
+use tidemark_compare::clusters::{ComparedCluster, NoEvents};
+use tidemark_compare::{AnswerError, Coordinator};
+use tidemark_model::query::partial::ASK_FOR_LESS;
+use tidemark_proto::v1;
+use tonic::Code;
+
+/// Pause before a query is sent again if the coordinator is busy.
+const BUSY_RETRY: Duration = Duration::from_millis(500);
+/// Attempts for a query while the coordinator is busy.
+const MAX_ATTEMPTS: u32 = 60;
+
+pub(super) struct Cluster {
+    pub(super) address: String,
+    pub(super) client: QueryClient,
+}
+
+impl Cluster {
+    pub(super) async fn connect(address: &str, dial: Dialer) -> anyhow::Result<Self> {
+        let client = QueryClient::connect_with(address, &dial).await;
+        let client = client.map_err(|error| name_remedy(error, address))?;
+        Ok(Self { address: address.to_owned(), client })
+    }
+}
+
+impl Coordinator for Cluster {
+    type Error = anyhow::Error;
+
+    async fn answer(&self, query: v1::Query) -> Result<v1::Answer, AnswerError<anyhow::Error>> {
+        let mut attempts = 1;
+        loop {
+            return match self.client.query(query.clone()).await {
+                Ok(answer) => Ok(answer),
+                Err(ClientError::InvalidQuery(message)) if message.contains(ASK_FOR_LESS) => {
+                    Err(AnswerError::TooLarge)
+                }
+                Err(ClientError::Busy(_)) if attempts < MAX_ATTEMPTS => {
+                    attempts += 1;
+                    tokio::time::sleep(BUSY_RETRY).await;
+                    continue;
+                }
+                Err(error) => Err(AnswerError::Failed(name_remedy(error, &self.address))),
+            };
+        }
+    }
+}
+
+impl ComparedCluster for Cluster {
+    async fn describe(&self) -> Result<v1::Description, anyhow::Error> {
+        self.client.describe().await.map_err(|error| name_remedy(error, &self.address))
+    }
+
+    async fn events(
+        &self,
+        request: v1::EventsRequest,
+    ) -> Result<Result<v1::EventsReply, NoEvents>, anyhow::Error> {
+        let mut attempts = 1;
+        loop {
+            return match self.client.find_events(request.clone()).await {
+                Ok(reply) => Ok(Ok(reply)),
+                Err(ClientError::Other { code: Code::Unimplemented, .. }) => Ok(Err(NoEvents::OldVersion)),
+                Err(ClientError::Other { code: Code::PermissionDenied, .. }) => Ok(Err(NoEvents::NotAllowed)),
+                Err(ClientError::Busy(_)) if attempts < MAX_ATTEMPTS => {
+                    attempts += 1;
+                    tokio::time::sleep(BUSY_RETRY).await;
+                    continue;
+                }
+                Err(error) => Err(name_remedy(error, &self.address)),
+            };
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! `tidemark retain`: lists and deletes expired history.
+
+use super::MaintenanceOptions;
+use crate::output;
+use crate::settings::history::RetentionSettings;
+use clap::Args;
+use tidemark_history::jobs::retention::{Expiry, GARBAGE_AFTER, Retention, plan};
+use tidemark_history::rules::{Loss, LossKind, losses};
+use tidemark_model::data::time::Clock as _;
+use tidemark_node::clock::SystemClock;
+
+/// Options of `tidemark retain`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RetainOptions {
+    /// Delete the listed data; without this flag nothing is changed
+    ///
+    /// Expired parts of a day are replaced at once. The old files are deleted a day later, so that current readers can finish.
+    #[arg(long)]
+    delete: bool,
+
+    #[command(flatten)]
+    pub(crate) tool: MaintenanceOptions,
+
+    #[command(flatten)]
+    pub(crate) retention: RetentionSettings,
+}
+
+impl RetainOptions {
+    /// Returns the retention of the store, except for given periods.
+    fn retention(&self, stored: Retention) -> Retention {
+        let given = self.retention.retention();
+        let choose = |name: &str, given, stored| if self.tool.given.contains(name) { given } else { stored };
+        Retention {
+            five_minutes: choose("keep_five_minutes", given.five_minutes, stored.five_minutes),
+            raw: choose("keep_raw", given.raw, stored.raw),
+            days: choose("keep_days", given.days, stored.days),
+        }
+    }
+}
+
+pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
+    let mut maintenance = options.tool.open().await?;
+    // Nodes of version 0.3.0 record no rules, and may keep more than the defaults.
+    let stored = maintenance.recorded.as_ref().map_or(Retention::FOREVER, |recorded| recorded.retention);
+    let retention = options.retention(stored);
+    maintenance.rules.retention = retention;
+    let now = SystemClock.now();
+    let history = maintenance.catalog.current();
+    let mut expired = plan(&history, now, &retention);
+    match &maintenance.recorded {
+        Some(recorded) => {
+            let losses = losses(recorded, &maintenance.rules, &history, now);
+            for Loss { setting, what, days, events, .. } in
+                losses.iter().filter(|loss| loss.kind == LossKind::Deleted)
+            {
+                output::note(&format!(
+                    "warning: {setting} deletes what the nodes keep: {what} ({days} days, {events} events)"
+                ));
+            }
+        }
+        None if history.all_days().next().is_none() => {}
+        None => output::note(
+            "warning: no node has recorded its rules in the store: only the periods that you give apply, and --site-old-events has its default",
+        ),
+    }
+    let compactor = maintenance.compactor("retain")?;
+    let garbage = if options.delete {
+        compactor.expire(&retention).await?;
+        let left = plan(&maintenance.catalog.current(), now, &retention);
+        for kept in expired.extract_if(.., |expiry| left.contains(expiry)) {
+            output::note(&format!(
+                "warning: {} keeps its data, because it is damaged: run tidemark verify",
+                kept.day
+            ));
+        }
+        compactor.merge_months(&retention).await?;
+        compactor.collect_garbage(GARBAGE_AFTER).await?
+    } else {
+        compactor.garbage(GARBAGE_AFTER).await?
+    };
+    for damage in &garbage.damage {
+        output::note(&format!("warning: unused objects of a day stay, because {damage}"));
+    }
+    let mut text: String = expired.iter().map(format_expiry).collect();
+    for path in &garbage.paths {
+        text += &format!("{path}\n");
+    }
+    let (expired_by, deleted) =
+        if options.delete { ("expired", "deleted") } else { ("would expire", "would be deleted") };
+    text += &format!(
+        "{} days have data that {expired_by}; {} unused objects of {} bytes {deleted}\n",
+        expired.len(),
+        garbage.paths.len(),
+        garbage.bytes
+    );
+    Ok(output::print(&text)?)
+}
+
+fn format_expiry(expiry: &Expiry) -> String {
+    let kinds =
+        [(expiry.five_minutes, "five-minute rows"), (expiry.raw, "raw events"), (expiry.all, "everything")];
+    let kinds: Vec<&str> =
+        kinds.into_iter().filter(|(is_expired, _)| *is_expired).map(|(_, name)| name).collect();
+    format!("{}: {}\n", expiry.day, kinds.join(", "))
+}

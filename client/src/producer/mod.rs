@@ -1,0 +1,449 @@
+//! Producer, which sends events as blocks.
+//!
+//! Owns: the limit on blocks in memory, and the totals of all outcomes.
+//! Does not own: sequence numbers (`sequence_numbers`), scheduling (`scheduler`), streams (`delivery_task`).
+//!
+//! Invariants:
+//! * A block keeps its identity in every retry, so it counts once.
+//! * A shard's sequence number is used once, also by a later producer with the same spool.
+//! * Every accepted event is in exactly one of the [`Totals`], and so in its batch's [`BatchOutcome`](crate::BatchOutcome).
+
+pub(crate) mod batch;
+pub(crate) mod seal;
+pub(crate) mod sequence_numbers;
+mod start;
+pub(crate) mod ticket;
+pub(crate) mod totals;
+
+use crate::config::{ProducerConfig, ProducerParts};
+use crate::delivery::copies::{CopyCounters, CopyTotals};
+use crate::delivery::delivery_task::{Command, DeliveryHandle, DeliveryParts, DeliveryTask, ProducerSignals};
+use crate::delivery::delivery_tracker::{DeliveryNotice, ProducerLoad};
+use crate::error::{ClientError, SendError};
+use crate::placement::region_routes::RegionRoutes;
+use crate::spool::sequence_file::RESERVED_NUMBERS;
+use crate::spool::{Spool, SpoolRecovery};
+use hdrhistogram::Histogram;
+use seal::{SealedBatch, seal};
+use sequence_numbers::SequenceNumbers;
+use start::{first_routes, start_copies, watchers};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use ticket::{DeliveryError, Ticket};
+use tidemark_model::cluster::region::SiteBindings;
+use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::split::SplitRules;
+use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
+use tidemark_proto::v1::Reason;
+use tidemark_server::net::link::LinkPool;
+use tidemark_server::work;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
+use totals::Totals;
+
+/// Further sequence numbers are reserved when fewer than this are left.
+const RESERVE_BELOW: u64 = RESERVED_NUMBERS / 2;
+/// Until they are reserved, the request is repeated after this many numbers.
+const REPEAT_RESERVATION_AFTER: u64 = 1_000;
+
+/// Producer of blocks. It runs tasks on the runtime in which it was created, and they end with that runtime.
+///
+/// [`close`](Self::close) or [`finish`](Self::finish) the producer. Dropping it loses all blocks that are only in memory.
+#[derive(Debug)]
+pub struct Producer {
+    config: ProducerConfig,
+    id: ProducerId,
+    shards: ShardCount,
+    numbers: SequenceNumbers,
+    next_batch: u64,
+    /// Sequence number from which on the next reservation is requested.
+    reserve_at: u64,
+    commands: mpsc::UnboundedSender<Command>,
+    notices: mpsc::UnboundedReceiver<DeliveryNotice>,
+    load: Arc<watch::Sender<ProducerLoad>>,
+    signals: ProducerSignals,
+    routes: watch::Receiver<RegionRoutes>,
+    copies: CopyCounters,
+    recovery: SpoolRecovery,
+    totals: Totals,
+    latency_us: Histogram<u64>,
+    /// Error that no call has returned yet.
+    failure: Option<ClientError>,
+}
+
+impl Producer {
+    /// Connects over TCP; see [`connect_with`](Self::connect_with). `id` must be a new random one.
+    ///
+    /// # Errors
+    /// As [`connect_with`](Self::connect_with).
+    pub async fn connect(config: ProducerConfig, id: ProducerId) -> Result<Self, ClientError> {
+        Self::connect_with(config, id, ProducerParts::of(id)).await
+    }
+
+    /// Asks the configured nodes for the number of shards and their owners, each for at most
+    /// [`timeout`](ProducerConfig::timeout).
+    ///
+    /// A spool that was used before has the number of shards, so the producer starts even if no node answers. It continues with
+    /// the id in the folder instead of `id`, and sends the blocks in the spool.
+    ///
+    /// # Errors If no node answers, or the spool cannot be used.
+    pub async fn connect_with(
+        config: ProducerConfig,
+        id: ProducerId,
+        parts: ProducerParts,
+    ) -> Result<Self, ClientError> {
+        let known_shards = config.spool.as_ref().map(Spool::shards_of).transpose()?.flatten();
+        let links = Arc::new(LinkPool::new(parts.connect));
+        let watchers = watchers(&config, &links, parts.seed)?;
+        let routes = first_routes(&watchers, known_shards).await?;
+        let Some(shards) = known_shards.or(routes.shards()) else { return Err(no_shards()) };
+        let spool = match config.spool.clone() {
+            Some(spool) => Some(work::run(move || Spool::open(&spool, id, shards)).await?),
+            None => None,
+        };
+        let (id, next_seq) = spool.as_ref().map_or((id, 0), |opened| (opened.producer, opened.next_seq));
+        let (routes_sender, routes) = watch::channel(routes);
+        let parts =
+            DeliveryParts { producer: id, links, routes: routes.clone(), region: None, seed: parts.seed };
+        let copies = start_copies(&config, &parts, shards).await?;
+        let copy_counters = copies.counters();
+        // All tasks end with the producer: delivery when its command channel closes, a watcher when the routes have no receiver.
+        let DeliveryHandle { commands, notices, load, signals, recovery } =
+            DeliveryTask::spawn(&config, parts, spool, copies);
+        for watcher in watchers {
+            tokio::spawn(watcher.run(shards, routes_sender.clone()));
+        }
+        let totals = Totals {
+            recovered: recovery.events,
+            spooled: recovery.events,
+            spooled_blocks: recovery.blocks,
+            ..Totals::default()
+        };
+        Ok(Self {
+            config,
+            id,
+            shards,
+            numbers: SequenceNumbers::from(next_seq, shards),
+            next_batch: recovery.blocks,
+            reserve_at: 0,
+            commands,
+            notices,
+            load,
+            signals,
+            routes,
+            copies: copy_counters,
+            recovery,
+            totals,
+            latency_us: latency_histogram(),
+            failure: None,
+        })
+    }
+
+    /// Id of the producer. With a spool that was used before, it is the one in the folder.
+    pub fn id(&self) -> ProducerId {
+        self.id
+    }
+
+    /// Blocks that were in the spool at the start.
+    pub fn found(&self) -> &SpoolRecovery {
+        &self.recovery
+    }
+
+    /// Accepts up to 65,536 events, as blocks sealed at `sealed_at`, if there is room for them. Never waits.
+    ///
+    /// Nodes decide if the times of events are acceptable. Events that every node would reject are already counted as rejected here.
+    ///
+    /// # Errors
+    /// If the events were not accepted. The error has the events.
+    pub fn try_send(&mut self, events: Vec<v1::Event>, sealed_at: EventTime) -> Result<Ticket, SendError> {
+        self.update_totals();
+        let load = *self.load.borrow();
+        if !self.has_room(load, 1, 0) {
+            return Err(self.full(events, Duration::ZERO));
+        }
+        let sealed = self.seal(events, sealed_at)?;
+        if self.has_room(load, sealed.blocks.len(), sealed.bytes) {
+            self.deliver(sealed)
+        } else {
+            Err(self.full(sealed.events, Duration::ZERO))
+        }
+    }
+
+    /// As [`try_send`](Self::try_send), but waits for room for up to `within`. If the future is dropped while it waits, no event
+    /// was accepted, and the events are lost.
+    ///
+    /// # Errors As [`try_send`](Self::try_send).
+    pub async fn send_within(
+        &mut self,
+        events: Vec<v1::Event>,
+        sealed_at: EventTime,
+        within: Duration,
+    ) -> Result<Ticket, SendError> {
+        self.update_totals();
+        let sealed = self.seal(events, sealed_at)?;
+        let blocks = sealed.blocks.len();
+        let bytes = sealed.bytes;
+        let mut load = self.load.subscribe();
+        if !self.has_room(*load.borrow_and_update(), blocks, bytes) {
+            self.signals.room_wanted.notify_one();
+            let room = load.wait_for(|load| self.has_room(*load, blocks, bytes));
+            if tokio::time::timeout(within, room).await.is_err() {
+                return Err(self.full(sealed.events, within));
+            }
+        }
+        self.update_totals();
+        self.deliver(sealed)
+    }
+
+    /// Sends events. Waits for room for up to [`retry_for`](ProducerConfig::retry_for).
+    ///
+    /// # Errors If the events cannot be converted into blocks or find no room, and if a block of an earlier call was refused or
+    /// given up since the last error that reported one.
+    pub async fn send(&mut self, events: Vec<v1::Event>, sealed_at: EventTime) -> Result<(), ClientError> {
+        self.settle_ready().await?;
+        if events.is_empty() {
+            return Ok(());
+        }
+        let within = self.config.retry_for;
+        if let Err(error) = self.send_within(events, sealed_at, within).await {
+            self.update_totals();
+            let no_earlier_failure = || error.into();
+            return Err(self.failure.take().unwrap_or_else(no_earlier_failure));
+        }
+        // Lets the delivery task run if the caller sends without a pause on a single-threaded runtime.
+        tokio::task::yield_now().await;
+        self.settle_ready().await
+    }
+
+    /// Collects the outcomes that are known, without waiting for others. [`send`](Self::send) does this too. Call it if you send
+    /// rarely, so that refusals are noticed.
+    ///
+    /// # Errors If a block was refused or given up since the last error that reported one.
+    pub async fn settle_ready(&mut self) -> Result<(), ClientError> {
+        self.update_totals();
+        self.failure.take().map_or(Ok(()), Err)
+    }
+
+    /// Returns the reason for which blocks can currently neither be delivered nor written to the spool, for instance because the spool is
+    /// full and no node answers. While there is one, further events would only wait in memory.
+    pub fn blocked_by(&self) -> watch::Receiver<Option<Arc<str>>> {
+        self.signals.blocked_by.subscribe()
+    }
+
+    /// Oldest time of an event that nodes accept, as one of them reported it with the current placement. It advances with time. `None` if no
+    /// node has told it yet.
+    pub fn accepted_since(&self) -> Option<EventTime> {
+        self.routes.borrow().nearest().accepted_since()
+    }
+
+    /// Schema of the cluster, as a node reported it. `None` if no node has told it yet.
+    pub fn schema(&self) -> Option<Arc<Schema>> {
+        self.routes.borrow().nearest().schema().cloned()
+    }
+
+    /// Returns the sites that are bound to other regions than that of [`address`](ProducerConfig::address), as far as a node has told them.
+    pub fn foreign_sites(&self) -> SiteBindings {
+        self.routes.borrow().foreign_sites()
+    }
+
+    /// Returns the sites that are bound to a region of which this producer has no address. Nodes refuse their events.
+    pub fn unreachable_sites(&self) -> SiteBindings {
+        self.routes.borrow().unreachable_sites()
+    }
+
+    /// Returns the names of the sites that the token is limited to. `None` if it is valid for all, or if no node has told them.
+    pub fn token_sites(&self) -> Option<Arc<BTreeSet<String>>> {
+        self.routes.borrow().nearest().token_sites().cloned()
+    }
+
+    /// Returns the totals of the copies for [other regions](ProducerConfig::other_regions).
+    pub fn copies(&self) -> CopyTotals {
+        self.copies.totals()
+    }
+
+    /// Totals of all outcomes at the last call that sent or collected.
+    pub fn totals(&self) -> &Totals {
+        &self.totals
+    }
+
+    /// Times from accepting a block to its acknowledgement, in microseconds. Blocks that were on disk are not included.
+    pub fn latency_us(&self) -> &Histogram<u64> {
+        &self.latency_us
+    }
+
+    /// Waits until every block is acknowledged or on disk. Stops after [`retry_for`](ProducerConfig::retry_for) without any progress.
+    ///
+    /// # Errors
+    /// As [`settle_ready`](Self::settle_ready), and if there is no progress.
+    pub async fn flush(&mut self) -> Result<(), ClientError> {
+        let mut load = self.load.subscribe();
+        // A block may be in flight when its `retry_for` ends. It is given up after the timeout at the latest.
+        let within = self.config.retry_for.saturating_add(self.config.timeout);
+        loop {
+            let blocks = load.borrow_and_update().blocks;
+            self.settle_ready().await?;
+            if blocks == 0 {
+                return Ok(());
+            }
+            if tokio::time::timeout(within, load.changed()).await.is_err() {
+                let last = "the spool is full, and no node answers".to_owned();
+                return Err(ClientError::Unacknowledged { blocks, waited: within, last });
+            }
+        }
+    }
+
+    /// Waits up to `within` until every block is acknowledged, and returns the totals. All other blocks stay in the spool, or are
+    /// given up without one.
+    pub async fn close(mut self, within: Duration) -> Totals {
+        self.close_within(within).await;
+        self.totals
+    }
+
+    /// Waits until every block is acknowledged, and returns the totals.
+    ///
+    /// # Errors
+    /// As [`flush`](Self::flush). Blocks that are still in the spool after [`retry_for`](ProducerConfig::retry_for) are no error.
+    pub async fn finish(mut self) -> Result<Totals, ClientError> {
+        self.flush().await?;
+        self.close_within(self.config.retry_for).await;
+        self.settle_ready().await?;
+        Ok(self.totals)
+    }
+
+    async fn close_within(&mut self, within: Duration) {
+        let (done, closed) = oneshot::channel();
+        let now = Instant::now();
+        let deadline = now.checked_add(within).unwrap_or(now + Duration::from_secs(86_400 * 365));
+        // Sending fails if the task has ended. There is nothing to wait for then.
+        if self.commands.send(Command::Close { deadline, done }).is_ok() {
+            _ = closed.await;
+        }
+        self.update_totals();
+    }
+
+    fn has_room(&self, load: ProducerLoad, blocks: usize, bytes: usize) -> bool {
+        let has_room = load.blocks + blocks <= self.config.max_in_flight
+            && load.bytes + bytes <= self.config.buffer_bytes;
+        has_room || load.blocks == 0
+    }
+
+    fn full(&self, events: Vec<v1::Event>, waited: Duration) -> SendError {
+        self.signals.room_wanted.notify_one();
+        SendError::Full { events, blocks: self.load.borrow().blocks, waited }
+    }
+
+    /// Converts events into blocks with the next sequence numbers. The numbers stay unused until the blocks are delivered.
+    fn seal(&self, events: Vec<v1::Event>, sealed_at: EventTime) -> Result<SealedBatch, SendError> {
+        let routes = self.routes.borrow().clone();
+        let rules = SplitRules {
+            // Its names come first, so that names which anybody sends cannot take their columns.
+            schema: routes.nearest().schema().map(Arc::as_ref),
+            keep_params: &self.config.keep_params,
+            times: TimeRules::of_producers(),
+            shards: self.shards,
+        };
+        let mut sealed = seal(events, self.id, sealed_at, &rules, &routes)?;
+        self.numbers.assign(&mut sealed.blocks);
+        Ok(sealed)
+    }
+
+    fn deliver(&mut self, sealed: SealedBatch) -> Result<Ticket, SendError> {
+        let SealedBatch { events, blocks, bytes, mut outcome, too_large } = sealed;
+        let batch = self.next_batch;
+        let count = blocks.len();
+        if !self.check_reservation(&blocks) {
+            return Err(SendError::Numbers { events });
+        }
+        let rejected: Vec<(Reason, u64)> =
+            outcome.rejected.iter().map(|(&reason, &events)| (reason, events)).collect();
+        outcome.undelivered.clone_from(&too_large);
+        let (ticket_sender, ticket) = Ticket::new(&outcome);
+        if self.commands.is_closed() {
+            return Err(SendError::Ended { events });
+        }
+        self.load.send_modify(|load| {
+            load.blocks += count;
+            load.bytes += bytes;
+        });
+        self.numbers.mark_used(&blocks);
+        self.next_batch += 1;
+        // This can only fail if the runtime ends at this moment. The ticket reports that.
+        _ = self.commands.send(Command::Deliver { batch, blocks, outcome, ticket: ticket_sender });
+        self.totals.events += events.len() as u64;
+        for (reason, events) in rejected {
+            *self.totals.rejected.entry(reason).or_default() += events;
+        }
+        for block in too_large {
+            self.count_undelivered(block.events, block.why);
+        }
+        Ok(ticket)
+    }
+
+    /// Returns `true` if the sequence numbers of these blocks are reserved. Requests further numbers before they run out.
+    fn check_reservation(&mut self, blocks: &[v1::Block]) -> bool {
+        let Some(highest) = blocks.iter().map(|block| block.seq).max() else { return true };
+        let left = self.signals.reserved.load(Ordering::Acquire).saturating_sub(highest);
+        if left < RESERVE_BELOW && (left == 0 || highest >= self.reserve_at) {
+            self.reserve_at = highest + REPEAT_RESERVATION_AFTER;
+            // Sending fails if the task has ended, which `deliver` checks next.
+            _ = self.commands.send(Command::ReserveNumbers { next: self.numbers.next_unused() });
+        }
+        left > 0
+    }
+
+    /// Adds the outcomes that the delivery task has reported to the totals.
+    fn update_totals(&mut self) {
+        while let Ok(notice) = self.notices.try_recv() {
+            match notice {
+                DeliveryNotice::Acknowledged { accepted, duplicate, rejected, waited } => {
+                    if let Some(waited) = waited {
+                        let waited_us = u64::try_from(waited.as_micros()).unwrap_or(u64::MAX);
+                        self.latency_us.saturating_record(waited_us);
+                    }
+                    self.totals.accepted += u64::from(accepted);
+                    self.totals.duplicate += u64::from(duplicate);
+                    for count in rejected {
+                        *self.totals.rejected.entry(count.reason()).or_default() += u64::from(count.events);
+                    }
+                }
+                DeliveryNotice::Undelivered { events, error } => self.count_undelivered(events, error),
+            }
+        }
+        let load = self.load.borrow();
+        (self.totals.retries, self.totals.spooled) = (load.retries, load.spooled_events);
+        self.totals.spooled_blocks = load.spooled_blocks;
+    }
+
+    fn count_undelivered(&mut self, events: u64, error: DeliveryError) {
+        match &error {
+            // The load has the number of events in the spool.
+            DeliveryError::Spooled => return,
+            DeliveryError::Refused { .. } => self.totals.refused += events,
+            DeliveryError::GivenUp { .. } | DeliveryError::Unreadable(_) | DeliveryError::Abandoned => {
+                self.totals.given_up += events;
+            }
+        }
+        match &mut self.failure {
+            Some(ClientError::Unacknowledged { blocks, .. }) => *blocks += 1,
+            Some(_) => {}
+            none => *none = Some(ClientError::of_block(error)),
+        }
+    }
+}
+
+fn no_shards() -> ClientError {
+    let message = "the cluster did not send its number of shards".to_owned();
+    ClientError::Other { code: tonic::Code::FailedPrecondition, message }
+}
+
+/// Returns a histogram for up to an hour in microseconds, with three significant digits.
+#[allow(clippy::expect_used)]
+fn latency_histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, 3_600_000_000, 3).expect("the bounds are constants")
+}

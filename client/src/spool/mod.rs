@@ -1,0 +1,182 @@
+//! Storage for undelivered blocks on disk.
+//!
+//! Owns: a folder with a journal of blocks and the file of sequence numbers.
+//! Does not own: choosing the blocks to write and to send again (`scheduler`).
+
+pub(crate) mod sequence_file;
+
+use crate::config::SpoolConfig;
+use crate::delivery::block::BlockKey;
+use crate::error::SpoolError;
+use sequence_file::{RESERVED_NUMBERS, SequenceFile};
+use std::fs;
+use std::path::PathBuf;
+use tidemark_journal::{AppendError, Damage, Entry, Full, Journal, JournalConfig};
+use tidemark_model::data::block::{BlockId, ProducerId};
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+
+/// The journal stores blocks by bucket. The real buckets do not matter here, so blocks with neighbouring sequence numbers share
+/// one. That bounds the number of entries in which a block is searched.
+const BLOCKS_PER_BUCKET: u64 = 64;
+const BUCKETS: u64 = u32::MAX as u64 / tidemark_model::data::time::BUCKET_SECONDS as u64;
+
+/// Content of a spool when its producer started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SpoolRecovery {
+    /// Number of blocks. They are sent again. Blocks that were acknowledged before still count only once.
+    pub blocks: u64,
+    /// Number of events in these blocks.
+    pub events: u64,
+    /// Damaged ranges, with the paths of their copies. The events in them are lost.
+    pub damaged: Vec<Damage>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Spool {
+    dir: PathBuf,
+    journal: Journal,
+    producer: ProducerId,
+    shards: ShardCount,
+}
+
+pub(crate) struct OpenedSpool {
+    pub(crate) spool: Spool,
+    /// Id of the producer. An existing folder has its own.
+    pub(crate) producer: ProducerId,
+    /// First number that no shard has used.
+    pub(crate) next_seq: u64,
+    /// First number that is not reserved yet.
+    pub(crate) reserved: u64,
+    /// Blocks with their number of events. Each one is a batch of its own.
+    pub(crate) blocks: Vec<(BlockKey, u32)>,
+    pub(crate) recovery: SpoolRecovery,
+}
+
+impl std::fmt::Debug for Spool {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Spool").field("dir", &self.dir).finish_non_exhaustive()
+    }
+}
+
+impl Spool {
+    /// Returns the shard count of an existing spool.
+    pub(crate) fn shards_of(config: &SpoolConfig) -> Result<Option<ShardCount>, SpoolError> {
+        Ok(SequenceFile::read(&config.dir)?.map(|sequence| sequence.shards))
+    }
+
+    /// Opens the folder, or creates it for the producer `id`. Blocks the thread.
+    pub(crate) fn open(
+        config: &SpoolConfig,
+        id: ProducerId,
+        shards: ShardCount,
+    ) -> Result<OpenedSpool, SpoolError> {
+        let dir = config.dir.clone();
+        fs::create_dir_all(&dir).map_err(|source| SpoolError::Io {
+            act: "create the folder",
+            path: dir.clone(),
+            source,
+        })?;
+        let limit = config.limit_bytes;
+        let journal = JournalConfig {
+            sync: config.sync,
+            limit_bytes: Some(limit),
+            // The journal deletes a file once all its blocks are delivered. Small files free space in a small spool too.
+            segment_bytes: (limit / 8).clamp(64 << 10, 16 << 20),
+            ..JournalConfig::new(dir.join("blocks"))
+        };
+        let (journal, recovered) = Journal::open(journal, shards)?;
+        // The journal has locked the folder, so no other process writes the file.
+        let sequence = SequenceFile::read(&dir)?;
+        let producer = sequence.map_or(id, |sequence| sequence.producer);
+        let mut recovery = SpoolRecovery { damaged: recovered.damaged, ..SpoolRecovery::default() };
+        let mut blocks = Vec::new();
+        let mut next_seq = sequence.map_or(0, |sequence| sequence.reserved);
+        let mut entries: Vec<Entry> = shards.shards().flat_map(|shard| journal.blocks(shard)).collect();
+        // Blocks are sent in the order in which they were written.
+        entries.sort_unstable_by_key(Entry::place);
+        for (entry, batch) in entries.into_iter().zip(0..) {
+            if sequence.is_none() {
+                return Err(SpoolError::NoSequence { dir });
+            }
+            if entry.id.producer != producer {
+                return Err(SpoolError::Foreign { dir, found: entry.id.producer, ours: producer });
+            }
+            // The file may be an old copy that was restored.
+            next_seq = next_seq.max(entry.id.seq.saturating_add(1));
+            let events = journal.read(&entry).map_err(SpoolError::Read)?.event_count;
+            recovery.blocks += 1;
+            recovery.events += u64::from(events);
+            blocks.push((BlockKey { batch, shard: entry.id.shard.get(), seq: entry.id.seq }, events));
+        }
+        let spool = Self { dir, journal, producer, shards };
+        let reserved = spool.reserve(next_seq)?;
+        Ok(OpenedSpool { spool, producer, next_seq, reserved, blocks, recovery })
+    }
+
+    /// Reserves numbers from `next` on, and returns the first one that is not reserved. The reservation is on disk before this
+    /// returns.
+    pub(crate) fn reserve(&self, next: u64) -> Result<u64, SpoolError> {
+        let reserved = next.saturating_add(RESERVED_NUMBERS);
+        SequenceFile { producer: self.producer, shards: self.shards, reserved }.write(&self.dir)?;
+        Ok(reserved)
+    }
+
+    /// Writes a block to disk. Calls `done` from another thread when the block is on disk or writing failed.
+    pub(crate) fn append(&self, block: v1::Block, done: impl FnOnce(Result<(), String>) + Send + 'static) {
+        let Some(shard) = self.shards.shard(block.shard) else {
+            return done(Err(format!("invalid shard {}", block.shard)));
+        };
+        let id = BlockId { producer: self.producer, shard, seq: block.seq };
+        let callback =
+            move |outcome: Result<(), AppendError>| done(outcome.map_err(|error| describe(&error)));
+        self.journal.append(id, vec![bucket(id.seq)], block, Box::new(callback));
+    }
+
+    /// Reads a block. Blocks the thread.
+    pub(crate) fn read(&self, key: BlockKey) -> Result<v1::Block, String> {
+        let shard = self.shard(key).ok_or("invalid shard")?;
+        let entries = self.journal.blocks_of(shard, bucket(key.seq));
+        let entry =
+            entries.iter().find(|entry| entry.id.seq == key.seq).ok_or("the block is not in the spool")?;
+        self.journal.read(entry).map_err(|error| error.to_string())
+    }
+
+    pub(crate) fn remove(&self, key: BlockKey) {
+        if let Some(shard) = self.shard(key) {
+            let mut covered = Coverage::default();
+            covered.insert(self.producer, key.seq);
+            self.journal.trim(shard, bucket(key.seq), &covered);
+        }
+    }
+
+    /// Unlocks the folder. Blocks the thread.
+    pub(crate) fn close(&self) {
+        self.journal.close();
+    }
+
+    fn shard(&self, key: BlockKey) -> Option<ShardId> {
+        self.shards.shard(key.shard)
+    }
+}
+
+/// Describes the error of a journal in terms of a spool, which has other remedies.
+fn describe(error: &AppendError) -> String {
+    match error {
+        AppendError::Full(Full::Limit { used_bytes, limit_bytes }) => {
+            format!("the spool is full ({used_bytes} of {limit_bytes} bytes)")
+        }
+        AppendError::Full(Full::Disk { free_bytes, .. }) => {
+            format!("the disk of the spool is full ({free_bytes} bytes are free)")
+        }
+        error => format!("cannot write to the spool: {error}"),
+    }
+}
+
+fn bucket(seq: u64) -> BucketStart {
+    let number = (seq / BLOCKS_PER_BUCKET % BUCKETS) as u32;
+    let seconds = number.saturating_mul(tidemark_model::data::time::BUCKET_SECONDS);
+    BucketStart::containing(tidemark_model::data::time::EventTime::from_unix_ms(i64::from(seconds) * 1000))
+}

@@ -1,0 +1,112 @@
+//! Extensions: parts of other crates that run within a coordinator, such as alerts.
+//!
+//! Owns: the trait that they implement, and the functions of a coordinator that they may call.
+//! Does not own: any extension.
+
+use crate::api::http::AppState;
+use crate::cluster::fanout::Deadline;
+use crate::query::{AnswerError, RefreshCache};
+use futures::future::BoxFuture;
+use prometheus_client::registry::Registry;
+use std::fmt;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_proto::v1;
+use tidemark_server::access::{Access, Caller};
+use tidemark_server::routes::Routes;
+use tokio_util::sync::CancellationToken;
+
+/// Reason why an extension does not start. Its message names the setting to correct.
+pub type ExtensionError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Part of another crate that runs within a coordinator.
+pub trait Extension: fmt::Debug + Send + Sync {
+    /// Starts its tasks, which end with `shutdown`. Returns its HTTP routes.
+    ///
+    /// # Errors
+    /// If its settings are invalid. Then the coordinator does not start.
+    fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Routes, ExtensionError>;
+
+    /// Waits for state that the first requests need, for a few seconds at most. Connections queue at the port meanwhile.
+    fn warm_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+}
+
+/// Functions of a running coordinator. Cheap to clone.
+#[derive(Clone)]
+pub struct CoordinatorApi(pub(crate) Arc<AppState>);
+
+impl CoordinatorApi {
+    /// Answers a query with the rights of a caller.
+    ///
+    /// # Errors
+    /// See [`AnswerError`].
+    pub async fn answer(&self, query: &v1::Query, caller: &Caller) -> Result<v1::Answer, AnswerError> {
+        self.0.queries.answer(query, caller, None).await
+    }
+
+    /// Answers a query that is repeated, for any site. Returns `None` if the answer is the same as the last one.
+    ///
+    /// # Errors
+    /// See [`AnswerError`].
+    pub async fn refresh(
+        &self,
+        query: &v1::Query,
+        cache: &mut RefreshCache,
+    ) -> Result<Option<v1::Answer>, AnswerError> {
+        self.0.queries.refresh(query, cache).await
+    }
+
+    /// Returns the number of duplicates of a site; `None` if a shard has no complete receipts. Checks no rights.
+    pub async fn count_duplicates(
+        &self,
+        site: &str,
+        buckets: (BucketStart, BucketStart),
+        timeout: Duration,
+    ) -> Option<u64> {
+        let sums = self.0.queries.receipts(site, buckets, Deadline::after(timeout)).await.ok()?;
+        sums.missing.is_empty().then(|| sums.receipts.iter().map(|receipt| receipt.duplicate).sum())
+    }
+
+    /// Returns false if another node does this job now. A coordinator in a process of its own is always on duty.
+    pub async fn is_on_duty(&self, duty: &str) -> bool {
+        match &self.0.node {
+            Some(node) => crate::cluster::duty::is_on_duty(&self.0.peers, node, duty).await,
+            None => true,
+        }
+    }
+
+    /// Returns the dimensions and measures of the cluster.
+    pub fn schema(&self) -> &Schema {
+        &self.0.schema
+    }
+
+    /// Returns the access control, for routes that are open and check a token themselves.
+    pub fn access(&self) -> &Access {
+        &self.0.access
+    }
+
+    /// Returns the URL at which the coordinator listens; `None` if it listens on all addresses.
+    pub fn url(&self) -> Option<&str> {
+        self.0.url.as_deref()
+    }
+
+    /// Returns the calendar of a site.
+    pub fn calendar(&self, site: &str) -> Calendar {
+        self.0.queries.calendar(site)
+    }
+
+    /// Returns the time of the coordinator's clock.
+    pub fn now(&self) -> EventTime {
+        self.0.queries.now()
+    }
+
+    /// Locks the registry that `/metrics` shows.
+    pub fn registry(&self) -> MutexGuard<'_, Registry> {
+        self.0.registry.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

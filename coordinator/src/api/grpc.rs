@@ -1,0 +1,270 @@
+//! gRPC interface.
+//!
+//! Owns: the service `Analytics`, and the routes of all services, with health and reflection.
+//! Does not own: answering (`query`, `live`, `flow`, `describe`, `sites`), the port (`tidemark_server`).
+
+use crate::api::describe::describe;
+use crate::cluster::fanout::Deadline;
+use crate::cluster::peers::Peers;
+use crate::cluster::readiness::Readiness;
+use crate::events::refused_events::RefusedEventsApi;
+use crate::health::flow::{FlowError, FlowFeed, FlowMonitor};
+use crate::live::event_feed::EventFeed;
+use crate::live::{Feed, SubscriptionError, Subscriptions};
+use crate::query::QueryService;
+use crate::query::similar_sites::SimilarSites;
+use axum::Router;
+use axum::http;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::data::schema::Schema;
+use tidemark_proto::v1;
+use tidemark_proto::v1::analytics_server::{Analytics, AnalyticsServer};
+use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
+use tidemark_server::access::token::Scope;
+use tidemark_server::access::{Access, Caller, Requirement};
+use tidemark_server::net::listener::RequestConnection;
+use tidemark_server::routes::{Call, GrpcServices};
+use tidemark_server::telemetry::standard_services::add_standard_services;
+use tidemark_server::telemetry::{ServerKind, Telemetry};
+use tonic::metadata::MetadataMap;
+use tonic::server::NamedService;
+use tonic::{Request, Response, Status};
+use tonic_web::GrpcWebLayer;
+use tower::ServiceBuilder;
+
+/// Part of the caller's timeout that is reserved for merging and for sending the answer.
+const RESERVE: Duration = Duration::from_millis(100);
+
+/// Implements `Analytics`.
+pub(crate) struct AnalyticsService {
+    pub(crate) similar_sites: Arc<SimilarSites>,
+    pub(crate) queries: Arc<QueryService>,
+    pub(crate) subscriptions: Arc<Subscriptions>,
+    pub(crate) flow: Arc<FlowMonitor>,
+    pub(crate) schema: Arc<Schema>,
+    pub(crate) peers: Arc<Peers>,
+}
+
+#[tonic::async_trait]
+impl Analytics for AnalyticsService {
+    async fn query(&self, request: Request<v1::Query>) -> Result<Response<v1::Answer>, Status> {
+        let timeout = caller_timeout(request.metadata());
+        let caller = Caller::of(request.extensions());
+        let query = request.into_inner();
+        let mut answer = self.queries.answer(&query, &caller, timeout).await?;
+        self.similar_sites.suggest(&mut answer, &query.site, &caller).await;
+        Ok(Response::new(answer))
+    }
+
+    async fn sites(&self, request: Request<v1::SitesRequest>) -> Result<Response<v1::SitesReply>, Status> {
+        let _permit = self.queries.admit()?;
+        let deadline: Deadline = self.queries.deadline(caller_timeout(request.metadata()));
+        Ok(Response::new(self.queries.sites(&Caller::of(request.extensions()), deadline).await))
+    }
+
+    type SubscribeStream = BoxStream<'static, Result<v1::Update, Status>>;
+
+    async fn subscribe(
+        &self,
+        request: Request<v1::SubscribeRequest>,
+    ) -> Result<Response<Self::SubscribeStream>, Status> {
+        let caller = Caller::of(request.extensions());
+        let connection = request.extensions().get::<RequestConnection>().cloned();
+        let subscriptions = request.into_inner().subscriptions;
+        let feeds = self.subscriptions.open(subscriptions, &caller, connection.as_ref())?;
+        let updates = feeds.into_iter().enumerate().map(|(at, feed)| updates(at as u32, feed));
+        Ok(Response::new(stream::select_all(updates).boxed()))
+    }
+
+    async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::Description>, Status> {
+        Ok(Response::new(describe(&self.schema)))
+    }
+
+    async fn find_events(
+        &self,
+        request: Request<v1::EventsRequest>,
+    ) -> Result<Response<v1::EventsReply>, Status> {
+        let timeout = caller_timeout(request.metadata());
+        let caller = Caller::of(request.extensions());
+        let search = request.into_inner();
+        let checked = self.queries.check_search(&search, &caller)?;
+        Ok(Response::new(self.queries.find_events(&checked, timeout).await?))
+    }
+
+    type FollowEventsStream = BoxStream<'static, Result<v1::EventsReply, Status>>;
+
+    async fn follow_events(
+        &self,
+        request: Request<v1::EventsRequest>,
+    ) -> Result<Response<Self::FollowEventsStream>, Status> {
+        let caller = Caller::of(request.extensions());
+        let connection = request.extensions().get::<RequestConnection>().cloned();
+        let search = request.into_inner();
+        let checked = self.queries.check_search(&search, &caller)?;
+        let changes = self.subscriptions.listen(&checked.search.site, connection.as_ref())?;
+        let feed = EventFeed::new(Arc::clone(&self.queries), Arc::clone(&self.peers), changes, checked);
+        Ok(Response::new(arrivals(feed)))
+    }
+
+    type WatchFlowStream = BoxStream<'static, Result<v1::Flow, Status>>;
+
+    async fn watch_flow(
+        &self,
+        request: Request<v1::FlowRequest>,
+    ) -> Result<Response<Self::WatchFlowStream>, Status> {
+        Ok(Response::new(reports(self.flow.watch(request.get_ref().every_ms)?)))
+    }
+}
+
+/// Converts a feed to a stream that ends with the first error.
+fn updates(subscription: u32, feed: Feed) -> BoxStream<'static, Result<v1::Update, Status>> {
+    let updates = stream::unfold(Some(feed), move |feed| async move {
+        let mut feed = feed?;
+        Some(match feed.next().await {
+            Ok(update) => (Ok(update.to_wire(subscription)), Some(feed)),
+            Err(error) => (Err(error.into()), None),
+        })
+    });
+    updates.boxed()
+}
+
+/// Converts a feed of events to a stream that ends with the first error.
+fn arrivals(feed: EventFeed) -> BoxStream<'static, Result<v1::EventsReply, Status>> {
+    let arrivals = stream::unfold(Some(feed), |feed| async move {
+        let mut feed = feed?;
+        Some(match feed.next().await {
+            Ok(reply) => (Ok(reply), Some(feed)),
+            Err(error) => (Err(error.into()), None),
+        })
+    });
+    arrivals.boxed()
+}
+
+/// Converts a feed of reports to a stream that ends with the first error.
+fn reports(feed: FlowFeed) -> BoxStream<'static, Result<v1::Flow, Status>> {
+    let reports = stream::unfold(Some(feed), |feed| async move {
+        let mut feed = feed?;
+        Some(match feed.next().await {
+            Ok(flow) => (Ok(v1::Flow::clone(&flow)), Some(feed)),
+            Err(error) => (Err(error.into()), None),
+        })
+    });
+    reports.boxed()
+}
+
+impl From<FlowError> for Status {
+    fn from(error: FlowError) -> Self {
+        match error {
+            FlowError::InvalidInterval(_) => Self::invalid_argument(error.to_string()),
+            FlowError::TooManyWatchers => Self::resource_exhausted(error.to_string()),
+            FlowError::Stopping => Self::unavailable(error.to_string()),
+        }
+    }
+}
+
+impl From<SubscriptionError> for Status {
+    fn from(error: SubscriptionError) -> Self {
+        match error {
+            SubscriptionError::Ended(error) => error.into(),
+            SubscriptionError::Count { .. } | SubscriptionError::Invalid { .. } => {
+                Self::invalid_argument(error.to_string())
+            }
+            SubscriptionError::Forbidden(forbidden) => forbidden.into(),
+            SubscriptionError::Full { .. } | SubscriptionError::Connections(_) => {
+                Self::resource_exhausted(error.to_string())
+            }
+            SubscriptionError::Stopping => Self::unavailable(error.to_string()),
+        }
+    }
+}
+
+/// Names of the services that health reports.
+const SERVICES: &[&str] = &[
+    <AnalyticsServer<AnalyticsService> as NamedService>::NAME,
+    <RefusedEventsServer<RefusedEventsApi> as NamedService>::NAME,
+];
+
+const ANALYTICS_CALLS: &[Call] = &[
+    Call::new("Query", Requirement::QUERY),
+    Call::new("Subscribe", Requirement::QUERY),
+    Call::new("FindEvents", Requirement::EVENTS),
+    Call::new("FollowEvents", Requirement::EVENTS),
+    // The dashboard also needs these two to show single events.
+    Call::new("Sites", Requirement::SomeSite(&[Scope::Query, Scope::Events])),
+    Call::new("Describe", Requirement::SomeSite(&[Scope::Query, Scope::Events])),
+    Call::stream("WatchFlow", Requirement::AllSites(Scope::Query)),
+];
+
+pub(crate) fn routes(
+    (analytics, refused): (AnalyticsService, RefusedEventsApi),
+    readiness: Arc<Readiness>,
+    telemetry: &Telemetry,
+    access: &Access,
+) -> Result<Router, tonic_reflection::server::Error> {
+    let is_ready = move || {
+        let readiness = Arc::clone(&readiness);
+        async move { readiness.is_ready().await }
+    };
+    let services = GrpcServices::new(access)
+        .service(AnalyticsServer::new(analytics), ANALYTICS_CALLS)
+        .service(RefusedEventsServer::new(refused), tidemark_refused::CALLS);
+    let routes = add_standard_services(services, SERVICES, is_ready)?.into_router();
+    // Also serves gRPC-Web, for browsers. The layer uses tonic's body type, the router axum's.
+    let web = ServiceBuilder::new()
+        .layer(GrpcWebLayer::new())
+        .map_request(|request: http::Request<tonic::body::Body>| request.map(axum::body::Body::new));
+    Ok(telemetry.grpc(ServerKind::coordinator, routes).layer(web))
+}
+
+/// Returns the caller's timeout minus the reserve, or `None` if the caller has not set one.
+fn caller_timeout(metadata: &MetadataMap) -> Option<Duration> {
+    let text = metadata.get("grpc-timeout")?.to_str().ok()?;
+    let timeout = parse_timeout(text)?;
+    Some(timeout.saturating_sub(RESERVE.min(timeout / 4)))
+}
+
+/// Parses a timeout as gRPC encodes it: up to eight digits and a unit.
+fn parse_timeout(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let digits_only = (1..=8).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let count: u64 = digits.parse().ok().filter(|_| digits_only)?;
+    match unit {
+        "H" => Some(Duration::from_secs(count * 3600)),
+        "M" => Some(Duration::from_secs(count * 60)),
+        "S" => Some(Duration::from_secs(count)),
+        "m" => Some(Duration::from_millis(count)),
+        "u" => Some(Duration::from_micros(count)),
+        "n" => Some(Duration::from_nanos(count)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_are_parsed_as_grpc_encodes_them() {
+        assert_eq!(parse_timeout("2S"), Some(Duration::from_secs(2)));
+        assert_eq!(parse_timeout("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)));
+        assert_eq!(parse_timeout("250m"), Some(Duration::from_millis(250)));
+        for text in ["", "S", "2", "+2S", "-2S", "2s", "123456789S", "2é"] {
+            assert_eq!(parse_timeout(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_part_of_the_timeout_is_reserved() {
+        let timeout = |text: &str| {
+            let mut metadata = MetadataMap::new();
+            metadata.insert("grpc-timeout", text.parse().unwrap());
+            caller_timeout(&metadata)
+        };
+        assert_eq!(timeout("1S"), Some(Duration::from_millis(900)));
+        assert_eq!(timeout("100m"), Some(Duration::from_millis(75)));
+        assert_eq!(timeout("soon"), None);
+    }
+}

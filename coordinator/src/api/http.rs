@@ -1,0 +1,89 @@
+//! HTTP interface.
+//!
+//! Owns: the router, and the handlers for metrics and readiness.
+//! Does not own: the table of routes (`routes`), answering queries (`query`), forwarding events (`event_forwarder`),
+//! the form of errors (`tidemark_server::http_error`).
+
+mod app_state;
+mod body;
+mod check;
+mod csv;
+mod event_export;
+mod events;
+mod export;
+mod fallback;
+mod flow;
+mod notes;
+mod pages;
+pub(crate) mod params;
+mod proxy_path;
+pub(crate) mod query;
+mod receipts;
+mod refused;
+mod routes;
+mod stored_events;
+mod typed;
+mod watch;
+
+pub(crate) use app_state::AppState;
+pub use body::read_body_within;
+pub use proxy_path::{ProxyPath, ProxyPathError};
+pub(crate) use typed::MAX_FILES;
+
+use crate::cluster::plan::NO_NODES;
+use crate::health;
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use fallback::{unknown_route, wrong_method};
+use serde_json::json;
+use std::sync::{Arc, PoisonError};
+use tidemark_server::access::Access;
+use tidemark_server::routes::Routes;
+
+/// Error text while the coordinator is stopping.
+const STOPPING: &str = "the coordinator is stopping: use another one";
+
+/// Maximum number of queries whose bodies are read at the same time; others wait. Each body has up to 4 MiB.
+pub(crate) const MAX_QUERY_BODIES: usize = 64;
+
+/// Returns a router for the HTTP routes, those that extensions have added, and those of gRPC, for one port.
+pub(crate) fn router(app: Arc<AppState>, added: Routes, grpc: Router, access: &Access) -> Router {
+    routes::all(&app, added).into_router(access, wrong_method).merge(grpc).fallback(unknown_route)
+}
+
+async fn metrics(State(app): State<Arc<AppState>>) -> Response {
+    let report = async { app.flow.watch(0).ok()?.next().await.ok() };
+    let findings = report.await.map(|flow| health::to_metrics(&flow)).unwrap_or_default();
+    tidemark_server::metrics::page(&[&app.registry.lock().unwrap_or_else(PoisonError::into_inner), &findings])
+}
+
+async fn readyz(State(app): State<Arc<AppState>>) -> Response {
+    if app.readiness.is_stopping() {
+        let body = json!({
+            "code": "unavailable", "message": STOPPING, "field": null, "ready": false, "notReady": [],
+        });
+        return (StatusCode::SERVICE_UNAVAILABLE, axum::Json(body)).into_response();
+    }
+    let report = app.readiness.report().await;
+    if report.is_ready() {
+        let mut body = json!({ "ready": true, "nodes": report.nodes });
+        if !report.unready.is_empty() {
+            body["notReady"] = json!(report.unready);
+        }
+        return axum::Json(body).into_response();
+    }
+    let message = match report.nodes {
+        0 => NO_NODES.to_owned(),
+        nodes => format!(
+            "{} of {nodes} nodes do not answer, and {} shards have no other reader: answers are partial",
+            report.unready.len(),
+            report.missing_shards
+        ),
+    };
+    let body = json!({
+        "code": "unavailable", "message": message, "field": null, "ready": false, "notReady": report.unready,
+    });
+    (StatusCode::SERVICE_UNAVAILABLE, axum::Json(body)).into_response()
+}

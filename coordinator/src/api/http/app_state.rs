@@ -1,0 +1,53 @@
+//! State of the HTTP handlers.
+
+use crate::cluster::peers::Peers;
+use crate::cluster::readiness::Readiness;
+use crate::cluster::regions::Regions;
+use crate::events::event_forwarder::EventForwarder;
+use crate::events::refused_events::RefusedEventService;
+use crate::health::flow::FlowMonitor;
+use crate::live::event_feed::EventFeed;
+use crate::live::{SubscriptionError, Subscriptions};
+use crate::metrics::CoordinatorMetrics;
+use crate::query::similar_sites::SimilarSites;
+use crate::query::{CheckedSearch, QueryService};
+use prometheus_client::registry::Registry;
+use std::sync::{Arc, Mutex};
+use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::schema::Schema;
+use tidemark_server::access::Access;
+use tidemark_server::net::listener::RequestConnection;
+use tokio::sync::Semaphore;
+
+pub(crate) struct AppState {
+    pub(crate) similar_sites: Arc<SimilarSites>,
+    pub(crate) queries: Arc<QueryService>,
+    pub(crate) subscriptions: Arc<Subscriptions>,
+    pub(crate) flow: Arc<FlowMonitor>,
+    pub(crate) schema: Arc<Schema>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) regions: Arc<Regions>,
+    pub(crate) events: Arc<EventForwarder>,
+    pub(crate) refused: Arc<RefusedEventService>,
+    pub(crate) readiness: Arc<Readiness>,
+    pub(crate) node: Option<NodeId>,
+    pub(crate) body_permits: Semaphore,
+    pub(crate) file_permits: Arc<Semaphore>,
+    pub(crate) access: Access,
+    /// `None` if the coordinator listens on all addresses.
+    pub(crate) url: Option<String>,
+    pub(crate) metrics: CoordinatorMetrics,
+    pub(crate) registry: Arc<Mutex<Registry>>,
+}
+
+impl AppState {
+    /// Opens a feed of the events that match a search.
+    pub(crate) fn follow_events(
+        &self,
+        checked: CheckedSearch,
+        connection: Option<&RequestConnection>,
+    ) -> Result<EventFeed, SubscriptionError> {
+        let changes = self.subscriptions.listen(&checked.search.site, connection)?;
+        Ok(EventFeed::new(Arc::clone(&self.queries), Arc::clone(&self.peers), changes, checked))
+    }
+}

@@ -1,0 +1,241 @@
+//! `/v1/query`.
+//!
+//! Owns: reading a query from a JSON body or from parameters, and answering it in the requested format.
+//! Does not own: the validation of queries (`tidemark_model::query`), the form of answers (`answer_json`, `answer_csv`, `csv`, `typed`), answers of any
+//! length (`export`).
+
+use super::app_state::AppState;
+use super::body::read_body;
+use super::csv::{CsvFormat, FormatParameters, TIMEZONE, TRUNCATED, accepts_csv, csv_headers, flag};
+use super::export::{all_pages, export, single_page};
+use super::params::{self, Pairs};
+use super::typed::TypedRequest;
+use crate::output::answer_csv::answer_to_csv;
+use crate::output::answer_json::AnswerJson;
+use crate::output::file_name;
+use axum::Extension;
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderValue, Method, Uri};
+use axum::response::{IntoResponse, IntoResponseParts, Response};
+use prost::Message as _;
+use std::sync::Arc;
+use tidemark_model::data::json::shortened;
+use tidemark_model::query::{Query, QueryError};
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+use tidemark_server::http_error::ApiError;
+use tidemark_server::request_body::RequestBody;
+use tidemark_server::work;
+use tokio::time::timeout_at;
+use tonic::Code;
+
+/// Longest message of the JSON parser that an error has in full.
+const MAX_MESSAGE_BYTES: usize = 600;
+
+pub(super) async fn post(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    uri: Uri,
+    body: RequestBody,
+) -> Result<Response, ApiError> {
+    let query = read_query(&app, body).await?;
+    if let (Some(typed), _) = TypedRequest::take(Pairs::of(&uri)?, &headers)? {
+        return answer_typed(app, query, caller, &Method::POST, typed).await;
+    }
+    let csv = accepts_csv(&headers).then_some(CsvFormat::PLAIN);
+    answer(&app, query, &caller, csv).await
+}
+
+/// Reads and parses the body. The body is dropped before the permit, so that the permits bound the memory for bodies.
+async fn read_query(app: &AppState, body: RequestBody) -> Result<v1::Query, ApiError> {
+    let deadline = app.queries.deadline(None);
+    let _permit =
+        timeout_at(deadline.at(), app.body_permits.acquire()).await.map_err(|_| ApiError::slow_body())?;
+    let body = read_body(body, deadline).await?;
+    work::run_sized(body.len(), move || read(&body)).await
+}
+
+pub(super) async fn get(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    method: Method,
+    headers: HeaderMap,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    let (typed, pairs) = TypedRequest::take(Pairs::of(&uri)?, &headers)?;
+    let mut format = FormatParameters::default();
+    let mut others = Vec::new();
+    let mut wants_all = false;
+    for (name, value) in pairs {
+        match format.take(name, value)? {
+            Some((name, value)) if name == "limit" && value == "all" => wants_all = true,
+            other => others.extend(other),
+        }
+    }
+    let csv = format.csv(&headers)?;
+    let mut query = params::parse_query(others)?;
+    if let Some(typed) = typed {
+        return answer_typed(app, query, caller, &method, typed).await;
+    }
+    if !wants_all {
+        return answer(&app, query, &caller, csv).await;
+    }
+    let Some(csv) = csv else {
+        let message = "all rows are only available in files: add format=csv, arrow or parquet";
+        return Err(ApiError::invalid_field("limit", message));
+    };
+    query.fill = query.fill.or(Some(true));
+    let parsed = parse(&app, &query)?;
+    let (body, is_complete) = export(app, with_fixed_range(query, &parsed), caller, csv).await?;
+    let is_truncated = false;
+    Ok((headers_of(&parsed, is_complete, is_truncated), body).into_response())
+}
+
+/// Returns the query with absolute times, so that all pages of an export have the same range.
+fn with_fixed_range(query: v1::Query, parsed: &Query) -> v1::Query {
+    // `active` refers to the current time, so its range has to end now.
+    let to = if parsed.active_from().is_some() { query.to } else { parsed.to.to_string() };
+    // The parsed query has the inputs of derived measures instead.
+    v1::Query { to, measures: query.measures, order_by: query.order_by, ..parsed.to_wire() }
+}
+
+/// Answers in Arrow or Parquet. A query without a limit gets all rows.
+async fn answer_typed(
+    app: Arc<AppState>,
+    query: v1::Query,
+    caller: Caller,
+    method: &Method,
+    typed: TypedRequest,
+) -> Result<Response, ApiError> {
+    let parsed = Arc::new(parse(&app, &query)?);
+    app.queries.authorize(&parsed, &caller)?;
+    let pages = if query.limit == 0 {
+        all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), Arc::clone(&parsed), caller)
+    } else {
+        single_page(Arc::clone(&app), query, Arc::clone(&parsed), caller)
+    };
+    typed.respond(&app, method, parsed.calendar.timezone.name(), pages).await
+}
+
+fn parse(app: &AppState, query: &v1::Query) -> Result<Query, ApiError> {
+    let invalid = |error: QueryError| ApiError::invalid_field(error.field, error.message);
+    app.queries.parse(query).map_err(invalid)
+}
+
+async fn answer(
+    app: &AppState,
+    mut query: v1::Query,
+    caller: &Caller,
+    csv: Option<CsvFormat>,
+) -> Result<Response, ApiError> {
+    if csv.is_some() {
+        query.fill = query.fill.or(Some(true));
+    }
+    let mut answer = app.queries.answer(&query, caller, None).await?;
+    app.similar_sites.suggest(&mut answer, &query.site, caller).await;
+    let bytes = answer.encoded_len();
+    if let Some(csv) = csv {
+        let facts = answer.facts.as_ref();
+        let (complete, truncated) = facts.map_or((false, false), |facts| (facts.complete, facts.truncated));
+        let headers = headers_of(&parse(app, &query)?, complete, truncated);
+        let csv = work::run_sized(bytes, move || csv.begin(answer_to_csv(&answer))).await;
+        return Ok((headers, csv).into_response());
+    }
+    // Runs off the runtime's threads, because an answer can have a million values.
+    match work::run_sized(bytes, move || serde_json::to_vec(&AnswerJson(&answer))).await {
+        Ok(json) => Ok(([(CONTENT_TYPE, "application/json")], json).into_response()),
+        Err(_) => Err(ApiError::of(Code::Internal, "the answer cannot be encoded as JSON", None)),
+    }
+}
+
+fn headers_of(query: &Query, is_complete: bool, is_truncated: bool) -> impl IntoResponseParts + use<> {
+    let timezone = HeaderValue::from_str(query.calendar.timezone.name());
+    let others =
+        [(TRUNCATED, flag(is_truncated)), (TIMEZONE, timezone.unwrap_or(HeaderValue::from_static("UTC")))];
+    (csv_headers(file_name::of_query(query), is_complete), others)
+}
+
+/// Parses a query in JSON. Errors name the field, and the position in the body.
+pub(crate) fn read(body: &[u8]) -> Result<v1::Query, ApiError> {
+    let mut deserializer = serde_json::Deserializer::from_slice(body);
+    let query: v1::Query = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
+        let path = shortened(&error.path().to_string()).into_owned();
+        let named = error.inner().is_data() && path != ".";
+        let message = match error.inner().to_string() {
+            // Clients know the word from `GET /v1/query`.
+            message if path == "limit" && message.contains("string \"all\"") => {
+                "is a number from 1 to 10000; for all rows, GET /v1/query?limit=all&format=csv".to_owned()
+            }
+            // The parser repeats unknown names and wrong values. The end of its message has the valid ones, and the position.
+            message if message.len() > MAX_MESSAGE_BYTES => {
+                let end = message.ceil_char_boundary(message.len() - MAX_MESSAGE_BYTES / 2);
+                format!("{}{}", shortened(&message), &message[end..])
+            }
+            message => message,
+        };
+        ApiError { field: named.then_some(path), ..ApiError::invalid(message) }
+    })?;
+    deserializer.end().map_err(ApiError::invalid)?;
+    Ok(query)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use tidemark_model::data::schema::Schema;
+    use tidemark_model::data::time::EventTime;
+    use tidemark_model::query::Query;
+
+    /// Parses and validates a query, which is possible without a cluster.
+    fn read_and_check(body: &[u8]) {
+        if let Ok(query) = read(body) {
+            let _ = Query::parse(&query, &Schema::default(), EventTime::EPOCH);
+        }
+    }
+
+    #[test]
+    fn both_spellings_of_field_names_are_accepted_in_json() {
+        let camel =
+            read(br#"{"site":"s.de","groupBy":["url"],"filters":[{"dimension":"device","notIn":["tv"]}]}"#);
+        let snake =
+            read(br#"{"site":"s.de","group_by":["url"],"filters":[{"dimension":"device","not_in":["tv"]}]}"#);
+        assert_eq!(camel.unwrap(), snake.unwrap());
+    }
+
+    #[test]
+    fn an_error_in_json_names_the_field_or_the_position() {
+        for (text, field, hint) in [
+            (r#"{"site":"s.de","limit":"ten"}"#, Some("limit"), "expected u32"),
+            (r#"{"site":"s.de","limit":"all"}"#, Some("limit"), "limit=all&format=csv"),
+            (r#"{"site":"s.de","sites":[]}"#, Some("sites"), "unknown field `sites`"),
+            (r#"{"filters":[{},{"equals":1}]}"#, Some("filters[1].equals"), "unknown field `equals`"),
+            (r#"{"measures":["views",7]}"#, Some("measures[1]"), "expected a string"),
+            (r#"{"site":"#, None, "line 1 column 8"),
+            ("{\n\"site\" \"s.de\"}", None, "line 2 column 8"),
+            ("{} {}", None, "trailing characters"),
+            ("[]x", None, "trailing characters"),
+            ("", None, "EOF"),
+        ] {
+            let error = read(text.as_bytes()).expect_err(text);
+            assert_eq!((error.field.as_deref(), error.code.as_ref()), (field, "invalid_argument"), "{text}");
+            assert!(error.message.contains(hint), "{text}: {}", error.message);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_a_query_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            read_and_check(&bytes);
+        }
+
+        #[test]
+        fn anything_like_json_is_a_query_or_an_error(
+            text in r#"\{(["{}\[\],:0-9.eE\\u \n-]|"site"|"filters"|"limit"|"in"|null|true){0,60}"#,
+        ) {
+            read_and_check(text.as_bytes());
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Way of notes and sign-outs to the store.
+//!
+//! Owns: the choice of the node, and failover to the next one.
+//! Does not own: the route (`http::notes`), the notes themselves (nodes).
+//!
+//! All coordinators prefer the same node. So its cache serves all of them, and shows each change at once.
+
+use crate::cluster::fanout::{Deadline, NodeFailure};
+use crate::cluster::peers::Peers;
+use crate::cluster::plan::{NO_NODES, Peer};
+use std::time::Duration;
+use tidemark_model::cluster::member::Member;
+use tidemark_proto::v1;
+use tidemark_proto::v1::note_store_client::NoteStoreClient;
+use tidemark_server::http_error::ApiError;
+use tidemark_server::net::link::Link;
+use tokio::time::timeout_at;
+use tonic::{Code, Request, Response, Status};
+
+const NODE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Time after which no further node is asked.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Applies the change of a request, if it has one, and returns all notes of its site.
+pub(crate) async fn exchange(peers: &Peers, request: v1::NotesRequest) -> Result<Vec<v1::Note>, ApiError> {
+    let reply = call(peers, request, |mut client, request| async move { client.exchange(request).await });
+    Ok(reply.await?.notes)
+}
+
+/// Calls a method of the first node that answers.
+pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
+    peers: &Peers,
+    request: Q,
+    method: impl Fn(NoteStoreClient<Link>, Request<Q>) -> F,
+) -> Result<R, ApiError> {
+    let plan = peers.plan();
+    let mut nodes: Vec<&Member> = plan.view().nodes().collect();
+    nodes.sort_by_key(|node| node.is_suspect);
+    let deadline = Deadline::after(TIMEOUT);
+    let mut failure = None;
+    for node in &nodes {
+        if deadline.remaining().is_zero() {
+            break;
+        }
+        match ask(peers, &node.address, request.clone(), &method).await {
+            Ok(reply) => return Ok(reply),
+            Err(status) if status.code() == Code::Unimplemented => {}
+            Err(status) if status.code() == Code::FailedPrecondition => {
+                return Err(ApiError::of(status.code(), status.message(), None));
+            }
+            Err(status) => failure = Some(format!("{} {}", Peer::of(node), NodeFailure::from(status).reason)),
+        }
+    }
+    Err(match failure {
+        Some(failure) => {
+            let message = format!("notes are not available, retry later: node {failure}");
+            ApiError::of(Code::Unavailable, message, Some(NODE_TIMEOUT))
+        }
+        None if nodes.is_empty() => ApiError::of(Code::Unavailable, NO_NODES, Some(NODE_TIMEOUT)),
+        None => ApiError::of(Code::Unimplemented, "the nodes are too old for notes: upgrade one", None),
+    })
+}
+
+async fn ask<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
+    peers: &Peers,
+    address: &str,
+    request: Q,
+    method: &impl Fn(NoteStoreClient<Link>, Request<Q>) -> F,
+) -> Result<R, Status> {
+    let link = peers.link(address).map_err(|error| Status::unavailable(error.to_string()))?;
+    let deadline = Deadline::after(NODE_TIMEOUT);
+    let reply =
+        timeout_at(deadline.at(), method(NoteStoreClient::new(link), deadline.request(request))).await;
+    Ok(reply.map_err(|_| Status::deadline_exceeded("no reply"))??.into_inner())
+}

@@ -1,0 +1,132 @@
+//! Notifies upstreams of changes on the nodes.
+//!
+//! Owns: a stream of changes from each node in the view, and notifying the listeners of the changed sites.
+//! Does not own: the content of a change. Listeners query the nodes again (`live::upstream`).
+//!
+//! A missed change is recovered: all listeners are notified whenever a stream breaks or the view changes.
+
+use crate::cluster::peers::Peers;
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+use tidemark_model::cluster::site_mask::SiteMask;
+use tidemark_model::data::canonical::site_spellings;
+use tidemark_model::query::SiteSelection;
+use tidemark_proto::v1;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Code, Status, Streaming};
+
+/// Pause before a broken stream is opened again. Also the interval of notifications for a node that does not report changes.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Follows the changes of all nodes. Dropping it closes the streams.
+pub(super) struct ChangeNotifier {
+    listeners: Arc<ChangeListeners>,
+    _following: AbortOnDropHandle<()>,
+}
+
+impl ChangeNotifier {
+    /// Starts following the nodes in the view.
+    pub(super) fn start(peers: Arc<Peers>) -> Arc<Self> {
+        let listeners = Arc::new(ChangeListeners::default());
+        let following = tokio::spawn(follow(peers, Arc::clone(&listeners)));
+        Arc::new(Self { listeners, _following: AbortOnDropHandle::new(following) })
+    }
+
+    /// Registers a listener for changes of these sites.
+    pub(super) fn listen(&self, sites: &SiteSelection) -> Arc<ChangeListener> {
+        let spellings = sites.only().map(site_spellings);
+        let listener = Arc::new(ChangeListener { spellings, notify: Notify::new() });
+        let mut listeners = self.listeners.0.lock().unwrap_or_else(PoisonError::into_inner);
+        listeners.retain(|listener| listener.strong_count() > 0);
+        listeners.push(Arc::downgrade(&listener));
+        listener
+    }
+}
+
+pub(super) struct ChangeListener {
+    /// `None` listens to all sites.
+    spellings: Option<Vec<String>>,
+    notify: Notify,
+}
+
+impl ChangeListener {
+    /// Waits for a change since the last call.
+    pub(super) async fn changed(&self) {
+        self.notify.notified().await;
+    }
+}
+
+#[derive(Default)]
+struct ChangeListeners(Mutex<Vec<Weak<ChangeListener>>>);
+
+impl ChangeListeners {
+    fn notify(&self, sites: &SiteMask) {
+        let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for listener in listeners.iter().filter_map(Weak::upgrade) {
+            if listener.spellings.as_ref().is_none_or(|own| own.iter().any(|site| sites.may_hold(site))) {
+                listener.notify.notify_one();
+            }
+        }
+    }
+}
+
+/// Keeps a stream open to each node in the view. Never returns.
+async fn follow(peers: Arc<Peers>, listeners: Arc<ChangeListeners>) {
+    let mut view_changes = peers.view_changes();
+    let mut followed: BTreeSet<String> = BTreeSet::new();
+    let mut streams: FuturesUnordered<BoxFuture<'static, String>> = FuturesUnordered::new();
+    loop {
+        let addresses: BTreeSet<String> =
+            peers.plan().view().nodes().map(|node| node.address.clone()).collect();
+        for address in &addresses {
+            if followed.insert(address.clone()) {
+                let peers = Arc::clone(&peers);
+                let listeners = Arc::clone(&listeners);
+                streams.push(Box::pin(follow_node(peers, address.clone(), listeners)));
+            }
+        }
+        tokio::select! {
+            biased;
+            () = view_changes.next() => listeners.notify(&SiteMask::ALL),
+            // The stream broke. The next iteration opens it again if the node is still in the view.
+            Some(address) = streams.next() => {
+                followed.remove(&address);
+            }
+        }
+    }
+}
+
+/// Notifies listeners of a node's changes until its stream breaks. Returns the address.
+async fn follow_node(peers: Arc<Peers>, address: String, listeners: Arc<ChangeListeners>) -> String {
+    let error = match open(&peers, &address).await {
+        Ok(mut stream) => {
+            // Changes before the stream was open are not reported.
+            listeners.notify(&SiteMask::ALL);
+            loop {
+                match stream.message().await {
+                    Ok(Some(change)) => listeners.notify(&SiteMask::from_wire(&change.sites)),
+                    Ok(None) => break None,
+                    Err(status) => break Some(status),
+                }
+            }
+        }
+        Err(status) => Some(status),
+    };
+    if let Some(error) = error.filter(|error| error.code() != Code::Unimplemented) {
+        tracing::debug!(%address, %error, "stream of changes broke");
+    }
+    sleep(RECONNECT_PAUSE).await;
+    listeners.notify(&SiteMask::ALL);
+    address
+}
+
+async fn open(peers: &Peers, address: &str) -> Result<Streaming<v1::ChangesReply>, Status> {
+    let mut client = peers.cluster(address).map_err(|error| Status::unavailable(error.to_string()))?;
+    Ok(client.watch_changes(v1::ChangesRequest {}).await?.into_inner())
+}

@@ -1,0 +1,232 @@
+//! Follows events as they arrive.
+//!
+//! Owns: calling the nodes when events of the site arrive, and returning each event once.
+//! Does not own: searches (`query::event_search`), detecting changes (`live`), the wire formats (`grpc`, `http::stored_events`).
+//!
+//! Each node returns the events that its journal got since the last call, for the shards of which it is the first reader. If a node fails or
+//! another node becomes the first reader, a search finds the events between the two.
+
+use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
+use crate::cluster::peers::Peers;
+use crate::cluster::plan::Peer;
+use crate::live::{SiteChanges, SubscriptionError};
+use crate::query::{CheckedSearch, QueryService, place_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::query::StoredUrls;
+use tidemark_model::query::event_search::{EventCursor, MAX_EVENTS, NewestEvents};
+use tidemark_proto::v1;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+
+/// Shortest time between two calls.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+/// Changes are reported before the journal has the events. For this time after a change, the nodes are called without another one.
+const SETTLE: Duration = Duration::from_secs(3);
+/// Longest time without a reply. Clients detect broken connections by it.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause before a failed search is repeated.
+const RETRY: Duration = Duration::from_secs(1);
+/// Range of the search after a failure. After a longer pause, commits may have taken events out of the journals.
+const CATCH_UP: Duration = Duration::from_secs(60);
+/// Events that are known to be sent. Only a search can find them again.
+const MAX_SENT: usize = 20_000;
+
+/// Shards by the node that is asked for their events.
+type Readers = BTreeMap<Peer, Vec<u32>>;
+
+pub(crate) struct EventFeed {
+    queries: Arc<QueryService>,
+    peers: Arc<Peers>,
+    changes: SiteChanges,
+    checked: CheckedSearch,
+    /// As of the last search.
+    stored_urls: StoredUrls,
+    readers: Readers,
+    places: BTreeMap<Peer, v1::JournalPlace>,
+    sent: BTreeSet<EventCursor>,
+    is_first: bool,
+    needs_search: bool,
+    settles_until: Instant,
+    called: Instant,
+    /// End of the last search or call.
+    polled: Instant,
+    replied: Instant,
+}
+
+impl EventFeed {
+    pub(crate) fn new(
+        queries: Arc<QueryService>,
+        peers: Arc<Peers>,
+        changes: SiteChanges,
+        checked: CheckedSearch,
+    ) -> Self {
+        let now = Instant::now();
+        Self {
+            queries,
+            peers,
+            changes,
+            checked,
+            stored_urls: StoredUrls::default(),
+            readers: Readers::new(),
+            places: BTreeMap::new(),
+            sent: BTreeSet::new(),
+            is_first: true,
+            needs_search: true,
+            settles_until: now,
+            called: now,
+            polled: now,
+            replied: now,
+        }
+    }
+
+    /// Waits for the next events. The first reply has the newest ones that exist. Replies may be empty.
+    ///
+    /// # Errors
+    /// If the feed has ended.
+    pub(crate) async fn next(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
+        loop {
+            let mut reply = if self.needs_search {
+                self.search().await?
+            } else {
+                self.wait().await?;
+                self.arrivals().await
+            };
+            // A stream is not polled while its client does not read.
+            let pause = std::mem::replace(&mut self.polled, Instant::now()).elapsed();
+            if !self.is_first && pause > CATCH_UP {
+                let reason = "the stream was interrupted for more than a minute".to_owned();
+                reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
+            }
+            reply.events.retain(|event| place_of(event).is_some_and(|place| self.sent.insert(place)));
+            while self.sent.len() > MAX_SENT {
+                self.sent.pop_first();
+            }
+            let is_empty = reply.events.is_empty() && reply.left_out == 0 && reply.missing.is_empty();
+            if !is_empty || self.is_first || self.replied.elapsed() >= HEARTBEAT {
+                (self.is_first, self.replied) = (false, Instant::now());
+                reply.events.reverse();
+                return Ok(reply);
+            }
+        }
+    }
+
+    async fn wait(&mut self) -> Result<(), SubscriptionError> {
+        if Instant::now() < self.settles_until {
+            if let Ok(changed) = timeout(MIN_PAUSE, self.changes.changed()).await {
+                changed?;
+                self.settles_until = Instant::now() + SETTLE;
+            }
+        } else if let Ok(changed) = timeout_at(self.replied + HEARTBEAT, self.changes.changed()).await {
+            changed?;
+            self.settles_until = Instant::now() + SETTLE;
+        }
+        sleep_until(self.called + MIN_PAUSE).await;
+        self.called = Instant::now();
+        Ok(())
+    }
+
+    /// Finds the newest events, and remembers the places from which later ones follow.
+    async fn search(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
+        self.places.clear();
+        self.readers = self.current_readers();
+        let mut all_replied = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
+        match self.queries.look_up_urls(&self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
+            Ok((stored_urls, None)) => self.stored_urls = stored_urls,
+            _ => all_replied = false,
+        }
+        let mut checked = self.checked.clone();
+        if !self.is_first {
+            // The range must stay within that of the search, and must not become empty.
+            let last = checked.search.to.minus(Duration::from_millis(1));
+            let since = self.queries.now().minus(CATCH_UP).clamp(checked.search.from, last);
+            (checked.search.from, checked.wire.from) = (since, since.to_string());
+            (checked.search.limit, checked.wire.limit) = (MAX_EVENTS, MAX_EVENTS as u32);
+        }
+        loop {
+            match self.queries.find_events(&checked, None).await {
+                Ok(mut reply) => {
+                    self.needs_search = !all_replied;
+                    if !all_replied {
+                        sleep(RETRY).await;
+                    }
+                    if !self.is_first && !reply.next.is_empty() {
+                        let reason = "too many events arrived while a node changed".to_owned();
+                        reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
+                    }
+                    return Ok(v1::EventsReply { next: String::new(), ..reply });
+                }
+                Err(error) if error.retry_after().is_some() => sleep(RETRY).await,
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Returns the events that arrived since the last call.
+    async fn arrivals(&mut self) -> v1::EventsReply {
+        let mut newest = NewestEvents::new(self.checked.search.limit);
+        let mut left_out = 0;
+        let mut arrived = 0;
+        for (_, reply) in self.call().await {
+            let Ok(reply) = reply else {
+                self.needs_search = true;
+                continue;
+            };
+            left_out += reply.left_out;
+            for event in reply.events {
+                if let Some(place) = place_of(&event).filter(|place| !self.sent.contains(place)) {
+                    newest.add(place, event);
+                    arrived += 1;
+                }
+            }
+        }
+        self.needs_search |= self.readers != self.current_readers();
+        left_out += arrived - newest.len() as u64;
+        let events = newest.into_events().map(|(_, event)| event).collect();
+        let timezone = self.checked.timezone.clone();
+        v1::EventsReply { events, left_out, timezone, ..v1::EventsReply::default() }
+    }
+
+    fn current_readers(&self) -> Readers {
+        let plan = self.peers.plan();
+        let mut readers = Readers::new();
+        for shard in plan.shards() {
+            if let Some(reader) = plan.readers(shard).first() {
+                readers.entry(Peer::clone(reader)).or_default().push(shard);
+            }
+        }
+        readers
+    }
+
+    /// Calls all readers, and keeps the places that they return.
+    async fn call(&mut self) -> Vec<(Peer, Result<v1::ArrivalsReply, NodeFailure>)> {
+        let deadline = Deadline::after(CALL_TIMEOUT);
+        let shard_count = self.peers.plan().shard_count();
+        let calls = self.readers.iter().map(|(peer, shards)| {
+            let client = self.peers.cluster(&peer.address);
+            let request = deadline.request(v1::ArrivalsRequest {
+                search: Some(self.checked.wire.clone()),
+                shards: shards.clone(),
+                shard_count,
+                after: self.places.get(peer).copied(),
+                stored_urls: self.stored_urls.to_wire(),
+            });
+            async move { Ok(client?.find_arrivals(request).await?.into_inner()) }
+        });
+        let replies = call_all(calls, deadline, |_| false).await;
+        let replies: Vec<_> = self.readers.keys().cloned().zip(replies).collect();
+        for (peer, reply) in &replies {
+            match reply {
+                Ok(v1::ArrivalsReply { place: Some(place), .. }) => {
+                    // A node that has restarted between two calls returns no events.
+                    let before = self.places.insert(peer.clone(), *place);
+                    self.needs_search |= before.is_some_and(|before| before.incarnation != place.incarnation);
+                }
+                Ok(_) => {}
+                Err(_) => _ = self.places.remove(peer),
+            }
+        }
+        replies
+    }
+}

@@ -1,0 +1,10 @@
+//! The port of an edge: its routes, their handlers, and the refusals.
+
+pub(crate) mod address;
+pub(crate) mod check;
+pub(crate) mod http;
+pub(crate) mod json;
+pub(crate) mod refusal;
+pub(crate) mod routes;
+pub(crate) mod setting_warnings;
+pub(crate) mod tracker;

@@ -1,0 +1,151 @@
+//! Scripts that pages load: the tracker, and the overlay for editors.
+//!
+//! Owns: serving them without comments, compressed, and with cache headers.
+//! Does not own: the scripts (`tracker/`).
+
+use axum::body::Body;
+use axum::http::header::{
+    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY,
+};
+use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use std::io::Write as _;
+use xxhash_rust::xxh3::xxh3_64;
+
+const SOURCE: &str = include_str!("../../tracker/tidemark.js");
+const OVERLAY: &str = include_str!("../../tracker/overlay.js");
+/// Line of the tracker that decides if requests not to be tracked are respected.
+const HONORS_REQUESTS: &str = "var honorsRequests = ";
+/// Browsers may cache the script for an hour, and use it for a day more while they fetch a newer one.
+const CACHE: &str = "public, max-age=3600, stale-while-revalidate=86400";
+const TYPE: &str = "text/javascript; charset=utf-8";
+
+/// Script, ready to serve.
+#[derive(Debug)]
+pub(crate) struct PageScript {
+    plain: Bytes,
+    /// Empty if compression failed.
+    gzip: Bytes,
+    /// Hash of the content. Each encoding adds a suffix.
+    tag: String,
+}
+
+impl PageScript {
+    /// Prepares the tracker. With `ignore_do_not_track`, it also counts visitors who ask not to be tracked.
+    pub(crate) fn tracker(ignore_do_not_track: bool) -> Self {
+        let honored = format!("{HONORS_REQUESTS}{}", !ignore_do_not_track);
+        Self::new(&SOURCE.replace(&format!("{HONORS_REQUESTS}true"), &honored))
+    }
+
+    pub(crate) fn overlay() -> Self {
+        Self::new(OVERLAY)
+    }
+
+    fn new(source: &str) -> Self {
+        let plain = Bytes::from(lean(source));
+        let tag = format!("{:016x}", xxh3_64(&plain));
+        Self { gzip: compressed(&plain).unwrap_or_default(), plain, tag }
+    }
+
+    /// Returns the script, or 304 if the browser's copy is current.
+    pub(crate) fn reply(&self, headers: &HeaderMap) -> Response<Body> {
+        let zipped = !self.gzip.is_empty() && accepts_gzip(headers);
+        let tag = format!("\"{}{}\"", self.tag, if zipped { "-gz" } else { "" });
+        let if_none_match = headers.get_all(IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
+        let is_known = if_none_match.flat_map(|value| value.split(',')).any(|candidate| {
+            matches!(candidate.trim(), "*") || candidate.trim().trim_start_matches("W/") == tag
+        });
+        let mut reply = Response::new(match (is_known, zipped) {
+            (true, _) => Body::empty(),
+            (false, true) => Body::from(self.gzip.clone()),
+            (false, false) => Body::from(self.plain.clone()),
+        });
+        if is_known {
+            *reply.status_mut() = StatusCode::NOT_MODIFIED;
+        }
+        let all = reply.headers_mut();
+        all.insert(CACHE_CONTROL, HeaderValue::from_static(CACHE));
+        all.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
+        // The tag has only hexadecimal digits and quotes.
+        all.extend(HeaderValue::from_str(&tag).ok().map(|tag| (ETAG, tag)));
+        if !is_known {
+            all.insert(CONTENT_TYPE, HeaderValue::from_static(TYPE));
+            if zipped {
+                all.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            }
+        }
+        reply
+    }
+}
+
+/// Removes comment lines and indentation. The scripts have no text that spans several lines.
+fn lean(source: &str) -> String {
+    let is_comment = |line: &str| line.starts_with("//") || (line.starts_with("/**") && line.ends_with("*/"));
+    let lines = source.lines().map(str::trim).filter(|line| !line.is_empty() && !is_comment(line));
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+fn compressed(plain: &[u8]) -> std::io::Result<Bytes> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(plain)?;
+    Ok(encoder.finish()?.into())
+}
+
+fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).any(|coding| {
+        let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
+        let refused = weight.trim().strip_prefix("q=").is_some_and(|weight| weight.trim().parse() == Ok(0.0));
+        matches!(name.trim(), "gzip" | "*") && !refused
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::http::HeaderName;
+
+    fn headers(all: &[(HeaderName, &'static str)]) -> HeaderMap {
+        all.iter().map(|(name, value)| (name.clone(), HeaderValue::from_static(value))).collect()
+    }
+
+    #[test]
+    fn the_tracker_has_under_four_kilobytes_compressed() {
+        let tracker = PageScript::tracker(false);
+        assert!(!tracker.gzip.is_empty() && tracker.gzip.len() < 4_096, "{} bytes", tracker.gzip.len());
+    }
+
+    #[test]
+    fn the_script_respects_do_not_track_as_configured() {
+        let has = |ignore, text| String::from_utf8_lossy(&PageScript::tracker(ignore).plain).contains(text);
+        assert!(has(false, "var honorsRequests = true;") && has(true, "var honorsRequests = false;"));
+    }
+
+    #[test]
+    fn a_browser_gets_a_supported_encoding_and_caches_it_by_its_tag() {
+        let tracker = PageScript::tracker(false);
+        let zipped = tracker.reply(&headers(&[(ACCEPT_ENCODING, "br, gzip;q=0.8")]));
+        assert_eq!(zipped.headers()[CONTENT_ENCODING], "gzip");
+        let plain = tracker.reply(&headers(&[(ACCEPT_ENCODING, "gzip;q=0, br")]));
+        assert!(!plain.headers().contains_key(CONTENT_ENCODING));
+        assert_ne!(zipped.headers()[ETAG], plain.headers()[ETAG]);
+        let tag = zipped.headers()[ETAG].to_str().unwrap().to_owned().leak();
+        let again = tracker.reply(&headers(&[(ACCEPT_ENCODING, "gzip"), (IF_NONE_MATCH, tag)]));
+        assert_eq!(
+            (again.status(), &again.headers()[ETAG]),
+            (StatusCode::NOT_MODIFIED, &zipped.headers()[ETAG])
+        );
+        let other = tracker.reply(&headers(&[(ACCEPT_ENCODING, "gzip"), (IF_NONE_MATCH, "\"old\"")]));
+        assert_eq!(other.status(), StatusCode::OK);
+    }
+
+    #[test]
+    fn comments_and_indentation_are_removed() {
+        assert_eq!(
+            lean("// why\n/** @type {any} */\n(function () {\n  a(); // stays\n\n})();\n"),
+            "(function () {\na(); // stays\n})();\n"
+        );
+    }
+}

@@ -1,0 +1,431 @@
+//! Turns a posted event into one for the cluster.
+//!
+//! Owns: canonical URLs, times by the edge's clock, the event's device, browser, source, channel and country, and the recognition of bots.
+//! Does not own: the rules themselves (`tidemark_model::data::enrich`), the visitor's hash (`visitor`).
+//!
+//! A dimension in the posted event overrides the derived one.
+
+pub(crate) mod geo;
+pub(crate) mod visitor;
+
+use crate::api::address;
+use crate::post::{PostedEvent, PostedVisit};
+use crate::visits::{DeviceVisit, VisitOf};
+use bytes::Bytes;
+use geo::CountryDatabase;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use tidemark_model::data::canonical::{self, KeepParams};
+use tidemark_model::data::enrich::{self, AgentCache, ClientHints, LinkTags, UserAgent};
+use tidemark_model::data::event::{MAX_KIND_BYTES, MAX_VALUE, OTHER_REQUEST, TimeRules};
+use tidemark_model::data::schema::PREVIOUS_URL;
+use tidemark_model::data::sender_clock::time_by_receiver;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::data::visits::{self, DevicePlace};
+use tidemark_proto::v1;
+use tidemark_proto::v1::Reason;
+use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
+use visitor::Visitors;
+
+/// Largest number of dimensions that an event gets here.
+const DIMENSIONS: usize = 11;
+
+/// Properties of a request besides its body.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestContext<'a> {
+    /// Canonical name of the site.
+    pub(crate) site: &'a str,
+    pub(crate) address: IpAddr,
+    pub(crate) agent: &'a [u8],
+    pub(crate) hints: ClientHints<'a>,
+    /// Time at which the client sent the post, by its own clock.
+    pub(crate) sent_ms: Option<i64>,
+    /// Time at which the post arrived.
+    pub(crate) now: EventTime,
+    /// Accepted times of events, as far as they are known.
+    pub(crate) times: TimeRules,
+    /// True if the events are built only for the reply to a retry. `now` is then in the past, whose salt for visitors may be gone.
+    pub(crate) is_retry: bool,
+}
+
+pub(crate) struct EventBuilder {
+    pub(crate) agents: Mutex<AgentCache>,
+    pub(crate) keep_params: KeepParams,
+    pub(crate) geo: Option<CountryDatabase>,
+    pub(crate) visitors: Arc<Visitors>,
+}
+
+/// An event, with the reason if nodes will certainly reject it. Such events are sent as well, so that receipts include them.
+#[derive(Debug, PartialEq)]
+pub(crate) struct BuiltEvent {
+    pub(crate) event: v1::Event,
+    pub(crate) rejected: Option<Reason>,
+    /// Name of the bot that sent the event.
+    pub(crate) bot: Option<&'static str>,
+    pub(crate) visit: VisitOf,
+}
+
+impl EventBuilder {
+    /// Builds an event.
+    ///
+    /// # Errors
+    /// If the system has no random numbers for the salt of the day.
+    pub(crate) fn event(
+        &self,
+        posted: PostedEvent<'_>,
+        context: &RequestContext<'_>,
+    ) -> io::Result<BuiltEvent> {
+        let agent = if posted.user_agent.is_empty() { context.agent } else { posted.user_agent.as_bytes() };
+        let address = address::parse(&posted.address).unwrap_or(context.address);
+        let url = canonical::url(context.site, &posted.url, &self.keep_params);
+        let client = self.agents.lock().unwrap_or_else(PoisonError::into_inner).agent(agent);
+        let client = if posted.user_agent.is_empty() { client_of(client, context) } else { client };
+        let mut dimensions = Vec::with_capacity(DIMENSIONS + visits::DIMENSIONS + posted.dimensions.len());
+        let mut set = |name: &'static str, value: Option<Bytes>| {
+            if let Some(value) = value.filter(|_| !posted.dimensions.contains_key(name)) {
+                dimensions.push(DimensionsEntry { key: Bytes::from_static(name.as_bytes()), value });
+            }
+        };
+        let constant = |value: &'static str| Some(Bytes::from_static(value.as_bytes()));
+        set("device", constant(client.device));
+        set("browser", constant(client.browser));
+        set("os", constant(client.os));
+        set("country", self.geo.as_ref().and_then(|geo| geo.country(address)).map(Bytes::from));
+        let query = posted.url.split_once('?').map_or("", |(_, query)| query);
+        let sources = self.keep_params.sources();
+        let origin =
+            sources.origin(posted.referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), context.site);
+        let is_page = matches!(posted.kind.trim(), "" | "view");
+        let purpose = match (client.bot_class, origin.is_spam()) {
+            ("", true) => "spam",
+            ("", false) => enrich::PAGE,
+            (class, _) => class,
+        };
+        let is_of_person = purpose == enrich::PAGE;
+        set("request", constant(purpose).filter(|_| is_page || !is_of_person));
+        let text = |bytes: Cow<'_, [u8]>| Bytes::from(String::from_utf8_lossy(&bytes).into_owned());
+        set("channel", Some(origin.channel.into_owned().into()));
+        set("campaign", origin.campaign.map(Bytes::from));
+        set("source", origin.source.map(text));
+        set("referrer", origin.referrer.map(text));
+        set("referrer_url", origin.referrer_url.map(|url| text(url.into())));
+        if let Ok(page) = &url {
+            let previous =
+                enrich::previous_url(posted.referrer.as_bytes(), &page.url, context.site, &self.keep_params);
+            set(PREVIOUS_URL, previous.map(Bytes::from));
+        }
+        if let Some(first) = posted.visit.as_ref().and_then(|visit| visit.url.as_deref()) {
+            // The device remembers where its visit came from, so this edge need not have seen the first view.
+            let referrer =
+                posted.visit.as_ref().and_then(|visit| visit.referrer.as_deref()).unwrap_or_default();
+            let query = first.split_once('?').map_or("", |(_, query)| query);
+            let tags = LinkTags::in_query(query.as_bytes());
+            let origin = sources.origin(referrer.as_bytes(), tags, context.site);
+            set(visits::VISIT_SOURCE, origin.source.map(text));
+            set(visits::VISIT_CAMPAIGN, origin.campaign.map(Bytes::from));
+        }
+        let posted_dimensions = posted.dimensions.into_iter();
+        dimensions.extend(
+            posted_dimensions.map(|(key, value)| DimensionsEntry { key: key.into(), value: value.into() }),
+        );
+        let kind = posted.kind.trim().to_owned();
+        let mut posted_values = posted.values;
+        if !is_of_person && !is_page {
+            // Bots are not engaged.
+            posted_values.clear();
+        }
+        let kind = if is_of_person { kind } else { OTHER_REQUEST.to_owned() };
+        let time_ms = time_by_receiver(posted.time_ms, context.sent_ms, context.now);
+        let wrong_url = url.as_ref().err().copied();
+        let rejected = wrong_url.or_else(|| reason(&kind, time_ms, &posted_values, context));
+        let url = url.map_or_else(|_| posted.url.to_string(), |canonical| canonical.url.into_owned());
+        let visitor_hash = if posted.visitor.is_empty() && !context.is_retry {
+            self.visitors.hash(context.site, address, agent, context.now)?
+        } else {
+            0
+        };
+        let mut values = Vec::with_capacity(posted_values.len() + visits::VALUES);
+        values.extend(posted_values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value }));
+        let event = v1::Event {
+            site: context.site.to_owned().into(),
+            url: url.into(),
+            time_ms,
+            kind: kind.into(),
+            visitor: posted.visitor.into_owned().into(),
+            visitor_hash,
+            dimensions,
+            values,
+            properties: posted.properties.into_owned().into(),
+            ..v1::Event::default()
+        };
+        let bot = (!client.bot_class.is_empty()).then_some(client.browser);
+        let visit = match (rejected, posted.visit) {
+            (Some(_), _) => VisitOf::Nobody,
+            (None, None) => VisitOf::Visitor,
+            (None, Some(PostedVisit { id, views, ms, page, .. })) => {
+                let previous = page.and_then(|page| {
+                    Some(canonical::url(context.site, &page, &self.keep_params).ok()?.url.into_owned())
+                });
+                let place = DevicePlace { views, pause_ms: ms, previous_url: previous.map(Bytes::from) };
+                VisitOf::Device(DeviceVisit { id, place })
+            }
+        };
+        Ok(BuiltEvent { event, rejected, bot, visit })
+    }
+}
+
+/// Returns the client that sent a request. Servers post with HTTP libraries, which would count as bots if they fetched pages.
+fn client_of(agent: UserAgent, context: &RequestContext<'_>) -> UserAgent {
+    let client = agent.with_hints(context.hints);
+    match client.bot_class {
+        "library" => UserAgent { device: "other", browser: "other", os: "other", bot_class: "" },
+        _ => client,
+    }
+}
+
+/// Returns the reason if nodes will reject an event because of its kind, time or values.
+fn reason(
+    kind: &str,
+    time_ms: i64,
+    values: &BTreeMap<String, i64>,
+    context: &RequestContext<'_>,
+) -> Option<Reason> {
+    if kind.len() > MAX_KIND_BYTES {
+        return Some(Reason::KindTooLong);
+    }
+    if let Err(reason) = context.times.check(EventTime::from_unix_ms(time_ms), context.now) {
+        return Some(reason);
+    }
+    values.values().find_map(|value| match value {
+        ..0 => Some(Reason::NegativeValue),
+        0..=MAX_VALUE => None,
+        _ => Some(Reason::ValueTooLarge),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::split::{SplitRules, split};
+    use visitor::VisitorMode;
+
+    const CHROME: &str = "Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/122.0.0.0 Mobile Safari/537.36";
+    const NOW: EventTime = EventTime::from_unix_ms(1_700_000_000_000);
+
+    fn builder() -> EventBuilder {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/countries.mmdb");
+        let mode = VisitorMode::Fixed { key: "sixteen characters".to_owned() };
+        let visitors = Arc::new(Visitors::new(mode, Path::new("absent"), Arc::new(|_| Ok(()))));
+        EventBuilder {
+            agents: Mutex::default(),
+            keep_params: KeepParams::default(),
+            geo: Some(CountryDatabase::open(&file).unwrap()),
+            visitors,
+        }
+    }
+
+    fn context() -> RequestContext<'static> {
+        RequestContext {
+            site: "a.example",
+            address: "203.0.113.7".parse().unwrap(),
+            agent: CHROME.as_bytes(),
+            hints: ClientHints::default(),
+            sent_ms: None,
+            now: NOW,
+            times: TimeRules::of_producers(),
+            is_retry: false,
+        }
+    }
+
+    fn posted(url: &str) -> PostedEvent<'_> {
+        PostedEvent { url: Cow::Borrowed(url), ..PostedEvent::default() }
+    }
+
+    fn dimensions(event: &v1::Event) -> BTreeMap<&str, &str> {
+        let text = |bytes| std::str::from_utf8(bytes).unwrap();
+        event.dimensions.iter().map(|entry| (text(&entry.key), text(&entry.value))).collect()
+    }
+
+    #[test]
+    fn an_event_has_dimensions_from_its_request_and_its_url() {
+        let posted = PostedEvent {
+            referrer: "https://www.Google.com/search?q=x".into(),
+            ..posted("https://a.example/p/../a?utm_campaign=spring&utm_medium=letter&x=1#top")
+        };
+        let made = builder().event(posted, &context()).unwrap();
+        assert_eq!((&made.event.url[..], made.rejected), (&b"/a"[..], None));
+        let expected = [
+            ("browser", "Chrome"),
+            ("campaign", "spring"),
+            ("channel", "letter"),
+            ("country", "DE"),
+            ("device", "mobile"),
+            ("os", "Android"),
+            ("referrer", "www.google.com"),
+            ("referrer_url", "https://www.google.com/search"),
+            ("request", "page"),
+            ("source", "Google"),
+        ];
+        assert_eq!(dimensions(&made.event), expected.into());
+        assert_eq!(made.event.time_ms, NOW.as_unix_ms());
+        assert_ne!(made.event.visitor_hash, 0);
+    }
+
+    #[test]
+    fn a_device_tells_where_its_visit_came_from_and_which_page_was_before() {
+        let visit = PostedVisit {
+            id: "x".to_owned(),
+            views: 3,
+            ms: Some(9_000),
+            page: Some("https://a.example/b?y=1".to_owned()),
+            url: Some("https://a.example/?utm_campaign=spring".to_owned()),
+            referrer: Some("https://www.google.com/".to_owned()),
+        };
+        let made = builder().event(PostedEvent { visit: Some(visit), ..posted("/c") }, &context()).unwrap();
+        let dimensions = dimensions(&made.event);
+        assert_eq!((dimensions["visit_source"], dimensions["visit_campaign"]), ("Google", "spring"));
+        assert!(!dimensions.contains_key("source"), "{dimensions:?}");
+        let place = DevicePlace { views: 3, pause_ms: Some(9_000), previous_url: Some("/b".into()) };
+        assert_eq!(made.visit, VisitOf::Device(DeviceVisit { id: "x".to_owned(), place }));
+    }
+
+    #[test]
+    fn without_a_campaign_the_channel_derives_from_the_referrer() {
+        let channel = |referrer: &str| {
+            let made = builder()
+                .event(PostedEvent { referrer: referrer.to_owned().into(), ..posted("/a") }, &context())
+                .unwrap();
+            dimensions(&made.event)["channel"].to_owned()
+        };
+        assert_eq!(channel(""), "direct");
+        assert_eq!(channel("https://www.google.com/"), "search");
+        assert_eq!(channel("https://www.a.example/b"), "internal");
+    }
+
+    #[test]
+    fn a_reader_inside_the_site_keeps_the_previous_page() {
+        let posted = PostedEvent { referrer: "https://www.a.example/?utm_source=x".into(), ..posted("/a") };
+        let made = builder().event(posted, &context()).unwrap();
+        assert_eq!(dimensions(&made.event)[PREVIOUS_URL], "/");
+    }
+
+    #[test]
+    fn bots_are_requests_and_not_views_but_servers_that_post_are_not_bots() {
+        let event_of = |agent: &'static str, kind: &'static str| {
+            let posted = PostedEvent {
+                kind: kind.into(),
+                values: [("engaged_ms".to_owned(), 7)].into(),
+                ..posted("/a")
+            };
+            builder().event(posted, &RequestContext { agent: agent.as_bytes(), ..context() }).unwrap().event
+        };
+        let crawler = "Mozilla/5.0 (compatible; GPTBot/1.2; +https://openai.com/gptbot)";
+        let bot = event_of(crawler, "view");
+        assert_eq!(&bot.kind[..], OTHER_REQUEST.as_bytes());
+        assert_eq!((dimensions(&bot)["browser"], dimensions(&bot)["request"]), ("GPTBot", "ai crawler"));
+        assert_eq!(
+            (&event_of(crawler, "engage").kind[..], event_of(crawler, "engage").values.len()),
+            (OTHER_REQUEST.as_bytes(), 0)
+        );
+        assert_eq!(&event_of("curl/8.5.0", "view").kind[..], b"view");
+        assert_eq!(dimensions(&event_of("curl/8.5.0", "view"))["device"], "other");
+    }
+
+    #[test]
+    fn dimensions_of_the_event_override_derived_ones() {
+        let said =
+            [("device", "fridge"), ("country", "XX")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let posted = PostedEvent { visitor: "ann".into(), dimensions: said.into(), ..posted("/a") };
+        let made = builder().event(posted, &context()).unwrap();
+        assert_eq!((dimensions(&made.event)["device"], dimensions(&made.event)["country"]), ("fridge", "XX"));
+        assert_eq!((&made.event.visitor[..], made.event.visitor_hash), (&b"ann"[..], 0));
+    }
+
+    #[test]
+    fn a_server_can_post_for_a_visitor() {
+        let builder = builder();
+        let direct = builder.event(posted("/a"), &context()).unwrap();
+        let server = RequestContext { address: "10.0.0.1".parse().unwrap(), agent: b"curl/8", ..context() };
+        let spoken = PostedEvent { user_agent: CHROME.into(), address: "203.0.113.7".into(), ..posted("/a") };
+        assert_eq!(builder.event(spoken, &server).unwrap(), direct);
+        assert_ne!(builder.event(posted("/a"), &server).unwrap(), direct);
+    }
+
+    #[test]
+    fn times_are_by_the_edges_clock_even_if_the_clients_clock_is_wrong() {
+        let time = |time_ms, sent_ms| {
+            let made = builder()
+                .event(PostedEvent { time_ms, ..posted("/a") }, &RequestContext { sent_ms, ..context() });
+            made.unwrap().event.time_ms - NOW.as_unix_ms()
+        };
+        // A clock that is a year ahead. The event happened 5 s before the post.
+        let ahead = NOW.as_unix_ms() + 31_536_000_000;
+        assert_eq!(time(Some(ahead - 5_000), Some(ahead)), -5_000);
+        assert_eq!(time(Some(ahead + 5_000), Some(ahead)), 0, "no event is later than its post");
+        assert_eq!(time(None, Some(ahead)), 0);
+        assert_eq!(time(Some(NOW.as_unix_ms() - 7), None), -7);
+        assert_eq!(time(Some(i64::MIN), Some(i64::MAX)), -i64::MAX, "rejected as too late");
+    }
+
+    #[test]
+    fn the_producer_rejects_the_same_events() {
+        let crawler = "Mozilla/5.0 (compatible; GPTBot/1.2; +https://openai.com/gptbot)";
+        let at = |after_ms: i64| Some(NOW.as_unix_ms() + after_ms);
+        let timed = |time_ms| PostedEvent { time_ms, ..posted("/a") };
+        let long_kind = || PostedEvent { kind: "k".repeat(65).into(), ..posted("/a") };
+        let of_bot = |event: PostedEvent<'static>| PostedEvent { user_agent: crawler.into(), ..event };
+        let events = [
+            (timed(at(60_000)), None),
+            (timed(at(60_001)), Some(Reason::FromFuture)),
+            (timed(Some(i64::MAX)), Some(Reason::FromFuture)),
+            (timed(Some(-1)), Some(Reason::TooLate)),
+            (long_kind(), Some(Reason::KindTooLong)),
+            // A bot's event is a request, whatever its kind is.
+            (of_bot(long_kind()), None),
+            (of_bot(timed(at(60_001))), Some(Reason::FromFuture)),
+            (posted(""), Some(Reason::MissingUrl)),
+        ];
+        let builder = builder();
+        let mut built = Vec::new();
+        let mut expected = Vec::new();
+        for (index, (event, reason)) in events.into_iter().enumerate() {
+            let made = builder.event(event, &context()).unwrap();
+            assert_eq!(made.rejected, reason, "{:?}", made.event);
+            built.push(made.event);
+            expected.extend(reason.map(|reason| (index as u32, reason)));
+        }
+        let producer = vec![7; 16].into();
+        let batch = v1::EventBatch { producer, seq: 1, sealed_at_ms: NOW.as_unix_ms(), events: built };
+        let shards = ShardCount::new(1).unwrap();
+        let keep_params = KeepParams::default();
+        let times = TimeRules::of_producers();
+        let rules = SplitRules { schema: None, keep_params: &keep_params, times, shards };
+        let rejected = split(&batch, &rules, NOW).unwrap().rejected;
+        let rejected: Vec<_> = rejected.iter().map(|event| (event.index, event.reason())).collect();
+        assert_eq!(rejected, expected);
+    }
+
+    #[test]
+    fn invalid_events_are_built_with_their_reason() {
+        let rejected = |posted: PostedEvent<'_>| builder().event(posted, &context()).unwrap().rejected;
+        assert_eq!(rejected(posted("")), Some(Reason::MissingUrl));
+        assert_eq!(rejected(posted("http://[::1")), Some(Reason::BadUrl));
+        assert_eq!(
+            rejected(PostedEvent { kind: "k".repeat(65).into(), ..posted("/") }),
+            Some(Reason::KindTooLong)
+        );
+        assert_eq!(
+            rejected(PostedEvent { values: [("x".to_owned(), -1)].into(), ..posted("/") }),
+            Some(Reason::NegativeValue)
+        );
+        assert_eq!(
+            rejected(PostedEvent { values: [("x".to_owned(), i64::MAX)].into(), ..posted("/") }),
+            Some(Reason::ValueTooLarge)
+        );
+    }
+}

@@ -1,0 +1,287 @@
+//! Formats of a post.
+//!
+//! Owns: the fields of an event that only an edge knows, and the query string of `GET /t.gif`.
+//! Does not own: reading JSON (`tidemark_model::data::post`), building events (`event`), checks of senders (`http`).
+//!
+//! Browsers add `"referrer"` and `"visit": {"id", "views", "ms", "page", "url", "referrer"}` to an event, servers `"userAgent"` and
+//! `"address"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
+
+pub(crate) mod post_result;
+pub(crate) mod refused_events;
+pub(crate) mod retries;
+
+use crate::config::EdgeConfig;
+use serde::Deserialize;
+use serde_json::Value;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use tidemark_model::data::json;
+use tidemark_model::data::post::{BodyError, JsonEvent, JsonPost};
+use tidemark_model::data::sender_clock::SenderClock;
+use url::form_urlencoded;
+
+/// Content of a request, for a single site.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Post<'a> {
+    /// The site as the client sent it.
+    pub(crate) site: Cow<'a, str>,
+    /// Time at which the client sent the post, by its own clock: milliseconds since the Unix epoch.
+    pub(crate) sent_ms: Option<i64>,
+    /// Id from the client, so that a retry counts once.
+    pub(crate) id: Option<Cow<'a, str>>,
+    /// Events, and an error for each element that is not an event.
+    pub(crate) events: Vec<Result<PostedEvent<'a>, UnreadableEvent<'a>>>,
+}
+
+/// Element that is not an event.
+#[derive(Debug, PartialEq)]
+pub(crate) struct UnreadableEvent<'a> {
+    /// The element, as the client sent it.
+    pub(crate) text: &'a str,
+    /// Names the field, its value and the valid values.
+    pub(crate) message: String,
+}
+
+/// An event as the client sent it.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct PostedEvent<'a> {
+    pub(crate) kind: Cow<'a, str>,
+    pub(crate) url: Cow<'a, str>,
+    pub(crate) referrer: Cow<'a, str>,
+    /// By the client's clock.
+    pub(crate) time_ms: Option<i64>,
+    pub(crate) visitor: Cow<'a, str>,
+    pub(crate) user_agent: Cow<'a, str>,
+    pub(crate) address: Cow<'a, str>,
+    pub(crate) dimensions: BTreeMap<String, String>,
+    pub(crate) values: BTreeMap<String, i64>,
+    /// JSON as it was sent; empty if the event has none.
+    pub(crate) properties: Cow<'a, str>,
+    /// Visit that the tracker remembers on the device.
+    pub(crate) visit: Option<PostedVisit>,
+}
+
+/// Visit as its device remembers it.
+#[derive(Debug, Deserialize, PartialEq)]
+pub(crate) struct PostedVisit {
+    /// Random id, which the device keeps until the visit ends.
+    pub(crate) id: String,
+    /// Number of views so far, including the event.
+    pub(crate) views: u64,
+    /// Time since the previous event, in milliseconds.
+    pub(crate) ms: Option<i64>,
+    /// URL of the previous view.
+    pub(crate) page: Option<String>,
+    /// URL and referrer of the first view, if the tracker sends them.
+    pub(crate) url: Option<String>,
+    pub(crate) referrer: Option<String>,
+}
+
+/// Reasons why a post cannot be read. Nothing of it counts.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PostError {
+    #[error(
+        "the body is not a post: {0}; send {{\"site\": \"example.com\", \"events\": [{{\"url\": \"/\"}}]}}"
+    )]
+    NoPost(String),
+    #[error(transparent)]
+    Malformed(#[from] BodyError),
+    #[error("the post has no events")]
+    Empty,
+    /// There are too many events. Send several posts.
+    #[error("the post has {0} events: send at most {most} at a time", most = EdgeConfig::MAX_EVENTS)]
+    TooMany(usize),
+}
+
+/// Parses the body of `POST /v1/collect`. An invalid event does not affect the others, even if it is not JSON.
+pub(crate) fn from_json(body: &str) -> Result<Post<'_>, PostError> {
+    let Some(post) = JsonPost::of_post(body, EdgeConfig::MAX_EVENTS) else {
+        let fields = json::fields(body, "an object").map_err(PostError::NoPost)?;
+        let has_events = fields.contains_key("events");
+        return Err(if has_events {
+            PostError::NoPost("events is not an array".to_owned())
+        } else {
+            PostError::Empty
+        });
+    };
+    let JsonPost { site, id, clock, elements, count, .. } = post?;
+    match count {
+        0 => return Err(PostError::Empty),
+        count if count > EdgeConfig::MAX_EVENTS => return Err(PostError::TooMany(count)),
+        _ => {}
+    }
+    let parse = |text| posted(text, clock).map_err(|message| UnreadableEvent { text, message });
+    let events = elements.into_iter().map(parse).collect();
+    Ok(Post { site: site.into(), sent_ms: clock.sent_ms(), id: id.map(Cow::Owned), events })
+}
+
+fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, String> {
+    JsonEvent::parse(element, clock, r#"an event like {"url": "/"}"#, |mut json| {
+        // Any other value is from a sender that has its own use for the name.
+        let visit = json.take("visit").map(|visit| visit.get()).filter(|visit| visit.starts_with('{'));
+        Ok(PostedEvent {
+            visit: visit.and_then(|visit| serde_json::from_str(visit).ok()),
+            referrer: json.take_text("referrer")?.into(),
+            user_agent: json.take_text("userAgent")?.into(),
+            address: json.take_text("address")?.into(),
+            kind: json.kind.into(),
+            url: json.url.into(),
+            time_ms: json.time_ms,
+            visitor: json.visitor.into(),
+            dimensions: json.dimensions,
+            values: json.values,
+            properties: json.properties.to_owned().into(),
+        })
+    })
+}
+
+/// Parses the query string of `GET /t.gif`. Without `url`, the event is of the page in `referer`.
+///
+/// Dimensions are `d.NAME`, values `v.NAME`. A value that is not a number makes the event invalid.
+pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'a> {
+    let mut post = Post::default();
+    let mut posted = PostedEvent::default();
+    let mut wrong = None;
+    for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+        match name.as_ref() {
+            "site" => post.site = value,
+            "id" => post.id = Some(value).filter(|id| !id.is_empty()),
+            "url" => posted.url = value,
+            "kind" => posted.kind = value,
+            "referrer" => posted.referrer = value,
+            "visitor" => posted.visitor = value,
+            name => match name.split_once('.') {
+                Some(("d", name)) => _ = posted.dimensions.insert(name.to_owned(), value.into_owned()),
+                Some(("v", short)) => {
+                    // A query string has no other form for numbers, so a point is always that of a decimal.
+                    let number = value.parse().map(Value::Number);
+                    let number = number.unwrap_or_else(|_| Value::String(value.into_owned()));
+                    match json::number(name, &number) {
+                        Ok(number) => _ = posted.values.insert(short.to_owned(), number.whole),
+                        Err(error) => wrong = Some(error.to_string()),
+                    }
+                }
+                _ => {}
+            },
+        }
+    }
+    if posted.url.is_empty() {
+        posted.url = Cow::Borrowed(referer.unwrap_or_default());
+    }
+    let unreadable = wrong.map(|message| UnreadableEvent { text: query, message });
+    post.events = vec![unreadable.map_or(Ok(posted), Err)];
+    post
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn every_field_of_a_post_is_parsed_and_unknown_ones_are_ignored() {
+        let body = r#"{"site":"a.example","sent":1700000000000,"id":"x1","later":1,"events":[
+            {"kind":"share","url":"/\u00e9","referrer":"https://x.example/","time":"2015-05-17T10:05:00Z","visitor":"v",
+             "userAgent":"u","address":"1.2.3.4","dimensions":{"section":"news","country":null},"values":{"load_ms":12},"properties":[1.0],"new":{}}]}"#;
+        let post = from_json(body).unwrap();
+        assert_eq!(
+            (&*post.site, post.sent_ms, post.id.as_deref()),
+            ("a.example", Some(1_700_000_000_000), Some("x1"))
+        );
+        let posted = post.events[0].as_ref().unwrap();
+        assert_eq!((&*posted.kind, &*posted.url, &*posted.referrer), ("share", "/é", "https://x.example/"));
+        assert_eq!(posted.time_ms, Some(1_431_857_100_000));
+        assert_eq!((&*posted.visitor, &*posted.user_agent, &*posted.address), ("v", "u", "1.2.3.4"));
+        assert_eq!(posted.dimensions, [("section".to_owned(), "news".to_owned())].into());
+        assert_eq!(posted.values, [("load_ms".to_owned(), 12)].into());
+        assert_eq!(posted.properties, "[1.0]");
+    }
+
+    #[test]
+    fn a_visit_needs_an_id_and_a_number_of_views() {
+        let visit = |visit: &str| {
+            posted(&format!(r#"{{"url":"/","visit":{visit}}}"#), SenderClock::default()).unwrap().visit
+        };
+        let parsed =
+            visit(r#"{"id":"x","views":2,"ms":5,"page":"/a","url":"/","referrer":null,"more":1}"#).unwrap();
+        assert_eq!(
+            (parsed.id.as_str(), parsed.views, parsed.ms, parsed.page.as_deref()),
+            ("x", 2, Some(5), Some("/a"))
+        );
+        assert_eq!(visit(r#"{"id":"x","views":2}"#).unwrap().url, None, "as earlier trackers send it");
+        for other in [r#""7""#, "{}", r#"{"id":"x"}"#, r#"{"id":7,"views":1}"#, "7"] {
+            assert_eq!(visit(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_event_does_not_affect_the_others() {
+        let body = r#"{"site":"a.example","events":[{"url":"/a"},7,{"url":1},{"values":{"x":"y"}},{"time":"noon"},{"url":null}]}"#;
+        let post = from_json(body).unwrap();
+        let fine: Vec<bool> = post.events.iter().map(Result::is_ok).collect();
+        assert_eq!(fine, [true, false, false, false, false, true]);
+        let body =
+            r#"{"events":[{"url":"/a"},{"url":"/b","kind":"say "hi""},{"url":"/c"}],"site":"a.example"}"#;
+        let post = from_json(body).unwrap();
+        let fine: Vec<bool> = post.events.iter().map(Result::is_ok).collect();
+        assert_eq!((&*post.site, fine), ("a.example", vec![true, false, true]));
+    }
+
+    #[test]
+    fn the_last_of_repeated_keys_counts() {
+        let event = r#"{"url":"/a","values":{"a":1},"kind":"share","url":"/b","values":{"b":2},"kind":null}"#;
+        let posted = posted(event, SenderClock::default()).unwrap();
+        assert_eq!((&*posted.url, &*posted.kind), ("/b", ""));
+        assert_eq!(posted.values, [("b".to_owned(), 2)].into());
+    }
+
+    #[test]
+    fn a_malformed_post_is_an_error() {
+        for body in [
+            "",
+            "{",
+            "[]",
+            "7",
+            r#"{"site":"a"}"#,
+            r#"{"site":"a","events":[]}"#,
+            r#"{"site":1,"events":[{}]}"#,
+        ] {
+            assert!(from_json(body).is_err(), "{body}");
+        }
+        let no_array = from_json(r#"{"site":"a","events":{"url":"/"}}"#).unwrap_err().to_string();
+        assert!(no_array.contains("events is not an array"), "{no_array}");
+        let many = format!(r#"{{"site":"a","events":[{}0]}}"#, "0,".repeat(EdgeConfig::MAX_EVENTS));
+        assert!(from_json(&many).unwrap_err().to_string().contains("at most 1000"));
+    }
+
+    #[test]
+    fn a_query_string_is_one_event_by_default_of_the_referring_page() {
+        let post = from_query(
+            "site=a.example&url=%2Fa%3Fb&kind=share&d.section=news&v.load_ms=12.345&x=y",
+            Some("https://a.example/p"),
+        );
+        let posted = post.events[0].as_ref().unwrap();
+        assert_eq!((&*post.site, &*posted.url, &*posted.kind), ("a.example", "/a?b", "share"));
+        assert_eq!((&*posted.dimensions["section"], posted.values["load_ms"]), ("news", 12));
+        let post = from_query("site=a.example", Some("https://a.example/p"));
+        assert_eq!(post.events[0].as_ref().unwrap().url, "https://a.example/p");
+        let text = "site=a.example&v.load_ms=soon";
+        let message = r#"v.load_ms is "soon": give a number"#.to_owned();
+        assert_eq!(from_query(text, None).events, [Err(UnreadableEvent { text, message })]);
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_parsed_or_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            let _ = from_json(&json::utf8(&bytes));
+        }
+
+        #[test]
+        fn any_text_like_a_post_is_parsed_or_refused_without_a_panic(
+            text in r#"\{"site":"a","events":\[(["{}\[\],:0-9.eE\\u -]|url|time|values|null){0,60}\]\}"#, query in any::<String>(),
+        ) {
+            let _ = from_json(&text);
+            prop_assert_eq!(from_query(&query, None).events.len(), 1);
+        }
+    }
+}

@@ -1,0 +1,357 @@
+//! Requests of other products' trackers.
+//!
+//! Owns: the table of formats, and one handler for all of them.
+//! Does not own: reading a format (its module), building and storing events (`event`, `intake`).
+//!
+//! A site changes the address in its tracker, and nothing else. The edge knows the site by its host name, because the ids that products give to
+//! sites mean nothing here.
+
+mod fields;
+mod google;
+mod matomo;
+mod plausible;
+mod segment;
+mod snowplow;
+mod umami;
+
+use crate::api::http::{AppState, PIXEL, REFUSALS, preflight_of_tracker};
+use crate::api::refusal;
+use crate::config::EdgeConfig;
+use crate::post::post_result::name_ignored;
+use crate::post::{Post, PostedEvent};
+use crate::sites::Sites;
+use axum::Extension;
+use axum::extract::State;
+use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CONTENT_TYPE, ORIGIN, REFERER};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use fields::wrong;
+use futures::future::{join, join_all};
+use std::collections::{BTreeSet, HashSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use tidemark_server::access::Requirement;
+use tidemark_server::http_error::ApiError;
+use tidemark_server::net::maybe_tls_stream::PeerInfo;
+use tidemark_server::request_body::RequestBody;
+use tidemark_server::routes::{Content, Route, Routes, Shape};
+use url::Url;
+
+/// Header with the number of events of a request that do not count, if others do.
+const REJECTED: HeaderName = HeaderName::from_static("x-tidemark-rejected");
+/// Header with the reason for the first of them.
+const REASON: HeaderName = HeaderName::from_static("x-tidemark-reason");
+
+/// Most bytes in all copies of the texts that the events of a request share: 8 KiB for each of the most events.
+const MAX_COPIED_BYTES: usize = EdgeConfig::MAX_EVENTS * (8 << 10);
+
+/// Products whose requests the edge accepts.
+const FORMATS: [TrackerFormat; 6] = [
+    TrackerFormat {
+        name: "Plausible",
+        key: "plausible",
+        paths: &["/api/event"],
+        parse: plausible::parse,
+        reply: plausible::reply,
+    },
+    TrackerFormat {
+        name: "Umami",
+        key: "umami",
+        paths: &["/api/send", "/api/batch"],
+        parse: umami::parse,
+        reply: umami::reply,
+    },
+    TrackerFormat {
+        name: "Matomo",
+        key: "matomo",
+        paths: &["/matomo.php", "/piwik.php"],
+        parse: matomo::parse,
+        reply: matomo::reply,
+    },
+    TrackerFormat {
+        name: "Google Analytics",
+        key: "google",
+        paths: &["/g/collect", "/mp/collect"],
+        parse: google::parse,
+        reply: google::reply,
+    },
+    TrackerFormat {
+        name: "Segment",
+        key: "segment",
+        paths: segment::PATHS,
+        parse: segment::parse,
+        reply: segment::reply,
+    },
+    TrackerFormat {
+        name: "Snowplow",
+        key: "snowplow",
+        paths: &["/com.snowplowanalytics.snowplow/tp2", "/i"],
+        parse: snowplow::parse,
+        reply: snowplow::reply,
+    },
+];
+
+/// Requests of one product.
+struct TrackerFormat {
+    name: &'static str,
+    /// Name in settings.
+    key: &'static str,
+    paths: &'static [&'static str],
+    parse: fn(&TrackerRequest<'_>) -> Result<TrackedEvents, String>,
+    /// Returns the reply that the tracker expects for accepted events.
+    reply: fn(&TrackerRequest<'_>, &TrackedCounts) -> Response,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct TrackerRequest<'a> {
+    path: &'a str,
+    query: &'a str,
+    body: &'a [u8],
+    /// Page that shows an image, as browsers name it.
+    referer: &'a str,
+    sites: &'a Sites,
+}
+
+impl TrackerRequest<'_> {
+    /// Returns the part of the request that has its events.
+    fn content(&self) -> &[u8] {
+        if self.body.is_empty() { self.query.as_bytes() } else { self.body }
+    }
+
+    /// Returns the host of a page. A path belongs to the edge's site, if there is only one.
+    fn site_of(&self, field: &str, page: &str) -> Result<String, String> {
+        let only_site = self.sites.only().filter(|_| page.starts_with('/')).map(str::to_owned);
+        let takes = "the address of a page, like https://example.com/";
+        host_of(page).or(only_site).ok_or_else(|| wrong(field, page, takes))
+    }
+
+    /// Returns the site of the first page that belongs to one of the edge, or its only site.
+    fn known_site(&self, pages: &[&str]) -> Option<String> {
+        let site = pages.iter().find_map(|page| self.sites.known(&host_of(page)?));
+        site.or(self.sites.only()).map(str::to_owned)
+    }
+}
+
+/// Checks the size of the texts that each element of a request gets a copy of, before any copy is made.
+fn check_shared(elements: usize, shared_bytes: usize) -> Result<(), String> {
+    if elements > 1 && elements.saturating_mul(shared_bytes) > MAX_COPIED_BYTES {
+        return Err(format!(
+            "the request has {elements} events that share {shared_bytes} bytes: send fewer at a time"
+        ));
+    }
+    Ok(())
+}
+
+fn host_of(page: &str) -> Option<String> {
+    Url::parse(page).ok()?.host_str().map(str::to_owned)
+}
+
+/// Returns the id of an order, by which it counts once although a page may report it again. `None` if the order has no id.
+fn order_id(product: &str, id: &str) -> Option<String> {
+    (!id.is_empty()).then(|| format!("{product} order {id}"))
+}
+
+#[derive(Debug, Default, PartialEq)]
+struct TrackedEvent {
+    /// Host name.
+    site: String,
+    /// Id that a retry has as well.
+    id: Option<String>,
+    /// Time at which the client sent the request, by its own clock.
+    sent_ms: Option<i64>,
+    event: PostedEvent<'static>,
+}
+
+/// Events of a request, and an error message for each element that is not an event. Elements that are no events by design are in neither.
+type TrackedEvents = Vec<Result<TrackedEvent, String>>;
+
+/// Numbers for the reply.
+#[derive(Clone, Debug, Default)]
+struct TrackedCounts {
+    accepted: usize,
+    rejected: usize,
+    /// Reason for the first rejected event.
+    reason: String,
+    /// Names of dimensions and values that the schema lacks.
+    ignored: BTreeSet<String>,
+}
+
+/// Returns the products' names in settings.
+pub(crate) fn product_names() -> impl Iterator<Item = &'static str> {
+    FORMATS.iter().map(|format| format.key)
+}
+
+pub(crate) fn routes() -> Routes<Arc<AppState>> {
+    let mut routes = Routes::default();
+    for format in &FORMATS {
+        let accept = move |State(app): State<Arc<AppState>>, peer, method, headers, uri, body| async move {
+            accept(format, &app, peer, (method, uri, headers), body).await
+        };
+        for path in format.paths {
+            let post = Route::post(path, Requirement::Open, format.name)
+                .body(&[Content::Json(Shape::Any), Content::TEXT]);
+            for route in [Route::get(path, Requirement::Open, format.name), post] {
+                // Each product defines its own requests and replies.
+                let route = route
+                    .manual("switch.md#keep-its-tracker")
+                    .reply(200, &[Content::Json(Shape::ANY_OBJECT), Content::TEXT, PIXEL])
+                    .reply(202, &[Content::TEXT])
+                    .reply(204, &[])
+                    .errors(REFUSALS);
+                routes = routes.route(route, accept);
+            }
+            routes = routes.route(Route::preflight(path), preflight_of_tracker);
+        }
+    }
+    routes
+}
+
+async fn accept(
+    format: &TrackerFormat,
+    app: &AppState,
+    peer: Option<Extension<PeerInfo>>,
+    (method, uri, headers): (Method, Uri, HeaderMap),
+    body: RequestBody,
+) -> Response {
+    let address = app.address(peer, &headers);
+    let received = match app.receive(body).await {
+        Ok(received) => received,
+        Err(refusal) => return with_credentials(app.allowing(app.refuse(refusal), &headers)),
+    };
+    let count = async {
+        app.admit_address(address, 0)?;
+        let body = app.decompress(&received).await?;
+        let request = TrackerRequest {
+            path: uri.path(),
+            query: uri.query().unwrap_or_default(),
+            body: &body,
+            referer: headers.get(REFERER).and_then(|page| page.to_str().ok()).unwrap_or_default(),
+            sites: &app.sites,
+        };
+        let malformed = |message: String| {
+            let refusal = refusal::malformed(format!("{}: {message}", format.name));
+            app.copied(request.content(), &headers, refusal)
+        };
+        let events = (format.parse)(&request).map_err(malformed)?;
+        if events.len() > EdgeConfig::MAX_EVENTS {
+            let count = events.len();
+            let most = EdgeConfig::MAX_EVENTS;
+            return Err(malformed(format!("the request has {count} events: send at most {most} at a time")));
+        }
+        let counts = take(app, events, address, &headers, &request).await?;
+        let mut reply = name_ignored(&counts.ignored, (format.reply)(&request, &counts));
+        if counts.rejected > 0 {
+            // Most formats have no place for them.
+            reply.headers_mut().insert(REJECTED, counts.rejected.into());
+            let reason = HeaderValue::from_bytes(counts.reason.as_bytes());
+            reply.headers_mut().extend(reason.ok().map(|reason| (REASON, reason)));
+        }
+        Ok(reply)
+    };
+    // The old system gets the request as it came, also if it is refused here.
+    let forward = async {
+        if let Some(forwarder) = &app.forwarder {
+            forwarder.store(format.key, (&method, &uri, &headers), address, &received.bytes).await;
+        }
+    };
+    let reply = match join(count, forward).await.0 {
+        Ok(reply) => reply,
+        Err(refusal) => app.refuse(refusal),
+    };
+    with_credentials(app.allowing(reply, &headers))
+}
+
+/// Accepts the events of a request. If any event can succeed on a retry, the reply asks for the whole request again: events that count have
+/// an id, or are recognized by their content.
+async fn take(
+    app: &AppState,
+    events: TrackedEvents,
+    address: IpAddr,
+    headers: &HeaderMap,
+    request: &TrackerRequest<'_>,
+) -> Result<TrackedCounts, ApiError> {
+    let mut counts = TrackedCounts::default();
+    // Elements that are no events, and events of sites that the edge does not accept.
+    let mut refused = None;
+    let mut posts: Vec<Post<'static>> = Vec::new();
+    let mut ids = HashSet::new();
+    for event in events {
+        let TrackedEvent { site, id, sent_ms, event } = match event {
+            Ok(event) => event,
+            Err(message) => {
+                counts.rejected += 1;
+                refused = refused.or_else(|| Some(refusal::malformed(message)));
+                continue;
+            }
+        };
+        if id.as_ref().is_some_and(|id| !ids.insert((site.clone(), id.clone()))) {
+            // The request has the event twice.
+            continue;
+        }
+        let is_same =
+            |post: &&mut Post<'_>| post.id.is_none() && post.site == site && post.sent_ms == sent_ms;
+        match posts.iter_mut().find(is_same).filter(|_| id.is_none()) {
+            Some(post) => post.events.push(Ok(event)),
+            None => {
+                posts.push(Post {
+                    site: site.into(),
+                    sent_ms,
+                    id: id.map(Into::into),
+                    events: vec![Ok(event)],
+                });
+            }
+        }
+    }
+    app.metrics.events_unreadable.add(counts.rejected as u64);
+    let origin = headers.get(ORIGIN).map(|origin| origin.to_str().unwrap_or("null"));
+    let taken = posts.into_iter().map(async |post| {
+        let events = post.events.len();
+        let taken = async {
+            app.origin_may(&post.site, origin)?;
+            // A request for two sites has two posts, whose contents differ.
+            let has_content = post.id.is_none() && !request.body.is_empty();
+            let content =
+                if has_content { [post.site.as_bytes(), b"\n", request.body].concat() } else { Vec::new() };
+            app.take(post, address, headers, content.into()).await
+        };
+        (events, taken.await)
+    });
+    let mut rejected = None;
+    for (events, result) in join_all(taken).await {
+        match result {
+            Ok(result) => {
+                counts.accepted += result.accepted;
+                counts.rejected += result.rejected.len();
+                rejected = rejected.or_else(|| result.refusal());
+                counts.ignored.extend(result.ignored);
+            }
+            Err(refusal) if refusal::may_repeat(&refusal) => return Err(refusal),
+            Err(refusal) => {
+                counts.rejected += events;
+                refused = refused.or(Some(refusal));
+            }
+        }
+    }
+    // Rejected events are copied one by one.
+    let refused = refused.map(|refusal| app.copied(request.content(), headers, refusal));
+    match refused.or(rejected) {
+        Some(refusal) if counts.accepted == 0 => Err(refusal),
+        refused => {
+            counts.reason = refused.map(|refusal| refusal.message).unwrap_or_default();
+            Ok(counts)
+        }
+    }
+}
+
+/// Lets scripts read the reply that send cookies along. The edge reads none.
+pub(crate) fn with_credentials(mut reply: Response) -> Response {
+    reply.headers_mut().insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+    reply
+}
+
+fn text_reply(status: StatusCode, text: &'static str) -> Response {
+    (status, [(CONTENT_TYPE, "text/plain")], text).into_response()
+}
+
+#[cfg(test)]
+mod tests;

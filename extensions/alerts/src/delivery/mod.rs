@@ -1,0 +1,261 @@
+//! Delivery of messages.
+//!
+//! Owns: a queue per destination and mailbox, retries, and requests to webhooks and Slack.
+//! Does not own: the content of messages (`message`, `summary`), mail servers (`email`).
+//!
+//! Messages to one destination keep their order. A message that cannot be delivered within some minutes is dropped, logged and counted.
+
+pub(crate) mod email;
+pub(crate) mod message;
+
+use crate::config::{AlertConfig, AlertError, Destination, Secret};
+use crate::metrics::{AlertMetrics, DELIVERED, UNDELIVERED};
+use email::EmailSender;
+use futures::future::join_all;
+use message::AlertMessage;
+use reqwest::redirect::Policy;
+use reqwest::{Client, StatusCode, Url};
+use serde_json::{Value, json};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_server::backoff::Backoff;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Messages that wait for a destination. Further ones are dropped.
+const MAX_WAITING: usize = 32;
+/// Time limit of an attempt.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Attempts of a message. The last one is about four minutes after the first.
+const MAX_ATTEMPTS: u32 = 9;
+/// Attempts at the same time for the mailboxes of a destination. Some mail servers accept only three connections of a sender.
+const MAX_CONNECTIONS: usize = 2;
+const BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
+
+/// Failed attempt. The text has no URL, because URLs of webhooks are secret.
+#[derive(Debug)]
+pub(crate) struct SendError {
+    pub(crate) message: String,
+    /// Another attempt would fail as well.
+    pub(crate) is_final: bool,
+}
+
+/// Queue of one destination, or of one mailbox.
+pub(crate) struct DeliveryQueue {
+    alert: String,
+    waiting: mpsc::Sender<Arc<AlertMessage>>,
+    metrics: AlertMetrics,
+}
+
+enum Sender {
+    Webhook(Client, Url),
+    Slack(Client, Url),
+    Email(EmailSender),
+}
+
+impl DeliveryQueue {
+    /// Starts the delivery to a destination. It ends with `shutdown`, or when the queues are dropped.
+    pub(crate) fn start(
+        alert: &AlertConfig,
+        destination: &Destination,
+        metrics: &AlertMetrics,
+        shutdown: &CancellationToken,
+    ) -> Result<Vec<Self>, AlertError> {
+        let senders = Sender::all_of(destination).map_err(|message| alert.error(message))?;
+        let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let start = |sender| {
+            let (waiting, messages) = mpsc::channel(MAX_WAITING);
+            let delivery = Delivery {
+                alert: alert.name.clone(),
+                sender,
+                connections: Arc::clone(&connections),
+                metrics: metrics.clone(),
+            };
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(delivery.run(messages)));
+            Self { alert: alert.name.clone(), waiting, metrics: metrics.clone() }
+        };
+        Ok(senders.into_iter().map(start).collect())
+    }
+
+    /// Adds a message, without waiting for its delivery.
+    pub(crate) fn push(&self, message: Arc<AlertMessage>) {
+        if let Err(error) = self.waiting.try_send(message) {
+            tracing::warn!(alert = self.alert, %error, "dropped a message: too many wait for delivery");
+            self.metrics.alert_messages.with([UNDELIVERED]).inc();
+        }
+    }
+}
+
+struct Delivery {
+    alert: String,
+    sender: Sender,
+    /// Shared by the mailboxes of a destination.
+    connections: Arc<Semaphore>,
+    metrics: AlertMetrics,
+}
+
+impl Delivery {
+    async fn run(self, mut messages: mpsc::Receiver<Arc<AlertMessage>>) {
+        while let Some(message) = messages.recv().await {
+            let outcome = match self.deliver(&message).await {
+                Ok(()) => DELIVERED,
+                Err(error) => {
+                    let Self { alert, sender, .. } = &self;
+                    let id = &message.id;
+                    let error = error.message;
+                    tracing::warn!(alert, to = %sender, id, error, "cannot deliver a message: dropped");
+                    UNDELIVERED
+                }
+            };
+            self.metrics.alert_messages.with([outcome]).inc();
+        }
+    }
+
+    async fn deliver(&self, message: &AlertMessage) -> Result<(), SendError> {
+        let Self { alert, sender, .. } = self;
+        let mut attempt = 1;
+        loop {
+            match sender.attempt(message, &self.connections).await {
+                Err(error) if !error.is_final && attempt < MAX_ATTEMPTS => {
+                    tracing::info!(alert, to = %sender, attempt, error = error.message, "retrying a message");
+                    // Few senders share a destination, and these take turns. So they need no jitter.
+                    sleep(BACKOFF.delay(attempt, 1.0)).await;
+                    attempt += 1;
+                }
+                sent => return sent,
+            }
+        }
+    }
+}
+
+/// Makes one attempt for each receiver of an alert. Returns their names, each with the reason if it failed.
+pub(crate) async fn send_once(alert: &AlertConfig, message: &AlertMessage) -> Vec<(String, Option<String>)> {
+    let mut results = Vec::new();
+    for destination in &alert.destinations {
+        let senders = match Sender::all_of(destination) {
+            Ok(senders) => senders,
+            Err(error) => {
+                results.push(("destination".to_owned(), Some(error)));
+                continue;
+            }
+        };
+        let connections = Semaphore::new(MAX_CONNECTIONS);
+        let mut attempts = Vec::new();
+        for sender in &senders {
+            attempts.push(sender.attempt(message, &connections));
+        }
+        for (sender, outcome) in senders.iter().zip(join_all(attempts).await) {
+            results.push((sender.to_string(), outcome.err().map(|error| error.message)));
+        }
+    }
+    results
+}
+
+impl fmt::Display for Sender {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Webhook(..) => f.write_str("webhook"),
+            Self::Slack(..) => f.write_str("slack"),
+            Self::Email(email) => write!(f, "email {}", email.receiver()),
+        }
+    }
+}
+
+impl Sender {
+    fn all_of(destination: &Destination) -> Result<Vec<Self>, String> {
+        Ok(match destination {
+            Destination::Webhook(url) => vec![Self::Webhook(client()?, http_url("webhook", url)?)],
+            Destination::Slack(url) => vec![Self::Slack(client()?, http_url("slack", url)?)],
+            Destination::Email(email) => {
+                EmailSender::for_each_receiver(email, TIMEOUT)?.into_iter().map(Self::Email).collect()
+            }
+        })
+    }
+
+    async fn attempt(&self, message: &AlertMessage, connections: &Semaphore) -> Result<(), SendError> {
+        // The semaphore is never closed.
+        let _permit = connections.acquire().await;
+        let sent = timeout(TIMEOUT, self.send(message)).await;
+        sent.unwrap_or_else(|_| {
+            Err(SendError { message: format!("no reply within {TIMEOUT:?}"), is_final: false })
+        })
+    }
+
+    async fn send(&self, message: &AlertMessage) -> Result<(), SendError> {
+        match self {
+            Self::Webhook(client, url) => post(client, url, &message.json, &message.id).await,
+            Self::Slack(client, url) => post(client, url, &slack_json(message), &message.id).await,
+            Self::Email(sender) => sender.send(message).await,
+        }
+    }
+}
+
+pub(crate) fn client() -> Result<Client, String> {
+    // Global to the process: reqwest takes rustls' provider from it. An error means that a provider is set already, which is fine.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    // A redirect could lead a message to another receiver.
+    let client = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).build();
+    client.map_err(|error| format!("cannot prepare requests: {error}"))
+}
+
+fn http_url(field: &str, Secret(text): &Secret) -> Result<Url, String> {
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
+    url.ok_or_else(|| format!("{field} is not a URL: give one that begins with https:// or http://"))
+}
+
+async fn post(client: &Client, url: &Url, body: &Value, id: &str) -> Result<(), SendError> {
+    let request = client.post(url.clone()).header("Idempotency-Key", id).json(body);
+    let reply = request.send().await.map_err(|error| {
+        let causes = std::iter::successors(std::error::Error::source(&error), |error| error.source());
+        let cause = causes.last().map(ToString::to_string);
+        SendError { message: cause.unwrap_or_else(|| error.without_url().to_string()), is_final: false }
+    })?;
+    match reply.status() {
+        status if status.is_success() => Ok(()),
+        status => Err(SendError {
+            message: format!("the reply is {status}"),
+            is_final: !status.is_server_error()
+                && ![StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT].contains(&status),
+        }),
+    }
+}
+
+/// Returns a message in the format of Slack's incoming webhooks. Its text has no markup, so that subjects cannot mention or link anything.
+fn slack_json(message: &AlertMessage) -> Value {
+    let text = message.text().replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let mut json = json!({ "text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false });
+    if let Some(blocks) = &message.slack_blocks {
+        json["blocks"] = blocks.clone();
+    }
+    json
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bad_url_is_refused_without_showing_it() {
+        for bad in ["", "hooks.example/secret", "ftp://hooks.example/secret", "https://"] {
+            let error = http_url("slack", &Secret(bad.to_owned())).unwrap_err();
+            assert!(error.starts_with("slack is not a URL") && !error.contains("secret"), "{error}");
+        }
+        assert!(http_url("slack", &Secret("https://hooks.example/secret".to_owned())).is_ok());
+    }
+
+    #[test]
+    fn a_page_cannot_mention_anybody_on_slack() {
+        let message = AlertMessage {
+            id: String::new(),
+            at: tidemark_model::data::time::EventTime::EPOCH,
+            title: "a & b".to_owned(),
+            lines: vec!["/<!channel>: 7 views".to_owned()],
+            json: Value::Null,
+            html: None,
+            slack_blocks: None,
+        };
+        assert_eq!(slack_json(&message)["text"], "a &amp; b\n/&lt;!channel&gt;: 7 views");
+    }
+}

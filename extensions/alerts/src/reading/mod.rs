@@ -1,0 +1,5 @@
+//! Numbers and headlines from the cluster, for alerts, summaries and lists.
+
+pub(crate) mod pages;
+pub(crate) mod rows;
+pub(crate) mod views;

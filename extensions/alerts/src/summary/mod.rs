@@ -1,0 +1,158 @@
+//! Daily and weekly summaries of a site.
+//!
+//! Owns: the content of a summary, and its JSON.
+//! Does not own: the time at which it is due (`detection::summary`).
+//!
+//! ```text
+//! read --> Summary --> wording --> forms: text, HTML, Slack
+//!   '- usual  '------> JSON
+//! ```
+
+mod forms;
+mod read;
+#[cfg(test)]
+mod tests;
+mod usual;
+mod wording;
+
+use crate::config::AlertConfig;
+use crate::delivery::message::AlertMessage;
+use crate::detection::summary::{SummaryInterval, SummaryPeriod};
+use crate::reading::pages;
+use reqwest::Url;
+use serde_json::{Map, Value, json};
+use tidemark_model::data::calendar::{ALL_SITES, Calendar};
+use tidemark_model::data::time::EventTime;
+use usual::Usual;
+use wording::Wording;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Summary {
+    site: String,
+    calendar: Calendar,
+    interval: SummaryInterval,
+    period: SummaryPeriod,
+    /// Views, and then visitors if the schema has them.
+    totals: Vec<Compared>,
+    /// Most viewed pages, or sites.
+    top: Vec<TopEntry>,
+    /// Sources and sections with unusual views, by dimension.
+    changes: Vec<(&'static str, Compared)>,
+    /// Earlier weeks with views in the same period; `None` if they were not compared, because data is missing.
+    weeks: Option<usize>,
+    is_complete: bool,
+}
+
+/// Number of the period, beside those of earlier weeks.
+#[derive(Clone, Debug)]
+struct Compared {
+    /// Measure, or value of a dimension.
+    name: String,
+    value: u64,
+    week_earlier: Option<u64>,
+    usual: Option<Usual>,
+}
+
+#[derive(Clone, Debug)]
+struct TopEntry {
+    views: Compared,
+    headline: Option<String>,
+}
+
+/// Reason to send a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    Due,
+    Test,
+}
+
+impl Summary {
+    /// Returns true if another attempt cannot improve the summary.
+    pub(crate) const fn is_final(&self) -> bool {
+        self.is_complete && self.weeks.is_some()
+    }
+
+    pub(crate) fn message(
+        &self,
+        alert: &AlertConfig,
+        dashboard: Option<&Url>,
+        occasion: Occasion,
+        now: EventTime,
+    ) -> AlertMessage {
+        let mut wording = Wording::of(self, dashboard);
+        let mut id = format!("{}-{}-{}", alert.name, self.interval.name(), self.date(self.period.from));
+        if occasion == Occasion::Test {
+            // Receivers drop a message whose id they know.
+            id = format!("{id}-test-{}", now.as_unix_ms());
+            wording.title.insert_str(0, "Test: ");
+        }
+        let text = (wording.title.clone(), forms::lines(&wording));
+        AlertMessage {
+            html: Some(forms::html(&wording)),
+            slack_blocks: Some(forms::slack_blocks(&wording)),
+            ..AlertMessage::new((id, "summary"), now, alert, text, self.details(dashboard, occasion))
+        }
+    }
+
+    fn details(&self, dashboard: Option<&Url>, occasion: Occasion) -> Value {
+        let median = |number: &Compared| number.usual.map(|usual| usual.median);
+        let mut totals = Map::new();
+        for total in &self.totals {
+            let numbers =
+                json!({ "value": total.value, "aWeekEarlier": total.week_earlier, "usual": median(total) });
+            totals.insert(total.name.clone(), numbers);
+        }
+        let entry = |TopEntry { views, headline }: &TopEntry| {
+            json!({
+                group(&self.site): views.name, "views": views.value, "aWeekEarlier": views.week_earlier,
+                "usual": median(views), "title": headline,
+                "link": self.entry_link(&views.name, dashboard).map(String::from),
+            })
+        };
+        let change = |(dimension, views): &(&str, Compared)| json!({ "dimension": dimension, "subject": views.name, "views": views.value, "usual": median(views) });
+        json!({
+            "interval": self.interval.name(),
+            "from": self.calendar.format(self.period.from),
+            "to": self.calendar.format(self.period.to),
+            "complete": self.is_complete,
+            "totals": totals,
+            "top": self.top.iter().map(entry).collect::<Vec<_>>(),
+            "changes": self.changes.iter().map(change).collect::<Vec<_>>(),
+            "earlierWeeks": self.weeks,
+            "link": dashboard.map(|dashboard| String::from(self.dashboard_link(dashboard, &self.site))),
+            "test": occasion == Occasion::Test,
+        })
+    }
+
+    /// Returns the local date of a moment: `2026-12-21`.
+    fn date(&self, time: EventTime) -> String {
+        self.calendar.format(time).chars().take("2026-12-21".len()).collect()
+    }
+
+    fn last_day(&self) -> EventTime {
+        self.calendar.add_days(self.period.to, -1)
+    }
+
+    /// Returns the address of a site's numbers of this period.
+    fn dashboard_link(&self, dashboard: &Url, site: &str) -> Url {
+        let (name, value) = if site == ALL_SITES { ("view", "sites") } else { ("site", site) };
+        let range = format!("{}..{}", self.date(self.period.from), self.date(self.last_day()));
+        let mut link = dashboard.clone();
+        link.query_pairs_mut().clear().append_pair(name, value).append_pair("range", &range);
+        link
+    }
+
+    /// Returns the address of a page, or that of the numbers of a site.
+    fn entry_link(&self, name: &str, dashboard: Option<&Url>) -> Option<Url> {
+        if self.site == ALL_SITES {
+            dashboard.map(|dashboard| self.dashboard_link(dashboard, name))
+        } else {
+            pages::link(&self.site, name)
+        }
+    }
+}
+
+/// Returns the dimension of the list in a summary.
+fn group(site: &str) -> &'static str {
+    if site == ALL_SITES { "site" } else { "url" }
+}

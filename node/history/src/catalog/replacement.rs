@@ -1,0 +1,233 @@
+//! Replacements: records that put other segments in the place of whole days' commits.
+//!
+//! Owns: writing a replacement under the next number, validating it, and the coverage object that it names.
+//! Does not own: the combined effect of replacements and commits (`catalog`).
+//!
+//! Invariant: a number identifies one replacement for ever, and all members read the same.
+
+use crate::catalog::named_segments;
+use crate::day::DayStart;
+use crate::format::packed::PackedCoverage;
+use crate::format::record::{self, RecordError, RecordFault, RecordKind};
+use crate::store::paths::ObjectPath;
+use crate::store::retry::Retryable;
+use crate::store::{CreateOutcome, Store, StoreError};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Validated replacement with its number.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ReplacementRecord {
+    number: u64,
+    message: v1::Replacement,
+}
+
+impl ReplacementRecord {
+    /// Validates a message.
+    ///
+    /// # Errors
+    /// If a field is invalid.
+    pub fn new(number: u64, mut message: v1::Replacement) -> Result<Self, RecordFault> {
+        check(number, &mut message).map_err(RecordFault::Invalid)?;
+        Ok(Self { number, message })
+    }
+
+    /// Decodes the replacement of a number.
+    ///
+    /// # Errors
+    /// If the object is damaged or invalid.
+    pub fn decode(number: u64, bytes: &[u8]) -> Result<Self, RecordFault> {
+        Self::new(number, record::decode(RecordKind::Replacement, bytes)?)
+    }
+
+    /// Returns the number, which counts from 1. For each day the replacement with the highest number is in effect.
+    pub const fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Returns the path.
+    pub fn path(&self) -> ObjectPath {
+        ObjectPath::Replacement { number: self.number }
+    }
+
+    /// Returns the message; buckets ascend.
+    pub const fn message(&self) -> &v1::Replacement {
+        &self.message
+    }
+
+    /// Returns the days that the replacement names.
+    pub fn days(&self) -> impl Iterator<Item = DayStart> + '_ {
+        self.message.days.iter().filter_map(|day| DayStart::from_unix_seconds(day.day_start_s))
+    }
+
+    /// Returns whether both are the same attempt of the same writer.
+    pub fn is_same_attempt(&self, other: &Self) -> bool {
+        (self.message.attempt, &self.message.writer) == (other.message.attempt, &other.message.writer)
+    }
+}
+
+fn check(number: u64, message: &mut v1::Replacement) -> Result<(), String> {
+    if number == 0 {
+        return Err("replacements are numbered from 1".into());
+    }
+    NodeId::new(&*message.writer).map_err(|error| format!("its writer is invalid: {error}"))?;
+    if ShardCount::new(message.shard_count).is_none() {
+        return Err(format!("{} is not a valid number of shards", message.shard_count));
+    }
+    let mut days = BTreeSet::new();
+    for day in &mut message.days {
+        let start = DayStart::from_unix_seconds(day.day_start_s);
+        let start = start.ok_or_else(|| format!("no day starts at second {}", day.day_start_s))?;
+        if !days.insert(start) {
+            return Err(format!("it names {start} twice"));
+        }
+        check_day(start, day)?;
+    }
+    Ok(())
+}
+
+fn check_day(start: DayStart, day: &mut v1::ReplacedDay) -> Result<(), String> {
+    let mut buckets = BTreeSet::new();
+    for bucket in &day.buckets {
+        let parsed = BucketStart::from_unix_seconds(bucket.bucket_start_s);
+        if parsed.is_none_or(|bucket| DayStart::of(bucket) != start) {
+            return Err(format!("no bucket of {start} starts at second {}", bucket.bucket_start_s));
+        }
+        if !buckets.insert(bucket.bucket_start_s) {
+            return Err(format!("it names the bucket at second {} twice", bucket.bucket_start_s));
+        }
+    }
+    day.buckets.sort_unstable_by_key(|bucket| bucket.bucket_start_s);
+    day.expired_bucket_start_s.sort_unstable();
+    for segment in named_segments(day) {
+        segment.path.parse::<ObjectPath>().map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Outcome of a replacement.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ReplaceOutcome {
+    /// The number belongs to this replacement. The record is the stored one.
+    Committed(Arc<ReplacementRecord>),
+    /// Another replacement has the number. Refresh the catalog and plan again: the other writer may have replaced the
+    /// inputs of this replacement, and a higher number would undo its work.
+    Taken(Arc<ReplacementRecord>),
+}
+
+/// Replacement that failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplaceError {
+    /// The message is invalid, or the object under the number cannot be read. Restore the object.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    /// If [`StoreError::may_have_happened`], the replacement may exist or may appear later: retry with the same number and
+    /// message until there is an outcome.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl Retryable for ReplaceError {
+    fn retry_may_help(&self) -> bool {
+        match self {
+            Self::Record(_) => false,
+            Self::Store(error) => error.retry_may_help(),
+        }
+    }
+}
+
+/// Replaces the commits of days by other segments, under the number after the highest. The segments must be in the store
+/// already. Retries are idempotent.
+///
+/// # Errors
+/// See [`ReplaceError`].
+pub async fn replace(
+    store: &Store,
+    number: u64,
+    message: &v1::Replacement,
+) -> Result<ReplaceOutcome, ReplaceError> {
+    let ours = ReplacementRecord::new(number, message.clone())
+        .map_err(|fault| fault.at(format_args!("replacement {number}")))?;
+    let path = ours.path().to_string();
+    let raw = message.days.iter().flat_map(|day| &day.buckets).flat_map(|bucket| &bucket.raw);
+    let segments = message.days.iter().flat_map(|day| day.five_minutes.iter().chain(&day.cold)).chain(raw);
+    match store.create(&path, record::encode_with(RecordKind::Replacement, message, segments)).await? {
+        CreateOutcome::Created => Ok(ReplaceOutcome::Committed(Arc::new(ours))),
+        CreateOutcome::Taken(bytes) => {
+            let theirs = ReplacementRecord::decode(number, &bytes).map_err(|fault| fault.at(path))?;
+            Ok(if theirs.is_same_attempt(&ours) {
+                ReplaceOutcome::Committed(Arc::new(theirs))
+            } else {
+                ReplaceOutcome::Taken(Arc::new(theirs))
+            })
+        }
+    }
+}
+
+/// Blocks that a day's replacement covers, by bucket and shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DayCoverage {
+    buckets: BTreeMap<BucketStart, PackedCoverage>,
+}
+
+impl DayCoverage {
+    /// Encodes the coverage of a day. Returns the object, and its entry for the replacement.
+    pub fn encode(path: &ObjectPath, message: &v1::DayCoverage) -> (Bytes, v1::Segment) {
+        let bytes = record::encode(RecordKind::Coverage, message);
+        let segment = v1::Segment {
+            path: path.to_string(),
+            size_bytes: bytes.len() as u64,
+            rows: message.buckets.len() as u64,
+            checksum: xxh3_64(&bytes),
+            ..v1::Segment::default()
+        };
+        (bytes, segment)
+    }
+
+    /// Decodes the object that a replacement names.
+    ///
+    /// # Errors
+    /// If the object is damaged or invalid.
+    pub fn decode(shard_count: u32, segment: &v1::Segment, bytes: &[u8]) -> Result<Self, RecordFault> {
+        let actual = bytes.len() as u64;
+        let expected = segment.size_bytes;
+        if actual < expected {
+            return Err(RecordFault::Truncated { expected, found: actual });
+        }
+        if actual != expected || xxh3_64(bytes) != segment.checksum {
+            return Err(RecordFault::Checksum);
+        }
+        let message: v1::DayCoverage = record::decode(RecordKind::Coverage, bytes)?;
+        let bucket = |bucket: v1::BucketCoverage| {
+            let start = BucketStart::from_unix_seconds(bucket.bucket_start_s);
+            let start =
+                start.ok_or_else(|| format!("no bucket starts at second {}", bucket.bucket_start_s))?;
+            Ok((start, PackedCoverage::new(shard_count, &bucket.shards)?))
+        };
+        let buckets = message.buckets.into_iter().map(bucket).collect::<Result<_, String>>();
+        Ok(Self { buckets: buckets.map_err(RecordFault::Invalid)? })
+    }
+
+    /// Returns the covered blocks of a shard in a bucket.
+    pub fn of(&self, bucket: BucketStart, shard: ShardId) -> Coverage {
+        self.buckets.get(&bucket).map_or_else(Coverage::default, |packed| packed.of(shard))
+    }
+
+    /// Returns the covered blocks of a bucket by shard.
+    pub fn shards_of(&self, bucket: BucketStart) -> BTreeMap<ShardId, Coverage> {
+        let packed = self.buckets.get(&bucket);
+        packed.into_iter().flat_map(|packed| packed.shards().map(|shard| (shard, packed.of(shard)))).collect()
+    }
+
+    /// Returns the buckets, ascending, each with the coverage of its shards.
+    pub fn buckets(&self) -> impl Iterator<Item = (BucketStart, &PackedCoverage)> {
+        self.buckets.iter().map(|(&bucket, packed)| (bucket, packed))
+    }
+}

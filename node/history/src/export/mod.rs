@@ -1,0 +1,220 @@
+//! Cursors of destinations: marker objects that name what was exported.
+//!
+//! Owns: names of destinations, the raw segments that can be exported, and reading and writing markers.
+//! Does not own: exporting events (`tidemark-destinations`), deleting markers with their segments (`retention`).
+//!
+//! The events of a flush keep their name when its commit is replaced. So a marker belongs to a segment, not to a commit.
+//!
+//! Invariants:
+//! * Markers are only added. Concurrent writers, and writers that repeat their work, agree.
+//! * A marker exists only if the destination has confirmed all events that it covers.
+
+mod destination;
+
+pub use destination::{Destination, Exporter, ExporterParts, Observer, Step};
+
+use crate::catalog::{DayHistory, History};
+use crate::day::DayStart;
+use crate::reader::archive::flush_name;
+use crate::store::paths::{BucketSegment, DESTINATIONS, ObjectPath};
+use crate::store::{Store, StoreError};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
+
+/// Content of every marker.
+pub(crate) const MARKER: &[u8] = b"handed on\n";
+
+/// Name of a destination. It is a part of paths.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DestinationName(String);
+
+/// Text that cannot be the name of a destination.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a name of a destination: use 1 to 40 letters, digits, - and _")]
+pub struct DestinationNameError(String);
+
+impl DestinationName {
+    /// Returns the name as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for DestinationName {
+    type Err = DestinationNameError;
+
+    fn from_str(text: &str) -> Result<Self, DestinationNameError> {
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        if (1..=40).contains(&text.len()) && text.bytes().all(allowed) {
+            Ok(Self(text.to_owned()))
+        } else {
+            Err(DestinationNameError(text.to_owned()))
+        }
+    }
+}
+
+impl fmt::Display for DestinationName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Events of one flush that history references.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RawSegment {
+    /// Name that the flush gave them.
+    pub name: BucketSegment,
+    /// Object that has them. The table of a day has other flushes as well.
+    pub segment: v1::Segment,
+    /// Number of its commit, unique within the bucket.
+    pub commit: u64,
+}
+
+/// Returns all raw segments with blocks, by bucket.
+pub fn raw_segments(history: &History) -> impl Iterator<Item = RawSegment> + '_ {
+    history.all_days().flat_map(|day| raw_segments_of(day))
+}
+
+/// Returns the raw segments of a day with blocks, by bucket.
+pub fn raw_segments_of(day: &DayHistory) -> Vec<RawSegment> {
+    let replaced = day.replacement().into_iter().flat_map(|replacement| &replacement.day.buckets);
+    // Replacements keep the segments of all replaced commits, in the order of their numbers.
+    let replaced = replaced.flat_map(|bucket| (1..).zip(&bucket.raw));
+    let committed =
+        day.commits().filter_map(|commit| Some((commit.number(), commit.message().raw.as_ref()?)));
+    let segments = replaced.chain(committed).filter(|(_, segment)| segment.rows > 0);
+    let mut raw_segments: Vec<RawSegment> = segments
+        .filter_map(|(commit, segment)| {
+            Some(RawSegment { name: flush_name(segment)?, segment: segment.clone(), commit })
+        })
+        .collect();
+    raw_segments.sort_by(|a, b| a.name.cmp(&b.name));
+    raw_segments
+}
+
+/// Progress of a destination in the segments of a day.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Exported {
+    /// Segments of which all events were exported.
+    pub complete: BTreeSet<BucketSegment>,
+    /// Number of events from the start of other segments that were exported.
+    pub partial: BTreeMap<BucketSegment, u64>,
+}
+
+/// Reads the markers of a destination for a day.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn exported(
+    store: &Store,
+    destination: &DestinationName,
+    day: DayStart,
+) -> Result<Exported, StoreError> {
+    let listed = store.list(&format!("{DESTINATIONS}/{destination}/{day}")).await?;
+    let mut markers = Exported::default();
+    for object in listed {
+        match object.path.parse() {
+            Ok(ObjectPath::Exported { segment, events: None, .. }) => {
+                markers.complete.insert(segment);
+            }
+            Ok(ObjectPath::Exported { segment, events: Some(events), .. }) => {
+                let most = markers.partial.entry(segment).or_default();
+                *most = events.max(*most);
+            }
+            _ => {}
+        }
+    }
+    Ok(markers)
+}
+
+/// Returns the segments of a day of which all events were exported, each with the time of its marker.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn exported_at(
+    store: &Store,
+    destination: &DestinationName,
+    day: DayStart,
+) -> Result<BTreeMap<BucketSegment, EventTime>, StoreError> {
+    let listed = store.list(&format!("{DESTINATIONS}/{destination}/{day}")).await?;
+    let complete = listed.into_iter().filter_map(|object| match object.path.parse() {
+        Ok(ObjectPath::Exported { segment, events: None, .. }) => Some((segment, object.modified)),
+        _ => None,
+    });
+    Ok(complete.collect())
+}
+
+/// Marks the first events of a segment as exported; all of them if no number is given.
+///
+/// # Errors
+/// See [`StoreError`]. Retries are idempotent.
+pub async fn mark(
+    store: &Store,
+    destination: &DestinationName,
+    segment: &BucketSegment,
+    events: Option<u64>,
+) -> Result<(), StoreError> {
+    let marker = ObjectPath::Exported { destination: destination.clone(), segment: segment.clone(), events };
+    // Whoever created the marker, it says the same.
+    store.create(&marker.to_string(), Bytes::from_static(MARKER)).await.map(|_| ())
+}
+
+/// New names of raw segments by their old ones, each with the positions of the events that the new segment lacks.
+pub(crate) type RenamedSegments<'a> = BTreeMap<BucketSegment, (BucketSegment, &'a [u64])>;
+
+/// Marks for all destinations what they have of renamed segments.
+pub(crate) async fn copy_markers(store: &Store, renamed: &RenamedSegments<'_>) -> Result<(), StoreError> {
+    for object in store.list(DESTINATIONS).await? {
+        let Ok(ObjectPath::Exported { destination, segment, events }) = object.path.parse() else { continue };
+        let Some((new, removed)) = renamed.get(&segment) else { continue };
+        let events = events.map(|events| events - removed.partition_point(|&at| at < events) as u64);
+        if events != Some(0) {
+            mark(store, &destination, new, events).await?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use object_store::memory::InMemory;
+    use std::sync::Arc;
+    use tidemark_model::cluster::member::NodeId;
+
+    #[test]
+    fn a_name_is_a_part_of_a_path() {
+        for text in ["", "a/b", "..", "a.b", "a b", &"a".repeat(41)] {
+            assert!(text.parse::<DestinationName>().unwrap_err().to_string().contains("letters"), "{text}");
+        }
+        assert_eq!("my-CRM_2".parse::<DestinationName>().unwrap().as_str(), "my-CRM_2");
+    }
+
+    #[tokio::test]
+    async fn markers_are_found_by_destination_and_day_and_can_be_repeated() {
+        let store = Store::of(Arc::new(InMemory::new()));
+        let crm = "crm".parse().unwrap();
+        let other = "crm-2".parse().unwrap();
+        let day = DayStart::parse("2026-11-22").unwrap();
+        let segment = |attempt| BucketSegment {
+            bucket: day.buckets().nth(7).unwrap(),
+            writer: NodeId::new("n-1").unwrap(),
+            attempt,
+        };
+        for events in [Some(20), Some(100), Some(3), Some(100)] {
+            mark(&store, &crm, &segment(1), events).await.unwrap();
+        }
+        mark(&store, &crm, &segment(2), None).await.unwrap();
+        mark(&store, &other, &segment(3), None).await.unwrap();
+        let markers = exported(&store, &crm, day).await.unwrap();
+        assert_eq!(markers.complete, [segment(2)].into());
+        assert_eq!(markers.partial, [(segment(1), 100)].into());
+        let complete = exported_at(&store, &crm, day).await.unwrap();
+        assert_eq!(complete.into_keys().collect::<Vec<_>>(), [segment(2)]);
+        assert_eq!(exported(&store, &crm, day.next().unwrap()).await.unwrap(), Exported::default());
+    }
+}

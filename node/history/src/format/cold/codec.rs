@@ -1,0 +1,148 @@
+//! Encoding of chunks: lists of numbers, lists of texts, and bytes.
+//!
+//! Owns: the bytes of a chunk.
+//! Does not own: its meaning and its length, which the index has (`footer`).
+//!
+//! Numbers are stored by byte: first the lowest byte of all of them, then the next one, as far as the largest number needs. Zstandard then finds
+//! the runs and the frequent values of each byte.
+
+use crate::format::segment::FormatError;
+use prost::encoding::{decode_varint, encode_varint};
+use std::io;
+use tidemark_model::data::rows::builder::PackedTexts;
+
+const LEVEL: i32 = 3;
+
+/// Largest size of a chunk before compression.
+const MAX_CHUNK_BYTES: u64 = 1 << 30;
+
+const MALFORMED: &str = "a chunk is malformed";
+
+pub(super) struct Encoder(zstd::bulk::Compressor<'static>);
+
+impl Encoder {
+    pub(super) fn new() -> io::Result<Self> {
+        zstd::bulk::Compressor::new(LEVEL).map(Self)
+    }
+
+    /// Encodes numbers. Zeros alone take no bytes.
+    pub(super) fn numbers(&mut self, numbers: &[u64]) -> io::Result<Vec<u8>> {
+        let all_bits = numbers.iter().fold(0, |bits, number| bits | number);
+        let width = (u64::BITS - all_bits.leading_zeros()).div_ceil(8);
+        let mut planes = Vec::with_capacity(numbers.len() * width as usize);
+        for byte in 0..width {
+            planes.extend(numbers.iter().map(|number| (number >> (8 * byte)) as u8));
+        }
+        self.bytes(&planes)
+    }
+
+    /// Encodes texts: their number, their lengths, and their bytes.
+    pub(super) fn texts(&mut self, texts: &[&str]) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        encode_varint(texts.len() as u64, &mut bytes);
+        for text in texts {
+            encode_varint(text.len() as u64, &mut bytes);
+        }
+        for text in texts {
+            bytes.extend_from_slice(text.as_bytes());
+        }
+        self.bytes(&bytes)
+    }
+
+    /// Encodes bytes: their number, and then the bytes, compressed if that makes them shorter.
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> io::Result<Vec<u8>> {
+        let mut chunk = Vec::new();
+        if !bytes.is_empty() {
+            let compressed = self.0.compress(bytes)?;
+            encode_varint(bytes.len() as u64, &mut chunk);
+            chunk.extend_from_slice(if compressed.len() < bytes.len() { &compressed } else { bytes });
+        }
+        Ok(chunk)
+    }
+}
+
+pub(super) struct Decoder(zstd::bulk::Decompressor<'static>);
+
+impl Decoder {
+    pub(super) fn new() -> Result<Self, FormatError> {
+        Ok(Self(zstd::bulk::Decompressor::new().map_err(|error| error.to_string())?))
+    }
+
+    pub(super) fn numbers(&mut self, chunk: &[u8], len: usize) -> Result<Vec<u64>, FormatError> {
+        let planes = self.at_most(chunk, 8 * len as u64)?;
+        if planes.is_empty() {
+            return Ok(vec![0; len]);
+        }
+        if !planes.len().is_multiple_of(len) {
+            return Err(MALFORMED.into());
+        }
+        let mut numbers: Vec<u64> = planes[..len].iter().map(|&byte| u64::from(byte)).collect();
+        for (byte, plane) in planes.chunks(len).enumerate().skip(1) {
+            for (number, &bits) in numbers.iter_mut().zip(plane) {
+                *number |= u64::from(bits) << (8 * byte);
+            }
+        }
+        Ok(numbers)
+    }
+
+    pub(super) fn texts(&mut self, chunk: &[u8]) -> Result<PackedTexts, FormatError> {
+        let bytes = self.bytes(chunk)?;
+        let mut rest = bytes.as_slice();
+        let mut number = || decode_varint(&mut rest).map_err(|_| MALFORMED);
+        let lengths: Vec<u64> = (0..number()?).map(|_| number()).collect::<Result<_, _>>()?;
+        let mut rest = std::str::from_utf8(rest).map_err(|_| MALFORMED)?;
+        let mut texts = PackedTexts::default();
+        for length in lengths {
+            let (text, others) = rest.split_at_checked(length as usize).ok_or(MALFORMED)?;
+            texts.push(text);
+            rest = others;
+        }
+        Ok(texts)
+    }
+
+    pub(super) fn bytes(&mut self, chunk: &[u8]) -> Result<Vec<u8>, FormatError> {
+        self.at_most(chunk, MAX_CHUNK_BYTES)
+    }
+
+    fn at_most(&mut self, mut chunk: &[u8], most_bytes: u64) -> Result<Vec<u8>, FormatError> {
+        if chunk.is_empty() {
+            return Ok(Vec::new());
+        }
+        let len = decode_varint(&mut chunk).ok().filter(|&len| len <= most_bytes).ok_or(MALFORMED)? as usize;
+        if chunk.len() == len {
+            return Ok(chunk.to_vec());
+        }
+        // The decompressor reserves `len` bytes before it reads any. The frame states its size, too.
+        if !matches!(zstd::zstd_safe::get_frame_content_size(chunk), Ok(Some(size)) if size == len as u64) {
+            return Err(MALFORMED.into());
+        }
+        let bytes = self.0.decompress(chunk, len).ok().filter(|bytes| bytes.len() == len);
+        Ok(bytes.ok_or(MALFORMED)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn numbers_and_texts_come_back(numbers in prop::collection::vec(any::<u64>(), 0..200), shift in 0..64_u32, texts: Vec<String>) {
+            let mut encoder = Encoder::new().unwrap();
+            let mut decoder = Decoder::new().unwrap();
+            let numbers: Vec<u64> = numbers.iter().map(|number| number >> shift).collect();
+            prop_assert_eq!(&decoder.numbers(&encoder.numbers(&numbers).unwrap(), numbers.len()).unwrap(), &numbers);
+            let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
+            let decoded = decoder.texts(&encoder.texts(&texts).unwrap()).unwrap();
+            prop_assert_eq!(decoded.iter().collect::<Vec<_>>(), texts);
+        }
+
+        #[test]
+        fn any_bytes_give_the_declared_number_of_values_or_an_error(bytes: Vec<u8>, len in 0..50_usize) {
+            let mut decoder = Decoder::new().unwrap();
+            prop_assert!(decoder.numbers(&bytes, len).ok().is_none_or(|numbers| numbers.len() == len));
+            prop_assert!(decoder.texts(&bytes).ok().is_none_or(|texts| texts.iter().count() <= bytes.len()));
+        }
+    }
+}

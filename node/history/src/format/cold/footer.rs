@@ -1,0 +1,449 @@
+//! Footer of a cold table, and the index of each section.
+//!
+//! Owns: their messages, validating them, and the places of chunks.
+//! Does not own: the content of chunks (`write`, `section`).
+//!
+//! The footer has the index of a large section. A small section ends with its index, and is read as a whole. So the footer stays small beside a
+//! thousand sites, and any site takes one more request.
+
+use super::builder::LocalDay;
+use super::slice::{SliceHead, Visitors, after_buckets, field_count};
+use crate::format::segment::{FormatError, SegmentError};
+use bytes::Bytes;
+use prost::Message;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use tidemark_model::data::canonical::spellings_in;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
+use tidemark_proto::v1;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// End of the file, after the footer's message and its length.
+pub(super) const MAGIC: &[u8; 4] = b"TMC1";
+
+/// Largest number of entries in a chunk.
+const MAX_ENTRIES: usize = 1 << 26;
+
+/// Largest number of buckets in a local day. Days had up to 48 hours when zones crossed the date line.
+const MAX_DAY_BUCKETS: u32 = 2 * 288 + 12;
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct FooterMessage {
+    #[prost(uint32, tag = "1")]
+    pub(super) shard_count: u32,
+    #[prost(string, repeated, tag = "2")]
+    pub(super) dimensions: Vec<String>,
+    #[prost(string, repeated, tag = "3")]
+    pub(super) measures: Vec<String>,
+    /// Ascending by name. Their sections follow each other from the start of the file.
+    #[prost(message, repeated, tag = "4")]
+    pub(super) sites: Vec<SiteMessage>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct SiteMessage {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(uint64, tag = "2")]
+    pub(super) size_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) events: u64,
+    /// Some slice has the hashes of visitors.
+    #[prost(bool, tag = "4")]
+    pub(super) has_hashes: bool,
+    /// [`IndexMessage`] of a large section.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub(super) index: Bytes,
+    /// Size of the index at the end of a small section.
+    #[prost(uint64, tag = "6")]
+    pub(super) index_bytes: u64,
+    /// xxh3-64 of a small section.
+    #[prost(fixed64, tag = "7")]
+    pub(super) checksum: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct IndexMessage {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) slices: Vec<SliceMessage>,
+    /// Chunks in the order of the file. One that has only zeros is left out.
+    #[prost(uint64, repeated, tag = "2")]
+    pub(super) chunks: Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub(super) sizes: Vec<u64>,
+    /// xxh3-64 of each chunk of a large section.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub(super) checksums: Vec<u64>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct SliceMessage {
+    #[prost(uint32, tag = "1")]
+    day_start_s: u32,
+    /// In buckets after the start of the day: the first and last one of the slice, and the last one of the day.
+    #[prost(uint32, repeated, tag = "2")]
+    buckets: Vec<u32>,
+    #[prost(uint32, tag = "3")]
+    events: u32,
+    /// Number of keys by field.
+    #[prost(uint32, repeated, tag = "4")]
+    keys: Vec<u32>,
+    #[prost(uint32, tag = "5")]
+    fact_rows: u32,
+    /// Block of its events; not set if only totals are kept.
+    #[prost(uint32, optional, tag = "6")]
+    block: Option<u32>,
+    #[prost(bool, tag = "7")]
+    has_totals: bool,
+    /// Length of the list of visitors.
+    #[prost(uint32, tag = "8")]
+    listed: u32,
+    #[prost(bool, tag = "9")]
+    has_pseudonyms: bool,
+    /// Set if visitors are numbers.
+    #[prost(fixed64, optional, tag = "10")]
+    seed: Option<u64>,
+    #[prost(uint32, tag = "11")]
+    capped: u32,
+}
+
+impl SliceMessage {
+    pub(super) fn new(
+        head: &SliceHead,
+        keys: Vec<u32>,
+        fact_rows: usize,
+        block: Option<u32>,
+        has_totals: bool,
+    ) -> Self {
+        let day_start_s = head.day.first.as_unix_seconds();
+        let offset = |bucket: BucketStart| (bucket.as_unix_seconds() - day_start_s) / BUCKET_SECONDS;
+        Self {
+            day_start_s,
+            buckets: [head.first, head.last, head.day.last].map(offset).into(),
+            events: head.events as u32,
+            keys,
+            fact_rows: fact_rows as u32,
+            block,
+            has_totals,
+            listed: head.visitors.listed() as u32,
+            has_pseudonyms: matches!(head.visitors, Visitors::Pseudonyms(_)),
+            seed: if let Visitors::Numbers(seed) = head.visitors { Some(seed) } else { None },
+            capped: head.capped,
+        }
+    }
+
+    pub(super) fn key_count(&self, field: usize) -> usize {
+        self.keys[field] as usize
+    }
+
+    fn head(&self) -> Option<SliceHead> {
+        let start = BucketStart::from_unix_seconds(self.day_start_s)?;
+        let &[first, last, end] = self.buckets.as_slice() else { return None };
+        let has_keys = self.keys.iter().all(|&keys| keys <= self.events && (keys > 0) == (self.events > 0));
+        if !has_keys || !self.buckets.is_sorted() || end >= MAX_DAY_BUCKETS || self.listed > self.events {
+            return None;
+        }
+        let visitors = match self.seed {
+            Some(seed) => Visitors::Numbers(seed),
+            None if self.has_pseudonyms => Visitors::Pseudonyms(self.listed as usize),
+            None => Visitors::Hashes(self.listed as usize),
+        };
+        Some(SliceHead {
+            day: LocalDay { first: start, last: after_buckets(start, end)? },
+            first: after_buckets(start, first)?,
+            last: after_buckets(start, last)?,
+            events: self.events as usize,
+            visitors,
+            capped: self.capped,
+        })
+    }
+}
+
+/// Content of a chunk. The order of the variants is that of the file: what one question needs lies together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Chunk {
+    /// One of the three columns of facts: bucket, kind of fact, number.
+    Facts(u8),
+    /// By measure: a row for each slice with totals.
+    SiteTotals(u8),
+    /// By field.
+    Field(u8, FieldPart),
+    /// Column and block.
+    Events(EventColumn, u32),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum FieldPart {
+    /// Texts of all slices, ascending. The first one is empty.
+    Texts,
+    /// For each slice: the positions of its keys among the texts, each as the distance from the one before.
+    Keys,
+    /// By measure: for each slice with totals, a number for each key.
+    Totals(u8),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum EventColumn {
+    /// Hash or pseudonym of each visitor.
+    List,
+    /// 0: none. 1: the next number. Otherwise 2 plus the distance from the highest number so far.
+    Visitor,
+    /// Distance from the bucket of the previous event, modulo the buckets of the slice.
+    Bucket,
+    /// By field: the position of the event's key. For the URL: the number of events of each key.
+    Key(u8),
+    /// By value of the schema.
+    Value(u8),
+}
+
+impl Chunk {
+    /// Returns the number of the chunk in the index.
+    pub(super) fn number(self) -> u64 {
+        let (kind, position, part): (u64, u8, u32) = match self {
+            Self::Facts(column) => (0, column, 0),
+            Self::SiteTotals(measure) => (1, measure, 0),
+            Self::Field(field, FieldPart::Texts) => (2, field, 0),
+            Self::Field(field, FieldPart::Keys) => (3, field, 0),
+            Self::Field(field, FieldPart::Totals(measure)) => (4, field, measure.into()),
+            Self::Events(EventColumn::List, block) => (5, 0, block),
+            Self::Events(EventColumn::Visitor, block) => (6, 0, block),
+            Self::Events(EventColumn::Bucket, block) => (7, 0, block),
+            Self::Events(EventColumn::Key(field), block) => (8, field, block),
+            Self::Events(EventColumn::Value(value), block) => (9, value, block),
+        };
+        u64::from(part) << 12 | u64::from(position) << 4 | kind
+    }
+}
+
+/// Entries that a slice has in a list that it shares with others.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Entries {
+    pub(super) range: Range<usize>,
+    /// Position of the list in [`SectionIndex::lengths`].
+    pub(super) list: usize,
+}
+
+/// Slice with its places in the chunks.
+#[derive(Clone, Debug)]
+pub(super) struct IndexedSlice {
+    pub(super) head: SliceHead,
+    pub(super) facts: Entries,
+    /// By field.
+    pub(super) keys: Vec<Entries>,
+    pub(super) totals: Option<TotalsPlace>,
+    pub(super) events: Option<EventsPlace>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct TotalsPlace {
+    pub(super) site: Entries,
+    /// By field.
+    pub(super) by_key: Vec<Entries>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct EventsPlace {
+    pub(super) block: u32,
+    pub(super) events: Entries,
+    pub(super) urls: Entries,
+    pub(super) list: Entries,
+}
+
+/// Validated index of a section.
+#[derive(Debug)]
+pub(super) struct SectionIndex {
+    pub(super) slices: Vec<IndexedSlice>,
+    /// Lengths of the lists that [`Entries`] refer to.
+    pub(super) lengths: Vec<usize>,
+    /// By number of the chunk: its bytes in the file, and their checksum if the section is large.
+    chunks: BTreeMap<u64, (Range<u64>, Option<u64>)>,
+}
+
+/// Lists of entries, which grow as slices are added.
+#[derive(Default)]
+struct Lists {
+    positions: BTreeMap<Chunk, usize>,
+    lengths: Vec<usize>,
+}
+
+impl Lists {
+    /// Appends entries to the list of all chunks that are as long as this one.
+    fn append(&mut self, chunk: Chunk, len: usize) -> Entries {
+        let list = *self.positions.entry(chunk).or_insert(self.lengths.len());
+        self.lengths.resize(self.lengths.len().max(list + 1), 0);
+        let start = self.lengths[list];
+        self.lengths[list] = start.saturating_add(len);
+        Entries { range: start..self.lengths[list], list }
+    }
+
+    fn by_field(&mut self, part: FieldPart, slice: &SliceMessage) -> Vec<Entries> {
+        (0..)
+            .zip(&slice.keys)
+            .map(|(field, &keys)| self.append(Chunk::Field(field, part), keys as usize))
+            .collect()
+    }
+
+    fn place(&mut self, slice: &SliceMessage, fields: usize) -> Option<IndexedSlice> {
+        let head = slice.head().filter(|_| slice.keys.len() == fields)?;
+        let totals = slice.has_totals.then(|| TotalsPlace {
+            site: self.append(Chunk::SiteTotals(0), 1),
+            by_key: self.by_field(FieldPart::Totals(0), slice),
+        });
+        let events = slice.block.map(|block| EventsPlace {
+            block,
+            events: self.append(Chunk::Events(EventColumn::Bucket, block), head.events),
+            urls: self.append(Chunk::Events(EventColumn::Key(0), block), slice.key_count(0)),
+            list: self.append(Chunk::Events(EventColumn::List, block), head.visitors.listed()),
+        });
+        let facts = self.append(Chunk::Facts(0), slice.fact_rows as usize);
+        Some(IndexedSlice { head, facts, keys: self.by_field(FieldPart::Keys, slice), totals, events })
+    }
+}
+
+impl SectionIndex {
+    /// Decodes the index of the section with these bytes of the file.
+    pub(super) fn decode(bytes: &[u8], section: &Range<u64>, schema: &Schema) -> Result<Self, FormatError> {
+        let decode = || {
+            let message = IndexMessage::decode(bytes).ok()?;
+            let mut lists = Lists::default();
+            let slices = message.slices.iter().map(|slice| lists.place(slice, field_count(schema)));
+            let slices = slices.collect::<Option<_>>()?;
+            let mut chunks = BTreeMap::new();
+            let mut start = section.start;
+            for (position, (&chunk, &size)) in message.chunks.iter().zip(&message.sizes).enumerate() {
+                let end = start.checked_add(size).filter(|&end| end <= section.end)?;
+                chunks.insert(chunk, (start..end, message.checksums.get(position).copied()));
+                start = end;
+            }
+            let is_bounded = lists.lengths.iter().all(|&len| len <= MAX_ENTRIES);
+            is_bounded.then_some(Self { slices, lengths: lists.lengths, chunks })
+        };
+        decode().ok_or_else(|| "the index of a site is malformed".into())
+    }
+
+    /// Returns the bytes of a chunk in the file, with their checksum; `None` if it has only zeros.
+    pub(super) fn place(&self, chunk: Chunk) -> Option<&(Range<u64>, Option<u64>)> {
+        self.chunks.get(&chunk.number())
+    }
+}
+
+/// Footer of a cold table. Cheap to clone, and worth caching.
+#[derive(Clone, Debug)]
+pub struct ColdFooter(Arc<ParsedFooter>);
+
+#[derive(Debug)]
+struct ParsedFooter {
+    path: String,
+    schema: Arc<Schema>,
+    shards: ShardCount,
+    /// Each with the bytes of its section.
+    sites: Vec<(SiteMessage, Range<u64>)>,
+    size_bytes: usize,
+}
+
+impl ColdFooter {
+    /// Parses the footer of `segment` from `tail`, its last `footer_bytes` bytes.
+    ///
+    /// # Errors
+    /// If the bytes differ from the committed ones, are invalid, or belong to a cluster with other shards.
+    pub fn parse(segment: &v1::Segment, tail: &Bytes, shards: ShardCount) -> Result<Self, SegmentError> {
+        if xxh3_64(tail) != segment.footer_checksum {
+            let what = "the checksum of its footer does not match".to_owned();
+            return Err(SegmentError::Damaged { path: segment.path.clone(), what });
+        }
+        let parse = || {
+            let message = tail.strip_suffix(MAGIC)?.split_last_chunk::<4>()?.0;
+            let message = FooterMessage::decode(message).ok()?;
+            let measures =
+                message.measures.iter().map(|measure| measure.parse().ok()).collect::<Option<_>>()?;
+            let schema = Arc::new(Schema::new(message.dimensions, measures).ok()?);
+            let mut sites = Vec::new();
+            let mut end = 0_u64;
+            for site in message.sites {
+                let start = end;
+                end = start.checked_add(site.size_bytes)?;
+                sites.push((site, start..end));
+            }
+            let fits = end.checked_add(segment.footer_bytes) == Some(segment.size_bytes)
+                && message.shard_count == shards.get()
+                && sites.is_sorted_by(|a, b| a.0.name < b.0.name);
+            fits.then(|| ParsedFooter {
+                path: segment.path.clone(),
+                schema,
+                shards,
+                sites,
+                size_bytes: tail.len(),
+            })
+        };
+        let malformed =
+            || FormatError::from("its footer is malformed, or of another cluster").unreadable(&segment.path);
+        parse().map(|parsed| Self(Arc::new(parsed))).ok_or_else(malformed)
+    }
+
+    /// Returns the path of the table.
+    pub fn path(&self) -> &str {
+        &self.0.path
+    }
+
+    /// Returns the dimensions and measures of the events.
+    pub fn schema(&self) -> &Arc<Schema> {
+        &self.0.schema
+    }
+
+    /// Returns the sites, ascending.
+    pub fn sites(&self) -> impl Iterator<Item = &str> {
+        self.0.sites.iter().map(|(site, _)| site.name.as_str())
+    }
+
+    /// Returns the number of events of a site, or of all sites.
+    pub fn count_events(&self, site: Option<&str>) -> u64 {
+        self.positions(site).map(|position| self.site(position).events).fold(0, u64::saturating_add)
+    }
+
+    /// Returns whether the table has hashes of a site's visitors.
+    pub fn has_hashes(&self, site: &str) -> bool {
+        self.positions(Some(site)).any(|position| self.site(position).has_hashes)
+    }
+
+    /// Estimates the size on the heap, for caches.
+    pub fn heap_bytes(&self) -> usize {
+        self.0.size_bytes + self.0.sites.capacity() * size_of::<(SiteMessage, Range<u64>)>()
+    }
+
+    /// Returns the positions of all spellings of a site, or those of all sites. They ascend.
+    pub(crate) fn positions(&self, site: Option<&str>) -> std::vec::IntoIter<usize> {
+        let mut positions: Vec<usize> = match site {
+            Some(site) => {
+                spellings_in(site, || self.sites()).iter().filter_map(|site| self.position(site)).collect()
+            }
+            None => (0..self.0.sites.len()).collect(),
+        };
+        positions.sort_unstable();
+        positions.into_iter()
+    }
+
+    /// Returns the position of the site with exactly this spelling.
+    pub(crate) fn position(&self, spelling: &str) -> Option<usize> {
+        self.0.sites.binary_search_by(|(site, _)| site.name.as_str().cmp(spelling)).ok()
+    }
+
+    pub(crate) fn has_index(&self, position: usize) -> bool {
+        !self.site(position).index.is_empty()
+    }
+
+    /// Returns the bytes of a site's section in the file.
+    pub(crate) fn section(&self, position: usize) -> Range<u64> {
+        self.0.sites[position].1.clone()
+    }
+
+    pub(super) fn site(&self, position: usize) -> &SiteMessage {
+        &self.0.sites[position].0
+    }
+
+    pub(super) fn shards(&self) -> ShardCount {
+        self.0.shards
+    }
+}

@@ -1,0 +1,236 @@
+//! Planner: chooses for each slice the smallest table that has the answer.
+//!
+//! Owns: that choice, and the byte ranges that follow from it.
+//! Does not own: fetching (the caller), reading (`scan`).
+//!
+//! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
+//! have no percentiles, and distinct visitors only as numbers. Events have every answer.
+
+use super::footer::{Chunk, ColdFooter, EventColumn, FieldPart, IndexedSlice, SectionIndex};
+use super::request::{ColdRequest, Purpose};
+use super::slice::{DIMENSIONS, KIND, URL, Visitors};
+use crate::format::segment::{SegmentError, merge_ranges};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::schema::{Aggregate, Measure};
+use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::{Field, Predicate};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    SiteTotals,
+    /// Totals by this field.
+    KeyTotals(usize),
+    Events,
+    /// The site keeps totals only, and these do not have the answer.
+    Missing,
+}
+
+impl Source {
+    /// Returns whether its rows cannot be divided by shard.
+    pub(super) const fn lacks_shards(self) -> bool {
+        matches!(self, Self::SiteTotals | Self::KeyTotals(1..))
+    }
+}
+
+/// Field that a request filters or groups by.
+#[derive(Clone, Debug)]
+pub(super) struct NamedField {
+    pub(super) field: usize,
+    pub(super) predicates: Vec<Predicate>,
+    pub(super) is_grouped: bool,
+}
+
+/// Request, resolved against the schema of a table.
+#[derive(Clone, Debug)]
+pub struct ColdPlan {
+    pub(super) footer: ColdFooter,
+    pub(super) request: Arc<ColdRequest>,
+    /// Ascending. The table has them all.
+    pub(super) fields: Vec<NamedField>,
+    /// Positions in the table's schema.
+    pub(super) measures: Vec<usize>,
+}
+
+impl ColdFooter {
+    /// Plans a request.
+    pub fn plan(&self, request: Arc<ColdRequest>) -> ColdPlan {
+        let schema = self.schema();
+        let dimensions = (DIMENSIONS..).zip(schema.dimensions().iter().cloned().map(Field::Dimension));
+        let named = |(field, name): (usize, Field)| {
+            let filters = request.filters.iter().filter(|filter| filter.field == name);
+            let predicates: Vec<Predicate> = filters.map(|filter| filter.predicate.clone()).collect();
+            let is_grouped = request.group_by.contains(&name);
+            let is_named = is_grouped || !predicates.is_empty() || (field == URL && request.pages.is_some());
+            is_named.then_some(NamedField { field, predicates, is_grouped })
+        };
+        let fields = std::iter::once((URL, Field::Url)).chain(dimensions).filter_map(named).collect();
+        let measures = (0..schema.measures().len())
+            .filter(|&at| request.measures.contains(&schema.measures()[at]))
+            .collect();
+        ColdPlan { footer: self.clone(), fields, measures, request }
+    }
+}
+
+impl ColdPlan {
+    /// Returns the byte ranges to fetch, ascending. Merges ranges that are close to each other.
+    ///
+    /// # Errors
+    /// If the index of a site is invalid.
+    pub fn ranges(&self) -> Result<Vec<Range<u64>>, SegmentError> {
+        let mut ranges: Vec<Range<u64>> = Vec::new();
+        for position in self.sites() {
+            ranges.extend(self.ranges_of(position)?);
+        }
+        Ok(merge_ranges(ranges))
+    }
+
+    fn ranges_of(&self, position: usize) -> Result<Vec<Range<u64>>, SegmentError> {
+        let section = self.footer.section(position);
+        let index = &self.footer.site(position).index;
+        if index.is_empty() {
+            return Ok(vec![section]);
+        }
+        let index = SectionIndex::decode(index, &section, self.footer.schema());
+        let index = index.map_err(|error| error.unreadable(self.footer.path()))?;
+        let mut chunks = BTreeSet::new();
+        for slice in index.slices.iter().filter(|slice| !self.spans_of(slice).is_empty()) {
+            self.add_chunks(slice, &mut chunks);
+        }
+        let places = chunks.into_iter().filter_map(|chunk| index.place(chunk));
+        Ok(places.map(|(range, _)| range.clone()).collect())
+    }
+
+    fn add_chunks(&self, slice: &IndexedSlice, chunks: &mut BTreeSet<Chunk>) {
+        if self.has_first_shard() {
+            chunks.extend([0, 1, 2].map(Chunk::Facts));
+        }
+        let of_field =
+            |field: usize| [FieldPart::Texts, FieldPart::Keys].map(|part| Chunk::Field(field as u8, part));
+        let measures = self.measures.iter().map(|&measure| measure as u8);
+        match self.source(slice).filter(|source| self.reads(*source)) {
+            None | Some(Source::Missing) => {}
+            Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
+            Some(Source::KeyTotals(field)) => {
+                chunks.extend(self.fields.iter().flat_map(|named| of_field(named.field)));
+                chunks.extend(measures.map(|measure| Chunk::Field(field as u8, FieldPart::Totals(measure))));
+            }
+            Some(Source::Events) => {
+                let Some(place) = &slice.events else { return };
+                let named = self.fields.iter().map(|named| named.field);
+                let fields: Vec<usize> =
+                    named.chain(self.request.shards.as_ref().map(|_| URL)).chain([KIND]).collect();
+                chunks.extend(fields.iter().flat_map(|&field| of_field(field)));
+                let mut columns: Vec<EventColumn> =
+                    fields.iter().map(|&field| EventColumn::Key(field as u8)).collect();
+                columns.extend(self.only_span(slice).is_none().then_some(EventColumn::Bucket));
+                columns.extend(
+                    self.definitions()
+                        .filter_map(|measure| self.value_of(measure))
+                        .map(|value| EventColumn::Value(value as u8)),
+                );
+                if self.has(|aggregate| *aggregate == Aggregate::Unique) {
+                    columns.extend([EventColumn::List, EventColumn::Visitor]);
+                }
+                chunks.extend(columns.into_iter().map(|column| Chunk::Events(column, place.block)));
+            }
+        }
+    }
+
+    /// Returns the table that answers for a slice; `None` if it has no rows for the request.
+    pub(super) fn source(&self, slice: &IndexedSlice) -> Option<Source> {
+        if self.request.purpose == Purpose::Facts || slice.head.events == 0 {
+            return None;
+        }
+        if self.request.purpose == Purpose::Export && slice.events.is_none() {
+            let has_start = self.span_of(slice.head.first).is_some() && slice.totals.is_some();
+            return has_start.then_some(Source::KeyTotals(URL));
+        }
+        let can_share = self.request.shards.is_none() || self.request.shares_totals;
+        Some(match self.totals_with_answer(slice) {
+            Some(totals) if can_share || !totals.lacks_shards() || slice.events.is_none() => totals,
+            _ if slice.events.is_some() => Source::Events,
+            _ => Source::Missing,
+        })
+    }
+
+    fn totals_with_answer(&self, slice: &IndexedSlice) -> Option<Source> {
+        if slice.totals.is_none()
+            || self.only_span(slice).is_none()
+            || self.request.purpose == Purpose::Export
+        {
+            return None;
+        }
+        let named = match self.fields.as_slice() {
+            [] => return Some(Source::SiteTotals),
+            [only] => only,
+            _ => return None,
+        };
+        // The visitors of several keys overlap, and so do those of slices that have a list.
+        let has_one_key = named
+            .predicates
+            .iter()
+            .any(|predicate| matches!(predicate, Predicate::In(keys) if keys.len() == 1));
+        let numbers_add_up =
+            (named.is_grouped || has_one_key) && matches!(slice.head.visitors, Visitors::Numbers(_));
+        let lacks = |aggregate: &Aggregate| match aggregate {
+            Aggregate::Count | Aggregate::Sum(_) => false,
+            Aggregate::Unique => !numbers_add_up && self.request.purpose != Purpose::Rank,
+            Aggregate::Distribution(_) | Aggregate::Active => true,
+        };
+        (!self.has(lacks)).then_some(Source::KeyTotals(named.field))
+    }
+
+    /// Returns whether this reader adds the rows of a source, and not the reader of another shard.
+    pub(super) fn reads(&self, source: Source) -> bool {
+        !source.lacks_shards() || self.has_first_shard()
+    }
+
+    pub(super) fn has_first_shard(&self) -> bool {
+        let first = self.footer.shards().shard_of(0);
+        self.request.shards.as_ref().is_none_or(|shards| shards.contains(first))
+    }
+
+    /// Returns the positions of the requested sites.
+    pub(super) fn sites(&self) -> impl Iterator<Item = usize> {
+        let filters = || self.request.filters.iter().filter(|filter| filter.field == Field::Site);
+        let passes = move |position: &usize| {
+            filters().all(|filter| filter.predicate.passes(&site_name(&self.footer.site(*position).name)))
+        };
+        self.footer.positions(self.request.site.as_deref()).filter(passes)
+    }
+
+    /// Returns the positions of the spans that have buckets of a slice.
+    pub(super) fn spans_of(&self, slice: &IndexedSlice) -> Range<usize> {
+        let spans = &self.request.spans;
+        spans.partition_point(|span| span.last < slice.head.first)
+            ..spans.partition_point(|span| span.first <= slice.head.last)
+    }
+
+    /// Returns the position of the span that has a bucket.
+    pub(super) fn span_of(&self, bucket: BucketStart) -> Option<usize> {
+        let position = self.request.spans.partition_point(|span| span.last < bucket);
+        self.request.spans.get(position).filter(|span| span.first <= bucket).map(|_| position)
+    }
+
+    /// Returns the position of the span that has all buckets of a slice.
+    pub(super) fn only_span(&self, slice: &IndexedSlice) -> Option<usize> {
+        self.span_of(slice.head.first).filter(|&span| slice.head.last <= self.request.spans[span].last)
+    }
+
+    pub(super) fn definitions(&self) -> impl Iterator<Item = &Measure> {
+        self.measures.iter().map(|&measure| &self.footer.schema().measures()[measure])
+    }
+
+    /// Returns whether some measure has such an aggregate.
+    pub(super) fn has(&self, is_such: impl Fn(&Aggregate) -> bool) -> bool {
+        self.definitions().any(|measure| is_such(&measure.aggregate))
+    }
+
+    /// Returns the position of the value that a measure reads.
+    pub(super) fn value_of(&self, measure: &Measure) -> Option<usize> {
+        self.footer.schema().values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value())
+    }
+}

@@ -1,0 +1,314 @@
+//! Adds up the events and totals of a cold table, into a rollup for each span.
+//!
+//! Owns: reading the source that the planner chose for each slice, and the facts of that read.
+//! Does not own: the choice (`plan`), single events (`events`), the rows of a site (`rows`).
+
+mod events;
+mod rows;
+
+use super::footer::{IndexedSlice, TotalsPlace};
+use super::plan::{ColdPlan, Source};
+use super::request::Purpose;
+use super::section::SectionReader;
+use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
+use crate::day::DayStart;
+use crate::format::segment::{FetchedRanges, SegmentError};
+use bytes::Bytes;
+use rows::SiteRows;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::hot_keys::{unsalted_url, url_of};
+use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
+use tidemark_model::data::rows::builder::{RollupBuilder, TextList as _};
+use tidemark_model::data::schema::{Aggregate, Schema};
+use tidemark_model::data::sharding::page_hash;
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::partial::PartialFacts;
+
+/// Rows of a cold table.
+#[derive(Debug, Default)]
+pub struct ColdRows {
+    /// A rollup for each span with rows or facts, ascending. The limit on values is applied already.
+    pub rollups: Vec<Arc<Bucket>>,
+    /// Facts that the rollups do not show.
+    pub facts: PartialFacts,
+    /// By the start of a span: the largest number of a page that was left out (see [`first_pages`](super::ColdRequest::first_pages)).
+    pub left_out: BTreeMap<BucketStart, u64>,
+    /// URLs with salted pages, which a filter may have removed from the rollups. Other shards can still have rows of these URLs.
+    pub salted_urls: BTreeSet<String>,
+}
+
+impl ColdRows {
+    /// Estimates the size on the heap, for caches.
+    pub fn heap_bytes(&self) -> usize {
+        let rollups = self.rollups.iter().map(|rollup| rollup.heap_bytes() + size_of::<Bucket>());
+        rollups.chain(self.salted_urls.iter().map(|url| url.len() + size_of::<String>())).sum()
+    }
+}
+
+impl ColdPlan {
+    /// Reads the requested rows from the bytes of [`ranges`](Self::ranges), each with its start.
+    ///
+    /// # Errors
+    /// If these are other ranges, the bytes differ from the committed ones, or they are invalid.
+    pub fn read(&self, parts: impl IntoIterator<Item = (u64, Bytes)>) -> Result<ColdRows, SegmentError> {
+        let parts = FetchedRanges::of_parts(self.footer.path(), parts);
+        let mut builder =
+            RollupBuilder::new(Arc::new(self.schema()), self.footer.shards(), self.request.value_limit, None);
+        let mut rows = ColdRows::default();
+        for position in self.sites() {
+            let scan = SiteScan {
+                plan: self,
+                site: &self.footer.site(position).name,
+                section: SectionReader::open(&self.footer, position, parts.clone())?,
+                rows: SiteRows::new(self),
+                passes: HashMap::new(),
+            };
+            scan.run(&mut builder, &mut rows)?;
+        }
+        Ok(ColdRows { rollups: builder.finish().into_iter().map(Arc::new).collect(), ..rows })
+    }
+
+    /// Returns the schema of the rollups. If it would have no measure, it has the first one of the table, without values.
+    fn schema(&self) -> Schema {
+        let schema = self.footer.schema();
+        let dimensions = self.fields.iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
+        let dimensions = dimensions.map(|dimension| schema.dimensions()[dimension].clone()).collect();
+        let unread = schema.measures().first().filter(|_| self.measures.is_empty());
+        match Schema::new(dimensions, self.definitions().chain(unread).cloned().collect()) {
+            Ok(schema) => schema,
+            Err(error) => unreachable!("a part of a valid schema is valid: {error}"),
+        }
+    }
+}
+
+struct SiteScan<'a> {
+    plan: &'a ColdPlan,
+    site: &'a str,
+    section: SectionReader,
+    rows: SiteRows<'a>,
+    /// By field and text: true if the request includes it.
+    passes: HashMap<usize, Arc<Vec<bool>>>,
+}
+
+impl SiteScan<'_> {
+    fn run(mut self, builder: &mut RollupBuilder<'_>, result: &mut ColdRows) -> Result<(), SegmentError> {
+        let plan = self.plan;
+        let facts = &mut result.facts;
+        let index = Arc::clone(&self.section.index);
+        let mut site_facts: BTreeMap<usize, SiteFacts> = BTreeMap::new();
+        for slice in index.slices.iter().filter(|slice| !plan.spans_of(slice).is_empty()) {
+            if plan.has_first_shard() {
+                self.add_facts(slice, &mut site_facts)?;
+            }
+            let Some(source) = plan.source(slice) else { continue };
+            self.note(slice, source, facts)?;
+            match (source, &slice.totals, &slice.events) {
+                _ if !plan.reads(source) => {}
+                (Source::SiteTotals, Some(place), _) => self.add_site_totals(slice, place)?,
+                (Source::KeyTotals(field), Some(place), _) => self.add_key_totals(slice, place, field)?,
+                (Source::Events, _, Some(place)) => self.add_events(slice, place)?,
+                _ => facts.note_gap(format!(
+                    "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only",
+                    self.site,
+                    DayStart::of(slice.head.first).to_string().get(..7).unwrap_or_default(),
+                )),
+            }
+        }
+        for (span, of_span) in site_facts {
+            builder.add_facts(
+                self.site,
+                plan.request.spans[span].first,
+                plan.footer.shards().shard_of(0),
+                &of_span,
+            );
+        }
+        if let Some(count) = plan.request.first_pages.filter(|_| !self.rows.is_empty()) {
+            self.rows.keep_first_pages(count, &*self.section.texts(URL)?, &mut result.left_out);
+        }
+        self.note_salted_urls(&mut result.salted_urls)?;
+        self.finish(builder)
+    }
+
+    /// Adds the URLs that have salted pages, if rows of URLs are filtered by a dimension. Without such a filter the rows show these pages.
+    fn note_salted_urls(&mut self, urls: &mut BTreeSet<String>) -> Result<(), SegmentError> {
+        let fields = &self.plan.fields;
+        let has_url_rows = fields.iter().any(|named| named.field == URL && named.is_grouped);
+        if has_url_rows && fields.iter().any(|named| named.field != URL && !named.predicates.is_empty()) {
+            urls.extend(self.section.texts(URL)?.iter().filter_map(unsalted_url).map(str::to_owned));
+        }
+        Ok(())
+    }
+
+    fn add_facts(
+        &mut self,
+        slice: &IndexedSlice,
+        by_span: &mut BTreeMap<usize, SiteFacts>,
+    ) -> Result<(), SegmentError> {
+        if let Some(span) = self.plan.only_span(slice) {
+            let all = by_span.entry(span).or_default();
+            return self.section.read_facts(slice, |_, facts| all.merge(facts));
+        }
+        self.section.read_facts(slice, |bucket, facts| {
+            if let Some(span) = self.plan.span_of(bucket) {
+                by_span.entry(span).or_default().merge(facts);
+            }
+        })
+    }
+
+    /// Adds the facts of reading a slice.
+    fn note(
+        &mut self,
+        slice: &IndexedSlice,
+        source: Source,
+        facts: &mut PartialFacts,
+    ) -> Result<(), SegmentError> {
+        let dimensions = self.plan.footer.schema().dimensions();
+        let table = match source {
+            Source::SiteTotals => "totals".to_owned(),
+            Source::KeyTotals(URL) => "totals by url".to_owned(),
+            Source::KeyTotals(field) => format!("totals by {}", dimensions[field - DIMENSIONS]),
+            Source::Events => "events".to_owned(),
+            Source::Missing => return Ok(()),
+        };
+        facts.from_tables.insert(table);
+        if source == Source::Events {
+            facts.rows_scanned += slice.head.events as u64;
+        }
+        let named = self.plan.fields.iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
+        let capped = named.filter(|&dimension| slice.head.is_capped(dimension));
+        facts.capped.extend(capped.map(|dimension| dimensions[dimension].clone()));
+
+        // Rows that several nodes add to are right only if all nodes see the slice in the same form.
+        let has_url_rows = self.plan.fields.iter().any(|named| named.field == URL && named.is_grouped);
+        let is_anonymous = !matches!(slice.head.visitors, Visitors::Hashes(_));
+        let counts_anonymous = is_anonymous && self.plan.has(|aggregate| *aggregate == Aggregate::Unique);
+        if (source.lacks_shards() || counts_anonymous) && (!has_url_rows || self.has_hot_url(slice)?) {
+            let form = (slice.head.events as u64) << 2
+                | u64::from(counts_anonymous) << 1
+                | u64::from(source.lacks_shards());
+            let digest =
+                made_up_hash(hash_text(self.site) ^ u64::from(slice.head.first.as_unix_seconds()), form);
+            facts.history_digest = facts.history_digest.wrapping_add(digest);
+        }
+        Ok(())
+    }
+
+    /// Returns true if a URL of the slice has pages in several shards. The row of any other URL comes from one node.
+    fn has_hot_url(&mut self, slice: &IndexedSlice) -> Result<bool, SegmentError> {
+        let pages = self.section.texts(URL)?;
+        Ok(self.section.keys(slice, URL)?.iter().any(|&page| unsalted_url(pages.text(page)).is_some()))
+    }
+
+    fn add_site_totals(&mut self, slice: &IndexedSlice, place: &TotalsPlace) -> Result<(), SegmentError> {
+        let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
+        let row = self.rows.row(span, &[]);
+        for ((column, _), &measure) in self.rows.measures().zip(&self.plan.measures) {
+            column.merge_rows(&self.section.site_totals(measure, &place.site)?, &[row]);
+        }
+        Ok(())
+    }
+
+    fn add_key_totals(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &TotalsPlace,
+        field: usize,
+    ) -> Result<(), SegmentError> {
+        let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
+        let keys = self.section.keys(slice, field)?;
+        let passes = self.passes(field)?;
+        // The field is the first one of the request. Only an export groups by further ones, which are not set.
+        let mut key = vec![0; self.plan.fields.iter().filter(|named| named.is_grouped).count()];
+        let mut row_of = |&text: &u32| {
+            if passes.as_ref().is_some_and(|passes| !passes[text as usize]) {
+                return NO_ROW;
+            }
+            if let Some(first) = key.first_mut() {
+                *first = text;
+            }
+            self.rows.row(span, &key)
+        };
+        let rows: Vec<u32> = keys.iter().map(&mut row_of).collect();
+        let seed = hash_text(self.site) ^ u64::from(slice.head.first.as_unix_seconds());
+        for ((column, _), &measure) in self.rows.measures().zip(&self.plan.measures) {
+            let totals = self.section.key_totals(field, measure, &place.by_key[field])?;
+            let totals = rows
+                .iter()
+                .zip(totals.iter())
+                .filter(|(row, _)| **row != NO_ROW)
+                .map(|(&row, &total)| (row as usize, total));
+            match column {
+                MeasureColumn::Integers(sums) => {
+                    for (row, total) in totals {
+                        sums[row] = sums[row].saturating_add(total);
+                    }
+                }
+                MeasureColumn::Uniques(sets) if self.plan.request.purpose == Purpose::Export => {
+                    for (row, visitors) in totals {
+                        for number in 0..visitors.min(slice.head.events as u64) {
+                            sets[row].insert(made_up_hash(seed, (row as u64) << 32 | number));
+                        }
+                    }
+                }
+                MeasureColumn::Uniques(sets) => {
+                    for (row, visitors) in totals {
+                        sets[row].add_anonymous(visitors);
+                    }
+                }
+                MeasureColumn::Distributions(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns for each text of a field whether the request includes it; `None` if it includes all.
+    fn passes(&mut self, field: usize) -> Result<Option<Arc<Vec<bool>>>, SegmentError> {
+        let request = &self.plan.request;
+        let named = self.plan.fields.iter().find(|named| named.field == field);
+        let predicates = named.map_or(&[][..], |named| &named.predicates);
+        let pages = request.pages.as_ref().filter(|_| field == URL);
+        let shards = request.shards.as_ref().filter(|_| field == URL);
+        if predicates.is_empty() && pages.is_none() && shards.is_none() {
+            return Ok(None);
+        }
+        if !self.passes.contains_key(&field) {
+            let count = self.plan.footer.shards();
+            let passes = |text: &str| {
+                let value = if field == URL { url_of(text) } else { text };
+                predicates.iter().all(|predicate| predicate.passes_on(self.site, value))
+                    && shards.is_none_or(|shards| shards.contains(count.shard_of(page_hash(self.site, text))))
+            };
+            let texts = self.section.texts(field)?;
+            // Pages and texts both ascend.
+            let mut pages = pages.map(|pages| pages.iter().peekable());
+            let mut is_requested = |text: &str| {
+                let Some(pages) = &mut pages else { return true };
+                while pages.next_if(|page| page.as_str() < text).is_some() {}
+                pages.peek().is_some_and(|page| page.as_str() == text)
+            };
+            let passes = texts.iter().map(|text| is_requested(text) && passes(text)).collect();
+            self.passes.insert(field, Arc::new(passes));
+        }
+        Ok(self.passes.get(&field).cloned())
+    }
+
+    fn finish(mut self, builder: &mut RollupBuilder<'_>) -> Result<(), SegmentError> {
+        if self.rows.is_empty() {
+            return Ok(());
+        }
+        let mut texts = Vec::new();
+        for named in &self.plan.fields {
+            let of_field = self.section.texts(named.field)?;
+            let passing =
+                self.passes(named.field)?.and_then(|passes| passes.iter().position(|&passes| passes));
+
+            texts.push((of_field, passing.unwrap_or_default() as u32));
+        }
+        self.rows.finish(self.site, &texts, builder);
+        Ok(())
+    }
+}

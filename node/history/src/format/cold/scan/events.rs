@@ -1,0 +1,152 @@
+//! Scans the events of a slice: selects them, finds their rows, and adds them to the measures.
+
+use super::SiteScan;
+use crate::format::cold::footer::{EventsPlace, IndexedSlice};
+use crate::format::cold::slice::{KIND, URL, Visitors, made_up_hash};
+use crate::format::segment::SegmentError;
+use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
+use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::schema::Aggregate;
+use tidemark_model::query::scan::Groups;
+
+impl SiteScan<'_> {
+    pub(super) fn add_events(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+    ) -> Result<(), SegmentError> {
+        let events = self.select(slice, place)?;
+        if events.is_empty() {
+            return Ok(());
+        }
+        let rows = self.rows_of(slice, place, &events)?;
+        let plan = self.plan;
+        let kind_texts = self.section.texts(KIND)?;
+        let kind_keys = self.section.keys(slice, KIND)?;
+        let kinds =
+            if kind_keys.len() == 1 { Vec::new() } else { self.section.event_keys(slice, place, KIND)? };
+        let kind_of = |event: usize| kinds.get(event).map_or(0, |&kind| kind as usize);
+        let has_visitors = plan.has(|aggregate| *aggregate == Aggregate::Unique);
+        let visitors = if has_visitors { self.section.visitors(slice, place)? } else { Vec::new() };
+        for ((column, pending), measure) in self.rows.measures().zip(plan.definitions()) {
+            let counts: Vec<bool> =
+                kind_keys.iter().map(|&kind| measure.counts(kind_texts.text(kind))).collect();
+            let pairs = events.iter().zip(&rows).map(|(&event, &row)| (event as usize, row));
+            let counted = pairs.filter(|&(event, row)| row != NO_ROW && counts[kind_of(event)]);
+            let values = plan.value_of(measure).map(|value| self.section.values(place, value)).transpose()?;
+            match (column, values.as_deref()) {
+                (MeasureColumn::Integers(counts), None) => {
+                    for (_, row) in counted {
+                        counts[row as usize] = counts[row as usize].saturating_add(1);
+                    }
+                }
+                (MeasureColumn::Integers(sums), Some(values)) => {
+                    for (event, row) in counted {
+                        sums[row as usize] =
+                            sums[row as usize].saturating_add(values[event].saturating_sub(1));
+                    }
+                }
+                (MeasureColumn::Distributions(distributions), values) => {
+                    let values = values.unwrap_or_default();
+                    for (event, row) in counted.filter(|&(event, _)| values[event] != 0) {
+                        distributions[row as usize].record(values[event] - 1);
+                    }
+                }
+                (MeasureColumn::Uniques(sets), _) => {
+                    let list = self.section.list(place)?;
+                    let list: &[u64] = &list;
+                    for (event, row) in counted.filter(|&(event, _)| visitors[event] != 0) {
+                        let hash = match slice.head.visitors {
+                            Visitors::Numbers(seed) => made_up_hash(seed, visitors[event].into()),
+                            Visitors::Hashes(_) | Visitors::Pseudonyms(_) => {
+                                list[visitors[event] as usize - 1]
+                            }
+                        };
+                        pending.insert(sets, row, hash);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the positions of the events that pass the filters and belong to the shards.
+    fn select(&mut self, slice: &IndexedSlice, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
+        let mut events: Vec<u32> = Vec::new();
+        if let Some(passes) = self.passes_by_key(slice, URL)? {
+            let mut start = 0;
+            for (&run, passes) in self.section.runs(place)?.iter().zip(passes) {
+                let end = start + run as u32;
+                events.extend(if passes { start..end } else { 0..0 });
+                start = end;
+            }
+        } else {
+            events.extend(0..slice.head.events as u32);
+        }
+        for named in self.plan.fields.iter().filter(|named| named.field != URL) {
+            let Some(passes) = self.passes_by_key(slice, named.field)? else { continue };
+            if events.is_empty() || !passes.contains(&true) {
+                return Ok(Vec::new());
+            }
+            let keys = self.section.event_keys(slice, place, named.field)?;
+            // Without a branch, because the processor cannot predict which events pass.
+            let mut kept = 0;
+            for at in 0..events.len() {
+                let event = events[at];
+                events[kept] = event;
+                kept += usize::from(passes[keys[event as usize] as usize]);
+            }
+            events.truncate(kept);
+        }
+        Ok(events)
+    }
+
+    /// Returns for each key of a slice whether the request includes it; `None` if it includes all.
+    fn passes_by_key(
+        &mut self,
+        slice: &IndexedSlice,
+        field: usize,
+    ) -> Result<Option<Vec<bool>>, SegmentError> {
+        let Some(passes) = self.passes(field)? else { return Ok(None) };
+        Ok(Some(self.section.keys(slice, field)?.iter().map(|&text| passes[text as usize]).collect()))
+    }
+
+    /// Returns the row of each of these events, or [`NO_ROW`] if no span has it.
+    fn rows_of(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+        events: &[u32],
+    ) -> Result<Vec<u32>, SegmentError> {
+        let plan = self.plan;
+        let spans = plan.spans_of(slice);
+        let mut groups = Groups::new(events.len());
+        let is_divided = plan.only_span(slice).is_none();
+        if is_divided {
+            // Buckets without a span get the position after the last one.
+            let span_at =
+                |offset| plan.span_of(slice.head.bucket_at(offset)).unwrap_or(spans.end) - spans.start;
+            let by_bucket: Vec<u32> =
+                (0..slice.head.bucket_count()).map(|offset| span_at(offset) as u32).collect();
+            let buckets = self.section.buckets(slice, place)?;
+            let ids: Vec<u32> =
+                events.iter().map(|&event| by_bucket[buckets[event as usize] as usize]).collect();
+            groups.split(&ids, spans.len() + 1);
+        }
+        let mut texts_by_key = Vec::new();
+        for named in plan.fields.iter().filter(|named| named.is_grouped) {
+            let texts = self.section.keys(slice, named.field)?;
+            let keys = self.section.event_keys(slice, place, named.field)?;
+            groups.split(&events.iter().map(|&event| keys[event as usize]).collect::<Vec<_>>(), texts.len());
+            texts_by_key.push(texts);
+        }
+        let mut key = Vec::new();
+        Ok(groups.rows(|ids| {
+            let (span, ids) = ids.split_at(usize::from(is_divided));
+            let span = spans.start + span.first().map_or(0, |&span| span as usize);
+            key.clear();
+            key.extend(ids.iter().zip(&texts_by_key).map(|(&id, texts)| texts[id as usize]));
+            if spans.contains(&span) { self.rows.row(span, &key) } else { NO_ROW }
+        }))
+    }
+}

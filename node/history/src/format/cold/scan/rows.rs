@@ -1,0 +1,153 @@
+//! Rows of one site while its slices are scanned.
+//!
+//! Owns: finding the row of a span and a key, and the measures of the rows.
+//! Does not own: merging rows with equal keys, which the builder of rollups does.
+
+use crate::format::cold::plan::ColdPlan;
+use crate::format::cold::slice::URL;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use tidemark_model::data::hot_keys::unsalted_url;
+use tidemark_model::data::measure::unique::PendingHashes;
+use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
+use tidemark_model::data::rows::builder::{PackedTexts, RollupBuilder, RowColumns, RowMeasures, TextColumn};
+use tidemark_model::data::time::BucketStart;
+
+/// Rows of a site. A key has the position of a text for each field that the request groups by.
+pub(super) struct SiteRows<'a> {
+    plan: &'a ColdPlan,
+    /// By row: the first bucket of its span.
+    starts: Vec<BucketStart>,
+    /// By grouped field and row.
+    keys: Vec<Vec<u32>>,
+    measures: Vec<MeasureColumn>,
+    pending: Vec<PendingHashes>,
+    /// For keys of at most one field, by text: its newest row. Slices ascend by time, so an older row is rarely needed again.
+    newest: Vec<u32>,
+    /// For longer keys: the rows of the span `indexed_span`.
+    by_key: HashMap<Vec<u32>, u32>,
+    indexed_span: usize,
+}
+
+impl<'a> SiteRows<'a> {
+    pub(super) fn new(plan: &'a ColdPlan) -> Self {
+        Self {
+            plan,
+            starts: Vec::new(),
+            keys: plan.fields.iter().filter(|named| named.is_grouped).map(|_| Vec::new()).collect(),
+            measures: plan.definitions().map(|measure| MeasureColumn::new(&measure.aggregate)).collect(),
+            pending: plan.definitions().map(|_| PendingHashes::default()).collect(),
+            newest: Vec::new(),
+            by_key: HashMap::new(),
+            indexed_span: 0,
+        }
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.starts.is_empty()
+    }
+
+    /// Returns a row for a key in a span.
+    pub(super) fn row(&mut self, span: usize, key: &[u32]) -> u32 {
+        let start = self.plan.request.spans[span].first;
+        let row = if key.len() <= 1 {
+            let text = key.first().map_or(0, |&text| text as usize);
+            if self.newest.len() <= text {
+                self.newest.resize(text + 1, NO_ROW);
+            }
+            &mut self.newest[text]
+        } else {
+            if std::mem::replace(&mut self.indexed_span, span) != span {
+                self.by_key = HashMap::new();
+            }
+            self.by_key.entry(key.to_vec()).or_insert(NO_ROW)
+        };
+        if self.starts.get(*row as usize) != Some(&start) {
+            *row = self.starts.len() as u32;
+            self.starts.push(start);
+            for (column, &text) in self.keys.iter_mut().zip(key) {
+                column.push(text);
+            }
+        }
+        *row
+    }
+
+    /// Returns the measures of the plan, with an entry for each row.
+    pub(super) fn measures(&mut self) -> impl Iterator<Item = (&mut MeasureColumn, &mut PendingHashes)> {
+        for column in &mut self.measures {
+            column.resize(self.starts.len());
+        }
+        self.measures.iter_mut().zip(&mut self.pending)
+    }
+
+    /// Drops all pages of each span except the `count` largest and the salted ones. Raises `left_out` to the largest number that it drops.
+    pub(super) fn keep_first_pages(
+        &mut self,
+        count: usize,
+        pages: &PackedTexts,
+        left_out: &mut BTreeMap<BucketStart, u64>,
+    ) {
+        if self.starts.len() <= count {
+            return;
+        }
+        for (column, pending) in self.measures() {
+            column.finish(pending);
+        }
+        let ([keys], [column]) = (&mut self.keys[..], &mut self.measures[..]) else { return };
+        let is_salted: Vec<bool> = pages.iter().map(|page| unsalted_url(page).is_some()).collect();
+        let mut kept = Vec::new();
+        let mut by_span: BTreeMap<BucketStart, Vec<(u64, u32)>> = BTreeMap::new();
+        for (row, (&page, &start)) in keys.iter().zip(&self.starts).enumerate() {
+            if is_salted[page as usize] {
+                kept.push(row as u32);
+            } else {
+                by_span.entry(start).or_default().push((column.number(row), row as u32));
+            }
+        }
+        for (start, mut rows) in by_span {
+            if rows.len() > count {
+                let (_, &mut (largest, _), _) =
+                    rows.select_nth_unstable_by_key(count, |&(number, _)| Reverse(number));
+                let most = left_out.entry(start).or_default();
+                *most = largest.max(*most);
+                rows.truncate(count);
+            }
+            kept.extend(rows.into_iter().map(|(_, row)| row));
+        }
+        kept.sort_unstable();
+        *column = column.pick(&kept);
+        *keys = kept.iter().map(|&row| keys[row as usize]).collect();
+        self.starts = kept.iter().map(|&row| self.starts[row as usize]).collect();
+    }
+
+    /// Adds the rows to rollups. `texts` has those of each named field, and the position of the one that rows have if they are not grouped by it.
+    pub(super) fn finish(
+        mut self,
+        site: &str,
+        texts: &[(Arc<PackedTexts>, u32)],
+        builder: &mut RollupBuilder<'_>,
+    ) {
+        for (column, pending) in self.measures() {
+            column.finish(pending);
+        }
+        let len = self.starts.len();
+        let mut grouped = self.keys.into_iter();
+        let mut ids: Vec<Vec<u32>> = Vec::new();
+        for (named, (_, passing)) in self.plan.fields.iter().zip(texts) {
+            ids.push(if named.is_grouped { grouped.next().unwrap_or_default() } else { vec![*passing; len] });
+        }
+        let mut columns: Vec<TextColumn<'_>> =
+            texts.iter().zip(&ids).map(|((texts, _), rows)| TextColumn { texts: &**texts, rows }).collect();
+        let no_url = vec![String::new()];
+        let zeros = vec![0; len];
+        let has_urls = self.plan.fields.first().is_some_and(|named| named.field == URL);
+        builder.add(&RowColumns {
+            sites: vec![(site, len)],
+            buckets: &self.starts,
+            urls: if has_urls { columns.remove(0) } else { TextColumn { texts: &no_url, rows: &zeros } },
+            dimensions: columns,
+            measures: RowMeasures::Rows(&self.measures),
+        });
+    }
+}

@@ -1,0 +1,381 @@
+//! Reads the section of a site.
+//!
+//! Owns: verifying, decoding and validating the columns of its slices.
+//! Does not own: choosing the columns (`plan`), adding them up (`scan`).
+
+use super::codec::Decoder;
+use super::footer::{
+    Chunk, ColdFooter, Entries, EventColumn, EventsPlace, FieldPart, IndexedSlice, SectionIndex,
+};
+use super::slice::{Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
+use super::totals::{MeasureTotals, Totals};
+use crate::format::segment::{FetchedRanges, FormatError, SegmentError};
+use bytes::Bytes;
+use prost::Message as _;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::{Deref, Range};
+use std::sync::Arc;
+use tidemark_model::data::measure::MeasureColumn;
+use tidemark_model::data::rows::builder::{PackedTexts, TextList as _};
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
+use tidemark_proto::v1;
+
+/// Kinds of facts.
+pub(super) const COUNTED: u64 = 0;
+pub(super) const LATE: u64 = 1;
+pub(super) const DUPLICATE: u64 = 2;
+/// Milliseconds from the start of the bucket to its newest event.
+pub(super) const NEWEST: u64 = 3;
+/// Plus the number of the reason.
+pub(super) const REJECTED: u64 = 4;
+
+/// Numbers of one slice in a decoded chunk.
+pub(super) struct Numbers(Arc<Vec<u64>>, Range<usize>);
+
+impl Deref for Numbers {
+    type Target = [u64];
+
+    fn deref(&self) -> &[u64] {
+        &self.0[self.1.clone()]
+    }
+}
+
+/// Reader of a site's section. It keeps the last block of each column, so slices are best read in order.
+pub(crate) struct SectionReader {
+    footer: ColdFooter,
+    pub(super) index: Arc<SectionIndex>,
+    parts: FetchedRanges,
+    decoder: Decoder,
+    texts: HashMap<usize, Arc<PackedTexts>>,
+    site_totals: HashMap<usize, MeasureColumn>,
+    /// By chunk with the block 0: the chunk that was decoded last.
+    numbers: HashMap<Chunk, (Chunk, Arc<Vec<u64>>)>,
+}
+
+impl SectionReader {
+    /// Opens the site at a position of the footer, from all bytes of its section.
+    pub(crate) fn of_bytes(footer: &ColdFooter, position: usize, bytes: Bytes) -> Result<Self, SegmentError> {
+        Self::open(
+            footer,
+            position,
+            FetchedRanges::of_parts(footer.path(), [(footer.section(position).start, bytes)]),
+        )
+    }
+
+    pub(super) fn open(
+        footer: &ColdFooter,
+        position: usize,
+        parts: FetchedRanges,
+    ) -> Result<Self, SegmentError> {
+        let site = footer.site(position);
+        let section = footer.section(position);
+        let index = if site.index.is_empty() {
+            let bytes = parts.verified(&section, site.checksum, "a site")?;
+            bytes.slice(bytes.len().saturating_sub(site.index_bytes as usize)..)
+        } else {
+            site.index.clone()
+        };
+        let unreadable = |error: FormatError| error.unreadable(footer.path());
+        Ok(Self {
+            index: Arc::new(SectionIndex::decode(&index, &section, footer.schema()).map_err(unreadable)?),
+            footer: footer.clone(),
+            parts,
+            decoder: Decoder::new().map_err(unreadable)?,
+            texts: HashMap::new(),
+            site_totals: HashMap::new(),
+            numbers: HashMap::new(),
+        })
+    }
+
+    pub(crate) fn heads(&self) -> Vec<SliceHead> {
+        self.index.slices.iter().map(|slice| slice.head).collect()
+    }
+
+    pub(crate) fn slice(&mut self, position: usize) -> Result<Slice, SegmentError> {
+        let index = Arc::clone(&self.index);
+        let slice = &index.slices[position];
+        let mut keys = Vec::new();
+        for field in 0..slice.keys.len() {
+            let texts = self.texts(field)?;
+            let of_field: Vec<String> =
+                self.keys(slice, field)?.iter().map(|&key| texts.text(key).to_owned()).collect();
+            if !of_field.is_sorted_by(|a, b| a < b) {
+                return Err(self.invalid("its keys do not ascend"));
+            }
+            keys.push(of_field);
+        }
+        let mut facts: BTreeMap<BucketStart, SiteFacts> = BTreeMap::new();
+        self.read_facts(slice, |bucket, more| facts.entry(bucket).or_default().merge(more))?;
+        let events = slice.events.as_ref().map(|place| self.events(slice, place)).transpose()?;
+        Ok(Slice { head: slice.head, keys, facts, events, totals: self.totals(slice)? })
+    }
+
+    /// Returns each visitor of a slice with a hash, and the first and last bucket of the visitor's events.
+    pub(crate) fn visits(
+        &mut self,
+        position: usize,
+    ) -> Result<Vec<(u64, BucketStart, BucketStart)>, SegmentError> {
+        let index = Arc::clone(&self.index);
+        let slice = &index.slices[position];
+        let Some(place) = slice.events.as_ref().filter(|_| slice.head.has_hashes()) else {
+            return Ok(Vec::new());
+        };
+        let mut offsets = vec![(u32::MAX, 0); slice.head.visitors.listed() + 1];
+        for (visitor, bucket) in self.visitors(slice, place)?.into_iter().zip(self.buckets(slice, place)?) {
+            let (first, last) = &mut offsets[visitor as usize];
+            *first = bucket.min(*first);
+            *last = bucket.max(*last);
+        }
+        let list = self.list(place)?;
+        let visits = list.iter().zip(&offsets[1..]);
+        Ok(visits
+            .map(|(&hash, &(first, last))| (hash, slice.head.bucket_at(first), slice.head.bucket_at(last)))
+            .collect())
+    }
+
+    fn events(&mut self, slice: &IndexedSlice, place: &EventsPlace) -> Result<Events, SegmentError> {
+        let schema = Arc::clone(self.footer.schema());
+        let mut keys = Vec::new();
+        for field in 0..field_count(&schema) {
+            let has_choice = slice.keys[field].range.len() > 1;
+            keys.push(if has_choice { self.event_keys(slice, place, field)? } else { Vec::new() });
+        }
+        let mut values = Vec::new();
+        for value in 0..schema.values().len() {
+            let numbers = self.values(place, value)?;
+            values.push(if numbers.iter().any(|&number| number != 0) {
+                numbers.to_vec()
+            } else {
+                Vec::new()
+            });
+        }
+        Ok(Events {
+            keys,
+            bucket: self.buckets(slice, place)?,
+            visitor: self.visitors(slice, place)?,
+            list: self.list(place)?.to_vec(),
+            values,
+        })
+    }
+
+    fn totals(&mut self, slice: &IndexedSlice) -> Result<Option<Totals>, SegmentError> {
+        let Some(place) = &slice.totals else { return Ok(None) };
+        let mut totals = Vec::new();
+        for measure in 0..self.footer.schema().measures().len() {
+            let mut by_key = Vec::new();
+            for (field, entries) in place.by_key.iter().enumerate() {
+                by_key.push(self.key_totals(field, measure, entries)?.to_vec());
+            }
+            totals.push(MeasureTotals { site: self.site_totals(measure, &place.site)?, by_key });
+        }
+        Ok(Some(Totals(totals)))
+    }
+
+    /// Returns the texts of a field. The first one is empty.
+    pub(super) fn texts(&mut self, field: usize) -> Result<Arc<PackedTexts>, SegmentError> {
+        if let Some(texts) = self.texts.get(&field) {
+            return Ok(Arc::clone(texts));
+        }
+        let bytes = self.bytes(Chunk::Field(field as u8, FieldPart::Texts))?;
+        let mut texts = PackedTexts::default();
+        if bytes.is_empty() {
+            texts.push("");
+        } else {
+            texts = self.decoder.texts(&bytes).map_err(|error| error.unreadable(self.footer.path()))?;
+        }
+        if texts.iter().next() != Some("") {
+            return Err(self.invalid("its first text is not empty"));
+        }
+        Ok(Arc::clone(self.texts.entry(field).or_insert(Arc::new(texts))))
+    }
+
+    /// Returns the positions of a slice's keys among the texts.
+    pub(super) fn keys(&mut self, slice: &IndexedSlice, field: usize) -> Result<Vec<u32>, SegmentError> {
+        let distances = self.numbers(Chunk::Field(field as u8, FieldPart::Keys), &slice.keys[field])?;
+        let mut position = 0_u64;
+        let next = |distance: &u64| {
+            position = position.saturating_add(*distance);
+            position as u32
+        };
+        let keys = distances.iter().map(next).collect();
+        if position >= self.texts(field)?.text_count() as u64 {
+            return Err(self.invalid("a key has no text"));
+        }
+        Ok(keys)
+    }
+
+    /// Calls `add` with each fact of a slice.
+    pub(super) fn read_facts(
+        &mut self,
+        slice: &IndexedSlice,
+        mut add: impl FnMut(BucketStart, &SiteFacts),
+    ) -> Result<(), SegmentError> {
+        let offsets = self.numbers(Chunk::Facts(0), &slice.facts)?;
+        let kinds = self.numbers(Chunk::Facts(1), &slice.facts)?;
+        let numbers = self.numbers(Chunk::Facts(2), &slice.facts)?;
+        for ((&offset, &kind), &number) in offsets.iter().zip(kinds.iter()).zip(numbers.iter()) {
+            // The limit on numbers keeps their sums from overflowing.
+            if offset >= u64::from(slice.head.bucket_count()) || number > u64::from(u32::MAX) << 4 {
+                return Err(self.invalid("a fact is out of range"));
+            }
+            let bucket = slice.head.bucket_at(offset as u32);
+            let start_ms = bucket.time().as_unix_ms();
+            let mut facts = SiteFacts::default();
+            match kind {
+                COUNTED => facts = SiteFacts { counted: number, newest_event_ms: Some(start_ms), ..facts },
+                LATE => facts.late = number,
+                DUPLICATE => facts.duplicate = number,
+                NEWEST => {
+                    facts.newest_event_ms =
+                        Some(start_ms + (number % u64::from(1000 * BUCKET_SECONDS)) as i64)
+                }
+                _ => {
+                    let reason =
+                        i32::try_from(kind - REJECTED).ok().and_then(|reason| reason.try_into().ok());
+                    facts.rejected.insert(reason.unwrap_or_default(), number);
+                }
+            }
+            add(bucket, &facts);
+        }
+        Ok(())
+    }
+
+    /// Returns the total of a whole slice, as one row.
+    pub(super) fn site_totals(
+        &mut self,
+        measure: usize,
+        row: &Entries,
+    ) -> Result<MeasureColumn, SegmentError> {
+        if !self.site_totals.contains_key(&measure) {
+            let bytes = self.bytes(Chunk::SiteTotals(measure as u8))?;
+            let aggregate = &self.footer.schema().measures()[measure].aggregate;
+            let wire =
+                self.decoder.bytes(&bytes).ok().and_then(|bytes| v1::MeasureColumn::decode(&bytes[..]).ok());
+            let column =
+                wire.and_then(|wire| MeasureColumn::from_wire(wire, aggregate, self.index.lengths[row.list]));
+            let column = column.ok_or_else(|| self.invalid("the totals of a site are malformed"))?;
+            self.site_totals.insert(measure, column);
+        }
+        Ok(self.site_totals[&measure].pick(&[row.range.start as u32]))
+    }
+
+    /// Returns the total of each key.
+    pub(super) fn key_totals(
+        &mut self,
+        field: usize,
+        measure: usize,
+        keys: &Entries,
+    ) -> Result<Numbers, SegmentError> {
+        self.numbers(Chunk::Field(field as u8, FieldPart::Totals(measure as u8)), keys)
+    }
+
+    /// Returns the number of events of each URL of a slice.
+    pub(super) fn runs(&mut self, place: &EventsPlace) -> Result<Numbers, SegmentError> {
+        let runs = self.numbers(Chunk::Events(EventColumn::Key(URL as u8), place.block), &place.urls)?;
+        if runs.iter().fold(0_u64, |sum, &run| sum.saturating_add(run)) != place.events.range.len() as u64 {
+            return Err(self.invalid("its URLs have other events than it has"));
+        }
+        Ok(runs)
+    }
+
+    /// Returns the position of each event's key.
+    pub(super) fn event_keys(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+        field: usize,
+    ) -> Result<Vec<u32>, SegmentError> {
+        if field < KIND {
+            let mut keys = Vec::with_capacity(slice.head.events);
+            for (key, &run) in (0..).zip(self.runs(place)?.iter()) {
+                keys.resize(keys.len() + run as usize, key);
+            }
+            return Ok(keys);
+        }
+        let keys = self.numbers(Chunk::Events(EventColumn::Key(field as u8), place.block), &place.events)?;
+        let count = slice.keys[field].range.len() as u64;
+        if keys.iter().fold(false, |is_beyond, &key| is_beyond | (key >= count)) {
+            return Err(self.invalid("an event has no key"));
+        }
+        Ok(keys.iter().map(|&key| key as u32).collect())
+    }
+
+    /// Returns the position of each event's bucket.
+    pub(super) fn buckets(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+    ) -> Result<Vec<u32>, SegmentError> {
+        let distances = self.numbers(Chunk::Events(EventColumn::Bucket, place.block), &place.events)?;
+        let count = u64::from(slice.head.bucket_count());
+        if distances.iter().any(|&distance| distance >= count) {
+            return Err(self.invalid("an event has no bucket"));
+        }
+        let mut offset = 0;
+        let next = |distance: &u64| {
+            offset += distance;
+            offset -= if offset >= count { count } else { 0 };
+            offset as u32
+        };
+        Ok(distances.iter().map(next).collect())
+    }
+
+    /// Returns the number of each event's visitor, or 0.
+    pub(super) fn visitors(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+    ) -> Result<Vec<u32>, SegmentError> {
+        let codes = self.numbers(Chunk::Events(EventColumn::Visitor, place.block), &place.events)?;
+        let mut highest = 0_u64;
+        let mut is_valid = true;
+        let number = |&code: &u64| {
+            highest += u64::from(code == 1);
+            let distance = code.saturating_sub(2);
+            is_valid &= code == 0 || distance < highest;
+            if code == 0 { 0 } else { highest.wrapping_sub(distance) as u32 }
+        };
+        let numbers = codes.iter().map(number).collect();
+        let visitors = slice.head.visitors;
+        if !is_valid || !matches!(visitors, Visitors::Numbers(_)) && highest != visitors.listed() as u64 {
+            return Err(self.invalid("the numbers of its visitors are malformed"));
+        }
+        Ok(numbers)
+    }
+
+    /// Returns the hash or pseudonym of each visitor.
+    pub(super) fn list(&mut self, place: &EventsPlace) -> Result<Numbers, SegmentError> {
+        self.numbers(Chunk::Events(EventColumn::List, place.block), &place.list)
+    }
+
+    /// Returns a value of each event plus one, or 0.
+    pub(super) fn values(&mut self, place: &EventsPlace, value: usize) -> Result<Numbers, SegmentError> {
+        self.numbers(Chunk::Events(EventColumn::Value(value as u8), place.block), &place.events)
+    }
+
+    fn numbers(&mut self, chunk: Chunk, entries: &Entries) -> Result<Numbers, SegmentError> {
+        let slot = if let Chunk::Events(column, _) = chunk { Chunk::Events(column, 0) } else { chunk };
+        if self.numbers.get(&slot).is_none_or(|(decoded, _)| *decoded != chunk) {
+            let bytes = self.bytes(chunk)?;
+            let numbers = self.decoder.numbers(&bytes, self.index.lengths[entries.list]);
+            self.numbers.insert(
+                slot,
+                (chunk, Arc::new(numbers.map_err(|error| error.unreadable(self.footer.path()))?)),
+            );
+        }
+        Ok(Numbers(Arc::clone(&self.numbers[&slot].1), entries.range.clone()))
+    }
+
+    fn bytes(&self, chunk: Chunk) -> Result<Bytes, SegmentError> {
+        let Some((range, checksum)) = self.index.place(chunk) else { return Ok(Bytes::new()) };
+        match checksum {
+            Some(checksum) => self.parts.verified(range, *checksum, "a chunk"),
+            None => self.parts.get(range),
+        }
+    }
+
+    fn invalid(&self, what: &'static str) -> SegmentError {
+        FormatError::from(what).unreadable(self.footer.path())
+    }
+}

@@ -1,0 +1,326 @@
+//! Writes cold tables.
+//!
+//! Owns: the entries that a slice adds to each chunk, blocks, and the texts of a section.
+//! Does not own: the meaning and order of chunks (`footer`), their encoding (`codec`).
+
+use super::codec::Encoder;
+use super::footer::{
+    Chunk, EventColumn, FieldPart, FooterMessage, IndexMessage, MAGIC, SiteMessage, SliceMessage,
+};
+use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED};
+use super::slice::{Events, KIND, Slice, URL, field_count};
+use super::totals::{TOTALS_FROM_EVENTS, Totals};
+use crate::day::DayStart;
+use crate::format::segment::{EncodedSegment, WriteError};
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::measure::MeasureColumn;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::ShardCount;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Number of events from which a block ends. A block has whole slices, and a reader decodes whole blocks.
+const BLOCK_EVENTS: usize = 32_768;
+
+/// Size up to which a section is read as a whole. Transferring this many bytes takes as long as a request to an object store.
+const SMALL_SECTION_BYTES: usize = 256 << 10;
+
+/// Writer of a cold table. It holds the compressed file in memory, and the texts and totals of one site.
+pub(crate) struct ColdWriter {
+    schema: Arc<Schema>,
+    shards: ShardCount,
+    encoder: Encoder,
+    file: Vec<u8>,
+    sites: Vec<SiteMessage>,
+    section: Option<SectionWriter>,
+    days: BTreeSet<DayStart>,
+}
+
+impl ColdWriter {
+    pub(crate) fn new(schema: &Arc<Schema>, shards: ShardCount) -> Result<Self, WriteError> {
+        Ok(Self {
+            schema: Arc::clone(schema),
+            shards,
+            encoder: Encoder::new()?,
+            file: Vec::new(),
+            sites: Vec::new(),
+            section: None,
+            days: BTreeSet::new(),
+        })
+    }
+
+    pub(crate) const fn schema(&self) -> &Arc<Schema> {
+        &self.schema
+    }
+
+    /// Returns whether the next slice can be of this site: sites ascend.
+    pub(crate) fn accepts(&self, site: &str) -> bool {
+        self.section.as_ref().is_none_or(|section| section.site.name.as_str() <= site)
+    }
+
+    /// Adds a slice. A large one gets totals.
+    pub(crate) fn push(&mut self, site: &str, mut slice: Slice) -> Result<(), WriteError> {
+        assert!(self.accepts(site), "sites ascend");
+        if self.section.as_ref().is_some_and(|section| section.site.name != site) {
+            self.finish_section()?;
+        }
+        if slice.totals.is_none() && slice.head.events >= TOTALS_FROM_EVENTS {
+            slice.totals = Totals::of(&slice, &self.schema);
+        }
+        self.days.extend(slice.facts.keys().map(|&bucket| DayStart::of(bucket)));
+        let section = self.section.get_or_insert_with(|| SectionWriter::new(site, &self.schema));
+        section.push(&slice, &mut self.encoder)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.file.len() + self.section.as_ref().map_or(0, SectionWriter::memory_bytes)
+    }
+
+    pub(crate) fn event_count(&self) -> u64 {
+        let sites = self.sites.iter().chain(self.section.as_ref().map(|section| &section.site));
+        sites.map(|site| site.events).sum()
+    }
+
+    /// Returns the table, and the UTC days of its events and facts.
+    pub(crate) fn finish(mut self) -> Result<(EncodedSegment, BTreeSet<DayStart>), WriteError> {
+        self.finish_section()?;
+        let events = self.event_count();
+        let footer = FooterMessage {
+            shard_count: self.shards.get(),
+            dimensions: self.schema.dimensions().to_vec(),
+            measures: self.schema.measures().iter().map(ToString::to_string).collect(),
+            sites: self.sites,
+        };
+        let footer = footer.encode_to_vec();
+        self.file.extend_from_slice(&footer);
+        self.file.extend((footer.len() as u32).to_le_bytes());
+        self.file.extend(MAGIC);
+        Ok((EncodedSegment::of(self.file, events), self.days))
+    }
+
+    fn finish_section(&mut self) -> Result<(), WriteError> {
+        if let Some(section) = self.section.take() {
+            self.sites.push(section.finish(&mut self.encoder, &mut self.file)?);
+        }
+        Ok(())
+    }
+}
+
+struct SectionWriter {
+    site: SiteMessage,
+    slices: Vec<SliceMessage>,
+    /// By field. Keys are ids of these until the section is finished.
+    texts: Vec<Dictionary>,
+    /// By measure.
+    site_totals: Vec<MeasureColumn>,
+    site_total_rows: u32,
+    /// Numbers of the chunks that still grow.
+    open: BTreeMap<Chunk, Vec<u64>>,
+    encoded: BTreeMap<Chunk, Vec<u8>>,
+    block: u32,
+    block_events: usize,
+}
+
+impl SectionWriter {
+    fn new(site: &str, schema: &Schema) -> Self {
+        let mut unset = Dictionary::default();
+        unset.intern("");
+        Self {
+            site: SiteMessage { name: site.to_owned(), ..SiteMessage::default() },
+            slices: Vec::new(),
+            texts: vec![unset; field_count(schema)],
+            site_totals: schema
+                .measures()
+                .iter()
+                .map(|measure| MeasureColumn::new(&measure.aggregate))
+                .collect(),
+            site_total_rows: 0,
+            open: BTreeMap::new(),
+            encoded: BTreeMap::new(),
+            block: 0,
+            block_events: 0,
+        }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.texts.iter().map(Dictionary::heap_bytes).sum::<usize>()
+            + self.open.values().map(|numbers| size_of_val(numbers.as_slice())).sum::<usize>()
+            + self.encoded.values().map(Vec::len).sum::<usize>()
+    }
+
+    fn chunk(&mut self, chunk: Chunk) -> &mut Vec<u64> {
+        self.open.entry(chunk).or_default()
+    }
+
+    fn push(&mut self, slice: &Slice, encoder: &mut Encoder) -> Result<(), WriteError> {
+        self.site.events += slice.head.events as u64;
+        self.site.has_hashes |= slice.head.has_hashes();
+        for (field, keys) in slice.keys.iter().enumerate() {
+            let ids: Vec<u64> = keys.iter().map(|key| self.texts[field].intern(key).into()).collect();
+            self.chunk(Chunk::Field(field as u8, FieldPart::Keys)).extend(ids);
+        }
+        let fact_rows = self.push_facts(slice);
+        if let Some(totals) = &slice.totals {
+            self.push_totals(totals);
+        }
+        let block = slice.events.as_ref().map(|events| self.push_events(slice, events));
+        let keys = slice.keys.iter().map(|keys| keys.len() as u32).collect();
+        self.slices.push(SliceMessage::new(&slice.head, keys, fact_rows, block, slice.totals.is_some()));
+        if self.block_events >= BLOCK_EVENTS {
+            self.close_chunks(encoder, |chunk| matches!(chunk, Chunk::Events(..)))?;
+            self.block += 1;
+            self.block_events = 0;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of rows.
+    fn push_facts(&mut self, slice: &Slice) -> usize {
+        let mut rows = Vec::new();
+        for (&bucket, facts) in &slice.facts {
+            let newest = facts.newest_event_ms.map_or(0, |time| time.abs_diff(bucket.time().as_unix_ms()));
+            let numbers = [
+                (COUNTED, facts.counted),
+                (LATE, facts.late),
+                (DUPLICATE, facts.duplicate),
+                (NEWEST, newest),
+            ];
+            let rejected = facts.rejected.iter().map(|(&reason, &events)| (REJECTED + reason as u64, events));
+            let numbers = numbers.into_iter().chain(rejected).filter(|(_, number)| *number > 0);
+            rows.extend(numbers.map(|(kind, number)| [slice.head.offset_of(bucket).into(), kind, number]));
+        }
+        for column in 0..3 {
+            self.chunk(Chunk::Facts(column as u8)).extend(rows.iter().map(|row| row[column]));
+        }
+        rows.len()
+    }
+
+    fn push_totals(&mut self, totals: &Totals) {
+        for (measure, totals) in totals.0.iter().enumerate() {
+            self.site_totals[measure].resize(self.site_total_rows as usize + 1);
+            self.site_totals[measure].merge_rows(&totals.site, &[self.site_total_rows]);
+            for (field, numbers) in totals.by_key.iter().enumerate().filter(|(field, _)| *field != KIND) {
+                self.chunk(Chunk::Field(field as u8, FieldPart::Totals(measure as u8))).extend(numbers);
+            }
+        }
+        self.site_total_rows += 1;
+    }
+
+    /// Returns the block of the events.
+    fn push_events(&mut self, slice: &Slice, events: &Events) -> u32 {
+        let block = self.block;
+        let before = self.block_events;
+        self.block_events += slice.head.events;
+        let chunk = |column| Chunk::Events(column, block);
+
+        let mut runs = vec![0; slice.keys[URL].len()];
+        for event in 0..slice.head.events {
+            runs[events.key(URL, event)] += 1;
+        }
+        self.chunk(chunk(EventColumn::Key(URL as u8))).extend(runs);
+        self.chunk(chunk(EventColumn::List)).extend(&events.list);
+
+        let mut highest = 0;
+        self.chunk(chunk(EventColumn::Visitor)).extend(events.visitor.iter().map(|&number| match number {
+            0 => 0,
+            _ if number > highest => {
+                debug_assert_eq!(number, highest + 1, "visitors are numbered by their first event");
+                highest = number;
+                1
+            }
+            _ => u64::from(highest - number) + 2,
+        }));
+        let buckets = slice.head.bucket_count();
+        let mut previous = 0;
+        let distance = |&bucket: &u32| {
+            u64::from((bucket + buckets - std::mem::replace(&mut previous, bucket)) % buckets)
+        };
+        self.chunk(chunk(EventColumn::Bucket)).extend(events.bucket.iter().map(distance));
+
+        for (field, keys) in events.keys.iter().enumerate().skip(URL + 1).filter(|(_, keys)| !keys.is_empty())
+        {
+            let numbers = self.chunk(chunk(EventColumn::Key(field as u8)));
+            numbers.resize(before, 0);
+            numbers.extend(keys.iter().map(|&key| u64::from(key)));
+        }
+        for (value, values) in events.values.iter().enumerate().filter(|(_, values)| !values.is_empty()) {
+            let numbers = self.chunk(chunk(EventColumn::Value(value as u8)));
+            numbers.resize(before, 0);
+            numbers.extend(values);
+        }
+        block
+    }
+
+    fn close_chunks(
+        &mut self,
+        encoder: &mut Encoder,
+        is_full: impl Fn(&Chunk) -> bool,
+    ) -> Result<(), WriteError> {
+        for (chunk, mut numbers) in self.open.extract_if(.., |chunk, _| is_full(chunk)) {
+            // The last slices of the block may lack the column.
+            if let Chunk::Events(EventColumn::Key(1..) | EventColumn::Value(_), _) = chunk {
+                numbers.resize(self.block_events, 0);
+            }
+            self.encoded.insert(chunk, encoder.numbers(&numbers)?);
+        }
+        Ok(())
+    }
+
+    /// Sorts the texts of a field, and turns its keys into distances between their positions.
+    fn close_texts(&mut self, field: usize, encoder: &mut Encoder) -> Result<(), WriteError> {
+        let dictionary = &self.texts[field];
+        let mut ids: Vec<u32> = (0..dictionary.len() as u32).collect();
+        ids.sort_unstable_by_key(|&id| dictionary.get(id));
+        let mut positions = vec![0; ids.len()];
+        for (position, &id) in (0..).zip(&ids) {
+            positions[id as usize] = position;
+        }
+        if ids.len() > 1 {
+            let texts: Vec<&str> = ids.iter().map(|&id| dictionary.get(id)).collect();
+            self.encoded.insert(Chunk::Field(field as u8, FieldPart::Texts), encoder.texts(&texts)?);
+        }
+        let mut keys = self.open.entry(Chunk::Field(field as u8, FieldPart::Keys)).or_default().iter_mut();
+        for slice in &self.slices {
+            let mut previous = 0;
+            for key in keys.by_ref().take(slice.key_count(field)) {
+                let position: u64 = positions[*key as usize];
+                *key = position - std::mem::replace(&mut previous, position);
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the section to a file. Returns its entry for the footer.
+    fn finish(mut self, encoder: &mut Encoder, file: &mut Vec<u8>) -> Result<SiteMessage, WriteError> {
+        for field in 0..self.texts.len() {
+            self.close_texts(field, encoder)?;
+        }
+        self.close_chunks(encoder, |_| true)?;
+        for (measure, column) in (0..).zip(&self.site_totals).filter(|_| self.site_total_rows > 0) {
+            self.encoded
+                .insert(Chunk::SiteTotals(measure), encoder.bytes(&column.to_wire().encode_to_vec())?);
+        }
+        self.encoded.retain(|_, bytes| !bytes.is_empty());
+
+        let start = file.len();
+        let is_small = self.encoded.values().map(Vec::len).sum::<usize>() <= SMALL_SECTION_BYTES;
+        let mut index = IndexMessage { slices: self.slices, ..IndexMessage::default() };
+        for (chunk, bytes) in self.encoded {
+            index.chunks.push(chunk.number());
+            index.sizes.push(bytes.len() as u64);
+            index.checksums.extend((!is_small).then(|| xxh3_64(&bytes)));
+            file.extend(bytes);
+        }
+        let index = index.encode_to_vec();
+        if is_small {
+            file.extend_from_slice(&index);
+            self.site.index_bytes = index.len() as u64;
+            self.site.checksum = xxh3_64(&file[start..]);
+        } else {
+            self.site.index = index.into();
+        }
+        Ok(SiteMessage { size_bytes: (file.len() - start) as u64, ..self.site })
+    }
+}

@@ -1,0 +1,343 @@
+//! Makes the cold tables of a day from its raw events.
+//!
+//! Owns: dividing the events by site and local day, the number of them in memory, and checking them against the receipts.
+//! Does not own: choosing the inputs (`compact`, `retention::migration`), the slices (`cold`).
+//!
+//! Invariant: a site has as many events in the cold tables as its receipts have counted.
+
+use super::cold_files::{ColdKind, ColdOutput};
+use super::compactor::Compactor;
+use super::day_segments::ShardBatches;
+use super::error::CompactError;
+use super::inputs::{InputGroup, RawInput};
+use super::segment_store::ObjectError;
+use crate::day::DayStart;
+use crate::format::cold::{ColdFooter, ColdRequest, LocalDay, SiteCutoffs, SliceBuilder, TextIds};
+use crate::format::segment::{Selection, is_table};
+use crate::reader::archive::flush_name;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
+use tidemark_model::data::rows::order_by;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::slice::BlockPart;
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Segments of a day with one schema.
+pub(crate) struct ColdSource {
+    /// Segments that queries read. They have the receipts.
+    pub(crate) queried: InputGroup,
+    /// Segments with the events of these receipts, each once. Events of other sites are left out.
+    pub(crate) raw: Vec<v1::Segment>,
+}
+
+/// Facts by site and bucket.
+type Receipts = BTreeMap<String, BTreeMap<BucketStart, SiteFacts>>;
+
+/// Numbers of events by site and bucket.
+type EventCounts = BTreeMap<(String, BucketStart), u64>;
+
+/// Cutoffs by site.
+pub(super) type Cutoffs = BTreeMap<String, SiteCutoffs>;
+
+/// Result of the first pass over the sources of a day.
+pub(super) struct ColdDayPlan {
+    /// By source.
+    receipts: Vec<Receipts>,
+    pub(super) cutoffs: Arc<Cutoffs>,
+}
+
+impl Compactor {
+    /// Makes and stores the cold tables of a day.
+    pub(crate) async fn cold_day(
+        &self,
+        day: DayStart,
+        sources: &[ColdSource],
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        let plan = self.plan_cold_day(sources, &[]).await?;
+        self.write_cold_day(day, sources, plan).await
+    }
+
+    /// Reads the receipts and finds the cutoffs. The values of the day's `earlier` cold tables count towards the limit.
+    pub(super) async fn plan_cold_day(
+        &self,
+        sources: &[ColdSource],
+        earlier: &[v1::Segment],
+    ) -> Result<ColdDayPlan, CompactError> {
+        let mut receipts = Vec::new();
+        for source in sources {
+            receipts.push(self.receipts_of(&source.queried).await?);
+        }
+        let cutoffs = Arc::new(self.cutoffs_of(sources, &receipts, earlier).await?);
+        Ok(ColdDayPlan { receipts, cutoffs })
+    }
+
+    pub(super) async fn write_cold_day(
+        &self,
+        day: DayStart,
+        sources: &[ColdSource],
+        ColdDayPlan { receipts, cutoffs }: ColdDayPlan,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        let mut output = ColdOutput::new(self, ColdKind::Day { day, expires_with: day });
+        for (source, receipts) in sources.iter().zip(receipts) {
+            let mut slices = DaySlices::new(&source.queried.schema, &self.settings.calendars, &receipts);
+            for segment in &source.raw {
+                let table = self.events_of(segment, &source.queried.schema).await?;
+                let add = move || {
+                    slices.add_events(&table);
+                    slices
+                };
+                slices = work::run_on_own_thread(add).await;
+                // The events of the next segment need room as well.
+                if slices.events >= self.settings.rows_at_once / 2 {
+                    slices.write(&cutoffs, &mut output).await?;
+                }
+            }
+            if let Some((site, _)) = slices.expected.iter().find(|(_, missing)| **missing != 0) {
+                return Err(CompactError::Miscounted { day, site: site.clone() });
+            }
+            slices.add_facts(&receipts);
+            slices.write(&cutoffs, &mut output).await?;
+        }
+        Ok(output.finish().await?.into_iter().map(|(segment, _)| segment).collect())
+    }
+
+    async fn receipts_of(&self, group: &InputGroup) -> Result<Receipts, CompactError> {
+        let store = &self.loader.segment_store;
+        let footers: Vec<_> = group.rollups.iter().map(|input| input.footer.clone()).collect();
+        let reads = stream::iter(footers).map(|footer| async move {
+            store.rows(&footer, &Selection { rows: false, ..Selection::everything(footer.schema()) }).await
+        });
+        let mut reads = reads.buffered(self.loader.parallel);
+        let mut receipts = Receipts::new();
+        while let Some(rows) = reads.try_next().await? {
+            for row in &rows.facts {
+                let of_site = receipts.entry(rows.sites[row.site as usize].clone()).or_default();
+                of_site.entry(row.bucket).or_default().merge(&row.facts);
+            }
+        }
+        Ok(receipts)
+    }
+
+    /// Returns the cutoffs of dimensions beyond the limit on values. Reads events only if a bucket has more of them than the limit.
+    async fn cutoffs_of(
+        &self,
+        sources: &[ColdSource],
+        receipts: &[Receipts],
+        earlier: &[v1::Segment],
+    ) -> Result<Cutoffs, CompactError> {
+        let mut counted = EventCounts::new();
+        for (site, by_bucket) in receipts.iter().flatten() {
+            for (&bucket, facts) in by_bucket {
+                *counted.entry((site.clone(), bucket)).or_default() += facts.counted;
+            }
+        }
+        let events = counted.values().sum();
+        let earlier = self.count_earlier_events(earlier, &mut counted).await?;
+        let mut crowded: BTreeMap<String, Vec<BucketStart>> = BTreeMap::new();
+        for ((site, bucket), _) in
+            counted.into_iter().filter(|(_, events)| *events > u64::from(self.loader.limit))
+        {
+            crowded.entry(site).or_default().push(bucket);
+        }
+        let mut cutoffs = Cutoffs::new();
+        if crowded.is_empty() {
+            return Ok(cutoffs);
+        }
+        let mut groups: Vec<InputGroup> =
+            sources.iter().map(|source| with_all_values(source, events)).collect();
+        for footer in earlier {
+            let mut group = InputGroup::new(Arc::clone(footer.schema()));
+            for (site, buckets) in &crowded {
+                let dimensions = footer.schema().dimensions().iter().map(String::as_str);
+                let request = ColdRequest::for_values(
+                    Some(site),
+                    dimensions,
+                    buckets.iter().copied(),
+                    self.loader.limit,
+                );
+                group.cold_values.push((footer.clone(), request));
+            }
+            groups.push(group);
+        }
+        let mut batches = ShardBatches::new(&self.loader, &groups, self.settings.rows_at_once);
+        for (dimension, cutoff) in batches.cutoffs().await?.iter() {
+            cutoffs
+                .entry(dimension.site)
+                .or_default()
+                .entry(dimension.dimension)
+                .or_default()
+                .insert(dimension.bucket, cutoff);
+        }
+        Ok(cutoffs)
+    }
+
+    /// Adds the events that cold tables have of the counted sites and buckets. Returns the footers of the tables.
+    async fn count_earlier_events(
+        &self,
+        tables: &[v1::Segment],
+        counted: &mut EventCounts,
+    ) -> Result<Vec<ColdFooter>, CompactError> {
+        let store = &self.loader.segment_store;
+        let buckets: BTreeSet<BucketStart> = counted.keys().map(|(_, bucket)| *bucket).collect();
+        let mut footers = Vec::new();
+        for segment in tables {
+            let footer = store.cold_footer(segment).await?;
+            let request = ColdRequest::of_facts(None, buckets.iter().copied());
+            for rollup in store.cold_rows(&footer, request).await?.rollups {
+                for site in rollup.sites() {
+                    if let Some(events) = counted.get_mut(&(site.to_owned(), rollup.start())) {
+                        *events += rollup.facts(site).map_or(0, |facts| facts.counted);
+                    }
+                }
+            }
+            footers.push(footer);
+        }
+        Ok(footers)
+    }
+
+    /// Reads the events that count of a table or raw segment, with the columns of a schema.
+    async fn events_of(
+        &self,
+        segment: &v1::Segment,
+        schema: &Arc<Schema>,
+    ) -> Result<EventTable, CompactError> {
+        let store = &self.loader.segment_store;
+        let rules = self.loader.rules(schema);
+        let mut blocks: Vec<(BucketStart, v1::Block)> = Vec::new();
+        if is_table(segment) {
+            let table = store.table(segment).await?;
+            if table.schema() == schema {
+                return Ok(table.into_events());
+            }
+            let path = segment.path.clone();
+            let flushes =
+                work::run_on_own_thread(move || table.to_blocks(&path)).await.map_err(ObjectError::from)?;
+            for ((bucket, _), flushed) in flushes {
+                blocks.extend(flushed.blocks.into_iter().map(|block| (bucket, block)));
+            }
+        } else if let Some(name) = flush_name(segment) {
+            blocks.extend(store.blocks(segment).await?.into_iter().map(|block| (name.bucket, block)));
+        }
+        let convert = move || {
+            let mut events = EventTableBuilder::new(Arc::clone(&rules.schema));
+            let mut decoded = DecodedBlock::default();
+            for (bucket, block) in blocks {
+                let unreadable = |source| CompactError::Block { bucket, source };
+                let id = BlockId::of(&block, rules.shards).map_err(unreadable)?;
+                decoded.read(&block, rules.shards).map_err(unreadable)?;
+                // A block of format 1 has the events of all its buckets.
+                events.push_part(id, &decoded, BlockPart::in_bucket(&decoded, bucket));
+            }
+            Ok(events.take())
+        };
+        work::run_on_own_thread(convert).await
+    }
+}
+
+/// Returns inputs with the values of each bucket. Rows of days no longer have them.
+fn with_all_values(source: &ColdSource, events: u64) -> InputGroup {
+    let mut group = InputGroup::new(Arc::clone(&source.queried.schema));
+    if source.queried.rollups.iter().all(|input| !input.of_days) {
+        group.rollups.clone_from(&source.queried.rollups);
+        return group;
+    }
+    group.raw_rows = events;
+    group.raw.clone_from(&source.queried.raw);
+    group
+}
+
+/// Returns the raw events of a replaced day's buckets as inputs.
+pub(crate) fn raw_inputs(day: &v1::ReplacedDay) -> Vec<RawInput> {
+    let input = |bucket: &v1::ReplacedBucket| {
+        let start = BucketStart::from_unix_seconds(bucket.bucket_start_s)?;
+        Some(RawInput { bucket: start, segments: bucket.raw.clone(), coverage: BTreeMap::new(), site: None })
+    };
+    day.buckets.iter().filter_map(input).collect()
+}
+
+/// Slices of a day that are not written yet.
+struct DaySlices {
+    schema: Arc<Schema>,
+    calendars: SiteCalendars,
+    builders: BTreeMap<String, BTreeMap<LocalDay, SliceBuilder>>,
+    /// Number of events in `builders`.
+    events: u64,
+    /// By site: the number of counted events that were not added yet.
+    expected: BTreeMap<String, i128>,
+    ids: TextIds,
+}
+
+impl DaySlices {
+    fn new(schema: &Arc<Schema>, calendars: &SiteCalendars, receipts: &Receipts) -> Self {
+        let counted = |by_bucket: &BTreeMap<_, SiteFacts>| {
+            by_bucket.values().map(|facts| i128::from(facts.counted)).sum()
+        };
+        Self {
+            schema: Arc::clone(schema),
+            calendars: calendars.clone(),
+            builders: BTreeMap::new(),
+            events: 0,
+            expected: receipts.iter().map(|(site, by_bucket)| (site.clone(), counted(by_bucket))).collect(),
+            ids: TextIds::default(),
+        }
+    }
+
+    fn add_events(&mut self, table: &EventTable) {
+        let bucket_of =
+            |event: u32| BucketStart::containing(EventTime::from_unix_ms(table.time_ms[event as usize]));
+        let by_site = order_by(&[&table.site], table.site.len());
+        for events in by_site.chunk_by(|&a, &b| table.site[a as usize] == table.site[b as usize]) {
+            let site = &table.texts[table.site[events[0] as usize] as usize];
+            let Some(expected) = self.expected.get_mut(site) else { continue };
+            *expected -= events.len() as i128;
+            self.events += events.len() as u64;
+            let calendar = self.calendars.of(site);
+            let builders = self.builders.entry(site.clone()).or_default();
+            let mut rest = events.to_vec();
+            while let Some(&first) = rest.first() {
+                let day = LocalDay::of(bucket_of(first), &calendar);
+                let of_day: Vec<u32> = rest
+                    .extract_if(.., |event| (day.first..=day.last).contains(&bucket_of(*event)))
+                    .collect();
+                let builder = builders.entry(day).or_insert_with(|| SliceBuilder::new(&self.schema, day));
+                builder.push_events(table, &of_day, &mut self.ids);
+            }
+        }
+    }
+
+    fn add_facts(&mut self, receipts: &Receipts) {
+        for (site, by_bucket) in receipts {
+            let calendar = self.calendars.of(site);
+            let builders = self.builders.entry(site.clone()).or_default();
+            for (&bucket, facts) in by_bucket {
+                let day = LocalDay::of(bucket, &calendar);
+                builders
+                    .entry(day)
+                    .or_insert_with(|| SliceBuilder::new(&self.schema, day))
+                    .add_facts(bucket, facts);
+            }
+        }
+    }
+
+    async fn write(&mut self, cutoffs: &Cutoffs, output: &mut ColdOutput<'_>) -> Result<(), CompactError> {
+        self.events = 0;
+        for (site, builders) in std::mem::take(&mut self.builders) {
+            let cutoffs = cutoffs.get(&site).cloned().unwrap_or_default();
+            let schema = Arc::clone(&self.schema);
+            let finish = move |builder: SliceBuilder| {
+                let mut slice = builder.finish()?;
+                slice.apply_cutoffs(&schema, &cutoffs);
+                Some(Ok(slice))
+            };
+            output.write(&self.schema, &site, builders.into_values().filter_map(finish)).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! Errors of compaction, rebuild and retention.
+//!
+//! Owns: the causes, each with its remedy.
+
+use super::segment_store::ObjectError;
+use crate::catalog::replacement::ReplaceError;
+use crate::catalog::{CatalogError, CoverageError, Damage};
+use crate::day::DayStart;
+use crate::format::segment::WriteError;
+use crate::store::StoreError;
+use crate::store::retry::RetryError;
+use tidemark_model::data::block::BlockError;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::BucketStart;
+
+/// Failed compaction, rebuild or expiry. No answer has changed.
+#[derive(Debug, thiserror::Error)]
+pub enum CompactError {
+    /// Try again later.
+    #[error(transparent)]
+    Catalog(#[from] CatalogError),
+    /// Restore the day's coverage. If the store is unavailable, try again later.
+    #[error(transparent)]
+    Coverage(#[from] CoverageError),
+    /// If the object is damaged or missing, restore it or rebuild its day. If the store is unavailable, try again later.
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    /// Try again later.
+    #[error("cannot store a segment: {0}")]
+    Store(#[from] RetryError<StoreError>),
+    /// Try again later.
+    #[error("cannot replace commits: {0}")]
+    Replace(#[from] RetryError<ReplaceError>),
+    /// A bug: report it.
+    #[error("cannot write a segment: {0}")]
+    Write(#[from] WriteError),
+    /// Restore what is missing, or rebuild the day for all sites.
+    #[error("{day} is damaged: {damage}")]
+    Damaged {
+        /// The day.
+        day: DayStart,
+        /// First damage that was found.
+        damage: Box<Damage>,
+    },
+    /// The bucket's raw events are damaged. Restore them.
+    #[error("an archived block of bucket {} cannot be counted: {source}", bucket.time())]
+    Block {
+        /// The bucket.
+        bucket: BucketStart,
+        /// Fault of the block.
+        source: BlockError,
+    },
+    /// Some raw events of the bucket are missing. Restore them.
+    #[error("the raw events of bucket {} lack blocks of shard {shard} that its commits cover", bucket.time())]
+    RawIncomplete {
+        /// The bucket.
+        bucket: BucketStart,
+        /// First shard with missing blocks.
+        shard: ShardId,
+    },
+    /// Other writers replaced the day during every attempt. Try again later.
+    #[error("other writers replaced the same days at every attempt: try again later")]
+    Busy,
+    /// Restore the raw events of the day.
+    #[error("the raw events of {site} on {day} are not those that its receipts have counted")]
+    Miscounted {
+        /// The day.
+        day: DayStart,
+        /// The site.
+        site: String,
+    },
+}
+
+impl CompactError {
+    /// Returns whether stored data is at fault, so that a retry cannot help.
+    pub const fn is_damage(&self) -> bool {
+        match self {
+            Self::Object(error) => error.is_damage(),
+            Self::Coverage(error) => error.is_damage(),
+            Self::Damaged { .. }
+            | Self::Block { .. }
+            | Self::RawIncomplete { .. }
+            | Self::Miscounted { .. } => true,
+            _ => false,
+        }
+    }
+}

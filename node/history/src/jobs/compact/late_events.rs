@@ -1,0 +1,111 @@
+//! Late events of a day that has only cold tables.
+//!
+//! Owns: their further cold tables, and the limit on values over the earlier and the late events together.
+//! Does not own: making cold tables (`cold_day`), finding cutoffs (`cutoffs`).
+//!
+//! Invariant: the same values keep their names as if all events had arrived at once. Each of them has kept its name so far, so the earlier tables
+//! suffice to find them.
+
+use super::cold_day::{ColdSource, Cutoffs};
+use super::cold_files::{ColdFile, with_cold_replaced};
+use super::day::{CoverageByBucket, replaced_buckets};
+use super::inputs::InputGroup;
+use super::{CompactError, Compactor, ObjectError, collect_sites, source_of};
+use crate::catalog::commit::listed_sites;
+use crate::catalog::{DayHistory, History};
+use std::sync::Arc;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+impl Compactor {
+    /// Returns the record of a day that has only cold tables, with further ones for its commits.
+    ///
+    /// # Errors
+    /// [`CompactError::Busy`] if the day had to be replaced first, because late values displace earlier ones. The caller starts over.
+    pub(super) async fn with_late_events(
+        &self,
+        history: &History,
+        day: &DayHistory,
+        record: &v1::ReplacedDay,
+        commits: Vec<InputGroup>,
+        coverage: &CoverageByBucket,
+    ) -> Result<v1::ReplacedDay, CompactError> {
+        let mut sites = collect_sites(&commits, |_| true);
+        sites.extend(record.sites.iter().cloned());
+        let sources: Vec<ColdSource> = commits.into_iter().map(|queried| source_of(queried, day)).collect();
+        let plan = self.plan_cold_day(&sources, &record.cold).await?;
+        if self.fold_displaced_values(history, &record.cold, &plan.cutoffs).await? {
+            return Err(CompactError::Busy);
+        }
+        let late = self.write_cold_day(day.start(), &sources, plan).await?;
+        Ok(v1::ReplacedDay {
+            buckets: replaced_buckets(day),
+            cold: record.cold.iter().cloned().chain(late).collect(),
+            coverage: Some(self.put_coverage(day.start(), coverage).await?),
+            sites: if record.sites.is_empty() { Vec::new() } else { listed_sites(sites) },
+            ..record.clone()
+        })
+    }
+
+    /// Replaces the tables that have values beyond the cutoffs. Returns false if there are none.
+    ///
+    /// This is a replacement of its own, because other days share the tables of a month. It changes no answer: the late commits displace the
+    /// same values when a query reads them.
+    async fn fold_displaced_values(
+        &self,
+        history: &History,
+        tables: &[v1::Segment],
+        cutoffs: &Arc<Cutoffs>,
+    ) -> Result<bool, CompactError> {
+        if cutoffs.is_empty() {
+            return Ok(false);
+        }
+        let mut old = Vec::new();
+        let mut new = Vec::new();
+        for segment in tables {
+            let mut file = ColdFile::open(&self.loader.segment_store, segment).await?;
+            if !has_displaced_values(&mut file, cutoffs).await? {
+                continue;
+            }
+            let schema = Arc::clone(file.footer.schema());
+            let cutoffs = Arc::clone(cutoffs);
+            let written = self.rewrite_cold(segment, file, move |site, section, position| {
+                let mut slice = section.slice(position)?;
+                if let Some(cutoffs) = cutoffs.get(site) {
+                    slice.apply_cutoffs(&schema, cutoffs);
+                }
+                Ok(slice)
+            });
+            new.extend(written.await?);
+            old.push(segment.clone());
+        }
+        if !old.is_empty() {
+            // After a lost race the caller starts over, too.
+            self.replace(history, &self.replacement("compaction", with_cold_replaced(history, &old, &new)))
+                .await?;
+        }
+        Ok(!old.is_empty())
+    }
+}
+
+async fn has_displaced_values(file: &mut ColdFile<'_>, cutoffs: &Cutoffs) -> Result<bool, ObjectError> {
+    for (site, of_site) in cutoffs {
+        let Some(mut section) = file.section(site).await? else { continue };
+        let schema = Arc::clone(file.footer.schema());
+        let of_site = of_site.clone();
+        let search = move || {
+            for (position, head) in section.heads().into_iter().enumerate() {
+                let has_cutoff =
+                    of_site.values().any(|buckets| buckets.range(head.first..=head.last).next().is_some());
+                if has_cutoff && section.slice(position)?.apply_cutoffs(&schema, &of_site) {
+                    return Ok(true);
+                }
+            }
+            Ok::<_, ObjectError>(false)
+        };
+        if work::run_on_own_thread(search).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

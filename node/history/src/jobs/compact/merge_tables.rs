@@ -1,0 +1,105 @@
+//! Merges the tables of a day's commits into few large ones.
+//!
+//! Owns: the tables that become one, and the record of where each flush went.
+//! Does not own: the format (`segment`), rows of days (`day_segments`).
+//!
+//! Invariant: a flush keeps its name, its checksum and the order of its events, so destinations continue where they were.
+
+use super::compactor::Compactor;
+use super::error::CompactError;
+use super::inputs::RollupInput;
+use crate::day::DayStart;
+use crate::format::segment::TableWriter;
+use crate::store::paths::{DaySegment, ObjectPath};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::BTreeMap;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Tables that are read at once.
+const PARALLEL: usize = 4;
+
+/// New tables by the paths of those that they replace.
+pub(crate) type ReplacedTables = BTreeMap<String, v1::Segment>;
+
+/// Names the new tables in the record of a day, in place of the old ones.
+pub(crate) fn replace_tables(day: &mut v1::ReplacedDay, replaced: &ReplacedTables) {
+    for raw in day.buckets.iter_mut().flat_map(|bucket| &mut bucket.raw) {
+        if let Some(table) = replaced.get(&raw.path) {
+            let flushed_as = if raw.flushed_as.is_empty() { &raw.path } else { &raw.flushed_as };
+            *raw = v1::Segment { flushed_as: flushed_as.clone(), ..table.clone() };
+        }
+    }
+    let mut tables: Vec<v1::Segment> = Vec::new();
+    for table in day.five_minutes.iter().map(|segment| replaced.get(&segment.path).unwrap_or(segment)) {
+        if !tables.contains(table) {
+            tables.push(table.clone());
+        }
+    }
+    day.five_minutes = tables;
+}
+
+/// Divides tables into groups with one schema and at most `most_events` events, or a single table.
+fn groups(tables: &[RollupInput], most_events: u64) -> Vec<Vec<&RollupInput>> {
+    let mut groups: Vec<(u64, Vec<&RollupInput>)> = Vec::new();
+    for table in tables {
+        let rows = table.segment.rows;
+        let same_schema =
+            groups.iter_mut().rfind(|(_, group)| group[0].footer.schema() == table.footer.schema());
+        match same_schema.filter(|(events, _)| events + rows <= most_events) {
+            Some((events, group)) => {
+                *events += rows;
+                group.push(table);
+            }
+            None => groups.push((rows, vec![table])),
+        }
+    }
+    groups.into_iter().map(|(_, group)| group).collect()
+}
+
+impl Compactor {
+    /// Merges tables of a day, and stores the new ones. A table that is too large for any other stays as it is.
+    pub(crate) async fn merge_tables(
+        &self,
+        day: DayStart,
+        tables: &[RollupInput],
+    ) -> Result<ReplacedTables, CompactError> {
+        let mut replaced = ReplacedTables::new();
+        // While a table is written, its events are in memory twice.
+        for group in
+            groups(tables, self.settings.rows_at_once / 2).into_iter().filter(|group| group.len() > 1)
+        {
+            let segments: Vec<v1::Segment> = group.iter().map(|table| table.segment.clone()).collect();
+            let store = &self.loader.segment_store;
+            let reads =
+                stream::iter(segments.clone()).map(|segment| async move { store.table(&segment).await });
+            let mut reads = reads.buffered(PARALLEL);
+            let Some(first) = reads.try_next().await? else { continue };
+            let mut writer = work::run_on_own_thread(move || TableWriter::of_table(first)).await;
+            while let Some(table) = reads.try_next().await? {
+                let append = move || {
+                    writer.append(table);
+                    writer
+                };
+                writer = work::run_on_own_thread(append).await;
+            }
+            let merged = self.put_table(day, writer).await?;
+            replaced.extend(segments.into_iter().map(|segment| (segment.path, merged.clone())));
+        }
+        Ok(replaced)
+    }
+
+    /// Writes a table of a day, and stores it under a unique name.
+    pub(crate) async fn put_table(
+        &self,
+        day: DayStart,
+        writer: TableWriter,
+    ) -> Result<v1::Segment, CompactError> {
+        let group_rows = self.settings.group_rows;
+        let (encoded, _) = work::run_on_own_thread(move || writer.finish(group_rows)).await?;
+        let name = DaySegment { day, writer: self.settings.writer.clone(), attempt: self.attempt(), n: 0 };
+        let segment = encoded.to_segment(&ObjectPath::DayTable(name).to_string());
+        self.loader.segment_store.put(&segment.path, encoded.bytes).await?;
+        Ok(segment)
+    }
+}

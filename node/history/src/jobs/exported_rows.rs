@@ -1,0 +1,68 @@
+//! Five-minute rows and rows of days, made from tables for other programs.
+//!
+//! Owns: making these rows.
+//! Does not own: listing segments (`tidemark segments`), retention periods (`retention`).
+
+use crate::day::DayStart;
+use crate::format::day_rows::DayRows;
+use crate::format::segment::is_table;
+use crate::jobs::compact::day::by_schema;
+use crate::jobs::compact::inputs::RollupInput;
+use crate::jobs::compact::{CompactError, Compactor};
+use crate::store::Store;
+use crate::store::paths::{DaySegment, ObjectPath};
+use tidemark_model::cluster::member::NodeId;
+use tidemark_proto::v1;
+
+impl Compactor {
+    /// Writes rows to another store, so that read access to the history is enough. Such a compactor must only export rows.
+    #[must_use]
+    pub fn exporting_to(mut self, output: Store) -> Self {
+        self.loader.segment_store.output = output;
+        self
+    }
+
+    /// Returns segments with the rows of a compacted day. For cold tables it writes them, and garbage collection deletes them a day later.
+    ///
+    /// # Errors
+    /// See [`CompactError`].
+    pub async fn rows_of_day(
+        &self,
+        day: DayStart,
+        record: &v1::ReplacedDay,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        if record.cold.is_empty() {
+            return Ok(record.days.clone());
+        }
+        let groups = self.loader.cold_groups(day, record).await?;
+        Ok(self.make(&DayRows::of_record(day, record), &groups, false).await?.days)
+    }
+
+    /// Returns segments with the five-minute rows of a day's segment. For a table it writes them. Unless a replacement names them, garbage collection deletes
+    /// them a day later.
+    ///
+    /// # Errors
+    /// See [`CompactError`]. Retries are idempotent.
+    pub async fn five_minute_rows(
+        &self,
+        day: DayStart,
+        segment: &v1::Segment,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        if !is_table(segment) {
+            return Ok(vec![segment.clone()]);
+        }
+        let footer = self.loader.segment_store.footer(segment).await?;
+        let groups = by_schema(vec![RollupInput::whole(footer, segment, false)]);
+        // The rows are a function of the table and the name, so repeated calls write the same objects.
+        let writer: &NodeId = &self.settings.writer;
+        let path = |n| {
+            ObjectPath::DayFiveMinutes(DaySegment {
+                day,
+                writer: writer.clone(),
+                attempt: segment.checksum,
+                n,
+            })
+        };
+        self.make_five_minutes(&groups, path).await
+    }
+}

@@ -1,0 +1,260 @@
+//! Backups: states of a store at several times, in one location.
+//!
+//! Owns: taking, listing, checking, restoring and expiring them.
+//! Does not own: the choice of objects (`snapshot`), the text of a manifest (`manifest`).
+//!
+//! Backups share their objects, which are named `objects/<path>.<checksum>`. The path alone is not unique: after a restore,
+//! other commits take the same numbers.
+//!
+//! Invariant: a manifest is written after all of its objects, and deleted before them.
+
+use super::manifest::{self, Manifest};
+use super::snapshot::Snapshot;
+use super::{RetryingStore, StoreState, StoredObject, TransferError, Volume, run_all, until_complete};
+use crate::catalog::Catalog;
+use crate::jobs::retention::GARBAGE_AFTER;
+use crate::regions::erasures;
+use crate::rules;
+use crate::store::StoreIdentity;
+use crate::store::paths::ObjectPath;
+use crate::store::probe::mark_restored;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tidemark_model::data::time::{Clock, EventTime};
+
+const OBJECTS: &str = "objects";
+
+fn path_of(object: &StoredObject) -> String {
+    format!("{OBJECTS}/{}.{:016x}", object.path, object.checksum)
+}
+
+/// Backup that was taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackupReport {
+    /// Its name. It has all events that were committed before this time.
+    pub time: EventTime,
+    /// All of its objects.
+    pub total: Volume,
+    /// Objects that the location lacked.
+    pub copied: Volume,
+}
+
+/// Location with the backups of one store.
+#[derive(Clone, Debug)]
+pub struct Backups(RetryingStore);
+
+impl Backups {
+    /// Uses a location, which may be empty.
+    pub const fn at(location: RetryingStore) -> Self {
+        Self(location)
+    }
+
+    /// Returns the times of all backups, oldest first.
+    ///
+    /// # Errors
+    /// If the location cannot be listed.
+    pub async fn times(&self) -> Result<Vec<EventTime>, TransferError> {
+        let listed = self.0.list(manifest::FOLDER).await?;
+        let mut times: Vec<EventTime> =
+            listed.iter().filter_map(|object| manifest::time_of(&object.path)).collect();
+        times.sort_unstable();
+        Ok(times)
+    }
+
+    async fn manifest(&self, time: EventTime) -> Result<Manifest, TransferError> {
+        let path = manifest::path_of(time);
+        let unreadable =
+            || self.0.damaged(format!("{path} is unreadable: delete it, and use another backup"));
+        let mut manifest = Manifest::decode(&self.0.get(&path).await?).ok_or_else(unreadable)?;
+        if let Some(bytes) = self.0.get_if_present(&manifest::supplement_path(time)).await? {
+            manifest.objects.extend(Manifest::decode(&bytes).ok_or_else(unreadable)?.objects);
+        }
+        Ok(manifest)
+    }
+
+    /// Adds a backup of a store, which nodes may be using.
+    ///
+    /// # Errors
+    /// See [`TransferError`]. Earlier backups stay as they are.
+    pub async fn take(
+        &self,
+        source: &RetryingStore,
+        clock: &dyn Clock,
+    ) -> Result<BackupReport, TransferError> {
+        let identity = match source.state().await? {
+            StoreState::InUse(identity) => identity,
+            other => return Err(source.unusable(&other)),
+        };
+        source.store.pin(identity);
+        if self.0.state().await? != StoreState::Absent {
+            return Err(self.0.unfit("is a store: give backups a location of their own"));
+        }
+        if let Some(&newest) = self.times().await?.last()
+            && self.manifest(newest).await?.identity != identity
+        {
+            return Err(self.0.unfit("has backups of another store: give each store a location of its own"));
+        }
+        let catalog = source.catalog().await?;
+        until_complete(async || self.take_once(source, &catalog, identity, clock.now()).await).await
+    }
+
+    async fn take_once(
+        &self,
+        source: &RetryingStore,
+        catalog: &Catalog,
+        identity: StoreIdentity,
+        time: EventTime,
+    ) -> Result<BackupReport, TransferError> {
+        let Snapshot { files, records, others } = Snapshot::take(source, catalog).await?;
+        let present = self.0.sizes(OBJECTS).await?;
+        let is_lacking = &|object: &StoredObject| {
+            !object.is_marker() && present.get(&path_of(object)) != Some(&object.size_bytes)
+        };
+        let copy = &async |path: &str, bytes: Bytes| {
+            let object = StoredObject::of(path, &bytes);
+            if is_lacking(&object) {
+                self.0.put(&path_of(&object), bytes).await?;
+            }
+            Ok::<_, TransferError>(object)
+        };
+        // These come first, because they must not be newer than the snapshot by more than a moment.
+        let others = others.iter().map(|other| {
+            (other.size_bytes, async move {
+                let Some(bytes) = source.get_if_present(&other.path).await? else { return Ok(None) };
+                copy(&other.path, bytes).await.map(Some)
+            })
+        });
+        let mut objects: Vec<StoredObject> = run_all(others).await?.into_iter().flatten().collect();
+        let records =
+            records.iter().map(|path| (0, async move { copy(path, source.get(path).await?).await }));
+        objects.extend(run_all(records).await?);
+        let copies = files.iter().filter(|file| is_lacking(file)).map(|file| {
+            (file.size_bytes, async move {
+                self.0.put(&path_of(file), source.get_checked(&file.path, file).await?).await
+            })
+        });
+        run_all(copies).await?;
+        objects.extend(files);
+        objects.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        let total = Volume::of(objects.iter().map(|object| object.size_bytes));
+        let copied =
+            Volume::of(objects.iter().filter(|object| is_lacking(object)).map(|object| object.size_bytes));
+        let more: Vec<StoredObject> =
+            objects.extract_if(.., |object| !manifest::is_history_or_note(&object.path)).collect();
+        if !more.is_empty() {
+            let supplement = Manifest { identity, objects: more };
+            self.0.put(&manifest::supplement_path(time), supplement.encode().into()).await?;
+        }
+        self.0.put(&manifest::path_of(time), Manifest { identity, objects }.encode().into()).await?;
+        Ok(BackupReport { time, total, copied })
+    }
+
+    /// Deletes the backups that are older than `keep`, except the newest one, and objects that no backup needs. Returns the
+    /// number of deleted backups.
+    ///
+    /// # Errors
+    /// See [`TransferError`]. No object is deleted while a manifest is unreadable, or while no later backup is intact.
+    pub async fn expire(&self, keep: Duration, now: EventTime) -> Result<usize, TransferError> {
+        let listed = self.0.list(OBJECTS).await?;
+        let times = self.times().await?;
+        let expired =
+            times.partition_point(|&time| now.since(time) > keep).min(times.len().saturating_sub(1));
+        let mut needed = BTreeSet::new();
+        for &time in &times[expired..] {
+            needed.extend(self.manifest(time).await?.objects.iter().map(path_of));
+        }
+        let mut released = BTreeSet::new();
+        // If an object of all expired backups is damaged, none of them is intact. So these objects need no check.
+        let mut shared: Option<BTreeSet<String>> = None;
+        for &time in &times[..expired] {
+            let paths: BTreeSet<String> = match self.manifest(time).await {
+                Ok(manifest) => manifest.objects.iter().map(path_of).collect(),
+                Err(TransferError::Damaged { .. }) => continue,
+                Err(error) => return Err(error),
+            };
+            shared = Some(shared.map_or_else(|| paths.clone(), |shared| &shared & &paths));
+            released.extend(paths);
+        }
+        let shared = shared.unwrap_or_default();
+        // The oldest backup that stays has the fewest new objects. The newest one becomes intact once a damaged file is deleted and copied again.
+        if expired > 0 && self.check_except(times[expired], &shared).await.is_err() {
+            self.check_except(times[times.len() - 1], &shared).await?;
+        }
+        for &time in &times[..expired] {
+            self.0.delete(&manifest::path_of(time)).await?;
+            self.0.delete(&manifest::supplement_path(time)).await?;
+        }
+        // A young object may belong to a backup in progress.
+        let garbage = listed.iter().filter(|object| {
+            (is_of_backup(&object.path) || released.contains(&object.path))
+                && !needed.contains(&object.path)
+                && now.since(object.modified) >= GARBAGE_AFTER
+        });
+        run_all(garbage.map(|object| (0, self.0.delete(&object.path)))).await?;
+        Ok(expired)
+    }
+
+    /// Reads all objects of a backup, and compares them with their checksums.
+    ///
+    /// # Errors
+    /// The first object that is missing or damaged.
+    pub async fn check(&self, time: EventTime) -> Result<Volume, TransferError> {
+        self.check_except(time, &BTreeSet::new()).await
+    }
+
+    /// Checks the objects of a backup that are not among the `shared` ones.
+    async fn check_except(
+        &self,
+        time: EventTime,
+        shared: &BTreeSet<String>,
+    ) -> Result<Volume, TransferError> {
+        let mut objects = self.manifest(time).await?.objects;
+        objects.retain(|object| !shared.contains(&path_of(object)));
+        let checks = objects.iter().map(|object| {
+            (object.size_bytes, async move {
+                self.0.get_checked(&path_of(object), object).await?;
+                Ok(object.size_bytes)
+            })
+        });
+        Ok(Volume::of(run_all(checks).await?))
+    }
+
+    /// Makes an empty location the store as it was at a backup. The store keeps its identity, so that nodes accept it, and
+    /// imports send no line twice.
+    ///
+    /// # Errors
+    /// See [`TransferError`]. No node joins the location then.
+    pub async fn restore(&self, time: EventTime, target: &RetryingStore) -> Result<Volume, TransferError> {
+        let Manifest { identity, objects } = self.manifest(time).await?;
+        target.claim(&format!("incomplete restore of {identity} as of {time}")).await?;
+        let present = target.sizes("").await?;
+        let cluster = &ObjectPath::Cluster.to_string();
+        let is_lacking = |object: &&StoredObject| {
+            object.path == *cluster || present.get(&object.path) != Some(&object.size_bytes)
+        };
+        let copies = objects.iter().filter(is_lacking).map(|object| {
+            (object.size_bytes, async move {
+                let mut bytes = self.0.get_checked(&path_of(object), object).await?;
+                if object.path == *cluster {
+                    bytes = mark_restored(&bytes, target.settings.seed)?;
+                }
+                target.put(&object.path, bytes).await
+            })
+        });
+        run_all(copies).await?;
+        target.set_identity(&identity.to_string()).await?;
+        Ok(Volume::of(objects.iter().map(|object| object.size_bytes)))
+    }
+}
+
+/// Returns false for the files of other programs, in a location that has a folder `objects` of its own.
+fn is_of_backup(path: &str) -> bool {
+    let name = path.strip_prefix(OBJECTS).and_then(|rest| rest.strip_prefix('/')?.rsplit_once('.'));
+    name.is_some_and(|(path, checksum)| {
+        let folder = path.split('/').next().unwrap_or_default();
+        checksum.len() == 16
+            && (manifest::is_history_or_note(path)
+                || [erasures::FOLDER, rules::FOLDER, crate::sign_outs::FOLDER].contains(&folder))
+    })
+}

@@ -1,0 +1,205 @@
+//! Compares one bucket with its raw events.
+//!
+//! Owns: comparing blocks, rows, facts and visitors of a bucket.
+//! Does not own: reading both sides (`mod`), comparing rows (`compare`).
+//!
+//! The rows of a site may be in segments with several schemas. The comparison covers the dimensions and measures that all
+//! of them have. Other ones were counted for an unknown part of the events.
+
+use super::compare::{FactsBySite, RowComparison, compare_facts};
+use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
+use super::second_count::SecondCount;
+use crate::jobs::compact::CompactError;
+use crate::jobs::compact::cutoffs::cutoffs_of;
+use crate::jobs::compact::inputs::Recount;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_model::data::block::BlockId;
+use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::event::MAX_KIND_BYTES;
+use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::schema::{Aggregate, Measure, Schema};
+use tidemark_model::data::shard::ShardRules;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+
+/// Stored rows of a bucket under one schema.
+#[derive(Clone, Debug)]
+pub(super) struct StoredRows {
+    pub(super) schema: Arc<Schema>,
+    pub(super) rollups: Vec<Arc<Bucket>>,
+    pub(super) facts: FactsBySite,
+}
+
+/// Data of a bucket, or of one commit of it.
+pub(super) struct BucketCheck {
+    pub(super) bucket: BucketStart,
+    pub(super) stored: Vec<StoredRows>,
+    pub(super) blocks: Vec<v1::Block>,
+    /// Blocks that the commits cover.
+    pub(super) coverage: BTreeMap<ShardId, Coverage>,
+    /// Rules for recounting. Their schema is ignored.
+    pub(super) rules: ShardRules,
+}
+
+impl BucketCheck {
+    /// Recounts the blocks, and compares the result with the stored rows.
+    pub(super) fn verify(self) -> VerifyReport {
+        let at = ComparedPart::Bucket(self.bucket);
+        let mut report =
+            VerifyReport { buckets: 1, blocks: self.blocks.len() as u64, ..VerifyReport::default() };
+        self.compare_blocks(&mut report);
+        let mut recomputed_facts = None;
+        for (schema, sites) in self.classes() {
+            match self.verify_class(&schema, sites.as_ref(), &mut report) {
+                Ok(facts) => recomputed_facts = Some(facts),
+                Err(error) => {
+                    report.add(Difference::of(at, DifferenceKind::Object, "raw events", error));
+                    return report;
+                }
+            }
+        }
+        let recomputed = recomputed_facts.unwrap_or_default();
+        report.events += recomputed.values().map(|facts| facts.counted).sum::<u64>();
+        let mut stored = FactsBySite::new();
+        for (site, facts) in self.stored.iter().flat_map(|stored| &stored.facts) {
+            stored.entry(site.clone()).or_default().merge(facts);
+        }
+        compare_facts(at, &stored, &recomputed, false, &mut report);
+        report
+    }
+
+    /// Compares only the blocks, because some of their events were deleted.
+    pub(super) fn verify_blocks(self) -> VerifyReport {
+        let blocks = self.blocks.len() as u64;
+        let mut report = VerifyReport { buckets: 1, without_visitors: 1, blocks, ..VerifyReport::default() };
+        self.compare_blocks(&mut report);
+        report
+    }
+
+    fn compare_blocks(&self, report: &mut VerifyReport) {
+        let at = ComparedPart::Bucket(self.bucket);
+        let mut raw_coverage: BTreeMap<ShardId, Coverage> = BTreeMap::new();
+        for block in &self.blocks {
+            match BlockId::of(block, self.rules.shards) {
+                Ok(id) if raw_coverage.entry(id.shard).or_default().insert(id.producer, id.seq) => {}
+                Ok(id) => {
+                    report.add(Difference::of(at, DifferenceKind::Blocks, format!("{id} twice"), "once"))
+                }
+                Err(error) => report.add(Difference::of(at, DifferenceKind::Blocks, error, "no such block")),
+            }
+        }
+        let shards: BTreeSet<ShardId> = raw_coverage.keys().chain(self.coverage.keys()).copied().collect();
+        let nothing = Coverage::default();
+        for shard in shards {
+            let archived = raw_coverage.get(&shard).unwrap_or(&nothing);
+            let covered = self.coverage.get(&shard).unwrap_or(&nothing);
+            if archived != covered && !(archived.is_empty() && covered.is_empty()) {
+                let covered = format!("{} blocks of shard {shard} covered", covered.len());
+                let archived = format!("{} archived", archived.len());
+                report.add(Difference::of(at, DifferenceKind::Blocks, covered, archived));
+            }
+        }
+    }
+
+    /// Returns the schemas to compare under, each with its sites. A single schema applies to all sites.
+    fn classes(&self) -> Vec<(Arc<Schema>, Option<BTreeSet<String>>)> {
+        if let [only] = self.stored.as_slice() {
+            return vec![(Arc::clone(&only.schema), None)];
+        }
+        // Sites without stored rows belong to all schemas, so no other class contains them.
+        let mut schemas_of: BTreeMap<&str, BTreeSet<usize>> = BTreeMap::new();
+        for (at, stored) in self.stored.iter().enumerate() {
+            for site in stored.rollups.iter().flat_map(|rollup| rollup.sites()) {
+                schemas_of.entry(site).or_default().insert(at);
+            }
+        }
+        let mut classes: BTreeMap<BTreeSet<usize>, BTreeSet<String>> = BTreeMap::new();
+        let all = (0..self.stored.len()).collect();
+        let unknown =
+            self.sites().into_iter().filter(|site| !schemas_of.contains_key(site.as_str())).collect();
+        classes.insert(all, unknown);
+        for (site, schemas) in schemas_of {
+            classes.entry(schemas).or_default().insert(site.to_owned());
+        }
+        let schema =
+            |positions: &BTreeSet<usize>| shared(positions.iter().map(|&at| &*self.stored[at].schema));
+        classes.retain(|_, sites| !sites.is_empty());
+        classes.iter().map(|(positions, sites)| (Arc::new(schema(positions)), Some(sites.clone()))).collect()
+    }
+
+    /// Returns the sites of the events in the blocks.
+    fn sites(&self) -> BTreeSet<String> {
+        let rules = ShardRules { schema: Arc::new(shared(std::iter::empty())), ..self.rules.clone() };
+        let recount = Recount::new(self.bucket, rules, 0..self.rules.shards.get()).add(&self.blocks);
+        let made = recount.map(Recount::finish).unwrap_or_default();
+        made.values().flat_map(|bucket| bucket.sites()).map(str::to_owned).collect()
+    }
+
+    fn verify_class(
+        &self,
+        schema: &Arc<Schema>,
+        sites: Option<&BTreeSet<String>>,
+        report: &mut VerifyReport,
+    ) -> Result<FactsBySite, CompactError> {
+        let shards: ShardCount = self.rules.shards;
+        let rules = ShardRules { schema: Arc::clone(schema), ..self.rules.clone() };
+        let made = Recount::new(self.bucket, rules, 0..shards.get()).add(&self.blocks)?.finish();
+        let made: Vec<Arc<Bucket>> = made.into_values().collect();
+        // Beyond the limit, the kept values depend on the order of the events. After common cutoffs they do not.
+        let cutoffs = cutoffs_of(&made, self.rules.dimension_values);
+        let Some(shard) = shards.shard(0) else { return Ok(FactsBySite::new()) };
+        let lay_out = |rollups: &mut dyn Iterator<Item = &Arc<Bucket>>| {
+            let parts: Vec<RollupPart<'_>> =
+                rollups.map(|bucket| RollupPart { shard, bucket, start: self.bucket }).collect();
+            SegmentRows::of(schema, &parts, &cutoffs)
+        };
+        let stored = lay_out(&mut self.stored.iter().flat_map(|stored| &stored.rollups));
+        let recomputed = lay_out(&mut made.iter());
+        RowComparison {
+            at: ComparedPart::Bucket(self.bucket),
+            stored: &stored,
+            recomputed: &recomputed,
+            sites,
+        }
+        .compare(report);
+        let unreadable = |source| CompactError::Block { bucket: self.bucket, source };
+        let mut second = SecondCount::new(self.bucket, shards, schema);
+        self.blocks.iter().try_for_each(|block| second.add(block)).map_err(unreadable)?;
+        second.compare(&stored, sites, report);
+        let mut facts = FactsBySite::new();
+        for bucket in &made {
+            for site in bucket.sites() {
+                let site_facts = bucket.facts(site).cloned().unwrap_or_default();
+                facts.entry(site.to_owned()).or_default().merge(&site_facts);
+            }
+        }
+        Ok(facts)
+    }
+}
+
+/// Returns the dimensions and measures that all schemas have. A schema needs at least one measure. If they have none in
+/// common, adds one that no event matches.
+fn shared<'a>(schemas: impl Iterator<Item = &'a Schema> + Clone) -> Schema {
+    let mut rest = schemas;
+    let first = rest.next();
+    let has_all = |has: &dyn Fn(&Schema) -> bool| rest.clone().all(has);
+    let dimensions = first.iter().flat_map(|first| first.dimensions());
+    let dimensions = dimensions.filter(|name| has_all(&|other| other.dimension_index(name).is_some()));
+    let dimensions: Vec<String> = dimensions.cloned().collect();
+    let measures = first.iter().flat_map(|first| first.measures());
+    let measures = measures.filter(|measure| has_all(&|other| other.measures().contains(measure)));
+    let measures: Vec<Measure> = measures.cloned().collect();
+    let fallback = || {
+        let name =
+            (0..).map(|n| format!("none{n}")).find(|name| !dimensions.contains(name)).unwrap_or_default();
+        Measure { name, aggregate: Aggregate::Count, event_kind: Some("-".repeat(MAX_KIND_BYTES + 1)) }
+    };
+    let measures = if measures.is_empty() { vec![fallback()] } else { measures };
+    match Schema::new(dimensions, measures) {
+        Ok(shared) => shared,
+        Err(error) => unreachable!("a part of a valid schema is valid: {error}"),
+    }
+}

@@ -1,0 +1,46 @@
+//! Verifies cold tables by themselves: all checksums, the events against the receipts, and the totals against the events.
+
+use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
+use crate::day::DayStart;
+use crate::jobs::compact::ObjectError;
+use crate::jobs::compact::cold_files::ColdFile;
+use crate::jobs::compact::segment_store::SegmentStore;
+use std::ops::Range;
+use std::sync::Arc;
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Verifies the slices of a table that have buckets in a range.
+pub(super) async fn verify_table(
+    store: &SegmentStore,
+    segment: &v1::Segment,
+    range: &Range<BucketStart>,
+) -> Result<VerifyReport, ObjectError> {
+    let mut report = VerifyReport::default();
+    let mut file = ColdFile::open(store, segment).await?;
+    let footer = file.footer.clone();
+    for site in footer.sites() {
+        let Some(mut section) = file.section(site).await? else { continue };
+        let site = site.to_owned();
+        let range = range.clone();
+        let schema = Arc::clone(footer.schema());
+        let verify = move || {
+            let heads = section.heads().into_iter().enumerate();
+            for (position, head) in
+                heads.filter(|(_, head)| range.start <= head.last && head.first < range.end)
+            {
+                report.cold_events += head.events as u64;
+                if let Some(stored) = section.slice(position)?.inconsistency(&schema) {
+                    let day = ComparedPart::Day(DayStart::of(head.first));
+                    report.add(
+                        Difference::of(day, DifferenceKind::Object, stored, "what its events give").on(&site),
+                    );
+                }
+            }
+            Ok::<_, ObjectError>(report)
+        };
+        report = work::run_on_own_thread(verify).await?;
+    }
+    Ok(report)
+}

@@ -1,0 +1,130 @@
+//! Compares the rows of a day with their inputs.
+//!
+//! Owns: comparing rows of days with five-minute rows, or with recounted raw events if five-minute rows are no longer kept.
+//! Does not own: making rows of days (`compact`).
+//!
+//! The five-minute rows themselves are compared with raw events, bucket by bucket. So rows of days that match them are
+//! right, too.
+
+use super::compare::{FactsBySite, RowComparison, compare_facts};
+use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
+use crate::catalog::DayHistory;
+use crate::catalog::replacement::DayCoverage;
+use crate::format::day_rows::DayRows;
+use crate::jobs::compact::CompactError;
+use crate::jobs::compact::cold_day::raw_inputs;
+use crate::jobs::compact::day::{by_schema, is_same};
+use crate::jobs::compact::day_segments::ShardBatches;
+use crate::jobs::compact::inputs::{InputGroup, InputLoader, RawInput, RollupInput};
+use crate::jobs::compact::layout;
+use std::sync::Arc;
+use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::query::scan::CardinalityCutoffs;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Opens segments and groups them by schema.
+pub(super) async fn open_segments(
+    loader: &InputLoader,
+    segments: &[v1::Segment],
+    of_days: bool,
+) -> Result<Vec<InputGroup>, CompactError> {
+    let mut rollups = Vec::new();
+    for segment in segments {
+        let footer = loader.segment_store.footer(segment).await?;
+        rollups.push(RollupInput::whole(footer, segment, of_days));
+    }
+    Ok(by_schema(rollups))
+}
+
+/// Compares a day's rows with those that `five_minutes` make.
+pub(super) async fn compare_days(
+    loader: &InputLoader,
+    rows_at_once: u64,
+    day: &DayHistory,
+    five_minutes: Vec<InputGroup>,
+    coverage: &DayCoverage,
+    report: &mut VerifyReport,
+) -> Result<(), CompactError> {
+    let Some(replacement) = day.replacement() else { return Ok(()) };
+    let is_expired = five_minutes.is_empty();
+    let mut days = open_segments(loader, &replacement.day.days, true).await?;
+    if !is_expired {
+        days.extend(loader.cold_groups(day.start(), &replacement.day).await?);
+    }
+    let inputs = if is_expired { from_raw(day, &days, coverage) } else { five_minutes };
+    if inputs.is_empty() {
+        return Ok(());
+    }
+    report.days += 1;
+    // Each group of inputs became rows with its schema.
+    let mut pairs: Vec<(InputGroup, InputGroup)> = Vec::new();
+    for input in inputs {
+        let same = days.iter().position(|group| is_same(&group.schema, &input.schema));
+        let day_group =
+            same.map_or_else(|| InputGroup::new(Arc::clone(&input.schema)), |at| days.swap_remove(at));
+        pairs.push((input, day_group));
+    }
+    for extra in days {
+        let what = format!("rows of {} segments", extra.rollups.len() + extra.cold.len());
+        report.add(Difference::of(
+            ComparedPart::Day(day.start()),
+            DifferenceKind::Object,
+            what,
+            "none of their schema",
+        ));
+    }
+    let (inputs, days): (Vec<InputGroup>, Vec<InputGroup>) = pairs.into_iter().unzip();
+    let mut batches = ShardBatches::new(loader, &inputs, rows_at_once);
+    let cutoffs = Arc::new(batches.cutoffs().await?);
+    // The facts of a cold table are in its first batch.
+    let mut facts = (FactsBySite::new(), FactsBySite::new());
+    for at in 0..batches.len() {
+        let (loaded, schema, shards) = batches.get(at).await?;
+        let day_group = &days[batches.batch(at).group];
+        let stored = loader.load(day_group, &batches.batch(at).shards).await?;
+        let cutoffs = Arc::clone(&cutoffs);
+        let count = loader.segment_store.shards;
+        let Some(&shard) = shards.first() else { continue };
+        let day_rows = DayRows::of_record(day.start(), &replacement.day);
+        let at = ComparedPart::Day(day.start());
+        let (batch_report, all_facts) = work::run_on_own_thread(move || {
+            let place = (&day_rows, shard, count);
+            let recomputed = layout::days(&schema, &loaded, &cutoffs, place);
+            let stored = layout::days(&schema, &stored, &CardinalityCutoffs::default(), place);
+            let mut report = VerifyReport::default();
+            RowComparison { at, stored: &stored, recomputed: &recomputed, sites: None }.compare(&mut report);
+            add_facts(&stored, &mut facts.0);
+            add_facts(&recomputed, &mut facts.1);
+            (report, facts)
+        })
+        .await;
+        facts = all_facts;
+        report.merge(batch_report);
+    }
+    // Raw events do not contain the number of duplicates.
+    compare_facts(ComparedPart::Day(day.start()), &facts.0, &facts.1, !is_expired, report);
+    Ok(())
+}
+
+/// Returns the raw events of a day as inputs, if all of them are kept and the rows of the day have one schema.
+fn from_raw(day: &DayHistory, days: &[InputGroup], coverage: &DayCoverage) -> Vec<InputGroup> {
+    let ([day_group], Some(replacement)) = (days, day.replacement()) else { return Vec::new() };
+    let is_whole =
+        |raw: &[v1::Segment]| !raw.is_empty() && raw.iter().all(|segment| segment.removed_events == 0);
+    if !replacement.day.buckets.iter().all(|bucket| is_whole(&bucket.raw)) {
+        return Vec::new();
+    }
+    let mut group = InputGroup::new(Arc::clone(&day_group.schema));
+    group.raw_rows = day_group.rollups.iter().map(|rollup| rollup.segment.rows).sum();
+    for input in raw_inputs(&replacement.day) {
+        group.raw.push(RawInput { coverage: coverage.shards_of(input.bucket), ..input });
+    }
+    vec![group]
+}
+
+fn add_facts(rows: &SegmentRows, by_site: &mut FactsBySite) {
+    for facts in &rows.facts {
+        by_site.entry(rows.sites[facts.site as usize].clone()).or_default().merge(&facts.facts);
+    }
+}

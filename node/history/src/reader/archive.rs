@@ -1,0 +1,61 @@
+//! Reads the blocks that a flush has committed, in any format.
+//!
+//! Owns: finding a flush in the table of its day, and keeping that table for the next flush.
+//! Does not own: the formats (`segment`), fetching bytes and retries (the callers).
+
+use crate::format::segment::{ArchivedBlocks, FlushId, SegmentError, is_table, read_raw, read_table};
+use crate::store::paths::{BucketSegment, ObjectPath};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use tidemark_proto::v1;
+use tidemark_server::work;
+use tokio::sync::Mutex;
+
+/// Returns the name that a flush gave to its events. Compaction keeps it.
+pub fn flush_name(raw: &v1::Segment) -> Option<BucketSegment> {
+    let path = if raw.flushed_as.is_empty() { &raw.path } else { &raw.flushed_as };
+    match path.parse() {
+        Ok(ObjectPath::Raw(name)) => Some(name),
+        _ => None,
+    }
+}
+
+/// Reader of archived blocks. It keeps the unread flushes of the last table, so a day is decoded once if it is read in order.
+#[derive(Debug, Default)]
+pub struct ArchiveReader {
+    /// Path of the table, and its flushes.
+    unread: Mutex<(String, BTreeMap<FlushId, ArchivedBlocks>)>,
+}
+
+impl ArchiveReader {
+    /// Returns the blocks of a flush. `fetch` returns all bytes of the segment, and is awaited only if they are needed.
+    ///
+    /// # Errors
+    /// Those of `fetch`, and if the bytes differ from the committed ones, or the events from the acknowledged ones.
+    pub async fn read<E: From<SegmentError>>(
+        &self,
+        raw: &v1::Segment,
+        fetch: impl Future<Output = Result<Bytes, E>>,
+    ) -> Result<ArchivedBlocks, E> {
+        let segment = raw.clone();
+        if !is_table(raw) {
+            let bytes = fetch.await?;
+            let blocks = work::run_on_own_thread(move || read_raw(&segment, &bytes)).await?;
+            return Ok(ArchivedBlocks { blocks, ..ArchivedBlocks::default() });
+        }
+        let lacks_flush = || SegmentError::Unreadable {
+            path: raw.path.clone(),
+            what: "it lacks a flush of its commit".to_owned(),
+        };
+        let flush = flush_name(raw).map(|name| (name.bucket, name.attempt)).ok_or_else(lacks_flush)?;
+        let mut unread = self.unread.lock().await;
+        if unread.0 != raw.path || !unread.1.contains_key(&flush) {
+            // The previous table leaves memory before the next one is read.
+            *unread = Default::default();
+            let bytes = fetch.await?;
+            let decode = move || read_table(&segment, &bytes)?.to_blocks(&segment.path);
+            *unread = (raw.path.clone(), work::run_on_own_thread(decode).await?);
+        }
+        Ok(unread.1.remove(&flush).ok_or_else(lacks_flush)?)
+    }
+}

@@ -1,0 +1,115 @@
+//! gRPC services of a node: `Ingest`, `Cluster` and `Admin`.
+//!
+//! Owns: translating messages to calls, results to messages, and errors to status codes, with one file per service.
+//! Does not own: the work behind the calls.
+
+mod acceptance;
+mod admin;
+mod cluster;
+mod events;
+mod health;
+pub(crate) mod ingest;
+mod schema_mismatch;
+
+use crate::api::grpc::ingest::earlier_releases::EarlierReleases;
+use crate::api::notes::NoteService;
+use crate::committed::history::NodeHistory;
+use crate::ingest::acceptance::Acceptance;
+use crate::ingest::admission::Admission;
+use crate::ingest::quotas::QuotaTracker;
+use crate::metrics::NodeMeter;
+use crate::query::QueryExecutor;
+use crate::query::stored_events::EventFinder;
+use crate::regions::{Exchange, RegionService};
+use crate::replication::anti_entropy::AntiEntropy;
+use crate::replication::completeness::Completeness;
+use crate::replication::peers::Peers;
+use crate::replication::router::Router;
+use crate::replication::routing::ShardRouting;
+use crate::shard::ShardResources;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+use tidemark_model::cluster::member::{NodeId, View};
+use tidemark_model::cluster::placement::Replication;
+use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::shard::ShardRules;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_refused::{Keeper, KeeperService};
+use tidemark_server::log_throttle::LogThrottle;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+#[derive(Clone)]
+pub(crate) struct Services(Arc<Inner>);
+
+pub(crate) struct Inner {
+    pub(crate) id: NodeId,
+    pub(crate) view: watch::Receiver<Arc<View>>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) anti_entropy: Arc<AntiEntropy>,
+    pub(crate) regions: Arc<Exchange>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) quotas: Arc<QuotaTracker>,
+    pub(crate) queries: QueryExecutor,
+    pub(crate) events: EventFinder,
+    pub(crate) resources: Arc<ShardResources>,
+    pub(crate) history: Arc<NodeHistory>,
+    pub(crate) replication: Replication,
+    pub(crate) completeness: Arc<Completeness>,
+    /// True once the shards have counted the journal.
+    pub(crate) recovered: Arc<AtomicBool>,
+    pub(crate) rules: ShardRules,
+    pub(crate) keep_params: KeepParams,
+    pub(crate) acceptance: Arc<Acceptance>,
+    /// Releases that may have counted batches before the upgrade.
+    pub(crate) earlier_releases: EarlierReleases,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: NodeMeter,
+    pub(crate) timeout: Duration,
+    pub(crate) overloaded: LogThrottle,
+    /// Limits log messages about names that the schema lacks.
+    pub(crate) ignored_names: LogThrottle,
+    /// Copies of refused events, unless they are off.
+    pub(crate) refused: Option<Arc<Keeper>>,
+    /// Ends open streams.
+    pub(crate) shutdown: CancellationToken,
+    /// Starts a drain: the node hands over its uncommitted blocks and stops.
+    pub(crate) drain: CancellationToken,
+}
+
+impl Inner {
+    /// Returns the reasons for which these shards may lack acknowledged events of a site, or of all sites, at these times.
+    fn gaps(
+        &self,
+        routing: &ShardRouting,
+        site: Option<&str>,
+        shards: &[ShardId],
+        ranges: &[(EventTime, EventTime)],
+    ) -> Vec<String> {
+        let mut gaps =
+            self.completeness.gaps(routing, shards, ranges, &self.acceptance.rules(), self.clock.now());
+        gaps.extend(self.regions.gaps(site, shards, ranges));
+        gaps
+    }
+}
+
+impl Services {
+    pub(crate) fn regions(&self) -> RegionService {
+        RegionService { exchange: Arc::clone(&self.0.regions), shutdown: self.0.shutdown.clone() }
+    }
+
+    pub(crate) fn refused_events(&self) -> KeeperService {
+        KeeperService(self.0.refused.clone())
+    }
+
+    pub(crate) fn notes(&self) -> NoteService {
+        NoteService::new(Arc::clone(&self.0.history), Arc::clone(&self.0.clock))
+    }
+
+    pub(crate) fn new(inner: Inner) -> Self {
+        Self(Arc::new(inner))
+    }
+}

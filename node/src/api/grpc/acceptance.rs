@@ -1,0 +1,70 @@
+//! `Acceptance`: tells other nodes the rules and blocks that a first attempt of a batch may have met.
+//!
+//! Owns: the messages of this service.
+//! Does not own: the rules (`crate::ingest::acceptance`), the use of the blocks (`ingest::repetitions`).
+
+use super::{Inner, Services};
+use crate::committed::history::HistoryError;
+use futures::future::try_join_all;
+use tidemark_history::regions::parts::CoverageByShard;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_proto::v1;
+use tonic::{Request, Response, Status};
+
+pub(super) fn write_blocks(blocks: &CoverageByShard, shards: ShardCount) -> v1::BlockSet {
+    let by_shard = blocks.iter().map(|(&shard, blocks)| blocks.to_shard_wire(shard));
+    v1::BlockSet { shard_count: shards.get(), shards: by_shard.collect() }
+}
+
+pub(super) fn read_blocks(wire: &v1::BlockSet, shards: ShardCount) -> Result<CoverageByShard, Status> {
+    let mut by_shard = CoverageByShard::new();
+    for part in &wire.shards {
+        let shard = shards.shard(part.shard).filter(|_| wire.shard_count == shards.get());
+        let blocks = part.coverage.as_ref().and_then(Coverage::from_wire);
+        let (shard, blocks) =
+            shard.zip(blocks).ok_or_else(|| Status::invalid_argument("shards: is malformed"))?;
+        by_shard.insert(shard, blocks);
+    }
+    Ok(by_shard)
+}
+
+impl Inner {
+    /// Returns those of these blocks that the shards of this node have counted, or that recent commits cover.
+    pub(super) async fn known_blocks(&self, asked: &CoverageByShard) -> Result<CoverageByShard, Status> {
+        if !self.history.committed().is_loaded() {
+            return Err(Status::unavailable(HistoryError::NotLoaded.to_string()));
+        }
+        let by_shard = asked.iter().map(|(&shard, blocks)| async move {
+            // The shard comes first: it forgets a block only after a commit covers it.
+            let unknown =
+                self.router.local_shards[shard.index()].unknown_blocks(blocks.clone(), self.timeout).await;
+            let unknown = unknown.map_err(|error| Status::unavailable(error.to_string()))?;
+            Ok::<_, Status>((
+                shard,
+                blocks.without(&self.resources.committed_blocks.missing(shard, &unknown)),
+            ))
+        });
+        Ok(try_join_all(by_shard).await?.into_iter().filter(|(_, known)| !known.is_empty()).collect())
+    }
+}
+
+#[tonic::async_trait]
+impl v1::acceptance_server::Acceptance for Services {
+    async fn exchange_rules(
+        &self,
+        request: Request<v1::NodeRules>,
+    ) -> Result<Response<v1::NodeRules>, Status> {
+        self.0.acceptance.add_peer(request.get_ref(), self.0.clock.now());
+        Ok(Response::new(self.0.acceptance.to_wire()))
+    }
+
+    async fn find_known_blocks(
+        &self,
+        request: Request<v1::BlockSet>,
+    ) -> Result<Response<v1::BlockSet>, Status> {
+        let shards = self.0.rules.shards;
+        let known = self.0.known_blocks(&read_blocks(request.get_ref(), shards)?).await?;
+        Ok(Response::new(write_blocks(&known, shards)))
+    }
+}

@@ -1,0 +1,317 @@
+//! `Cluster`: calls between members.
+//!
+//! Owns: the messages of this service.
+//! Does not own: counting blocks (`router`), answering queries (`query`), comparing blocks (`anti_entropy`).
+
+use super::{Inner, Services, schema_mismatch};
+use crate::query::QueryRefused;
+use crate::query::live_queries::LivePartial;
+use crate::replication::anti_entropy::serve::BlockBatchStream;
+use crate::replication::router::LocalBlock;
+use crate::replication::routing::ShardRouting;
+use crate::shard::{ShardHandle, WriteTargets};
+use futures::future::join_all;
+use prost::Message as _;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
+use tidemark_model::query::{Query, StoredUrls};
+use tidemark_proto::v1;
+use tidemark_server::work;
+use tonic::{Request, Response, Status};
+
+/// Dimensions in one census: more than any query needs whose answer is small enough.
+const MAX_CENSUS: usize = 100_000;
+
+impl Inner {
+    fn check_count(&self, shard_count: u32) -> Result<(), Status> {
+        if shard_count == self.rules.shards.get() {
+            Ok(())
+        } else {
+            Err(Status::failed_precondition(format!(
+                "this node has {} shards and the caller has {shard_count}; start all members with the same --shards",
+                self.rules.shards.get()
+            )))
+        }
+    }
+
+    /// Splits the requested shards into those that this node answers for, and the others. If the caller sees a node that this one is not
+    /// reconciled with, this node answers for none.
+    pub(super) fn shards(
+        &self,
+        routing: &ShardRouting,
+        asked: &[u32],
+        shard_count: u32,
+        seen: &[v1::SeenNode],
+    ) -> Result<(Vec<ShardHandle>, Vec<u32>), Status> {
+        self.check_count(shard_count)?;
+        let distinct: BTreeSet<u32> = asked.iter().copied().collect();
+        let view = Arc::clone(&self.view.borrow());
+        let mut ready = Vec::new();
+        let mut not_ready = Vec::new();
+        if !routing.has_reconciled_with(seen) {
+            return Ok((ready, distinct.into_iter().collect()));
+        }
+        for number in distinct {
+            let shard = self.rules.shards.shard(number).filter(|shard| routing.is_ready(*shard, &view));
+            match shard.and_then(|shard| self.router.local_shards.get(shard.index())) {
+                Some(handle) => ready.push(handle.clone()),
+                None => not_ready.push(number),
+            }
+        }
+        Ok((ready, not_ready))
+    }
+
+    async fn query_partial(&self, request: v1::PartialRequest) -> Result<v1::PartialReply, Status> {
+        // Taken before anything is read: the answer need not include later blocks.
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let (shards, not_ready) =
+            self.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
+        let now = self.clock.now();
+        let wire = request.query.ok_or_else(|| Status::invalid_argument("query: is missing"))?;
+        // All nodes answer for the caller's time. The clock that closes buckets decides which of them are open.
+        let as_of = if request.as_of_ms > 0 { EventTime::from_unix_ms(request.as_of_ms) } else { now };
+        let mut query = Query::parse(&wire, &self.rules.schema, as_of)
+            .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
+        query.has_spread_urls = request.has_spread_urls;
+        let ranges: Vec<_> = ranges_of(&query).collect();
+        let asked: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
+        let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);
+        if let Some(order) = &request.derived_order {
+            query.set_derived_order(order);
+        }
+        let has_derived_order = query.derived_order.is_some();
+        query.stored_urls = StoredUrls::from_wire(request.stored_urls);
+        let keep_params = self.keep_params.clone();
+        let matching = work::run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
+        let (removes_parameters, query) = matching.await;
+        schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
+        // Half of the limit for the shards' memory, half for the node's history.
+        let share = self.rules.dimension_values / (2 * self.rules.shards.get());
+        let context =
+            ScanContext { cutoffs: read_folds(request.folds)?, share, shares_totals: request.shares_totals };
+        let refused = |refused| match refused {
+            QueryRefused::Busy(_) => Status::resource_exhausted(refused.to_string()),
+            QueryRefused::TooManyRows(_) | QueryRefused::TooManyUrls(_) => {
+                Status::invalid_argument(refused.to_string())
+            }
+        };
+        // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
+        let lacks_blocks = self.resources.unreadable.has_any();
+        let is_kept = request.live && context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
+        let before = query.dimensions().into_iter().next().map(|_| self.newest_replacement(&ranges));
+        let (mut part, version, unchanged) = if is_kept {
+            let known_version = request.known_version;
+            let live = self.queries.answer_live(shards, query, context, now, known_version);
+            let LivePartial { part, version, is_unchanged } = live.await.map_err(refused)?;
+            (part, version, is_unchanged)
+        } else {
+            (self.queries.answer(shards, query, context, now).await.map_err(refused)?, 0, false)
+        };
+        let unreadable = self.resources.unreadable.gap(&part.answered, &ranges, &self.history.committed());
+        for gap in gaps.into_iter().chain(unreadable) {
+            part.partial.facts.note_unreadable(gap);
+        }
+        let bounds = part.distinct.bounds(part.answered.len() as u32, share);
+        Ok(v1::PartialReply {
+            distinct_values: bounds
+                .map(|(dimension, at_most)| v1::DistinctValues {
+                    of: Some(write_dimension(dimension)),
+                    at_most,
+                })
+                .collect(),
+            partial: (!unchanged).then(|| part.partial.to_wire()),
+            answered: part.answered.iter().map(|shard| shard.get()).collect(),
+            not_ready,
+            version,
+            unchanged,
+            removes_parameters,
+            has_derived_order,
+            replaced_days: before
+                .map(|before| v1::ReplacedDays { before, after: self.newest_replacement(&ranges) }),
+            ..v1::PartialReply::default()
+        })
+    }
+
+    fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
+        self.history.committed().history().map_or(0, |history| history.newest_replacement(ranges))
+    }
+
+    async fn take_census(&self, request: v1::CensusRequest) -> Result<v1::CensusReply, Status> {
+        if request.of.len() > MAX_CENSUS {
+            return Err(Status::invalid_argument(format!(
+                "of: has {} entries; at most {MAX_CENSUS}",
+                request.of.len()
+            )));
+        }
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let (shards, not_ready) = self.shards(&routing, &request.shards, request.shard_count, &[])?;
+        if !not_ready.is_empty() {
+            return Err(Status::unavailable("some of these shards have other owners now; retry"));
+        }
+        let dimensions: Vec<DimensionOfBucket> =
+            request.of.into_iter().map(read_dimension).collect::<Result<_, _>>()?;
+        schema_mismatch::check_dimensions(&dimensions, &self.rules.schema, &self.id)?;
+        let dimensions = Arc::new(dimensions);
+        let mut merged = vec![BottomKSketch::default(); dimensions.len()];
+        let asked = shards.iter().map(|shard| shard.take_census(Arc::clone(&dimensions), self.timeout));
+        // In this order, a bucket that leaves its shard meanwhile is in history.
+        let of_shards = join_all(asked).await;
+        let of_history = self.queries.census_of_history(&shards, &dimensions).await;
+        let of_history = of_history.map_err(|error| Status::unavailable(error.to_string()))?;
+        for taken in of_shards.into_iter().chain([Ok(of_history)]) {
+            let taken = taken.map_err(|error| Status::unavailable(error.to_string()))?;
+            for (mine, theirs) in merged.iter_mut().zip(&taken) {
+                mine.merge(theirs, self.rules.dimension_values);
+            }
+        }
+        let censuses = dimensions.iter().zip(&merged).map(|(dimension, census)| v1::Census {
+            of: Some(write_dimension(dimension)),
+            hashes: census.to_wire(),
+        });
+        Ok(v1::CensusReply { censuses: censuses.collect() })
+    }
+
+    async fn sites(&self) -> Result<v1::SitesReply, Status> {
+        let complete = self.router.routing.borrow().is_in_sync(&self.view.borrow());
+        let shards = &self.router.local_shards;
+        let mut sites = BTreeSet::new();
+        for shard_sites in join_all(shards.iter().map(|shard| shard.sites(self.timeout))).await {
+            sites.extend(shard_sites.map_err(|error| Status::unavailable(error.to_string()))?);
+        }
+        let committed = self.history.sites().await;
+        let names: BTreeSet<_> = sites.iter().chain(&committed.named).map(|site| site_name(site)).collect();
+        let sites = names.into_iter().map(String::from).collect();
+        Ok(v1::SitesReply { sites, complete: complete && committed.complete })
+    }
+}
+
+fn read_dimension(wire: v1::DimensionOfBucket) -> Result<DimensionOfBucket, Status> {
+    let bucket = BucketStart::from_unix_seconds(wire.bucket_start_s)
+        .ok_or_else(|| Status::invalid_argument("bucket_start_s: is not the start of a bucket"))?;
+    Ok(DimensionOfBucket { site: wire.site, bucket, dimension: wire.dimension })
+}
+
+fn write_dimension(dimension: &DimensionOfBucket) -> v1::DimensionOfBucket {
+    v1::DimensionOfBucket {
+        site: dimension.site.clone(),
+        bucket_start_s: dimension.bucket.as_unix_seconds(),
+        dimension: dimension.dimension.clone(),
+    }
+}
+
+fn read_folds(wire: Vec<v1::Fold>) -> Result<CardinalityCutoffs, Status> {
+    let mut folds = CardinalityCutoffs::default();
+    for fold in wire {
+        let dimension = fold.of.ok_or_else(|| Status::invalid_argument("folds: one has no dimension"))?;
+        folds.insert(read_dimension(dimension)?, fold.max_kept_hash);
+    }
+    Ok(folds)
+}
+
+#[tonic::async_trait]
+impl v1::cluster_server::Cluster for Services {
+    async fn apply(&self, request: Request<v1::ApplyRequest>) -> Result<Response<v1::ApplyReply>, Status> {
+        let request = request.into_inner();
+        self.0.check_count(request.shard_count)?;
+        if request.blocks.len() != request.writers.len() {
+            return Err(Status::invalid_argument("writers: needs one entry for each block"));
+        }
+        let bytes = request.blocks.iter().map(|block| block.columns.len()).sum();
+        let permit = self.0.admission.admit(bytes);
+        let permit = permit.map_err(|refused| Status::resource_exhausted(refused.to_string()))?;
+        let blocks = request.blocks.into_iter().zip(request.writers).map(|(block, writers)| {
+            let targets = Some(WriteTargets::from_wire(writers));
+            LocalBlock { block, targets, permit: permit.clone() }
+        });
+        Ok(Response::new(v1::ApplyReply { acks: self.0.router.apply_all(blocks.collect()).await }))
+    }
+
+    async fn query_partial(
+        &self,
+        request: Request<v1::PartialRequest>,
+    ) -> Result<Response<v1::PartialReply>, Status> {
+        self.0.query_partial(request.into_inner()).await.map(Response::new)
+    }
+
+    type WatchChangesStream = futures::stream::BoxStream<'static, Result<v1::ChangesReply, Status>>;
+
+    async fn watch_changes(
+        &self,
+        _: Request<v1::ChangesRequest>,
+    ) -> Result<Response<Self::WatchChangesStream>, Status> {
+        Ok(Response::new(self.0.resources.changes.subscribe(self.0.shutdown.clone())))
+    }
+
+    async fn take_census(
+        &self,
+        request: Request<v1::CensusRequest>,
+    ) -> Result<Response<v1::CensusReply>, Status> {
+        self.0.take_census(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn local_sites(&self, _: Request<v1::SitesRequest>) -> Result<Response<v1::SitesReply>, Status> {
+        self.0.sites().await.map(Response::new)
+    }
+
+    async fn find_local_events(
+        &self,
+        request: Request<v1::LocalEventsRequest>,
+    ) -> Result<Response<v1::LocalEventsReply>, Status> {
+        self.0.find_local_events(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn find_arrivals(
+        &self,
+        request: Request<v1::ArrivalsRequest>,
+    ) -> Result<Response<v1::ArrivalsReply>, Status> {
+        self.0.find_arrivals(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn compare_coverage(
+        &self,
+        request: Request<v1::CompareRequest>,
+    ) -> Result<Response<v1::CompareReply>, Status> {
+        self.0.check_count(request.get_ref().shard_count)?;
+        self.0.anti_entropy.compare(request.into_inner()).await.map(Response::new)
+    }
+
+    type PullBlocksStream = BlockBatchStream;
+
+    async fn pull_blocks(
+        &self,
+        request: Request<v1::PullRequest>,
+    ) -> Result<Response<BlockBatchStream>, Status> {
+        self.0.check_count(request.get_ref().shard_count)?;
+        self.0.anti_entropy.blocks(request.into_inner()).map(Response::new)
+    }
+
+    async fn invite_pull(
+        &self,
+        request: Request<v1::InviteRequest>,
+    ) -> Result<Response<v1::InviteReply>, Status> {
+        self.0.check_count(request.get_ref().shard_count)?;
+        self.0.anti_entropy.accept_invitation(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn give_up(
+        &self,
+        request: Request<v1::ForgetRequest>,
+    ) -> Result<Response<v1::ForgetReply>, Status> {
+        self.0.give_up(&forgotten_node(request.get_ref())?).await?;
+        Ok(Response::new(v1::ForgetReply::default()))
+    }
+
+    async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
+        Ok(Response::new(self.0.status()))
+    }
+}
+
+pub(super) fn forgotten_node(request: &v1::ForgetRequest) -> Result<NodeId, Status> {
+    NodeId::new(&*request.node).map_err(|error| Status::invalid_argument(format!("node: {error}")))
+}

@@ -1,0 +1,247 @@
+//! Batches that may repeat an attempt under other rules: of an earlier release, of earlier settings, or of another node.
+//!
+//! Owns: the splits that such an attempt may have had, finding the blocks that the cluster has of them, and repetitions that are too old.
+//! Does not own: choosing among the splits (`tidemark_model::data::split`), the rules (`crate::ingest::acceptance`, `earlier_releases`).
+//!
+//! Rules decide which events of a batch count, and in which shards. So a repetition is recognised only if it is split like the first attempt.
+//! Owners are asked only if the splits differ.
+
+use super::Inner;
+use crate::api::grpc::acceptance::{read_blocks, write_blocks};
+use crate::ingest::refusal::{accept, refusal, refuse};
+use futures::StreamExt as _;
+use futures::future::try_join_all;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use tidemark_history::day::DayStart;
+use tidemark_history::regions::parts::CoverageByShard;
+use tidemark_model::cluster::member::Member;
+use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
+use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::sender_clock::ReceiverClock;
+use tidemark_model::data::shard::ApplyOutcome;
+use tidemark_model::data::split::{
+    KnownBlockSizes, KnownParts, ReceivedBatch, SplitBatch, SplitRules, choose_split,
+};
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_proto::v1;
+use tidemark_proto::v1::{Reason, RefusalReason};
+use tonic::{Code, Status};
+
+impl Inner {
+    /// Returns the split of the first attempt of a batch if the cluster has some of its blocks, and otherwise `current`.
+    ///
+    /// # Errors
+    /// If an owner or the store does not answer. Nothing was counted.
+    pub(super) async fn split_as_before(
+        &self,
+        received: ReceivedBatch<'_>,
+        rules: &SplitRules<'_>,
+        sealed_at: EventTime,
+        current: SplitBatch,
+    ) -> Result<SplitBatch, v1::Refusal> {
+        // Posts with keys and events with ids are repeated with new seal times, for as long as nodes accept their events.
+        let has_new_seal_times = received.clock.is_seal_time || current.blocks.iter().any(has_derived_id);
+        let sealed_since =
+            if has_new_seal_times { sealed_at.minus(rules.times.accept_late) } else { sealed_at };
+        let earlier = self.other_splits(received, rules, sealed_since, &current);
+        // Events may have become too old since the first attempt.
+        let has_too_late = current.rejected.iter().any(|rejection| rejection.reason() == Reason::TooLate);
+        let any_age = SplitRules { times: TimeRules::ANY_AGE, ..*rules };
+        let younger = has_too_late.then(|| received.split(&any_age).ok()).flatten();
+        let younger =
+            younger.filter(|split| received.clock.is_seal_time || split.blocks.iter().any(has_derived_id));
+        // The lookup needs the commits. Until they are loaded, such a batch is accepted as it is now, and its reply may differ from the first one.
+        let younger = younger.filter(|_| self.history.committed().is_loaded());
+        if earlier.is_empty() && younger.is_none() {
+            return Ok(current);
+        }
+        let other_rules = earlier.len();
+        let mut splits: Vec<SplitBatch> = [current].into_iter().chain(earlier).chain(younger).collect();
+        let known = tokio::time::timeout(self.router.timeout, self.find_known(&splits, sealed_at)).await;
+        let known = known.unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
+        let known = known.map_err(|status| {
+            let message =
+                format!("cannot ask the owners for earlier blocks of the batch: {}", status.message());
+            refusal(RefusalReason::OwnerUnavailable, message)
+        })?;
+        if let Some(at) = known.find_counted(splits.iter(), rules.shards) {
+            return Ok(splits.swap_remove(at));
+        }
+        // An attempt that was counted in part is completed under its rules. No node has accepted events of any age.
+        let earlier = splits.drain(1..).take(other_rules).collect();
+        Ok(choose_split(splits.swap_remove(0), earlier, &known.sizes, rules.shards))
+    }
+
+    /// Replies to a block whose seal time is not accepted. If commits cover it, it is a duplicate: a spool that is opened after days has
+    /// blocks that were delivered long ago.
+    pub(super) async fn acknowledge_if_committed(
+        &self,
+        block: &v1::Block,
+        refused: v1::Refusal,
+    ) -> v1::BlockAck {
+        match tokio::time::timeout(self.router.timeout, self.is_committed(block)).await {
+            Ok(true) => {
+                accept(block, &ApplyOutcome { duplicate: block.event_count, ..ApplyOutcome::default() })
+            }
+            Ok(false) | Err(_) => refuse(block, refused),
+        }
+    }
+
+    /// Returns true if commits are known to cover a block in all its buckets.
+    async fn is_committed(&self, block: &v1::Block) -> bool {
+        let mut decoded = DecodedBlock::default();
+        let id = BlockId::of(block, self.rules.shards);
+        let (Ok(id), Ok(())) = (id, decoded.read(block, self.rules.shards)) else { return false };
+        let buckets = decoded.buckets();
+        for &bucket in &buckets {
+            let committed = self.history.load_day(DayStart::of(bucket)).await;
+            if !committed.is_ok_and(|committed| committed.covers(bucket, id) == Ok(true)) {
+                return false;
+            }
+        }
+        !buckets.is_empty()
+    }
+
+    /// Returns the splits under other rules that have other blocks than `current`.
+    fn other_splits(
+        &self,
+        received: ReceivedBatch<'_>,
+        rules: &SplitRules<'_>,
+        sealed_since: EventTime,
+        current: &SplitBatch,
+    ) -> Vec<SplitBatch> {
+        // An event with an id that was rejected has left no block, so it may count now. Refused events are sent again in this way.
+        let has_only_ids =
+            current.blocks.iter().all(|block| block.event_count == 0 || has_single_event(block));
+        let mut splits = Vec::new();
+        for other in self.acceptance.rules().alternatives(received.now) {
+            let Ok(keep_params) = KeepParams::parse(other.keep_params.iter().map(String::as_str)) else {
+                continue;
+            };
+            let keep_params = &keep_params.with_sources(rules.keep_params.sources().clone());
+            let times = if has_only_ids { other.times.or(rules.times) } else { other.times };
+            splits.extend(received.split(&SplitRules { keep_params, times, ..*rules }));
+        }
+        for release in self.earlier_releases.since(sealed_since) {
+            let keep_params = &rules.keep_params.with_sites_as_spelled();
+            let rules = SplitRules { keep_params, ..*rules };
+            // These releases derived the identity of an event from its corrected time.
+            let offset_ms = received.clock.offset_ms.map(|_| 0);
+            let received = ReceivedBatch { clock: ReceiverClock { offset_ms, ..received.clock }, ..received };
+            splits.extend(match release {
+                Some(release) => received.split_as(release, &rules),
+                None => received.split(&rules),
+            });
+        }
+        splits.retain(|split| split.block_sizes(rules.shards) != current.block_sizes(rules.shards));
+        splits
+    }
+
+    /// Returns the blocks of these splits that owners have in their journals, or that commits cover.
+    async fn find_known(&self, splits: &[SplitBatch], sealed_at: EventTime) -> Result<KnownParts, Status> {
+        let shards = self.rules.shards;
+        let ids: HashSet<BlockId> =
+            splits.iter().flat_map(|split| split.block_sizes(shards).into_keys()).collect();
+        let mut wanted = CoverageByShard::new();
+        for id in &ids {
+            wanted.entry(id.shard).or_default().insert(id.producer, id.seq);
+        }
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let writers = wanted.keys().flat_map(|&shard| routing.placement.writers(shard));
+        let owners: BTreeMap<&str, &Member> = writers.map(|writer| (writer.id.as_str(), writer)).collect();
+        let by_owner = try_join_all(owners.values().map(|owner| self.known_to(owner, &ids, &wanted))).await?;
+        let mut known = KnownParts::default();
+        for (id, size) in by_owner.into_iter().flatten() {
+            let known_size = known.sizes.entry(id).or_default();
+            *known_size = known_size.or(size);
+        }
+        let first_buckets = splits.iter().flat_map(|split| split.first_buckets(shards));
+        let mut unsized_parts: Vec<(BlockId, BucketStart)> =
+            first_buckets.filter(|(id, _)| known.sizes.get(id) == Some(&None)).collect();
+        unsized_parts.sort_by_key(|(_, bucket)| *bucket);
+        if !unsized_parts.is_empty() {
+            let buckets =
+                unsized_parts.iter().map(|(_, bucket)| *bucket).chain([BucketStart::containing(sealed_at)]);
+            self.history.refresh_buckets(&buckets.collect::<Vec<_>>()).await;
+        }
+        for (id, bucket) in unsized_parts {
+            let committed = self.history.load_day(DayStart::of(bucket)).await;
+            let committed = committed.map_err(|error| Status::unavailable(error.to_string()))?;
+            if committed.covers(bucket, id) == Ok(true) {
+                known.committed.insert((id, bucket));
+            }
+        }
+        Ok(known)
+    }
+
+    /// Returns those of these blocks that one owner knows. `wanted` has the same blocks as `ids`.
+    async fn known_to(
+        &self,
+        owner: &Member,
+        ids: &HashSet<BlockId>,
+        wanted: &CoverageByShard,
+    ) -> Result<KnownBlockSizes, Status> {
+        let shards = self.rules.shards;
+        let (known, journaled) = if owner.id == self.id {
+            (self.known_blocks(wanted).await?, None)
+        } else {
+            let mut client = self.peers.acceptance_client(owner).map_err(unavailable)?;
+            match client.find_known_blocks(write_blocks(wanted, shards)).await {
+                Ok(reply) => (read_blocks(reply.get_ref(), shards)?, None),
+                Err(status) if status.code() == Code::Unimplemented => {
+                    // An earlier release tells only its journal. That comes first: a block leaves it when a commit covers it.
+                    let journaled = self.journaled_at(owner, wanted).await?;
+                    self.history.refresh_buckets(&[BucketStart::containing(self.clock.now())]).await;
+                    (self.known_blocks(wanted).await?, Some(journaled))
+                }
+                Err(status) => return Err(status),
+            }
+        };
+        let is_known =
+            |id: &&BlockId| known.get(&id.shard).is_some_and(|blocks| blocks.contains(id.producer, id.seq));
+        let mut sizes: KnownBlockSizes = ids.iter().filter(is_known).map(|id| (*id, None)).collect();
+        match journaled {
+            Some(journaled) => sizes.extend(journaled),
+            None if known.is_empty() => {}
+            None => sizes.extend(self.journaled_at(owner, &known).await?),
+        }
+        Ok(sizes)
+    }
+
+    /// Returns those of these blocks that an owner has in its journal.
+    async fn journaled_at(
+        &self,
+        owner: &Member,
+        wanted: &CoverageByShard,
+    ) -> Result<KnownBlockSizes, Status> {
+        let shards = self.rules.shards;
+        let request =
+            v1::PullRequest { shard_count: shards.get(), wanted: write_blocks(wanted, shards).shards };
+        let mut batches = if owner.id == self.id {
+            self.anti_entropy.blocks(request)?.boxed()
+        } else {
+            self.peers.client(owner).map_err(unavailable)?.pull_blocks(request).await?.into_inner().boxed()
+        };
+        let mut sizes = KnownBlockSizes::new();
+        while let Some(batch) = batches.next().await {
+            for block in batch?.blocks {
+                sizes.extend(BlockId::of(&block, shards).map(|id| (id, Some(block.event_count))));
+            }
+        }
+        Ok(sizes)
+    }
+}
+
+fn has_derived_id(block: &v1::Block) -> bool {
+    ProducerId::from_wire(&block.producer).is_some_and(ProducerId::has_derived_ids)
+}
+
+fn has_single_event(block: &v1::Block) -> bool {
+    ProducerId::from_wire(&block.producer).is_some_and(ProducerId::has_single_events)
+}
+
+fn unavailable(error: impl std::fmt::Display) -> Status {
+    Status::unavailable(error.to_string())
+}

@@ -1,0 +1,108 @@
+//! Sites of the committed events.
+//!
+//! Owns: the sites that records do not list, because they have too many. The footers of their segments have the names.
+//! Does not own: the sites of uncommitted events (`shard`), the limit of a record (`tidemark_history::catalog::commit`).
+
+use super::{LOOK_EVERY, NodeHistory};
+use std::collections::BTreeSet;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+use tidemark_history::catalog::{History, KnownSites};
+use tidemark_history::reader::ReadError;
+use tidemark_proto::v1;
+
+/// Time for which a request reads footers. The list is incomplete if some are left.
+const READ_WITHIN: Duration = Duration::from_millis(300);
+
+/// Sites of segments whose records do not list them.
+#[derive(Debug, Default)]
+pub(super) struct UnlistedSites {
+    names: BTreeSet<String>,
+    /// Paths of the segments that were read.
+    paths: BTreeSet<String>,
+}
+
+/// Segment whose record lists no sites.
+struct UnlistedSegment {
+    segment: v1::Segment,
+    is_cold: bool,
+}
+
+fn unlisted_segments(history: &History) -> Vec<UnlistedSegment> {
+    let mut segments = Vec::new();
+    for day in history.all_days() {
+        if let Some(record) = day.replacement().map(|holds| &holds.day).filter(|day| day.sites.is_empty()) {
+            segments.extend(record.days.iter().map(|segment| (segment.clone(), false)));
+            segments.extend(record.cold.iter().map(|segment| (segment.clone(), true)));
+        }
+        for commit in day.commits().map(|commit| commit.message()).filter(|commit| commit.sites.is_empty()) {
+            let rollup = commit.rollup.iter().filter(|rollup| rollup.rows > 0);
+            segments.extend(rollup.map(|segment| (segment.clone(), false)));
+        }
+    }
+    segments.into_iter().map(|(segment, is_cold)| UnlistedSegment { segment, is_cold }).collect()
+}
+
+impl NodeHistory {
+    /// Returns the sites of all commits, as they are spelled there.
+    pub(crate) async fn sites(&self) -> KnownSites {
+        let committed = self.committed_after_hand_over().await;
+        let mut sites = committed.history().map(|history| history.sites()).unwrap_or_default();
+        if let Some(history) = committed.history().filter(|_| !sites.complete) {
+            let has_all = tokio::time::timeout(READ_WITHIN, self.read_unlisted_sites(history)).await;
+            sites.complete = has_all.unwrap_or(false);
+        }
+        let in_tables: BTreeSet<&str> =
+            committed.tables().iter().flat_map(|(_, tables)| tables.sites()).collect();
+        sites.named.extend(in_tables.into_iter().map(str::to_owned));
+        sites.named.extend(self.lock_unlisted_sites().names.iter().cloned());
+        sites.named.remove("");
+        sites
+    }
+
+    /// Finds the sites that records do not list, until the node stops. The first time may take a minute.
+    pub(crate) async fn find_unlisted_sites(&self) {
+        while self.shutdown.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_some() {
+            let committed = self.committed();
+            if let Some(history) = committed.history() {
+                self.read_unlisted_sites(history).await;
+            }
+        }
+    }
+
+    /// Reads the footers that were not read yet. Returns false if some cannot be read; the next call tries them again.
+    async fn read_unlisted_sites(&self, history: &History) -> bool {
+        let segments = unlisted_segments(history);
+        let named: BTreeSet<&String> = segments.iter().map(|unlisted| &unlisted.segment.path).collect();
+        self.lock_unlisted_sites().paths.retain(|path| named.contains(path));
+        let mut has_all = true;
+        for unlisted in &segments {
+            if self.lock_unlisted_sites().paths.contains(&unlisted.segment.path) {
+                continue;
+            }
+            match self.sites_in(unlisted).await {
+                Ok(names) => {
+                    let mut sites = self.lock_unlisted_sites();
+                    sites.names.extend(names);
+                    sites.paths.insert(unlisted.segment.path.clone());
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "cannot read the sites of a segment");
+                    has_all = false;
+                }
+            }
+        }
+        has_all
+    }
+
+    async fn sites_in(&self, unlisted: &UnlistedSegment) -> Result<Vec<String>, ReadError> {
+        if !unlisted.is_cold {
+            return self.reader.sites(&unlisted.segment).await;
+        }
+        Ok(self.reader.cold_footer(&unlisted.segment).await?.sites().map(str::to_owned).collect())
+    }
+
+    fn lock_unlisted_sites(&self) -> MutexGuard<'_, UnlistedSites> {
+        self.unlisted_sites.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,154 @@
+//! Backpressure: limits the bytes that the node accepts at a time.
+//!
+//! Owns: the budget of bytes in flight, and the memory budget.
+//! Does not own: measuring memory (`upkeep`), replying to senders (`grpc`).
+//!
+//! Mailboxes of actors are unbounded; this module bounds them. A permit is part of the message that it was issued for, so a sender that
+//! gives up does not free memory that is still in use.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Reserves bytes for one batch or block. The last clone frees them when it is dropped.
+#[derive(Clone, Debug)]
+pub struct Permit {
+    _bytes: Arc<OwnedSemaphorePermit>,
+}
+
+/// Reason why nothing is accepted now. Nothing was counted. Wait, then send the same again.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AdmissionError {
+    /// Too many bytes in flight. Some milliseconds are enough.
+    #[error("{used_bytes} of {in_flight_bytes} bytes are in flight; wait and send again")]
+    InFlight {
+        /// Limit of bytes in flight.
+        in_flight_bytes: usize,
+        /// Bytes in flight.
+        used_bytes: usize,
+    },
+    /// The memory budget is used up. This can last: everything that can be evicted is, and the rest is open or waits for the store.
+    #[error(
+        "the memory budget of {budget_bytes} bytes is nearly used up ({used_bytes}); wait until closed buckets are evicted, raise memory_budget, or add nodes"
+    )]
+    Memory {
+        /// Memory budget.
+        budget_bytes: u64,
+        /// Used memory.
+        used_bytes: u64,
+    },
+}
+
+/// Budgets of a node.
+#[derive(Debug)]
+pub struct Admission {
+    in_flight: Arc<Semaphore>,
+    in_flight_bytes: usize,
+    memory_budget_bytes: u64,
+    memory_used_bytes: AtomicU64,
+}
+
+impl Admission {
+    /// Creates budgets of these sizes.
+    pub fn new(in_flight_bytes: usize, memory_budget_bytes: u64) -> Self {
+        let in_flight_bytes =
+            in_flight_bytes.clamp(tidemark_proto::MAX_MESSAGE_BYTES, Semaphore::MAX_PERMITS);
+        Self {
+            in_flight: Arc::new(Semaphore::new(in_flight_bytes)),
+            in_flight_bytes,
+            memory_budget_bytes,
+            memory_used_bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// Reserves `bytes`.
+    ///
+    /// # Errors
+    /// If a budget is used up.
+    pub fn admit(&self, bytes: usize) -> Result<Permit, AdmissionError> {
+        let used_bytes = self.memory_used_bytes.load(Ordering::Relaxed);
+        // Bytes in flight will soon be used. Before the first measurement there is no limit. The last sixteenth is a reserve for events
+        // that arrive between two measurements.
+        let soon_bytes = used_bytes.saturating_add(self.in_flight_bytes() as u64);
+        if used_bytes > 0 && soon_bytes > self.memory_budget_bytes / 16 * 15 {
+            let used_bytes = soon_bytes;
+            return Err(AdmissionError::Memory { budget_bytes: self.memory_budget_bytes, used_bytes });
+        }
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let permit = Arc::clone(&self.in_flight).try_acquire_many_owned(permits).map_err(|_| {
+            AdmissionError::InFlight {
+                in_flight_bytes: self.in_flight_bytes,
+                used_bytes: self.in_flight_bytes(),
+            }
+        })?;
+        Ok(Permit { _bytes: Arc::new(permit) })
+    }
+
+    /// Reserves `bytes`, waiting as long as necessary. Ignores the memory budget: for blocks that this node must store as an owner.
+    pub(crate) async fn wait(&self, bytes: usize) -> Permit {
+        let permits = u32::try_from(bytes.min(self.in_flight_bytes)).unwrap_or(u32::MAX);
+        match Arc::clone(&self.in_flight).acquire_many_owned(permits).await {
+            Ok(permit) => Permit { _bytes: Arc::new(permit) },
+            // The semaphore is never closed.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Updates the used memory.
+    pub fn set_memory_used(&self, bytes: u64) {
+        self.memory_used_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the used memory as of the last measurement.
+    pub(crate) fn memory_used_bytes(&self) -> u64 {
+        self.memory_used_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn memory_budget_bytes(&self) -> u64 {
+        self.memory_budget_bytes
+    }
+
+    pub(crate) fn in_flight_limit_bytes(&self) -> usize {
+        self.in_flight_bytes
+    }
+
+    /// Returns the bytes in flight.
+    pub fn in_flight_bytes(&self) -> usize {
+        self.in_flight_bytes - self.in_flight.available_permits()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_clone_of_a_permit_frees_its_bytes() {
+        let admission = Admission::new(0, 100);
+        let all = tidemark_proto::MAX_MESSAGE_BYTES;
+        let permit = admission.admit(all).unwrap();
+        let clone = permit.clone();
+        drop(permit);
+        assert_eq!(
+            admission.admit(1).unwrap_err(),
+            AdmissionError::InFlight { in_flight_bytes: all, used_bytes: all }
+        );
+        drop(clone);
+        assert!(admission.admit(all).is_ok());
+    }
+
+    #[test]
+    fn nothing_is_accepted_over_the_memory_budget() {
+        let admission = Admission::new(0, 100);
+        admission.set_memory_used(101);
+        assert!(matches!(admission.admit(1), Err(AdmissionError::Memory { used_bytes: 101, .. })));
+        admission.set_memory_used(80);
+        let permit = admission.admit(11).unwrap();
+        assert!(
+            matches!(admission.admit(1), Err(AdmissionError::Memory { used_bytes: 91, .. })),
+            "11 are on their way"
+        );
+        drop(permit);
+        assert!(admission.admit(1).is_ok());
+    }
+}

@@ -1,0 +1,84 @@
+//! Inputs of a query that a node hands to each shard.
+//!
+//! Owns: the query with the commits and days that its answer is based on.
+//! Does not own: scanning (`read_pass`), merging the results (`query`).
+
+use crate::committed::closed_tables::BucketTables;
+use crate::committed::commit_snapshot::CommitSnapshot;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use tidemark_history::day::DayStart;
+use tidemark_history::reader::{ShardFilter, ShardSet};
+use tidemark_model::data::bucket::BucketPosition;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::query::Query;
+use tidemark_model::query::scan::{ScanContext, needs_bucket, ranges_of};
+
+/// A query, and the state that all shards answer it against.
+#[derive(Clone, Debug)]
+pub struct QueryContext {
+    /// The query.
+    pub query: Query,
+    /// Cutoffs that all nodes use for this query.
+    pub scan_context: ScanContext,
+    /// Separates open buckets from closed ones.
+    pub now: EventTime,
+    /// Commits that history answers for.
+    pub committed: Arc<CommitSnapshot>,
+    /// Days that are read from daily rows. Of these days, memory contributes uncommitted blocks only.
+    pub days: BTreeSet<DayStart>,
+    /// Days whose coverage cannot be read, with the error. Answers leave out what memory has of them.
+    pub unreadable_days: BTreeMap<DayStart, String>,
+    /// Each pass loads only the columns and URLs of segments that it needs.
+    pub narrows_segments: bool,
+    /// Pages that each cold table adds to a ranking, if not all.
+    pub(crate) first_pages: Option<usize>,
+    /// Set by a shard that has changed under newer commits than `committed`: the node must repeat the query.
+    pub is_outdated: Arc<AtomicBool>,
+}
+
+impl QueryContext {
+    /// Returns whether commits may cover a part of the range. Commits that are not loaded yet may.
+    pub(crate) fn needs_history(&self) -> bool {
+        let Some(history) = self.committed.history() else { return true };
+        let has_days = |from, to| {
+            let days = history.all_days().rev().map(|day| day.start());
+            days.skip_while(|day| day.time() >= to)
+                .take_while(|day| *day >= DayStart::containing(from))
+                .next()
+                .is_some()
+        };
+        ranges_of(&self.query).any(|(from, to)| has_days(from, to)) || !history.damaged().is_empty()
+    }
+
+    /// Returns the tables of a bucket, unless daily rows answer for it.
+    pub(crate) fn tables_of(&self, start: BucketStart) -> Option<&BucketTables> {
+        self.committed.tables().of(start).filter(|_| !self.days.contains(&DayStart::of(start)))
+    }
+
+    /// Returns a filter for these shards that skips what memory has. Each comes with the partly committed buckets that it answers for.
+    pub(crate) fn shard_filter<'a>(
+        &self,
+        shards: impl Iterator<Item = (ShardId, &'a [BucketStart])>,
+    ) -> ShardFilter {
+        let mut filter = ShardFilter::default();
+        for (shard, complete) in shards {
+            filter.shards.insert(shard);
+            for &start in complete {
+                filter.in_memory.entry(start).or_default().insert(shard);
+            }
+        }
+        for (start, tables) in self.committed.tables().iter() {
+            if needs_bucket(&self.query, start) && self.tables_of(start).is_some() {
+                let in_memory: &mut ShardSet = filter.in_memory.entry(start).or_default();
+                in_memory.add_all(&tables.complete().intersection(&filter.shards));
+            }
+        }
+        filter
+    }
+}
+
+/// Position up to which each open bucket of a shard was read.
+pub(crate) type OpenPositions = BTreeMap<BucketStart, BucketPosition>;

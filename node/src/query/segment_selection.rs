@@ -1,0 +1,478 @@
+//! Selects the segments that a query reads.
+//!
+//! Owns: the choice between commits, tables, cold tables and rows, and reporting missing data. Pure.
+//! Does not own: whether daily rows fit the steps of a query (`day_fit`), reading segments (`tidemark-history`), scanning them (`query`).
+
+mod day_fit;
+
+use day_fit::{DayFit, OtherDays, day_fit};
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidemark_history::catalog::{DayHistory, History};
+use tidemark_history::day::DayStart;
+use tidemark_history::format::day_rows::DayRows;
+use tidemark_history::reader::{ScanRequest, ShardFilter};
+use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::canonical::has_site;
+use tidemark_model::data::hot_keys::pages_of;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
+use tidemark_model::query::scan::ranges_of;
+use tidemark_model::query::{Field, Predicate, Query, SiteSelection};
+use tidemark_proto::v1;
+
+/// Most URLs that a request to a segment lists. The request of each day has 17 pages for each, and a longer list leaves out few rows.
+const MAX_LISTED_URLS: usize = 2_000;
+
+/// A segment, and the part of it that a query reads.
+#[derive(Clone, Debug)]
+pub(crate) struct SelectedSegment {
+    pub(crate) segment: v1::Segment,
+    pub(crate) day: DayStart,
+    pub(crate) request: Arc<ScanRequest>,
+    /// True if the segment has rows of days, not of five minutes.
+    pub(crate) is_of_days: bool,
+    /// Dates of rows that follow another time zone.
+    pub(crate) other_days: Option<Arc<OtherDays>>,
+}
+
+impl SelectedSegment {
+    /// Moves rows of another time zone's days to the steps of their dates.
+    pub(crate) fn place(&self, rollups: Vec<Arc<Bucket>>) -> Vec<Arc<Bucket>> {
+        let Some(days) = &self.other_days else { return rollups };
+        let place = |rollup: Arc<Bucket>| rollup.with_starts(|site| days.start_of(site, rollup.start()));
+        rollups.into_iter().flat_map(place).map(Arc::new).collect()
+    }
+}
+
+/// A cold table, and the days that a query reads from it.
+#[derive(Clone, Debug)]
+pub(crate) struct SelectedCold {
+    pub(crate) segment: v1::Segment,
+    /// Ascending.
+    pub(crate) days: Vec<DayStart>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SelectedSegments {
+    pub(crate) segments: Vec<SelectedSegment>,
+    pub(crate) cold: Vec<SelectedCold>,
+    /// Descriptions of missing data.
+    pub(crate) gaps: BTreeSet<String>,
+    /// Days with rows of another time zone, by the end of the day in seconds since the Unix epoch.
+    pub(crate) other_days: BTreeSet<(String, u32)>,
+}
+
+/// Returns the days that a query reads from cold tables or daily rows: those that fit its steps, and those without other segments. If five-minute rows
+/// are gone, rows of another time zone's days have to do.
+pub(crate) fn whole_days(query: &Query, history: &History) -> BTreeSet<DayStart> {
+    let days = ranges_of(query).flat_map(|range| days_of(history, range));
+    let is_readable = |day: &&Arc<DayHistory>| {
+        if let Some(holds) = day.replacement().filter(|holds| !holds.day.cold.is_empty()) {
+            // Memory may still have the tables of a day that the query divides.
+            return is_without_five_minutes(day)
+                || day_fit(query, &DayRows::of_record(day.start(), &holds.day)) == DayFit::Exact;
+        }
+        let Some(rows) = day_rows(day) else { return false };
+        // Late values share the limit with those of their bucket, which only five-minute rows still show.
+        let has_late_values = day.open_buckets().next().is_some() && !query.dimensions().is_empty();
+        match day_fit(query, &rows) {
+            DayFit::Exact if has_late_values => is_without_five_minutes(day),
+            DayFit::Exact => true,
+            DayFit::OtherZone => is_without_five_minutes(day),
+            DayFit::None => false,
+        }
+    };
+    let whole = days.filter(is_readable).map(|day| day.start());
+    whole.chain(days_beside(query, history)).collect()
+}
+
+/// Returns the days before and after the ranges of a query that have rows for its dates. A day of another time zone can be in two UTC days.
+fn days_beside(query: &Query, history: &History) -> Vec<DayStart> {
+    let is_midnight = |limit: &EventTime| query.calendar.is_midnight(*limit);
+    let beside = ranges_of(query).flat_map(|(from, to)| {
+        let before = Some(from).filter(is_midnight).and_then(|from| DayStart::containing(from).previous());
+        let last = DayStart::containing(EventTime::from_unix_ms(to.as_unix_ms() - 1));
+        [before, Some(to).filter(is_midnight).and_then(|_| last.next())]
+    });
+    let is_outside =
+        |day: &DayStart| ranges_of(query).all(|(from, to)| day.end() <= from || to <= day.time());
+    let has_rows = |day: &DayStart| {
+        let Some(day) = history.day(*day).filter(|day| is_without_five_minutes(day)) else { return false };
+        let other = day_rows(day).and_then(|rows| OtherDays::of(query, rows));
+        other.is_some_and(|other| {
+            other
+                .noons()
+                .into_iter()
+                .any(|noon| ranges_of(query).any(|(from, to)| (from..to).contains(&noon)))
+        })
+    };
+    match query.granularity {
+        Granularity::FiveMinutes | Granularity::Hour => Vec::new(),
+        _ => beside.flatten().filter(is_outside).filter(has_rows).collect(),
+    }
+}
+
+/// Returns the division of a day's rows; `None` if the day has none.
+fn day_rows(day: &DayHistory) -> Option<DayRows> {
+    let holds = day.replacement().filter(|holds| !holds.day.days.is_empty())?;
+    Some(DayRows::of_record(day.start(), &holds.day))
+}
+
+fn is_without_five_minutes(day: &DayHistory) -> bool {
+    day.replacement().is_some_and(|holds| holds.day.five_minutes.is_empty())
+}
+
+fn days_of(history: &History, (from, to): (EventTime, EventTime)) -> impl Iterator<Item = &Arc<DayHistory>> {
+    let first = DayStart::containing(from);
+    history.all_days().filter(move |day| first <= day.start() && day.start().time() < to)
+}
+
+fn may_have_site(query: &Query, commit: &v1::Commit) -> bool {
+    match &query.site {
+        SiteSelection::One(site) => commit.sites.is_empty() || has_site(&commit.sites, site),
+        SiteSelection::All => true,
+    }
+}
+
+/// Selects the segments for the data that memory does not have. `filter.in_memory` lists the buckets that memory has.
+pub(crate) fn select_segments(
+    query: &Query,
+    schema: &Schema,
+    history: &History,
+    as_days: &BTreeSet<DayStart>,
+    filter: &ShardFilter,
+) -> SelectedSegments {
+    let mut selected = SelectedSegments::default();
+    let ranges: Vec<(EventTime, EventTime)> = ranges_of(query).collect();
+    let in_ranges = ranges.iter().flat_map(|range| days_of(history, *range)).map(|day| day.start());
+    let days: BTreeSet<DayStart> = in_ranges.chain(as_days.iter().copied()).collect();
+    for day in days.iter().filter_map(|&day| history.day(day)) {
+        for damage in history.damage_of(day.start()) {
+            selected.gaps.insert(damage.to_string());
+        }
+        let is_asked =
+            |bucket: BucketStart| ranges.iter().any(|(from, to)| (*from..*to).contains(&bucket.time()));
+        if day.expired_buckets().any(is_asked) {
+            selected.gaps.insert(format!("{} is no longer kept", day.start()));
+        }
+        let as_day = as_days.contains(&day.start());
+        let cold = day.replacement().map_or(&[][..], |holds| &holds.day.cold);
+        let is_cold = !cold.is_empty() && (as_day || is_without_five_minutes(day));
+        if is_cold {
+            selected.add_cold(day.start(), cold);
+            if day.open_buckets().next().is_none() {
+                continue;
+            }
+        }
+        let needed: Vec<BucketStart> = day.start().buckets().filter(|&bucket| is_asked(bucket)).collect();
+        // A day beside the ranges is read as a whole.
+        let day_start = BucketStart::containing(day.start().time());
+        let first = needed.first().copied().unwrap_or(day_start);
+        let end = needed.last().map_or(BucketStart::containing(day.start().end()), |last| last.next());
+        // The pages of a long list of URLs take time, and often memory answers for the whole day.
+        let request = LazyCell::new(|| Arc::new(scan_request(query, schema, first, end)));
+        let request = || Arc::clone(&request);
+        if !is_cold {
+            selected.add_replacement(query, day, &needed, &request, as_day, filter);
+        }
+        selected.add_commits(query, day, &needed, &request, filter);
+    }
+    selected
+}
+
+impl SelectedSegments {
+    /// Restricts the requests to the segments. Segments of the same day keep sharing one request.
+    pub(crate) fn narrow(&mut self, narrow: impl Fn(&mut ScanRequest)) {
+        let mut last: Option<(Arc<ScanRequest>, Arc<ScanRequest>)> = None;
+        for source in &mut self.segments {
+            let narrowed = match &last {
+                Some((before, narrowed)) if Arc::ptr_eq(before, &source.request) => Arc::clone(narrowed),
+                _ => {
+                    let mut request = ScanRequest::clone(&source.request);
+                    narrow(&mut request);
+                    Arc::new(request)
+                }
+            };
+            let before = std::mem::replace(&mut source.request, Arc::clone(&narrowed));
+            last = Some((before, narrowed));
+        }
+    }
+
+    fn add_cold(&mut self, day: DayStart, tables: &[v1::Segment]) {
+        for segment in tables {
+            match self.cold.iter_mut().rfind(|cold| cold.segment.path == segment.path) {
+                Some(cold) => cold.days.push(day),
+                None => self.cold.push(SelectedCold { segment: segment.clone(), days: vec![day] }),
+            }
+        }
+    }
+
+    fn add_replacement(
+        &mut self,
+        query: &Query,
+        day: &DayHistory,
+        needed: &[BucketStart],
+        request: &dyn Fn() -> Arc<ScanRequest>,
+        as_day: bool,
+        filter: &ShardFilter,
+    ) {
+        let start = day.start();
+        let stored = day_rows(day).filter(|_| as_day && is_without_five_minutes(day));
+        let other_days = stored.and_then(|rows| OtherDays::of(query, rows)).map(Arc::new);
+        if let Some(other) = &other_days {
+            let end_s = u32::try_from(start.end().as_unix_ms() / 1000).unwrap_or(u32::MAX);
+            self.other_days.extend(other.timezones().map(|timezone| (timezone.clone(), end_s)));
+        }
+        let selected = |segment: &v1::Segment| SelectedSegment {
+            segment: segment.clone(),
+            day: start,
+            request: request(),
+            is_of_days: as_day,
+            other_days: other_days.clone(),
+        };
+        if let Some(holds) = day.replacement() {
+            let replaced = |bucket: &&BucketStart| holds.through(**bucket) > 0;
+            let (segments, other) = if as_day {
+                (&holds.day.days, &holds.day.five_minutes)
+            } else {
+                (&holds.day.five_minutes, &holds.day.days)
+            };
+            let mut asked = needed.iter().filter(replaced).peekable();
+            if asked.peek().is_some() && segments.is_empty() && !other.is_empty() {
+                self.gaps.insert(format!("{start} is kept in days only: {}", remedy(query, start)));
+            } else if as_day || !asked.all(|&bucket| is_in_memory(bucket, None, filter)) {
+                self.segments.extend(segments.iter().map(selected));
+            }
+        }
+    }
+
+    fn add_commits(
+        &mut self,
+        query: &Query,
+        day: &DayHistory,
+        needed: &[BucketStart],
+        request: &dyn Fn() -> Arc<ScanRequest>,
+        filter: &ShardFilter,
+    ) {
+        let selected = |segment: &v1::Segment| SelectedSegment {
+            segment: segment.clone(),
+            day: day.start(),
+            request: request(),
+            is_of_days: false,
+            other_days: None,
+        };
+        for &bucket in needed {
+            for commit in day.bucket(bucket).commits {
+                let message = commit.message();
+                let shards: Vec<ShardId> =
+                    commit.shards().filter(|&shard| filter.shards.contains(shard)).collect();
+                if may_have_site(query, message)
+                    && !shards.is_empty()
+                    && !is_in_memory(bucket, Some(&shards), filter)
+                {
+                    self.segments.extend(message.rollup.iter().map(selected));
+                }
+            }
+        }
+    }
+}
+
+/// Returns a hint how to phrase the query so that daily rows can answer for `day`.
+fn remedy(query: &Query, day: DayStart) -> &'static str {
+    let is_cut = query.versus_until().is_some()
+        && query
+            .versus_range()
+            .is_some_and(|(from, to)| from <= day.time() && day.time() < to && to < day.end());
+    if is_cut {
+        "the day that is compared with it has not ended, so only a part of it counts; ask until a midnight before now"
+    } else {
+        "ask with granularity 1d, for whole days"
+    }
+}
+
+/// Returns whether memory has a bucket of these shards, or of all shards of the query.
+fn is_in_memory(bucket: BucketStart, shards: Option<&[ShardId]>, filter: &ShardFilter) -> bool {
+    let Some(whole) = filter.in_memory.get(&bucket) else { return false };
+    match shards {
+        Some(shards) => shards.iter().all(|&shard| whole.contains(shard)),
+        None => whole.is_superset(&filter.shards),
+    }
+}
+
+/// Returns the request for each segment of a query.
+fn scan_request(query: &Query, schema: &Schema, from: BucketStart, to: BucketStart) -> ScanRequest {
+    let of_urls = || query.filters.iter().filter(|filter| filter.field == Field::Url);
+    // Segments are sorted by URL, so only these two conditions select a part of them.
+    let urls = of_urls().find_map(|filter| {
+        let Predicate::In(urls) = &filter.predicate else { return None };
+        if urls.len() > MAX_LISTED_URLS {
+            return None;
+        }
+        let pages: std::collections::BTreeSet<String> = urls.iter().flat_map(|url| pages_of(url)).collect();
+        Some(pages.into_iter().collect())
+    });
+    let url_prefix = of_urls().find_map(|filter| filter.predicate.common_prefix()).map(str::to_owned);
+    let measures = query.columns.iter().filter_map(|column| schema.measure_index(&column.name));
+    ScanRequest {
+        site: query.site.only().map(str::to_owned),
+        urls,
+        url_prefix,
+        from,
+        to,
+        dimensions: query.dimensions().into_iter().map(str::to_owned).collect(),
+        measures: measures.map(|index| schema.measures()[index].clone()).collect(),
+        with_urls: query.group_by.contains(&Field::Url) || of_urls().next().is_some(),
+        rows: true,
+        facts: true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidemark_history::catalog::replacement::ReplacementRecord;
+    use tidemark_history::store::paths::{DaySegment, ObjectPath};
+    use tidemark_model::cluster::member::NodeId;
+
+    fn day(text: &str) -> DayStart {
+        DayStart::containing(EventTime::parse_rfc3339(&format!("2015-05-{text}T00:00:00Z")).unwrap())
+    }
+
+    /// A compacted day with daily rows, and optionally five-minute rows.
+    fn compacted(start: DayStart, with_five_minutes: bool) -> v1::ReplacedDay {
+        let name = DaySegment { day: start, writer: NodeId::new("a").unwrap(), attempt: 1, n: 1 };
+        let segment =
+            |path: ObjectPath| v1::Segment { path: path.to_string(), rows: 1, ..v1::Segment::default() };
+        let through = |bucket: BucketStart| v1::ReplacedBucket {
+            bucket_start_s: bucket.as_unix_seconds(),
+            through: 1,
+            raw: vec![],
+        };
+        v1::ReplacedDay {
+            day_start_s: start.as_unix_seconds(),
+            buckets: start.buckets().map(through).collect(),
+            five_minutes: with_five_minutes
+                .then(|| segment(ObjectPath::DayFiveMinutes(name.clone())))
+                .into_iter()
+                .collect(),
+            days: vec![segment(ObjectPath::DayRollup(name))],
+            coverage: Some(segment(ObjectPath::Coverage { day: start, attempt: 1 })),
+            ..v1::ReplacedDay::default()
+        }
+    }
+
+    fn history(with_five_minutes: bool) -> History {
+        let message = v1::Replacement {
+            shard_count: 8,
+            writer: "a".into(),
+            days: ["09", "10", "16"].map(|text| compacted(day(text), with_five_minutes)).to_vec(),
+            ..v1::Replacement::default()
+        };
+        History::default().with_replacement(&ReplacementRecord::new(1, message).unwrap())
+    }
+
+    /// Compares two days by day with the same days a week ago, the 9th and the 10th, at this time of the 17th.
+    fn query(time: &str) -> Query {
+        let wire = v1::Query {
+            site: "example.com".into(),
+            from: "2015-05-16T00:00:00Z".into(),
+            to: "2015-05-18T00:00:00Z".into(),
+            granularity: "1d".into(),
+            versus: "week".into(),
+            ..v1::Query::default()
+        };
+        let now = EventTime::parse_rfc3339(&format!("2015-05-{time}Z")).unwrap();
+        Query::parse(&wire, &Schema::default(), now).unwrap()
+    }
+
+    fn found(query: &Query, history: &History) -> (Vec<String>, BTreeSet<String>) {
+        let days = whole_days(query, history);
+        let selected = select_segments(query, &Schema::default(), history, &days, &ShardFilter::default());
+        let name = |source: &SelectedSegment| {
+            let range = format!("{} to {}", source.request.from.time(), source.request.to.time());
+            (source.segment.path[..20].to_owned(), range)
+        };
+        let names = selected.segments.iter().map(name).map(|(path, range)| format!("{path} {range}"));
+        (names.collect(), selected.gaps)
+    }
+
+    #[test]
+    fn a_day_that_is_only_partly_compared_is_read_from_five_minute_rows() {
+        let whole = |day: &str, next: &str| {
+            format!("rollup/1d/2015-05-{day} 2015-05-{day}T00:00:00Z to 2015-05-{next}T00:00:00Z")
+        };
+        let (names, gaps) = found(&query("17T10:07:30"), &history(true));
+        let part = "rollup/5m/2015-05-10 2015-05-10T00:00:00Z to 2015-05-10T10:05:00Z".to_owned();
+        assert_eq!(names, [whole("09", "10"), part, whole("16", "17")]);
+        assert!(gaps.is_empty());
+        // After the end of the 17th, the whole 10th is compared.
+        let (names, _) = found(&query("18T00:00:00"), &history(true));
+        assert_eq!(names, [whole("09", "10"), whole("10", "11"), whole("16", "17")]);
+    }
+
+    #[test]
+    fn stored_days_of_other_time_zones_count_on_their_dates() {
+        // In UTC, days begin at these hours.
+        let zones = [("Europe/Berlin", 22, "berlin.example"), ("America/New_York", 4, "ny.example")];
+        let days = ["08", "09", "10", "11", "12"].map(day).map(|start| {
+            let midnights = |(timezone, hour, site): (&str, usize, &str)| v1::LocalMidnights {
+                timezone: timezone.to_owned(),
+                bucket_start_s: vec![start.buckets().nth(12 * hour).unwrap().as_unix_seconds()],
+                sites: vec![site.to_owned()],
+            };
+            v1::ReplacedDay { local_midnights: zones.map(midnights).to_vec(), ..compacted(start, false) }
+        });
+        let message = v1::Replacement {
+            shard_count: 8,
+            writer: "a".into(),
+            days: days.to_vec(),
+            ..v1::Replacement::default()
+        };
+        let history = History::default().with_replacement(&ReplacementRecord::new(1, message).unwrap());
+        let wire = v1::Query {
+            site: "*".into(),
+            from: "2015-05-10".into(),
+            to: "2015-05-11".into(),
+            granularity: "1d".into(),
+            timezone: "America/New_York".into(),
+            ..v1::Query::default()
+        };
+        let now = EventTime::parse_rfc3339("2015-05-17T00:00:00Z").unwrap();
+        let query = Query::parse(&wire, &Schema::default(), now).unwrap();
+        let days = whole_days(&query, &history);
+        let selected = select_segments(&query, &Schema::default(), &history, &days, &ShardFilter::default());
+        assert!(selected.gaps.is_empty());
+        let counted = |site: &str| -> Vec<String> {
+            let rows = selected.segments.iter().flat_map(|source| {
+                let rows = DayRows::of_record(
+                    source.day,
+                    &history.day(source.day).unwrap().replacement().unwrap().day,
+                );
+                let starts: Vec<BucketStart> =
+                    rows.of_site(site).spans.iter().map(|(start, _)| *start).collect();
+                starts
+                    .into_iter()
+                    .map(|start| (start, source.other_days.as_ref().unwrap().start_of(site, start)))
+            });
+            let in_range = rows.filter(|(_, counts_at)| (query.from..query.to).contains(&counts_at.time()));
+            in_range.map(|(start, _)| start.time().to_string()[8..13].to_owned()).collect()
+        };
+        assert_eq!(counted("berlin.example"), ["09T22", "10T00"]);
+        assert_eq!(counted("ny.example"), ["10T04", "11T00"]);
+        assert_eq!(counted("utc.example"), ["10T00"]);
+        let zones: BTreeSet<&str> =
+            selected.other_days.iter().map(|(timezone, _)| timezone.as_str()).collect();
+        assert_eq!(zones, ["Europe/Berlin", "UTC"].into());
+    }
+
+    #[test]
+    fn if_five_minute_rows_are_gone_the_gap_tells_why_they_are_needed() {
+        let (names, gaps) = found(&query("17T10:07:30"), &history(false));
+        assert_eq!(names.len(), 2);
+        let gap = gaps.into_iter().collect::<Vec<_>>().join("\n");
+        assert!(gap.starts_with("2015-05-10 is kept in days only") && gap.contains("has not ended"), "{gap}");
+    }
+}

@@ -1,0 +1,147 @@
+//! Journal blocks and raw segments that a search has to read.
+//!
+//! Owns: choosing them by time and site, and the gaps of the archive.
+//! Does not own: reading them (`stored_events`).
+
+use super::{PARALLEL, SearchJob};
+use crate::committed::history::{HistoryError, NodeHistory};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use tidemark_history::catalog::DayHistory;
+use tidemark_history::export::{RawSegment, raw_segments_of};
+use tidemark_history::format::segment::FlushId;
+use tidemark_journal::{Entry, Journal};
+use tidemark_model::data::canonical;
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::query::SiteSelection;
+use tidemark_model::query::event_search::EventSearch;
+use tidemark_proto::v1;
+
+/// Part of a bucket's events.
+pub(super) enum EventSource {
+    /// Some blocks of the journal, in append order within a shard.
+    Journal { bucket: BucketStart, entries: Vec<Entry> },
+    /// Raw segment.
+    Segment(CommittedSegment),
+}
+
+/// Table or raw segment, with facts of its commits.
+pub(super) struct CommittedSegment {
+    pub(super) segment: v1::Segment,
+    /// Its flushes in the range of the search, each with the number of its commit.
+    pub(super) flushes: BTreeMap<FlushId, u64>,
+    /// Newest bucket of these flushes.
+    pub(super) bucket: BucketStart,
+    /// 0 if a replacement has taken the commit's place.
+    pub(super) committed_at_ms: i64,
+}
+
+/// Everything that a search has to read.
+pub(super) struct EventSources {
+    /// By bucket, the newest first, and the journal before the segments.
+    pub(super) sources: Vec<EventSource>,
+    /// Parts of the archive that cannot be searched.
+    pub(super) gaps: BTreeSet<String>,
+    /// False if no commits are known yet.
+    pub(super) has_history: bool,
+    /// End of the events that are no longer kept, if the range has newer ones.
+    pub(super) expired_until: Option<EventTime>,
+}
+
+impl EventSources {
+    pub(super) fn list(journal: &Journal, history: &NodeHistory, job: &SearchJob) -> Self {
+        let search = &job.search;
+        let mut uncommitted: BTreeMap<BucketStart, Vec<Entry>> = BTreeMap::new();
+        for (bucket, shard, _) in journal.buckets() {
+            if is_in_range(search, bucket) && job.wanted_shards[shard.index()] {
+                uncommitted.entry(bucket).or_default().extend(journal.blocks_of(shard, bucket));
+            }
+        }
+        // Append order over all shards.
+        for entries in uncommitted.values_mut() {
+            entries.sort_unstable_by_key(Entry::place);
+        }
+        let mut gaps = BTreeSet::new();
+        let mut segments = Vec::new();
+        let mut expired_until = None;
+        // Read after the journal.
+        let committed = history.committed();
+        match committed.history() {
+            None => _ = gaps.insert(HistoryError::NotLoaded.to_string()),
+            Some(history) => {
+                let is_needed =
+                    |day: &DayHistory| day.start().time() < search.to && day.start().end() > search.from;
+                for day in history.all_days().filter(|day| is_needed(day)) {
+                    gaps.extend(history.damage_of(day.start()).iter().map(ToString::to_string));
+                    segments.extend(segments_of(day, search));
+                    expired_until = expired_until.max(last_expired(day, search));
+                }
+            }
+        }
+        let mut expired_until = expired_until.map(BucketStart::end);
+        let end =
+            search.before.map_or(search.to, |before| EventTime::from_unix_ms(before.time_ms).min(search.to));
+        // Newer events come first. Who has seen them, and asks for older ones, learns that there are none.
+        if let Some(expired) = expired_until.take_if(|expired| end <= *expired) {
+            gaps.insert(format!("raw events before {expired} are no longer kept (--keep-raw)"));
+        }
+        let journal = uncommitted.into_iter().flat_map(|(bucket, entries)| {
+            let parts = entries.chunks(entries.len().div_ceil(PARALLEL).max(1));
+            parts
+                .map(|entries| EventSource::Journal { bucket, entries: entries.to_vec() })
+                .collect::<Vec<_>>()
+        });
+        let mut sources: Vec<EventSource> =
+            journal.chain(segments.into_iter().map(EventSource::Segment)).collect();
+        sources.sort_by_key(|source| Reverse(source.bucket()));
+        Self { sources, gaps, has_history: committed.history().is_some(), expired_until }
+    }
+}
+
+impl EventSource {
+    fn bucket(&self) -> BucketStart {
+        match self {
+            Self::Journal { bucket, .. } => *bucket,
+            Self::Segment(segment) => segment.bucket,
+        }
+    }
+}
+
+fn is_in_range(search: &EventSearch, bucket: BucketStart) -> bool {
+    let is_after_cursor =
+        search.before.is_some_and(|before| bucket.time() > EventTime::from_unix_ms(before.time_ms));
+    bucket.time() < search.to && bucket.end() > search.from && !is_after_cursor
+}
+
+fn segments_of(day: &DayHistory, search: &EventSearch) -> Vec<CommittedSegment> {
+    let mut by_path: BTreeMap<String, CommittedSegment> = BTreeMap::new();
+    for RawSegment { name, segment, commit: number } in raw_segments_of(day) {
+        let commits = day.bucket(name.bucket).commits;
+        let commit = commits.iter().find(|commit| commit.number() == number).map(|commit| commit.message());
+        let has_site = match (&search.site, commit) {
+            (SiteSelection::One(site), Some(commit)) => {
+                commit.sites.is_empty() || canonical::has_site(&commit.sites, site)
+            }
+            _ => true,
+        };
+        if has_site && is_in_range(search, name.bucket) {
+            let source = by_path.entry(segment.path.clone()).or_insert_with(|| CommittedSegment {
+                segment,
+                flushes: BTreeMap::new(),
+                bucket: name.bucket,
+                committed_at_ms: commit.map_or(0, |commit| commit.committed_at_ms),
+            });
+            source.flushes.insert((name.bucket, name.attempt), number);
+            source.bucket = source.bucket.max(name.bucket);
+        }
+    }
+    by_path.into_values().collect()
+}
+
+/// Returns the last bucket of the range whose raw events have expired.
+fn last_expired(day: &DayHistory, search: &EventSearch) -> Option<BucketStart> {
+    let buckets = &day.replacement()?.day.buckets;
+    let expired = buckets.iter().filter(|bucket| bucket.raw.is_empty() && bucket.through > 0);
+    let expired = expired.filter_map(|bucket| BucketStart::from_unix_seconds(bucket.bucket_start_s));
+    expired.filter(|&bucket| is_in_range(search, bucket)).max()
+}

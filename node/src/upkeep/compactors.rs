@@ -1,0 +1,54 @@
+//! Compactors with the settings of a node.
+
+use crate::committed::history::NodeHistory;
+use crate::config::NodeConfig;
+use std::sync::Arc;
+use tidemark_history::jobs::compact::Compactor;
+use tidemark_history::rules::StoreRules;
+use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::Clock;
+
+/// Source of compactors. There are none until the store has answered.
+#[derive(Clone)]
+pub(crate) struct Compactors {
+    history: Arc<NodeHistory>,
+    clock: Arc<dyn Clock>,
+    id: NodeId,
+    shards: ShardCount,
+    rules: Arc<StoreRules>,
+}
+
+impl Compactors {
+    pub(crate) fn new(config: &NodeConfig, history: &Arc<NodeHistory>, clock: &Arc<dyn Clock>) -> Self {
+        let rules = StoreRules {
+            schema: Arc::clone(&config.schema),
+            dimension_values: config.dimension_values.max(1),
+            calendars: config.calendars.clone(),
+            old_events: config.old_events.clone(),
+            retention: config.retention,
+        };
+        Self {
+            history: Arc::clone(history),
+            clock: Arc::clone(clock),
+            id: config.id.clone(),
+            shards: config.shards,
+            rules: Arc::new(rules),
+        }
+    }
+
+    /// Returns the rules of this node.
+    pub(super) const fn rules(&self) -> &Arc<StoreRules> {
+        &self.rules
+    }
+
+    pub(crate) fn get(&self) -> Option<Compactor> {
+        self.with_rules(&self.rules)
+    }
+
+    pub(super) fn with_rules(&self, rules: &StoreRules) -> Option<Compactor> {
+        let catalog = Arc::clone(self.history.catalog()?);
+        let settings = rules.compactor_settings(self.shards, self.id.clone(), self.history.new_attempt());
+        Some(Compactor::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
+    }
+}

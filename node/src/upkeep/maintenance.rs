@@ -1,0 +1,245 @@
+//! Runs compaction and retention periodically, and updates the tables for other engines.
+
+mod rules;
+
+use super::compactors::Compactors;
+use super::context::TaskContext;
+use crate::committed::history::NodeHistory;
+use crate::metrics::NodeMeter;
+use crate::replication::routing::ShardRouting;
+use rules::RulesKeeper;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_history::day::DayStart;
+use tidemark_history::jobs::compact::{self, Compactor};
+use tidemark_history::jobs::flat_files::{FlatFiles, Publisher};
+use tidemark_history::jobs::retention::{GARBAGE_AFTER, Retention};
+use tidemark_history::rules::StoreRules;
+use tidemark_model::cluster::member::{MemberState, View};
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::Clock;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval of looking for changes that tables lack. Nodes commit their buckets within seconds of each other, and one version can have all of them.
+const UPDATE_TABLES_EVERY: Duration = Duration::from_secs(10);
+const RETAIN_EVERY: Duration = Duration::from_secs(3600);
+/// Interval of reading the rules of other nodes, while these keep more than this node.
+const COMPARE_RULES_EVERY: Duration = Duration::from_secs(2);
+/// Shortest pause before a damaged day is compacted again, and that pause as a multiple of the time that the attempt took.
+const DAMAGED_PAUSE: Duration = Duration::from_secs(5);
+const DAMAGED_PAUSE_FACTOR: u32 = 9;
+
+pub(super) struct DayMaintainer {
+    history: Arc<NodeHistory>,
+    clock: Arc<dyn Clock>,
+    compactors: Compactors,
+    rules: RulesKeeper,
+    compact_after: Duration,
+    routing: watch::Receiver<Arc<ShardRouting>>,
+    meter: NodeMeter,
+    /// Days that are due and have a damaged segment, with the time of their next attempt.
+    damaged_days: BTreeMap<DayStart, Instant>,
+    /// Time and rules of the last retention.
+    retained: Option<(Instant, StoreRules)>,
+    read_rules_at: Instant,
+}
+
+impl DayMaintainer {
+    pub(super) fn new(context: &TaskContext) -> Self {
+        Self {
+            history: Arc::clone(&context.history),
+            clock: Arc::clone(&context.clock),
+            compactors: context.compactors.clone(),
+            rules: RulesKeeper::new(context),
+            compact_after: context.config.compact_after,
+            routing: context.resources.routing.clone(),
+            meter: context.meter.clone(),
+            damaged_days: BTreeMap::new(),
+            retained: None,
+            read_rules_at: Instant::now(),
+        }
+    }
+
+    pub(super) async fn run(mut self, stop: CancellationToken) {
+        while !stop.is_cancelled() {
+            let has_warned = self.rules.announce().await;
+            let routing = Arc::clone(&self.routing.borrow());
+            // A node that joins may still take itself for the only one.
+            let may_delete = has_warned && routing.state() != MemberState::Joining;
+            if may_delete {
+                self.rules.withdraw_former_rules(&routing.view).await;
+            }
+            // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
+            if may_delete && routing.is_maintainer() {
+                self.compact(&routing.view, &stop).await;
+                self.retain_if_due(&stop).await;
+            }
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = tokio::time::sleep(LOOK_EVERY) => {}
+            }
+        }
+    }
+
+    async fn compact(&mut self, view: &View, stop: &CancellationToken) {
+        let committed = self.history.committed();
+        let Some(history) = committed.history() else { return };
+        let mut due = compact::plan(history, self.clock.now(), Some(self.compact_after));
+        self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
+        due.retain(|day| !self.damaged_days.contains_key(day));
+        if due.is_empty() {
+            return;
+        }
+        let compactor = match self.rules.agreed(view).await {
+            Ok(agreed) => self.compactors.with_rules(&agreed),
+            Err(_) => {
+                // Days that keep their raw events need not wait for rules that cannot be read.
+                due.retain(|&day| history.day(day).is_some_and(|day| !day.is_summarized()));
+                self.compactors.get()
+            }
+        };
+        let Some(compactor) = compactor else { return };
+        for day in due {
+            let began = Instant::now();
+            tokio::select! {
+                biased;
+                compacted = compactor.compact(day) => match compacted {
+                    Ok(compacted) => self.replaced(usize::from(compacted.is_some())).await,
+                    Err(error) => {
+                        self.meter.store_failures.inc();
+                        tracing::warn!(%error, %day, "cannot compact a day; retrying later");
+                        if !error.is_damage() {
+                            return;
+                        }
+                        let pause = DAMAGED_PAUSE.max(began.elapsed() * DAMAGED_PAUSE_FACTOR);
+                        self.damaged_days.insert(day, Instant::now() + pause);
+                    }
+                },
+                () = stop.cancelled() => return,
+            }
+        }
+    }
+
+    /// Applies the agreed rules every hour, and as soon as the last node that has kept more agrees.
+    async fn retain_if_due(&mut self, stop: &CancellationToken) {
+        let now = Instant::now();
+        if now < self.read_rules_at {
+            return;
+        }
+        let view = Arc::clone(&self.routing.borrow().view);
+        let agreed = match self.rules.agreed(&view).await {
+            Ok(agreed) => agreed,
+            Err(error) => {
+                self.meter.store_failures.inc();
+                tracing::warn!(%error, "cannot delete expired data; retrying later");
+                self.read_rules_at = now + RETAIN_EVERY / 60;
+                return;
+            }
+        };
+        let is_own = agreed == **self.compactors.rules();
+        self.read_rules_at = now + if is_own { RETAIN_EVERY } else { COMPARE_RULES_EVERY };
+        let is_done = |(at, rules): &(Instant, StoreRules)| *rules == agreed && at.elapsed() < RETAIN_EVERY;
+        if self.retained.as_ref().is_some_and(is_done) {
+            return;
+        }
+        if !is_own {
+            tracing::warn!(retention = ?agreed.retention, "retention follows a node that keeps more");
+        }
+        let Some(compactor) = self.compactors.with_rules(&agreed) else { return };
+        self.retain(&compactor, &agreed.retention, stop).await;
+        self.retained = Some((now, agreed));
+    }
+
+    async fn retain(&self, compactor: &Compactor, retention: &Retention, stop: &CancellationToken) {
+        let retaining = async {
+            let expired = compactor.expire(retention).await.map_err(|error| error.to_string())?;
+            self.replaced(expired.map_or(0, |record| record.days().count())).await;
+            let merged = compactor.merge_months(retention).await.map_err(|error| error.to_string())?;
+            self.replaced(merged).await;
+            let garbage =
+                compactor.collect_garbage(GARBAGE_AFTER).await.map_err(|error| error.to_string())?;
+            if !garbage.paths.is_empty() {
+                tracing::info!(
+                    objects = garbage.paths.len(),
+                    bytes = garbage.bytes,
+                    "deleted unused objects"
+                );
+            }
+            Ok::<_, String>(())
+        };
+        tokio::select! {
+            biased;
+            retained = retaining => if let Err(error) = retained {
+                self.meter.store_failures.inc();
+                tracing::warn!(%error, "cannot delete expired data; retrying later");
+            },
+            () = stop.cancelled() => {}
+        }
+    }
+
+    async fn replaced(&self, days: usize) {
+        self.history.publish().await;
+        self.meter.replaced_days.add(days as u64);
+    }
+}
+
+/// Calls the publisher after each change of history.
+pub(super) struct PublisherTask {
+    history: Arc<NodeHistory>,
+    compactors: Compactors,
+    publisher: Arc<dyn Publisher>,
+    schema: Arc<Schema>,
+    routing: watch::Receiver<Arc<ShardRouting>>,
+    meter: NodeMeter,
+}
+
+impl PublisherTask {
+    /// Returns `None` without a publisher.
+    pub(super) fn new(context: &TaskContext) -> Option<Self> {
+        context.config.publisher.clone().map(|publisher| Self {
+            history: Arc::clone(&context.history),
+            compactors: context.compactors.clone(),
+            publisher,
+            schema: Arc::clone(&context.config.schema),
+            routing: context.resources.routing.clone(),
+            meter: context.meter.clone(),
+        })
+    }
+
+    pub(super) async fn run(self, stop: CancellationToken) {
+        let mut done = None;
+        while !stop.is_cancelled() {
+            let current = self.history.catalog().map(|catalog| catalog.current());
+            let is_done = match (&done, &current) {
+                (Some(done), Some(current)) => Arc::ptr_eq(done, current),
+                _ => false,
+            };
+            // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
+            let maintains = self.routing.borrow().is_maintainer();
+            if let Some(compactor) = self.compactors.get().filter(|_| maintains && !is_done) {
+                let files = FlatFiles::new(compactor, Arc::clone(&self.schema));
+                tokio::select! {
+                    biased;
+                    published = self.publisher.publish(&files) => match published {
+                        Ok(()) => done = current,
+                        Err(error) => {
+                            self.meter.store_failures.inc();
+                            tracing::warn!(%error, "cannot update tables; retrying later");
+                        }
+                    },
+                    () = stop.cancelled() => return,
+                }
+            }
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = tokio::time::sleep(UPDATE_TABLES_EVERY) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Verifies this node's commits in the background.
+//!
+//! Owns: the order of verification, its share of the machine, and reporting differences.
+//! Does not own: recounting and comparing (`tidemark_history::jobs::verify`), repairing (`tidemark rebuild`).
+//!
+//! Each commit is verified once per start of the node that made it, newest first, so that a new fault is found soon while older commits
+//! still wait. Commits that are compacted meanwhile, and commits of nodes that are gone, are left to `tidemark verify`.
+
+use super::context::TaskContext;
+use crate::committed::history::NodeHistory;
+use crate::metrics::NodeMeter;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_history::catalog::commit::CommitRecord;
+use tidemark_history::jobs::compact::CompactorSettings;
+use tidemark_history::jobs::verify::{Verifier, VerifyError, VerifyReport};
+use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::{BucketStart, Clock, EventTime};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// Age at which a commit is verified. Before that, the node is busy with other commits.
+const VERIFY_AFTER: Duration = Duration::from_secs(10);
+/// Shortest pause between two commits, whatever is configured.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
+/// Shortest pause, as a multiple of the time that the last verification took.
+const MIN_PAUSE_FACTOR: u32 = 9;
+/// Concurrent reads of objects.
+const PARALLEL: usize = 1;
+/// Logged differences of a bucket. All are counted.
+const MAX_LOGGED: usize = 5;
+
+type Key = (BucketStart, u64);
+
+pub(super) struct CommitVerifier {
+    history: Arc<NodeHistory>,
+    clock: Arc<dyn Clock>,
+    id: NodeId,
+    shards: ShardCount,
+    dimension_values: u32,
+    every: Duration,
+    started: EventTime,
+    meter: NodeMeter,
+}
+
+impl CommitVerifier {
+    /// Returns `None` if verification is disabled.
+    pub(super) fn new(context: &TaskContext) -> Option<Self> {
+        context.meter.flow().verifies(context.config.verify_every.is_some());
+        Some(Self {
+            history: Arc::clone(&context.history),
+            clock: Arc::clone(&context.clock),
+            id: context.config.id.clone(),
+            shards: context.config.shards,
+            dimension_values: context.config.dimension_values.max(1),
+            every: context.config.verify_every?.max(SHORTEST_PAUSE),
+            started: context.clock.now(),
+            meter: context.meter.clone(),
+        })
+    }
+
+    pub(super) async fn run(self, stop: CancellationToken) {
+        let verifying = async {
+            // Only current commits: the set does not grow beyond their number.
+            let mut done: BTreeSet<Key> = BTreeSet::new();
+            loop {
+                let took = self.step(&mut done).await;
+                tokio::time::sleep(self.every.max(took * MIN_PAUSE_FACTOR)).await;
+            }
+        };
+        stop.run_until_cancelled(verifying).await;
+    }
+
+    /// Verifies one commit, if one is due. Returns the time that this took.
+    async fn step(&self, done: &mut BTreeSet<Key>) -> Duration {
+        let unverified = self.unverified(done);
+        let since = |commit: &Arc<CommitRecord>| made_at(commit).max(self.started);
+        self.meter.flow().unverified_since(unverified.iter().map(since).min());
+        let (Some(commit), Some(verifier)) = (unverified.last(), self.verifier()) else {
+            return Duration::ZERO;
+        };
+        let began = Instant::now();
+        let verified = verifier.verify_commit(Arc::clone(commit)).await;
+        let took = began.elapsed();
+        self.record(commit, verified, took, done);
+        self.meter.flow().unverified_since(self.unverified(done).iter().map(since).min());
+        took
+    }
+
+    /// Returns the unverified commits of this node, by bucket.
+    fn unverified(&self, done: &mut BTreeSet<Key>) -> Vec<Arc<CommitRecord>> {
+        let committed = self.history.committed();
+        let Some(history) = committed.history() else { return Vec::new() };
+        let mine = |commit: &&Arc<CommitRecord>| commit.message().writer == self.id.as_str();
+        let commits = history.all_days().flat_map(|day| day.commits()).filter(mine);
+        let commits: Vec<Arc<CommitRecord>> = commits.cloned().collect();
+        let all: BTreeSet<Key> = commits.iter().map(|commit| key(commit)).collect();
+        done.retain(|key| all.contains(key));
+        let newest = self.clock.now().minus(VERIFY_AFTER);
+        let waits = |commit: &Arc<CommitRecord>| !done.contains(&key(commit)) && made_at(commit) <= newest;
+        commits.into_iter().filter(waits).collect()
+    }
+
+    fn verifier(&self) -> Option<Verifier> {
+        let catalog = Arc::clone(self.history.catalog()?);
+        let settings = CompactorSettings::new(
+            self.shards,
+            self.dimension_values,
+            self.id.clone(),
+            self.history.new_attempt(),
+        );
+        let settings = CompactorSettings { parallel: PARALLEL, ..settings };
+        Some(Verifier::new(self.history.store().clone(), catalog, &settings))
+    }
+
+    fn record(
+        &self,
+        commit: &CommitRecord,
+        verified: Result<VerifyReport, VerifyError>,
+        took: Duration,
+        done: &mut BTreeSet<Key>,
+    ) {
+        let bucket = commit.bucket();
+        match verified {
+            Err(error) => {
+                self.meter.verify_failures.inc();
+                tracing::warn!(%error, bucket = %bucket.time(), "cannot verify a bucket; retrying later");
+            }
+            // The day of this commit was replaced meanwhile, so its objects may be deleted. `tidemark verify` covers replacements.
+            Ok(_) if !self.is_current(commit) => {}
+            Ok(report) => {
+                done.insert(key(commit));
+                if report.buckets > 0 || !report.is_equal() {
+                    self.meter.flow().verified(bucket, report.is_equal(), took);
+                }
+                if report.is_equal() {
+                    tracing::debug!(bucket = %bucket.time(), ?took, events = report.events, "verified a bucket");
+                } else {
+                    log(commit, &report);
+                }
+            }
+        }
+    }
+
+    fn is_current(&self, commit: &CommitRecord) -> bool {
+        let committed = self.history.committed();
+        let commits = committed.history().map(|history| history.bucket(commit.bucket()).commits);
+        commits.is_some_and(|commits| commits.iter().any(|held| held.number() == commit.number()))
+    }
+}
+
+fn key(commit: &CommitRecord) -> Key {
+    (commit.bucket(), commit.number())
+}
+
+fn made_at(commit: &CommitRecord) -> EventTime {
+    EventTime::from_unix_ms(commit.message().committed_at_ms)
+}
+
+fn log(commit: &CommitRecord, report: &VerifyReport) {
+    let bucket = commit.bucket().time();
+    tracing::error!(
+        %bucket, commit = %commit.path(), differences = report.different, remedy = "tidemark verify, tidemark rebuild",
+        "committed bucket differs from its raw events"
+    );
+    for difference in report.differences.iter().take(MAX_LOGGED) {
+        tracing::error!(%bucket, %difference, "difference to raw events");
+    }
+}
