@@ -53,7 +53,7 @@ PROGRAM = re.compile(
 
 
 def table(name):
-    lines = (ROOT / "model" / "data" / name).read_text(encoding="utf-8").splitlines()
+    lines = (ROOT / "common" / "model" / "data" / name).read_text(encoding="utf-8").splitlines()
     return [line.split("\t") for line in lines if line and not line.startswith("#")]
 
 
