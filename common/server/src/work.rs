@@ -18,17 +18,7 @@ const FEW_BYTES: usize = 16 << 10;
 /// # Panics
 /// If the work panics.
 pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    if has_one_thread() {
-        return work();
-    }
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(failed) => match failed.try_into_panic() {
-            Ok(panic) => resume_unwind(panic),
-            // The runtime is going down, and this task with it.
-            Err(_) => std::future::pending().await,
-        },
-    }
+    run_with(spawn_on_pool, Box::new(work)).await
 }
 
 /// Runs `work` whose duration grows with the size of its input. Small inputs are handled in the calling task, because another
@@ -50,24 +40,20 @@ pub async fn run_sized<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T
 /// # Panics
 /// If the work panics.
 pub async fn run_on_own_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_with(spawn_on_own_thread, Box::new(work)).await
+}
+
+/// Boxed, because the compiler would otherwise build the code of tasks and threads again for each closure.
+type Work<T = ()> = Box<dyn FnOnce() -> T + Send>;
+
+async fn run_with<T: Send + 'static>(spawn: fn(Work), work: Work<T>) -> T {
     if has_one_thread() {
         return work();
     }
     let (sender, receiver) = oneshot::channel();
-    // The closure is dropped if the thread cannot be started. The work has to survive this.
-    let work = Arc::new(Mutex::new(Some(work)));
-    let shared = Arc::clone(&work);
-    let run = move || {
-        lower_priority();
-        if let Some(work) = taken(&shared) {
-            let _ = sender.send(catch_unwind(AssertUnwindSafe(work)));
-        }
-    };
-    if thread::Builder::new().name("background".to_owned()).spawn(run).is_err()
-        && let Some(work) = taken(&work)
-    {
-        return work();
-    }
+    spawn(Box::new(move || {
+        let _ = sender.send(catch_unwind(AssertUnwindSafe(work)));
+    }));
     match receiver.await {
         Ok(Ok(done)) => done,
         Ok(Err(panic)) => resume_unwind(panic),
@@ -76,7 +62,28 @@ pub async fn run_on_own_thread<T: Send + 'static>(work: impl FnOnce() -> T + Sen
     }
 }
 
-fn taken<W>(work: &Mutex<Option<W>>) -> Option<W> {
+fn spawn_on_pool(work: Work) {
+    tokio::task::spawn_blocking(work);
+}
+
+fn spawn_on_own_thread(work: Work) {
+    // The closure is dropped if the thread cannot be started. The work has to survive this.
+    let work = Arc::new(Mutex::new(Some(work)));
+    let shared = Arc::clone(&work);
+    let spawned = thread::Builder::new().name("background".to_owned()).spawn(move || {
+        lower_priority();
+        if let Some(work) = taken(&shared) {
+            work();
+        }
+    });
+    if spawned.is_err()
+        && let Some(work) = taken(&work)
+    {
+        work();
+    }
+}
+
+fn taken(work: &Mutex<Option<Work>>) -> Option<Work> {
     work.lock().unwrap_or_else(PoisonError::into_inner).take()
 }
 
@@ -142,6 +149,12 @@ mod tests {
         // The largest value is 19.
         assert_eq!(run_on_own_thread(niceness).await, (here + NICENESS).min(19));
         assert_eq!((niceness(), run(niceness).await), (here, here));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_panic_in_the_pool_reaches_the_caller() {
+        let failed = tokio::spawn(run(|| panic!("planted"))).await;
+        assert!(failed.unwrap_err().is_panic());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
