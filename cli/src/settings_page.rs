@@ -1,7 +1,7 @@
 //! Test of `docs/settings.md`, which lists all commands with their options.
 //!
 //! Owns: the form of the page, comparing it with the definition of the command line, and writing it:
-//! `TIDEMARK_WRITE=1 cargo test -p tidemark --bin tidemark settings_page`.
+//! `TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings_page`.
 //! Does not own: the texts (the commands have them).
 
 use crate::command_line::{self, SERVER_COMMANDS, VALUE_SYNTAX};
@@ -14,7 +14,7 @@ const INTRODUCTION: &str = "\
 
 After this page you know every command, its flags and their defaults. `tidemark COMMAND --help` explains each flag in detail.
 
-<!-- Made by `TIDEMARK_WRITE=1 cargo test -p tidemark --bin tidemark settings_page` from the command line's definition. Do not edit. -->
+<!-- Made by `TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings_page` from the command line's definition. Do not edit. -->
 
 * **Settings**: every flag of `node`, `coordinator`, `edge` and `demo` is also an environment variable, and a key of the `--config` file (TOML). The key
   is the flag with underscores: `--accept-late 2h`, `TIDEMARK_ACCEPT_LATE=2h` and `accept_late = \"2h\"` are the same.
@@ -166,7 +166,7 @@ pub(crate) fn check_or_write(name: &str, expected: &str) {
     assert!(
         actual == expected,
         "{name} differs from the command line, from line {line} on. To write it again:\n\
-         TIDEMARK_WRITE=1 cargo test -p tidemark --bin tidemark settings"
+         TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings"
     );
 }
 

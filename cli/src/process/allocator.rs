@@ -16,6 +16,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 /// stay.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "jemalloc defines the name, and nothing else uses it")]
+#[used]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static SET_UP: &[u8; 70] = b"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never\0";
 

@@ -1,7 +1,7 @@
 //! Test of the example files in `deploy/`, which have all settings of a server with their help.
 //!
 //! Owns: the form of the files, comparing them with the tables of settings, and writing them:
-//! `TIDEMARK_WRITE=1 cargo test -p tidemark --bin tidemark settings`.
+//! `TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings`.
 //! Does not own: help, defaults and examples (the rows of the tables).
 
 use super::coordinator::CoordinatorSettings;
