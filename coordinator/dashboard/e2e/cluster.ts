@@ -52,7 +52,7 @@ export class Process {
   /** Starts the program and waits until it logs `ready`. */
   static async start(args: string[], ready: string): Promise<Process> {
     const program = process.env["TIDEMARK_PROGRAM"];
-    if (!program) throw new Error("TIDEMARK_PROGRAM is not set: run `cargo test -p tidemark-tests --test dashboard`");
+    if (!program) throw new Error("TIDEMARK_PROGRAM is not set: run `cargo test -p tidemark-tests --test serial dashboard -- --ignored`");
     const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
     const logged: string[] = [];
     const started = new Process(child, logged);

@@ -2,7 +2,7 @@
 
 import { expect, test } from "@playwright/test";
 import type { Answer } from "../src/live";
-import { completenessOf } from "../src/parts/completeness";
+import { completenessOf } from "../src/answers/completeness";
 
 interface Missing {
   node: string;

@@ -1,7 +1,7 @@
 // Clicks from a page: their count, the Homepage view, and the overlay.
 
 import { type Browser, type Page, chromium, expect, test } from "@playwright/test";
-import { judge } from "../src/links/places";
+import { judge } from "../src/views/links/places";
 import { type Event, SITE, TestCluster } from "./cluster";
 import { Dashboard } from "./dashboard";
 import { FOREIGN, HOME, NewsSite } from "./news-site";

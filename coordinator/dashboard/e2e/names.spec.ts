@@ -2,9 +2,9 @@
 
 import { readFileSync } from "node:fs";
 import { expect, test } from "@playwright/test";
-import { measureTitle } from "../src/parts/measures";
-import { linkOf, pageOf, readableUrl, typedUrl, valueName } from "../src/parts/names";
-import { shownText } from "../src/parts/shown-text";
+import { measureTitle } from "../src/text/measures";
+import { linkOf, pageOf, readableUrl, typedUrl, valueName } from "../src/text/names";
+import { shownText } from "../src/text/shown-text";
 
 test("URLs are decoded, except for invisible and bidirectional characters", () => {
   expect(readableUrl("/%E6%97%A5%E6%9C%AC/%F0%9F%8C%8A?q=a%2Fb")).toBe("/日本/🌊?q=a%2Fb");

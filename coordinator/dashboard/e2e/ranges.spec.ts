@@ -2,7 +2,7 @@
 
 import { expect, test } from "@playwright/test";
 import type { Answer } from "../src/live";
-import { paceOf, seriesOf } from "../src/parts/series";
+import { paceOf, seriesOf } from "../src/answers/series";
 import { fixedRange, isRange, neighbourOf, rangeOf, spanName, stepsOf, todayOf } from "../src/state/ranges";
 import { momentOf, setSiteZone, stepsUntil } from "../src/state/zone";
 

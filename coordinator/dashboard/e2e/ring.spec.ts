@@ -1,7 +1,7 @@
 // Layout of the ring of shards, without a browser.
 
 import { expect, test } from "@playwright/test";
-import { type Shard, SlotOrder, arcs, nodeRanges } from "../src/flow/ring-layout";
+import { type Shard, SlotOrder, arcs, nodeRanges } from "../src/views/flow/ring-layout";
 
 const SHARDS = 16;
 

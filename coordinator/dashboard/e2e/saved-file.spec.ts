@@ -2,10 +2,10 @@
 
 import { readFileSync } from "node:fs";
 import { expect, test } from "@playwright/test";
-import { exportPath, parseExport } from "../src/parts/all-rows";
-import { csvOf, fileName } from "../src/parts/saved-file";
-import { everyStep } from "../src/parts/series";
-import { sheetOf } from "../src/parts/spreadsheet";
+import { exportPath, parseExport } from "../src/export/all-rows";
+import { csvOf, fileName } from "../src/export/saved-file";
+import { everyStep } from "../src/answers/series";
+import { sheetOf } from "../src/export/spreadsheet";
 import { rangeOf, todayOf } from "../src/state/ranges";
 import { setSiteZone } from "../src/state/zone";
 

@@ -1,15 +1,15 @@
 // Arithmetic and samples of the comparisons with the usual, without a browser. All expected numbers are computed by hand.
 
 import { expect, test } from "@playwright/test";
-import { rowsOf, sorted } from "../src/authors/rows";
+import { rowsOf, sorted } from "../src/views/authors/rows";
 import type { Answer, Cell, Query } from "../src/live";
-import { publicationOf } from "../src/parts/names";
+import { publicationOf } from "../src/text/names";
 import { rangeOf, singleDayOf, todayOf } from "../src/state/ranges";
 import { setSiteZone } from "../src/state/zone";
-import { withRetries } from "../src/usual/asking";
-import { curveOf, middleHalf, positionsOf, standingOf, usualAt, viewsUntil } from "../src/usual/curves";
-import { loadDay, loadEarlierDays, standingOfDay, weekdaysBefore } from "../src/usual/day";
-import { horizonOf, loadUsualStories, sampleOf } from "../src/usual/story";
+import { withRetries } from "../src/views/usual/asking";
+import { curveOf, middleHalf, positionsOf, standingOf, usualAt, viewsUntil } from "../src/views/usual/curves";
+import { loadDay, loadEarlierDays, standingOfDay, weekdaysBefore } from "../src/views/usual/day";
+import { horizonOf, loadUsualStories, sampleOf } from "../src/views/usual/story";
 
 const MINUTE = 60;
 const HOUR = 3_600;

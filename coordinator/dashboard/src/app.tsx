@@ -5,32 +5,32 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { type Connection, client } from "./live";
-import { NowView } from "./now";
+import { NowView } from "./views/now";
 import { lazy } from "./parts/lazy";
-import { ConnectionBanner } from "./parts/connection-banner";
-import { Header } from "./parts/header";
-import { FilterChips } from "./parts/filter-chips";
+import { ConnectionBanner } from "./frame/connection-banner";
+import { Header } from "./frame/header";
+import { FilterChips } from "./frame/filter-chips";
 import { FirstEvent } from "./parts/first-event";
-import { Help } from "./parts/help";
-import { readableUrl } from "./parts/names";
+import { Help } from "./frame/help";
+import { readableUrl } from "./text/names";
 import { Refusal } from "./parts/problems";
-import { shownText } from "./parts/shown-text";
+import { shownText } from "./text/shown-text";
 import { VIEWS, type Address, type Filters, isSite, toggleFilter, viewKey } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteZone, useSites, useTheme } from "./state/hooks";
 import { type Schema, hasBots } from "./state/schema";
 import { siteZone } from "./state/zone";
-import { BoardView } from "./sites/board";
-import { SitesView } from "./sites";
-import { ChooseUrl, UrlView } from "./url";
+import { BoardView } from "./views/sites/board";
+import { SitesView } from "./views/sites";
+import { ChooseUrl, UrlView } from "./views/url";
 
 /** Few people need it, and only while they change from another product. */
-const CompareView = lazy(async () => (await import("./compare")).CompareView);
-const LinksView = lazy(async () => (await import("./links")).LinksView);
-const CheckView = lazy(async () => (await import("./check")).CheckView);
-const DaysView = lazy(async () => (await import("./days")).DaysView);
-const AuthorsView = lazy(async () => (await import("./authors")).AuthorsView);
-const EventsView = lazy(async () => (await import("./events")).EventsView);
-const FlowView = lazy(async () => (await import("./flow")).FlowView);
+const CompareView = lazy(async () => (await import("./views/compare")).CompareView);
+const LinksView = lazy(async () => (await import("./views/links")).LinksView);
+const CheckView = lazy(async () => (await import("./views/check")).CheckView);
+const DaysView = lazy(async () => (await import("./views/days")).DaysView);
+const AuthorsView = lazy(async () => (await import("./views/authors")).AuthorsView);
+const EventsView = lazy(async () => (await import("./views/events")).EventsView);
+const FlowView = lazy(async () => (await import("./views/flow")).FlowView);
 
 const NO_SITES: string[] = [];
 const CONNECTING: Connection = { state: "connecting" };

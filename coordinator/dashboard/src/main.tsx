@@ -3,13 +3,13 @@
 import { options, render } from "preact";
 import { App } from "./app";
 import { lazy } from "./parts/lazy";
-import { cleanElement } from "./parts/shown-text";
+import { cleanElement } from "./text/shown-text";
 import { followSession, useSession } from "./state/session";
 import "./style/base.css";
 import "./style/shell.css";
 import "./style/views.css";
 
-const SignIn = lazy(async () => (await import("./parts/sign-in")).SignIn);
+const SignIn = lazy(async () => (await import("./frame/sign-in")).SignIn);
 
 /** The views do not wait for the state of the session, because most people are signed in. */
 function Page() {

@@ -2,20 +2,20 @@
 
 import type { ComponentChildren } from "preact";
 import type { Answer } from "../live";
-import type { PanelChoice } from "../now/panels";
-import { type Scope, TOP_VALUES, valuesQuery } from "../now/queries";
+import type { PanelChoice } from "../views/now/panels";
+import { type Scope, TOP_VALUES, valuesQuery } from "../views/now/queries";
 import type { Navigate } from "../state/hooks";
 import { type Filters, toggleFilter } from "../state/address";
 import { during } from "../state/ranges";
 import { isAdditive } from "../state/schema";
-import { entries, figure, number, text } from "./answer";
-import { Export, SaveAll, moreRows } from "./export";
+import { entries, figure, number, text } from "../answers/answer";
+import { Export, SaveAll, moreRows } from "../export/export";
 import { Gap } from "./facts";
-import { exact, share } from "./format";
-import { measureFormat } from "./measures";
+import { exact, share } from "../text/format";
+import { measureFormat } from "../text/measures";
 import { memo } from "./memo";
 import { More } from "./more";
-import { OTHER, dimensionTitle, valueName } from "./names";
+import { OTHER, dimensionTitle, valueName } from "../text/names";
 
 /** Number of dimensions with a button. With more of them, there is a list. */
 const MAX_TABS = 4;

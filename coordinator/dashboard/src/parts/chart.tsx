@@ -8,7 +8,7 @@ import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import type { Note } from "../state/notes";
 import { siteFormat, siteZone, wallClock } from "../state/zone";
-import { clock, short, stepLabel } from "./format";
+import { clock, short, stepLabel } from "../text/format";
 
 /** Distances between lines of the grid. All counts are whole numbers. */
 const WHOLE_STEPS = Array.from({ length: 13 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();

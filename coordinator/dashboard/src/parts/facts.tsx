@@ -1,11 +1,11 @@
 // Completeness, freshness and precision of answers, as the page shows them.
 
 import type { Answer, LiveState } from "../live";
-import { UNLISTED } from "../now/panels";
+import { UNLISTED } from "../views/now/panels";
 import { zoneTitle } from "../state/zone";
-import { completenessOf } from "./completeness";
-import { dimensionTitle } from "./names";
-import { counted, duration, share } from "./format";
+import { completenessOf } from "../answers/completeness";
+import { dimensionTitle } from "../text/names";
+import { counted, duration, share } from "../text/format";
 
 type Facts = NonNullable<Answer["facts"]>;
 

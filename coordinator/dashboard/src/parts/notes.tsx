@@ -3,7 +3,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { keyOf, type Note, type Notes } from "../state/notes";
 import { dateOf, inputOf, momentOf } from "../state/zone";
-import { clock, stepLabel } from "./format";
+import { clock, stepLabel } from "../text/format";
 
 const MESSAGE_MS = 10_000;
 

@@ -1,25 +1,25 @@
 // Figures, chart over time and load time of the Now and URL views.
 //
-// Owns: the layout of the numbers. Does not own: the queries (now/queries.ts).
+// Owns: the layout of the numbers. Does not own: the queries (views/now/queries.ts).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Answer } from "../live";
-import { type Scope, countOf, figuresOf, hasActive, loadOf } from "../now/queries";
+import { type Scope, countOf, figuresOf, hasActive, loadOf } from "../views/now/queries";
 import type { Navigate } from "../state/hooks";
 import { useNotes } from "../state/notes";
 import { STEP_SECONDS, during, neighbourOf, rangeOf, spanName, todayOf } from "../state/ranges";
 import { isAdditive, offeredMeasuresOf } from "../state/schema";
-import { entries, figure, number, seconds } from "./answer";
+import { entries, figure, number, seconds } from "../answers/answer";
 import { Chart } from "./chart";
-import { ifComplete } from "./completeness";
-import { Export } from "./export";
+import { ifComplete } from "../answers/completeness";
+import { Export } from "../export/export";
 import { Gap, errorOf } from "./facts";
-import { NONE, clock, duration, exact, fine, stepLabel } from "./format";
-import { axisFormat, distributionTitle, measureFormat, measureTitle } from "./measures";
+import { NONE, clock, duration, exact, fine, stepLabel } from "../text/format";
+import { axisFormat, distributionTitle, measureFormat, measureTitle } from "../text/measures";
 import { memo } from "./memo";
 import { More } from "./more";
 import { NoteList } from "./notes";
-import { type Series, everyStep, seriesOf } from "./series";
+import { type Series, everyStep, seriesOf } from "../answers/series";
 import { Trend } from "./trend";
 
 /** Views of an hour from which a chart has steps of five minutes. With fewer, these would mostly show chance. */

@@ -1,8 +1,8 @@
 // Relative change of a number, in percent.
 
-import { trend } from "./answer";
-import { NONE, percent } from "./format";
-import { measureFormat } from "./measures";
+import { trend } from "../answers/answer";
+import { NONE, percent } from "../text/format";
+import { measureFormat } from "../text/measures";
 
 interface Props {
   now: number | null;

@@ -1,6 +1,6 @@
 // Dimensions and measures of the cluster.
 //
-// Owns: the choice of defaults. Does not own: the request for them (hooks.ts), their titles (parts/names.ts, parts/measures.ts).
+// Owns: the choice of defaults. Does not own: the request for them (hooks.ts), their titles (text/names.ts, text/measures.ts).
 
 /** Kind of a measure: "count", "sum", "unique", "distribution", "difference", "ratio" or "active". */
 export type MeasureKind = string;

@@ -1,7 +1,7 @@
 // Session of the person: its state at the coordinator, its renewal, signing in and out.
 //
 // Owns: keeping all tabs of the browser in the same state.
-// Does not own: the cookie, which scripts cannot read; the page for signing in (parts/sign-in.tsx).
+// Does not own: the cookie, which scripts cannot read; the page for signing in (frame/sign-in.tsx).
 
 import { useEffect, useState } from "preact/hooks";
 import { authorization, onUnauthenticated } from "../live/token";

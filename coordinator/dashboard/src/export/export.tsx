@@ -1,0 +1,108 @@
+// Export of a table as a file. A table that shows only its first rows is saved with all of them.
+
+import { useState } from "preact/hooks";
+import type { Answer, Query } from "../live";
+import { type Scope, hasTitles, titlesOf } from "../views/now/queries";
+import { allRows } from "./all-rows";
+import { type Entry, text } from "../answers/answer";
+import { OTHER, valueName } from "../text/names";
+import { csvOf, fileName } from "./saved-file";
+import { type SheetOptions, sheetOf } from "./spreadsheet";
+
+interface Props extends SheetOptions {
+  /** Name of the table. */
+  name: string;
+  /** Site, range and filters, which are part of the file's name. */
+  scope: Scope;
+  rows: () => Entry[];
+  /** Query for all rows, if `rows` are only the first ones. */
+  all?: Query | undefined;
+  /** Rows that `all` does not find. */
+  extra?: Entry[] | undefined;
+}
+
+export function Export({ name, scope, rows, all, extra, ...options }: Props) {
+  const isPart = all !== undefined;
+  return (
+    <span class="export" role="group" aria-label={`Export ${name}`}>
+      {isPart ? (
+        <SaveAll name={name} scope={scope} all={all} extra={extra} titles={options.titles}>
+          CSV
+        </SaveAll>
+      ) : (
+        <button type="button" class="small-button" aria-label={`${name} as CSV`} onClick={() => save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows(), scope, options))))}>
+          CSV
+        </button>
+      )}
+      <button
+        type="button"
+        class="small-button"
+        aria-label={`${name} as JSON${isPart ? ", only the rows shown" : ""}`}
+        title={isPart ? "Only the rows shown" : undefined}
+        onClick={() => save(name, scope, "json", blob("application/json", `${JSON.stringify(rows(), null, 2)}\n`))}
+      >
+        JSON
+      </button>
+    </span>
+  );
+}
+
+interface SaveAllProps extends Pick<Props, "name" | "scope" | "extra" | "titles"> {
+  all: Query;
+  children: string;
+}
+
+const FAILED_MS = 6_000;
+
+/** Button that saves all rows of a query. */
+export function SaveAll({ name, scope, all, extra = [], titles, children }: SaveAllProps) {
+  const [state, setState] = useState<"" | "Saving …" | "Failed, try again">("");
+  const start = async () => {
+    setState("Saving …");
+    try {
+      const rows = [...(await allRows(all)), ...extra];
+      const headlines = new Map([...(titles ?? []), ...(await allTitles(all, scope))]);
+      save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows, scope, { titles: headlines }))));
+      setState("");
+    } catch {
+      setState("Failed, try again");
+      setTimeout(() => setState((state) => (state === "Saving …" ? state : "")), FAILED_MS);
+    }
+  };
+  return (
+    <button type="button" class="small-button" disabled={state === "Saving …"} aria-label={`${name} as CSV, all rows`} title="Saves all rows, also those that are not shown" onClick={() => void start()}>
+      <span role="status">{state || children}</span>
+    </button>
+  );
+}
+
+/** Returns the query for all rows if the answer has only the first ones. */
+export function moreRows(answer: Answer | undefined, all: () => Query): Query | undefined {
+  return answer?.facts?.truncated ? all() : undefined;
+}
+
+/** Returns the most frequent headline of each page of a query. */
+async function allTitles(query: Query, scope: Scope): Promise<Map<string, string>> {
+  const titles = new Map<string, string>();
+  if (!query.groupBy?.includes("url") || !hasTitles(scope.schema)) return titles;
+  // The export names a missing title.
+  const placeholders = ["", OTHER, valueName("title", "")];
+  for (const row of await allRows(titlesOf(query, scope))) {
+    const key = text(row, "site") + text(row, "url");
+    const title = text(row, "title");
+    if (!placeholders.includes(title) && !titles.has(key)) titles.set(key, title);
+  }
+  return titles;
+}
+
+function blob(type: string, content: string): Blob {
+  return new Blob([content], { type });
+}
+
+function save(name: string, scope: Scope, type: string, content: Blob): void {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(content);
+  link.download = fileName(name, scope, type, Date.now() / 1_000);
+  link.click();
+  URL.revokeObjectURL(link.href);
+}

@@ -1,0 +1,72 @@
+// Rows of answers as people read them: with headlines, the words of the screen, and units that need no conversion.
+//
+// Does not own: the CSV format and its protection against formulas (saved-file.ts).
+
+import type { Scope } from "../views/now/queries";
+import { mainMeasure } from "../state/schema";
+import { zoneTitle } from "../state/zone";
+import { type Entry, number, text } from "../answers/answer";
+import { measureTitle } from "../text/measures";
+import { dimensionTitle, valueName } from "../text/names";
+
+export interface SheetOptions {
+  /** Headlines by site and URL. */
+  titles?: ReadonlyMap<string, string> | undefined;
+  /** Columns to keep. The default is all. */
+  columns?: readonly string[] | undefined;
+  /** Headings of columns that do not cover the range of the view. */
+  headings?: Record<string, string> | undefined;
+}
+
+type SheetScope = Pick<Scope, "schema" | "range" | "audience">;
+type Column = [heading: string, cell: (row: Entry) => string | number | null];
+
+const VERSUS = "versus.";
+
+/** Returns the rows with headings as their keys. */
+export function sheetOf(rows: Entry[], scope: SheetScope, { titles, columns: kept, headings }: SheetOptions = {}): Entry[] {
+  const names = Object.keys(rows[0] ?? {}).filter((name) => kept?.includes(name) ?? true);
+  const columns = names.map((name): Column => {
+    const [heading, cell] = columnOf(name, names, scope);
+    return [headings?.[name] ?? heading, cell];
+  });
+  if (titles?.size) columns.unshift(["Headline", (row) => titles.get(text(row, "site") + text(row, "url")) ?? ""]);
+  return rows.map((row) => Object.fromEntries(columns.map(([heading, cell]) => [heading, cell(row)])));
+}
+
+function columnOf(name: string, names: string[], scope: SheetScope): Column {
+  const { schema, range, audience } = scope;
+  if (name === "time") {
+    // Answers have times in the zone of the site. Spreadsheets read them as dates only without the offset.
+    if (range.granularity === "1d") return ["Day", (row) => text(row, name).slice(0, 10)];
+    return [`Time (${zoneTitle()})`, (row) => text(row, name).slice(0, 16).replace("T", " ")];
+  }
+  if (name === "url" || name === "site" || schema.dimensions.includes(name)) {
+    return [audience === "bots" && name === "browser" ? "Bot" : dimensionTitle(name), (row) => valueName(name, text(row, name))];
+  }
+  const count = mainMeasure(schema);
+  const isOfPages = names.includes("url");
+  if (isOfPages && name === "engaged_ms" && names.includes(count)) {
+    const perView = (row: Entry) => (row[name] && row[count] ? rounded(Number(row[name]) / Number(row[count]) / 60_000, 2) : null);
+    return [`Time per ${count === "views" ? "view" : measureTitle(count).toLowerCase()} (minutes)`, perView];
+  }
+  const measure = name.startsWith(VERSUS) ? name.slice(VERSUS.length) : name;
+  const title = audience === "bots" && measure === "requests" ? "Requests" : isOfPages && measure === "load_ms.p95" ? "Slow loads" : measureTitle(measure);
+  const { suffix, factor, digits } = unitOf(measure);
+  const cell = (row: Entry) => {
+    const value = number(row[name]);
+    return value === null ? null : rounded(value * factor, digits);
+  };
+  return [`${title}${measure === name ? "" : `, ${range.versusLabel}`}${suffix}`, cell];
+}
+
+function unitOf(measure: string): { suffix: string; factor: number; digits: number } {
+  if (/_ms\./.test(measure)) return { suffix: " (seconds)", factor: 1 / 1_000, digits: 3 };
+  if (measure.endsWith("_ms")) return { suffix: " (minutes)", factor: 1 / 60_000, digits: 2 };
+  if (measure.endsWith("_rate")) return { suffix: " (%)", factor: 100, digits: 1 };
+  return { suffix: /(^|_)bytes$/.test(measure) ? " (bytes)" : "", factor: 1, digits: 2 };
+}
+
+function rounded(value: number, digits: number): number {
+  return Number(value.toFixed(digits));
+}

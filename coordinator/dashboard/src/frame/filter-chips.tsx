@@ -1,0 +1,46 @@
+// List of the active filters. A click on a chip removes its filter.
+
+import type { Filters } from "../state/address";
+import { dimensionTitle, valueName } from "../text/names";
+
+interface Props {
+  where: Filters;
+  onToggle: (dimension: string, value: string) => void;
+  onClear: () => void;
+}
+
+export function FilterChips({ where, onToggle, onClear }: Props) {
+  const chips = Object.entries(where).flatMap(([dimension, values]) => values.map((value) => ({ dimension, value })));
+  if (chips.length === 0) return null;
+  return (
+    <ul class="chips" aria-label="Filters">
+      {chips.map(({ dimension, value }) => (
+        <li key={`${dimension} ${value}`}>
+          <button
+            type="button"
+            class="chip"
+            data-testid="chip"
+            data-dimension={dimension}
+            data-value={value}
+            title="Remove this filter"
+            onClick={() => onToggle(dimension, value)}
+          >
+            <span class="chip-text">
+              <span class="muted">{dimensionTitle(dimension)} </span>
+              <bdi>{valueName(dimension, value)}</bdi>
+            </span>
+            <span class="chip-cross" aria-hidden="true">×</span>
+            <span class="hidden">, remove this filter</span>
+          </button>
+        </li>
+      ))}
+      {chips.length > 1 && (
+        <li>
+          <button type="button" class="small-button" onClick={onClear}>
+            Clear all
+          </button>
+        </li>
+      )}
+    </ul>
+  );
+}

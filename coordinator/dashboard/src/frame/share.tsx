@@ -1,0 +1,52 @@
+// Menu that copies the address of the view: as it is, or with fixed times.
+
+import { useState } from "preact/hooks";
+import { type Address, formatAddress } from "../state/address";
+import { comparedDates, fixedRange, todayOf } from "../state/ranges";
+import { Menu } from "../parts/menu";
+
+const COPIED_MS = 2_000;
+
+/** Returns the address with dates in place of times that move with the clock. */
+function atThisMoment(address: Address): Address {
+  const today = todayOf(Date.now() / 1_000);
+  if (address.view !== "days") return { ...address, range: fixedRange(address.range, today) };
+  const { later, earlier } = comparedDates(address, today);
+  return { ...address, day: later, versus: earlier };
+}
+
+export function Share({ address, hasTimes }: { address: Address; hasTimes: boolean }) {
+  const [isCopied, setCopied] = useState(false);
+  const [uncopied, setUncopied] = useState<{ link: string; source: string }>();
+  const source = formatAddress(address);
+  const copy = async (target: Address) => {
+    const link = location.origin + location.pathname + formatAddress(target);
+    try {
+      await navigator.clipboard.writeText(link);
+      setCopied(true);
+      setTimeout(() => setCopied(false), COPIED_MS);
+    } catch {
+      // Pages served over plain HTTP have no clipboard.
+      setUncopied({ link, source });
+    }
+  };
+  const icon = (
+    <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" stroke-width="1.6" stroke-linecap="round" aria-hidden="true">
+      <path d="M8 12l4-4M9 5.5l1.5-1.5a3.9 3.9 0 0 1 5.5 5.5L14.5 11M11 14.5L9.5 16A3.9 3.9 0 0 1 4 10.5L5.5 9" />
+    </svg>
+  );
+  return (
+    <Menu id="share" label="Share this view" summary={icon}>
+      <button type="button" onClick={() => void copy(address)}>
+        Copy link
+      </button>
+      {hasTimes && (
+        <button type="button" title="The link has fixed times, so it shows the same period tomorrow" onClick={() => void copy(atThisMoment(address))}>
+          Copy link to this moment
+        </button>
+      )}
+      {uncopied?.source === source && <input key={uncopied.link} class="field" readOnly aria-label="Link to copy" value={uncopied.link} ref={(field) => field?.select()} />}
+      <span class="muted" role="status">{isCopied ? "Copied" : ""}</span>
+    </Menu>
+  );
+}

@@ -1,0 +1,205 @@
+// Authors view: authors or sections in one table that sorts by any column.
+//
+// Owns: the columns, and the choice of the order. Does not own: the numbers (rows.ts).
+
+import { useMemo, useState } from "preact/hooks";
+import { useLive } from "../../live";
+import { type Scope, countOf } from "../now/queries";
+import { useScope } from "../now/scope";
+import { type Entry, entries, number, text } from "../../answers/answer";
+import { MISSING } from "../../parts/breakdown";
+import { Export } from "../../export/export";
+import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
+import { counted, exact } from "../../text/format";
+import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
+import { measureFormat, measureTitle } from "../../text/measures";
+import { OTHER, dimensionTitle, valueName } from "../../text/names";
+import { countName } from "../../parts/overview";
+import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { SortHead } from "../../parts/sort";
+import { Trend } from "../../parts/trend";
+import { type Address, formatAddress } from "../../state/address";
+import { during } from "../../state/ranges";
+import { desksOf } from "../../state/schema";
+import "./authors.css";
+import { type Order, hasPublications, queriesOf, rowsOf, sorted } from "./rows";
+
+/** Names of the dimension and the order in the address. */
+const PANEL = "authors";
+const ORDER = "order";
+const FIRST_ROWS = 50;
+/** The list of all stories is too large for an update every second. */
+const EVERY_MS = 5_000;
+
+interface Column {
+  name: string;
+  title: string;
+  hint?: string;
+  /** Unit in files. */
+  unit?: string;
+}
+
+function columnsOf(scope: Scope, isDated: boolean): Column[] {
+  const count = countOf(scope);
+  return [
+    isDated ? { name: "stories", title: "Stories", hint: "Stories that were read in this time range, old ones too" } : { name: "stories", title: "Pages" },
+    ...(isDated ? [{ name: "new_stories", title: "New stories", hint: "Stories that were published and read in this time range" }] : []),
+    { name: count, title: scope.audience === "bots" ? "Requests" : measureTitle(count) },
+    { name: "visitors", title: "Visitors" },
+    { name: "engaged_ms", title: "Time spent", hint: "Reading time of all visitors together", unit: "minutes" },
+    { name: "time_per_view_ms", title: `Time per ${countName(count)}`, unit: "minutes" },
+    { name: "exit_rate", title: "Exit rate", hint: "Share of the views after which the visit ended", unit: "%" },
+    { name: "change_rate", title: "Change", hint: `${measureTitle(count)} compared with ${scope.range.versusLabel}`, unit: "%" },
+  ];
+}
+
+export function AuthorsView(props: ViewProps) {
+  const { address, schema, navigate, onConnection } = props;
+  const scope = useScope({ ...address, measure: "" }, schema);
+  const dimensions = desksOf(schema);
+  const chosen = dimensions.find((name) => name === address.panels[PANEL]) ?? dimensions[0];
+  const settings = useMemo(() => ({ scope, dimension: chosen }), [scope, chosen]);
+  // The state of the connection needs a stream.
+  const queries = useMemo(() => (chosen ? queriesOf(scope, chosen) : { idle: { site: scope.site, from: "-5m", measures: [countOf(scope)] } }), [settings]);
+  const live = useLive(queries, address.every || EVERY_MS);
+  useConnectionReport(live.connection, onConnection);
+  const { answers, settings: shown, isOld } = useConsistentAnswers(live, Object.keys(queries), settings, address.site);
+  const current = currentAnswers(live, answers);
+  return (
+    <div class={isOld ? "view is-old" : "view"} data-testid="authors-view">
+      <div class="url-head">
+        <h1>Authors and sections</h1>
+        <span class="muted">{shown.scope.range.words}</span>
+      </div>
+      <Problems known={live} answers={current} />
+      {shown.dimension === undefined ? (
+        <p class="panel">
+          This cluster counts neither authors nor sections. Add <code>author</code> and <code>section</code> to its setting <code>add_dimensions</code>.
+        </p>
+      ) : (
+        <Table answers={answers} scope={shown.scope} dimension={shown.dimension} address={address} navigate={navigate} />
+      )}
+      <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
+    </div>
+  );
+}
+
+interface TableProps extends Pick<ViewProps, "address" | "navigate"> {
+  answers: Parameters<typeof rowsOf>[0];
+  scope: Scope;
+  dimension: string;
+}
+
+function Table({ answers, scope, dimension, address, navigate }: TableProps) {
+  const { totals, pages, ended } = answers;
+  const { range } = scope;
+  const count = countOf(scope);
+  const [isOpened, setOpened] = useState(false);
+  const { unsorted, isDated } = useMemo(() => {
+    const now = Date.now() / 1_000;
+    return { unsorted: pages ? rowsOf(answers, dimension, count, range.start ?? now - range.seconds, range.end ?? now) : [], isDated: hasPublications(pages) };
+  }, [totals, pages, ended, dimension, scope]);
+  // A column of dashes says nothing.
+  const columns = columnsOf(scope, isDated).filter(({ name }) => unsorted.some((row) => number(row[name]) !== null));
+  const order = orderOf(address.panels[ORDER] ?? "", [dimension, ...columns.map(({ name }) => name)], count);
+  const rows = sorted(unsorted, order, dimension);
+  const choose = (name: string, value: string) => navigate(({ panels }) => ({ panels: { ...panels, [name]: value } }), name === ORDER ? "replace" : "push");
+  const head = ({ name, title, hint }: Column) => {
+    const direction = name === order.column ? order.direction : undefined;
+    const isDescending = direction ? direction === "ascending" : name !== dimension;
+    return <SortHead key={name} title={title} hint={hint} class={name === dimension ? "name" : undefined} direction={direction} onSort={() => choose(ORDER, isDescending ? `-${name}` : name)} />;
+  };
+  const isLowerBound = (name: string) => pages?.facts?.truncated === true && name.endsWith("stories");
+  const headings = Object.fromEntries(columns.map(({ name, title, unit }) => [name, title + (isLowerBound(name) ? " (at least)" : unit ? ` (${unit})` : "")]));
+  const exported = [dimension, ...columns.map(({ name }) => name)];
+  const barColumn = order.column === dimension || order.column === "change_rate" ? count : order.column;
+  const most = Math.max(0, ...rows.map((row) => number(row[barColumn]) ?? 0)) || 1;
+  const unnamed = number(entries(totals).find((row) => text(row, dimension) === "")?.[count]);
+  const title = dimensionTitle(dimension, true);
+  const cell = (row: Entry, name: string) => {
+    if (name === "change_rate") return <Trend now={number(row["compared"])} then={number(row["versus"])} versusLabel={range.versusLabel} measure={count} />;
+    return (isLowerBound(name) ? "≥ " : "") + measureFormat(name)(number(row[name]));
+  };
+  return (
+    <section class="panel" aria-label={title}>
+      <div class="panel-head">
+        <h2 class="panel-tabs">
+          {desksOf(scope.schema).map((name) => (
+            <button key={name} type="button" aria-pressed={name === dimension} onClick={() => choose(PANEL, name)}>
+              {dimensionTitle(name, true)}
+            </button>
+          ))}
+        </h2>
+        {rows.length > 0 && <Export name={title} scope={scope} headings={headings} rows={() => rows.map((row) => Object.fromEntries(exported.map((name) => [name, row[name]])))} />}
+      </div>
+      <Gap answer={totals} />
+      {totals?.facts?.complete && pages && rows.length === 0 && (
+        <p class="nothing">{unnamed && scope.audience === "people" && Object.keys(scope.where).length === 0 ? MISSING[dimension] : `No ${title.toLowerCase()} were read ${during(range)}.`}</p>
+      )}
+      {rows.length > 0 && (
+        <div class="table-scroll" role="region" aria-label={`Table of ${title.toLowerCase()}`} tabIndex={0}>
+          <table class="data authors">
+            <thead>
+              <tr>{[{ name: dimension, title: dimensionTitle(dimension) }, ...columns].map(head)}</tr>
+            </thead>
+            <tbody>
+              {(isOpened ? rows : rows.slice(0, FIRST_ROWS)).map((row) => (
+                <tr key={text(row, dimension)} data-testid="author-row">
+                  <th scope="row" class="name">
+                    <Name dimension={dimension} value={text(row, dimension)} share={(number(row[barColumn]) ?? 0) / most} address={address} navigate={navigate} />
+                  </th>
+                  {columns.map(({ name }) => (
+                    <td key={name} class={name === order.column ? "number" : undefined} title={errorOf(totals?.facts, name)}>
+                      {cell(row, name)}
+                    </td>
+                  ))}
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+      {rows.length > 0 && (
+        <div class="panel-foot facts">
+          {rows.length > FIRST_ROWS && (
+            <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => setOpened(!isOpened)}>
+              {isOpened ? "Show less" : `Show all ${exact(rows.length)}`}
+            </button>
+          )}
+          {totals?.facts?.truncated && <span>These are the {exact(rows.length)} most viewed. There are more, also beyond the file.</span>}
+          {isLowerBound("stories") && <span>Only the {exact(pages?.rows.length)} most viewed pages are counted as stories. A shorter time range has exact numbers.</span>}
+          {unnamed ? <span>Not listed: {counted(unnamed, measureTitle(count).toLowerCase())} of pages with no {dimension}.</span> : null}
+        </div>
+      )}
+    </section>
+  );
+}
+
+/** Parses `views` or `-views`. The default is the largest count first. */
+function orderOf(name: string, columns: string[], count: string): Order {
+  const column = name.replace(/^-/, "");
+  return columns.includes(column) ? { column, direction: column === name ? "ascending" : "descending" } : { column: count, direction: "descending" };
+}
+
+/** Link to the pages of an author or section. */
+function Name({ dimension, value, share, address, navigate }: { dimension: string; value: string; share: number } & Pick<ViewProps, "address" | "navigate">) {
+  const change: Partial<Address> = { view: "now", where: { ...address.where, [dimension]: [value] } };
+  const name = <bdi>{valueName(dimension, value)}</bdi>;
+  const open = (event: MouseEvent) => {
+    if (event.metaKey || event.ctrlKey || event.shiftKey) return;
+    event.preventDefault();
+    navigate(change);
+  };
+  return (
+    <span class="name-cell">
+      <span class="name-bar" style={{ width: `${100 * share}%` }} />
+      {value === OTHER ? (
+        <span class="plain">{name}</span>
+      ) : (
+        <a href={location.pathname + formatAddress({ ...address, ...change })} onClick={open}>
+          {name}
+        </a>
+      )}
+    </span>
+  );
+}

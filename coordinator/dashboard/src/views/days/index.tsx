@@ -1,0 +1,218 @@
+// Days view: two days of a site side by side.
+//
+// Owns: the choice of the days, their queries and tables. Does not own: the comparison with another product (compare).
+
+import type { ComponentChildren } from "preact";
+import { useMemo } from "preact/hooks";
+import { type Answer, type Queries, useLive } from "../../live";
+import { type Scope, countOf, figuresOf, filtersOf, hasTitles, pageColumns, titlesOf, MORE_VALUES, valuesQuery } from "../now/queries";
+import { useScope } from "../now/scope";
+import { UrlName } from "../now/url-name";
+import { keyOf, pageOf, titlesByPage } from "../now/url-table";
+import { type Entry, entries, number, text } from "../../answers/answer";
+import { Chart } from "../../parts/chart";
+import { ifComplete } from "../../answers/completeness";
+import { AnswerFacts } from "../../parts/facts";
+import { exact } from "../../text/format";
+import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
+import { measureFormat, measureTitle } from "../../text/measures";
+import { valueName } from "../../text/names";
+import { countName, isPerCount, perCount, useNow } from "../../parts/overview";
+import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { seriesOf } from "../../answers/series";
+import { Trend } from "../../parts/trend";
+import { toggleFilter } from "../../state/address";
+import { useToday } from "../../state/hooks";
+import { STEP_SECONDS, comparedDates, rangeOf } from "../../state/ranges";
+import { isAdditive } from "../../state/schema";
+import { siteFormat, startOfDay } from "../../state/zone";
+import { DayPanel } from "../usual";
+
+const ROWS = 12;
+const CHART_HEIGHT = 220;
+const DAY_MS = 86_400_000;
+
+interface Days {
+  /** Settings with the range of the later day. */
+  scope: Scope;
+  later: string;
+  earlier: string;
+  /** False if the earlier day is stored only as a whole. */
+  hasHours: boolean;
+}
+
+function queriesOf({ scope, later, earlier, hasHours }: Days): Queries {
+  const { site, range, where, audience, schema } = scope;
+  const versus = `${(Date.parse(later) - Date.parse(earlier)) / DAY_MS}d`;
+  const day = { site, filters: filtersOf(where, audience), from: range.from, to: range.to, granularity: "all", measures: [countOf(scope)] };
+  const pages = { ...day, groupBy: pageColumns(scope) };
+  const queries: Queries = { totals: { ...day, measures: figuresOf(scope), versus }, pages: { ...pages, limit: ROWS, versus } };
+  if (hasHours) queries["hours"] = { ...day, granularity: "1h", versus };
+  if (hasTitles(schema)) queries["titles"] = titlesOf({ ...pages, limit: MORE_VALUES }, scope);
+  if (schema.dimensions.includes("source")) queries["sources"] = { ...valuesQuery(scope, "source", ROWS), versus } as Queries[string];
+  return queries;
+}
+
+function dayName(date: string): string {
+  return siteFormat({ weekday: "short", day: "numeric", month: "short" }).format(startOfDay(date) * 1_000);
+}
+
+export function DaysView(props: ViewProps) {
+  const { address, schema, navigate } = props;
+  const today = useToday();
+  const { later, earlier } = comparedDates(address, today);
+  const scope = useScope({ ...address, range: `${later}..${later}`, measure: "" }, schema);
+  const hasHours = rangeOf(`${earlier}..${earlier}`, today).granularity !== "1d";
+  const days = useMemo(() => ({ scope, later, earlier, hasHours }), [scope, later, earlier, hasHours]);
+  const field = (name: "day" | "versus", label: string, value: string) => (
+    // The default of the second day follows the first, so its field is created again.
+    <label key={name === "versus" ? `${name} ${address.day}` : name}>
+      {label}{" "}
+      <input
+        class="field"
+        type="date"
+        min="2000-01-01"
+        max={today.date}
+        defaultValue={value}
+        onChange={({ currentTarget }) => currentTarget.value !== "" && currentTarget.validity.valid && navigate({ [name]: currentTarget.value }, "replace")}
+      />
+    </label>
+  );
+  const obstacle =
+    later === earlier
+      ? "Choose two different days."
+      : later === today.date && !hasHours
+        ? `Today is not over, and ${dayName(earlier)} is stored only as a whole. Choose a day that has ended, or one of the last eight days.`
+        : undefined;
+  return (
+    <div class="view" data-testid="days-view">
+      <div class="url-head days-head">
+        <h1>Compare two days</h1>
+        {field("day", "Day", address.day || later)}
+        {field("versus", "Beside", address.versus || earlier)}
+      </div>
+      <Comparison {...props} days={days} obstacle={obstacle} />
+    </div>
+  );
+}
+
+function Comparison({ days, obstacle, address, navigate, onConnection }: ViewProps & { days: Days; obstacle: string | undefined }) {
+  // The connection state needs a stream, so one query stays open while the days cannot be compared.
+  const queries = useMemo(() => (obstacle === undefined ? queriesOf(days) : { idle: { site: address.site, from: "-5m", measures: [countOf(days.scope)] } }), [days, obstacle]);
+  const known = useLive(queries, address.every || undefined);
+  useConnectionReport(known.connection, onConnection);
+  const { answers, settings: shown, isOld } = useConsistentAnswers(known, Object.keys(queries), days, `${address.site} ${obstacle}`);
+  const nowSeconds = useNow();
+  if (obstacle !== undefined) return <p class="panel" role="status">{obstacle}</p>;
+  const { scope } = shown;
+  const { totals, hours, pages, sources } = answers;
+  const current = currentAnswers(known, answers);
+  const count = countOf(scope);
+  const title = measureTitle(count);
+  const step = STEP_SECONDS["1h"];
+  const series = hours && seriesOf(hours, { column: count, range: scope.range, step, absent: 0, nowSeconds });
+  const titles = titlesByPage(answers["titles"]);
+  const total = entries(totals)[0] ?? {};
+  const isAlone = ifComplete(totals) !== undefined && Boolean(total[count]) && !total[`versus.${count}`];
+  const most = number(entries(pages)[0]?.[count]) || 1;
+  const countRows = (answer: Answer | undefined, name: (row: Entry) => ComponentChildren) => entries(answer).map((row) => comparedRow(name(row), row, count, count));
+  const pageName = (row: Entry) => (
+    <UrlName
+      page={pageOf(row)}
+      title={titles.get(keyOf(row))}
+      share={(number(row[count]) ?? 0) / most}
+      address={{ ...address, range: scope.range.name }}
+      onOpen={({ site, url }) => navigate({ view: "url", url, range: scope.range.name, ...(site !== "" && { site }) })}
+      onFilter={(url) => navigate(({ where }) => ({ where: toggleFilter(where, "url", url) }))}
+    />
+  );
+  const figureName = (measure: string) => (isPerCount(measure) ? `Time per ${countName(count)}` : measureTitle(measure));
+  return (
+    <div class={isOld ? "view is-old" : "view"}>
+      <Problems known={known} answers={current} />
+      {isAlone ? (
+        <p class="gap">Nothing was counted on {dayName(shown.earlier)}{scope.range.end === undefined && " until this time of day"}, so there is no change to show.</p>
+      ) : (
+        scope.range.end === undefined && <p class="facts">Today is not over, so both days count until the current time of day.</p>
+      )}
+      <div class="charts days">
+        <section class="panel" aria-label={`${title} per hour`}>
+          <div class="panel-head">
+            <h2>{title} per hour</h2>
+          </div>
+          {!shown.hasHours && <p class="nothing">{dayName(shown.earlier)} is stored only as a whole, without its hours.</p>}
+          {series && (
+            <Chart
+              label={`${title} per hour on ${dayName(shown.later)} and ${dayName(shown.earlier)}`}
+              times={series.times}
+              stepSeconds={step}
+              running={series.running}
+              height={CHART_HEIGHT}
+              format={exact}
+              lines={[
+                ...(isAlone ? [] : [{ label: dayName(shown.earlier), colour: "--then", values: series.then, faint: true }]),
+                { label: dayName(shown.later), colour: "--accent", values: series.now, pace: series.pace, filled: true },
+              ]}
+            />
+          )}
+        </section>
+        <Table title="Totals" days={shown} rows={totals && figuresOf(scope).map((measure) => comparedRow(figureName(measure), total, measure, count)).filter((row) => (row.later ?? row.earlier) !== null)} />
+      </div>
+      <DayPanel scope={scope} date={shown.later} />
+      <div class="charts days">
+        <Table title="Top pages" days={shown} rows={pages && countRows(pages, pageName)} />
+        {sources && <Table title="Sources" days={shown} rows={countRows(sources, (row) => <bdi>{valueName("source", text(row, "source"))}</bdi>)} />}
+      </div>
+      <AnswerFacts facts={totals?.facts} answers={current} />
+    </div>
+  );
+}
+
+interface ComparedRow {
+  name: ComponentChildren;
+  measure: string;
+  later: number | null;
+  earlier: number | null;
+}
+
+function comparedRow(name: ComponentChildren, row: Entry, measure: string, count: string): ComparedRow {
+  const absent = isAdditive(measure) && !isPerCount(measure) ? 0 : null;
+  const value = (side: string) => perCount(measure, number(row[side + measure]), number(row[side + count]));
+  return { name, measure, later: value("") ?? absent, earlier: value("versus.") };
+}
+
+function Table({ title, days, rows }: { title: string; days: Days; rows: ComparedRow[] | undefined }) {
+  return (
+    <section class="panel" aria-label={title}>
+      <div class="panel-head">
+        <h2>{title}</h2>
+      </div>
+      {rows?.length === 0 ? (
+        <p class="nothing">Nothing was counted on {dayName(days.later)}.</p>
+      ) : (
+        <table class="data">
+          <thead>
+            <tr>
+              <td class="name" />
+              <th scope="col">{dayName(days.later)}</th>
+              <th scope="col">{dayName(days.earlier)}</th>
+              <th scope="col" class="wide-only">Change</th>
+            </tr>
+          </thead>
+          <tbody>
+            {rows?.map(({ name, measure, later, earlier }, at) => (
+              <tr key={at}>
+                <th scope="row" class="name">{name}</th>
+                <td class="number">{measureFormat(measure)(later)}</td>
+                <td>{measureFormat(measure)(earlier)}</td>
+                <td class="wide-only">
+                  <Trend now={later} then={earlier} versusLabel={dayName(days.earlier)} measure={measure} />
+                </td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      )}
+    </section>
+  );
+}

@@ -1,0 +1,178 @@
+// Events view: single events as they arrive, for developers who build a tracker.
+//
+// Owns: the filters of the view, and the details of an event.
+// Does not own: the stream (follow.ts).
+
+import { useMemo, useState } from "preact/hooks";
+import type { StoredEvent } from "../../gen/tidemark/v1/stored_events_pb";
+import { dimensionTitle, readableUrl } from "../../text/names";
+import { exact } from "../../text/format";
+import { type ViewProps, useConnectionReport } from "../../parts/problems";
+import { siteFormat } from "../../state/zone";
+import "./events.css";
+import { type EventsRequest, useEvents } from "./follow";
+
+/** Events that the stream begins with. */
+const FIRST_EVENTS = 100;
+const TIME = { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3 } as const;
+const MOMENT = { ...TIME, day: "numeric", month: "short", year: "numeric" } as const;
+
+interface Fields {
+  url: string;
+  kind: string;
+  visitor: string;
+}
+
+const NO_FIELDS: Fields = { url: "", kind: "", visitor: "" };
+
+export function EventsView({ address, onConnection }: ViewProps) {
+  const { site, where } = address;
+  const [fields, setFields] = useState(NO_FIELDS);
+  /** Texts of the fields before they are applied. Each arriving event renders the form again. */
+  const [typed, setTyped] = useState(NO_FIELDS);
+  const [opened, setOpened] = useState("");
+  const request = useMemo((): EventsRequest => {
+    const filters = Object.entries(where).map(([dimension, values]) => ({ dimension, in: [...values] }));
+    if (fields.url !== "") filters.push({ dimension: "url", in: [fields.url] });
+    if (fields.kind !== "") filters.push({ dimension: "kind", in: [fields.kind] });
+    return { site, filters, visitor: fields.visitor, limit: FIRST_EVENTS };
+  }, [site, where, fields]);
+  const { events, leftOut, missing, error, connection } = useEvents(request);
+  useConnectionReport(connection, onConnection);
+  const type = (name: keyof Fields, value: string) => setTyped((typed) => ({ ...typed, [name]: value }));
+  const set = (name: keyof Fields, value: string) => {
+    type(name, value.trim());
+    setFields((fields) => ({ ...fields, [name]: value.trim() }));
+  };
+  return (
+    <div class="view" data-testid="events-view">
+      <div class="url-head">
+        <h1>Events</h1>
+        <span class="muted">as they arrive, and the newest of the last hour</span>
+      </div>
+      <form class="event-filters" aria-label="Filter events" onSubmit={(event) => event.preventDefault()}>
+        {(["url", "kind", "visitor"] as const).map((name) => (
+          <label key={name}>
+            <span>{{ url: "Page", kind: "Kind", visitor: "Visitor" }[name]}</span>
+            <input
+              name={name}
+              value={typed[name]}
+              placeholder={{ url: "/pricing", kind: "view", visitor: "as sent, or its hash" }[name]}
+              autocomplete="off"
+              spellcheck={false}
+              onInput={(event) => type(name, event.currentTarget.value)}
+              onChange={(event) => set(name, event.currentTarget.value)}
+            />
+          </label>
+        ))}
+      </form>
+      {error !== undefined && (
+        <div class="band" data-kind="error" role="alert" data-testid="error">
+          <b>These events cannot be shown.</b>
+          <span>{error}</span>
+        </div>
+      )}
+      {missing.length > 0 && (
+        <div class="band" data-kind="partial" role="status" data-testid="partial">
+          <b>Some events are missing.</b>
+          <span>{missing.join("; ")}</span>
+        </div>
+      )}
+      {leftOut > 0 && <p class="muted" role="status">{exact(leftOut)} more events arrived than can be shown. Filter them to see each.</p>}
+      {error === undefined && (
+        <section class="panel" aria-label="Events">
+          {events === undefined && <p role="status">Loading …</p>}
+          {events?.length === 0 && (
+            <p role="status" class="waiting">
+              No event of the last hour matches. The next one appears here.
+            </p>
+          )}
+          <ol class="events">
+            {events?.map((event) => (
+              <EventEntry
+                key={event.id}
+                stored={event}
+                withSite={site === "*"}
+                isOpened={opened === event.id}
+                onToggle={() => setOpened(opened === event.id ? "" : event.id)}
+                onVisitor={(visitor) => set("visitor", visitor)}
+              />
+            ))}
+          </ol>
+        </section>
+      )}
+    </div>
+  );
+}
+
+interface EntryProps {
+  stored: StoredEvent;
+  withSite: boolean;
+  isOpened: boolean;
+  onToggle: () => void;
+  onVisitor: (visitor: string) => void;
+}
+
+function EventEntry({ stored, withSite, isOpened, onToggle, onVisitor }: EntryProps) {
+  const { event, id } = stored;
+  if (!event) return null;
+  const visitor = event.visitorHash === 0n ? "" : event.visitorHash.toString(16).padStart(16, "0");
+  const details = `event-${id}`;
+  return (
+    <li data-testid="event" data-url={event.url} data-kind={event.kind}>
+      <button type="button" class="event" aria-expanded={isOpened} aria-controls={isOpened ? details : undefined} onClick={onToggle}>
+        <time dateTime={new Date(Number(event.timeMs)).toISOString()}>{siteFormat(TIME).format(Number(event.timeMs))}</time>
+        <span class="event-kind">
+          <bdi>{event.kind}</bdi>
+        </span>
+        <span class="event-url">
+          <bdi>{(withSite ? event.site : "") + readableUrl(event.url)}</bdi>
+        </span>
+        {stored.late && <span class="muted">late</span>}
+      </button>
+      {isOpened && (
+        <div class="event-details" id={details}>
+          <dl>
+            {fieldsOf(stored, visitor).map(([name, value]) => (
+              <div key={name}>
+                <dt>{name}</dt>
+                <dd>
+                  <bdi>{value}</bdi>
+                </dd>
+              </div>
+            ))}
+          </dl>
+          {visitor !== "" && (
+            <button type="button" class="small-button" onClick={() => onVisitor(visitor)}>
+              Only this visitor
+            </button>
+          )}
+        </div>
+      )}
+    </li>
+  );
+}
+
+/** Returns all fields of an event by their title. */
+function fieldsOf(stored: StoredEvent, visitor: string): [title: string, value: string][] {
+  const { event, sealedAtMs, commit, committedAtMs, handedOn, id } = stored;
+  if (!event) return [];
+  const moment = (ms: bigint) => siteFormat(MOMENT).format(Number(ms));
+  const dimensions = Object.entries(event.dimensions).map(([name, value]): [string, string] => [dimensionTitle(name), value]);
+  const values = Object.entries(event.values).map(([name, value]): [string, string] => [name, value.toString()]);
+  const committed = committedAtMs > 0n ? `commit ${commit}, ${moment(committedAtMs)}` : `commit ${commit}`;
+  return [
+    ["Site", event.site],
+    ["Page", event.url],
+    ["Kind", event.kind],
+    ["Time", moment(event.timeMs)],
+    ["Visitor", visitor === "" ? "none" : visitor],
+    ...dimensions.sort(([a], [b]) => a.localeCompare(b)),
+    ...values.sort(([a], [b]) => a.localeCompare(b)),
+    ...(event.properties === "" ? [] : [["Properties", event.properties] satisfies [string, string]]),
+    ["Sent", moment(sealedAtMs)],
+    ["Stored", commit > 0n ? committed : "counted, not committed yet"],
+    ...handedOn.map(({ destination, atMs }): [string, string] => [`Exported to ${destination}`, moment(atMs)]),
+    ["Id", id],
+  ];
+}

@@ -1,0 +1,87 @@
+// Flow view: the stages of the data, the nodes and the shards.
+//
+// Owns: the selected stage and node, and the history of reports.
+// Does not own: the connection (watch.ts), the conditions and explanations (sent by the coordinator).
+
+import type { Client } from "@connectrpc/connect";
+import { useEffect, useRef, useState } from "preact/hooks";
+import type { Analytics, Flow } from "../../gen/tidemark/v1/services_pb";
+import type { Connection } from "../../live";
+import { Refusal } from "../../parts/problems";
+import { conditionOf, worst } from "./condition";
+import { Findings } from "./findings";
+import "./flow.css";
+import { MemberHistory } from "./members";
+import { Coordinators, Nodes, ShardTable } from "./nodes";
+import { RateHistory } from "./rates";
+import { Ring } from "./ring";
+import { SlotOrder } from "./ring-layout";
+import { StageDetails, StageList } from "./stages";
+import { watchFlow } from "./watch";
+
+interface Props {
+  client: Pick<Client<typeof Analytics>, "watchFlow">;
+  onConnection: (connection: Connection) => void;
+}
+
+export function FlowView({ client, onConnection }: Props) {
+  const [flow, setFlow] = useState<Flow>();
+  const [refusal, setRefusal] = useState<string>();
+  useEffect(() => {
+    const stop = new AbortController();
+    const onFlow = (flow: Flow) => {
+      setFlow(flow);
+      onConnection({ state: "connected" });
+    };
+    const onRefused = (reason: string) => {
+      setRefusal(reason);
+      onConnection({ state: "refused" });
+    };
+    void watchFlow(client, { onFlow, onLost: () => onConnection({ state: "lost" }), onRefused }, stop.signal);
+    return () => stop.abort();
+  }, [client, onConnection]);
+  if (refusal !== undefined) return <Refusal reason={refusal} />;
+  return (
+    <div class="flow">{flow ? <FlowContent flow={flow} /> : <p role="status">Asking how the data flows …</p>}</div>
+  );
+}
+
+function FlowContent({ flow }: { flow: Flow }) {
+  const [chosen, setChosen] = useState<string>();
+  const [focus, setFocus] = useState<string>();
+  const history = useRef(new MemberHistory());
+  const slots = useRef(new SlotOrder());
+  const rates = useRef(new RateHistory());
+  rates.current.add(flow);
+  const membership = history.current.membership(flow);
+  const selected = flow.stages.find((stage) => stage.name === chosen) ?? worstStage(flow) ?? flow.stages[0];
+  return (
+    <>
+      <h2>Data flow</h2>
+      <StageList stages={flow.stages} rates={rates.current} selected={selected?.name ?? ""} onSelect={setChosen}>
+        {selected && <StageDetails stage={selected} />}
+      </StageList>
+      <Findings findings={flow.findings} />
+      <h2>Nodes and shards</h2>
+      <section class="panel flow-cluster" aria-label="Nodes and shards">
+        <Ring
+          membership={membership}
+          slots={slots.current.arrange(membership.shards, membership.isStable)}
+          colour={(node) => history.current.colour(node)}
+          focus={focus}
+        />
+        <div>
+          <Nodes nodes={membership.nodes} onFocus={setFocus} />
+          <Coordinators coordinators={membership.coordinators} />
+          <ShardTable shards={membership.shards} />
+        </div>
+      </section>
+    </>
+  );
+}
+
+/** Returns the default selection: the first stage in the worst condition. */
+function worstStage({ stages }: Flow) {
+  const found = worst(stages.map((stage) => conditionOf(stage.condition)));
+  return stages.find((stage) => conditionOf(stage.condition) === found);
+}

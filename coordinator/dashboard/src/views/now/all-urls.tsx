@@ -1,0 +1,97 @@
+// Table of up to ten thousand URLs. Only the visible rows are in the document.
+
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import type { Answer } from "../../live";
+import { number } from "../../answers/answer";
+import { counted } from "../../text/format";
+import type { Address } from "../../state/address";
+import type { Scope } from "./queries";
+import type { SearchResult } from "./search";
+import { type Page, UrlName } from "./url-name";
+import { NumberCells, NumberHeads, keyOf, pageOf, shownColumns } from "./url-table";
+
+/** Number of rows rendered above and below the visible ones. */
+const MARGIN_ROWS = 12;
+/** Assumed height until a row has been measured. */
+const ROW_HEIGHT = 30;
+
+interface Props {
+  answer: Answer | undefined;
+  result: SearchResult;
+  address: Address;
+  scope: Scope;
+  onOpen: (page: Page) => void;
+  onFilter: (url: string) => void;
+}
+
+export function AllUrls({ answer, result: { rows, titles, isPending }, address, scope, onOpen, onFilter }: Props) {
+  const box = useRef<HTMLDivElement>(null);
+  const [sight, setSight] = useState({ from: 0, to: 40, height: ROW_HEIGHT });
+  const { search } = address;
+  const columns = useMemo(() => shownColumns(scope, rows), [scope, rows]);
+  useEffect(() => {
+    const element = box.current;
+    if (!element) return;
+    const look = () => {
+      const height = element.querySelector<HTMLElement>("[data-testid=url-row]")?.offsetHeight || ROW_HEIGHT;
+      const from = Math.max(0, Math.floor(element.scrollTop / height) - MARGIN_ROWS);
+      const to = Math.ceil((element.scrollTop + element.clientHeight) / height) + MARGIN_ROWS;
+      setSight((before) => (before.from === from && before.to === to && before.height === height ? before : { from, to, height }));
+    };
+    look();
+    element.addEventListener("scroll", look, { passive: true });
+    const resized = new ResizeObserver(look);
+    resized.observe(element);
+    return () => {
+      element.removeEventListener("scroll", look);
+      resized.disconnect();
+    };
+  }, [rows.length > 0]);
+  if (!isPending && rows.length === 0) {
+    return (
+      <p class="nothing">
+        {search === "" ? "No pages were read" : `No page with “${search}” was read`} in this time range.
+      </p>
+    );
+  }
+  const most = number(rows[0]?.[scope.measure]) || 1;
+  const from = Math.min(sight.from, Math.max(0, rows.length - 1));
+  const to = Math.min(sight.to, rows.length);
+  return (
+    <div class="table-scroll long" ref={box} role="region" aria-label="All pages" tabIndex={0}>
+      <table class="data" aria-rowcount={rows.length + 1}>
+        <caption class="hidden">{counted(rows.length, "pages")}</caption>
+        <thead>
+          <tr>
+            <th scope="col" class="name">Page</th>
+            <NumberHeads scope={scope} columns={columns} />
+          </tr>
+        </thead>
+        <tbody>
+          {from > 0 && <Spacer height={from * sight.height} />}
+          {rows.slice(from, to).map((row, n) => {
+            const [page, key] = [pageOf(row), keyOf(row)];
+            return (
+              <tr key={key} data-testid="url-row" data-url={page.url} aria-rowindex={from + n + 2}>
+                <th scope="row" class="name">
+                  <UrlName page={page} title={titles.get(key)} share={(number(row[scope.measure]) ?? 0) / most} address={address} onOpen={onOpen} onFilter={onFilter} />
+                </th>
+                <NumberCells row={row} answer={answer} scope={scope} columns={columns} />
+              </tr>
+            );
+          })}
+          {to < rows.length && <Spacer height={(rows.length - to) * sight.height} />}
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+/** Takes the space of rows that are not rendered. */
+function Spacer({ height }: { height: number }) {
+  return (
+    <tr class="spacer" aria-hidden="true">
+      <td colSpan={2} style={{ height: `${height}px` }} />
+    </tr>
+  );
+}

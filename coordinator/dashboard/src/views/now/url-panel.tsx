@@ -1,0 +1,156 @@
+// Panel of pages: the top ones, or all of them with a search.
+
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import type { Answer } from "../../live";
+import { text } from "../../answers/answer";
+import { Export, SaveAll, moreRows } from "../../export/export";
+import { Gap } from "../../parts/facts";
+import { exact } from "../../text/format";
+import { measureTitle } from "../../text/measures";
+import { linkOf } from "../../text/names";
+import { type Address, toggleFilter } from "../../state/address";
+import { NARROW, type Navigate, useMedia } from "../../state/hooks";
+import { AllUrls } from "./all-urls";
+import { ORDER_TITLES, PANEL, type PageOrder, orderOf, orderedPages, ordersOf } from "./page-orders";
+import { type Scope, allUrlsQuery, countOf, isFound } from "./queries";
+import { MAX_HEADLINE_PAGES, searchResult } from "./search";
+import type { Page } from "./url-name";
+import { UrlTable, pageOf, titlesByPage } from "./url-table";
+
+/** Pause after the last key before a search starts. */
+const TYPING_MS = 180;
+/** Letters of a search in the name of a file, which needs room for its dates. */
+const NAME_LETTERS = 16;
+
+interface Props {
+  answers: Record<string, Answer | undefined>;
+  address: Address;
+  scope: Scope;
+  sites: readonly string[];
+  navigate: Navigate;
+}
+
+export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
+  const { all, search, where } = address;
+  const result = useMemo(() => searchResult(all ? answers : {}, scope, search), [all, answers, scope, search]);
+  const found = result.rows;
+  const order = orderOf(scope);
+  const orders = ordersOf(scope);
+  const rows = () => (all ? found : orderedPages(scope, answers));
+  const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
+  const more = moreRows(answers[all ? "allUrls" : order === "top" ? "urls" : ""], () => allUrlsQuery(scope, all ? search : ""));
+  const titles = all ? result.titles : titlesByPage(answers["urlTitles"]);
+  const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), search));
+  const name = all && search !== "" ? `Pages with ${[...search].slice(0, NAME_LETTERS).join("")}` : all || order === "top" ? "Pages" : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`;
+  const filter = (url: string) => navigate({ where: toggleFilter(where, "url", url), all: false, search: "" });
+  const choose = (order: PageOrder) =>
+    navigate(({ panels: { [PANEL]: _, ...panels } }) => ({ panels: order === "top" ? panels : { ...panels, [PANEL]: order } }));
+  /** Search whose first page is opened as soon as it is found. */
+  const [entered, setEntered] = useState("");
+  const first = entered !== "" && entered === search ? found[0] : undefined;
+  useEffect(() => {
+    if (first) open(pageOf(first));
+  }, [first !== undefined]);
+  /** Opens the page of a link, or the first one that was found. */
+  const enter = (typed: string) => {
+    const link = linkOf(typed);
+    const site = link && sites.includes(link.site) ? { site: link.site } : {};
+    if (link) navigate({ view: "url", url: link.url, ...site, search: "", all: false });
+    else {
+      setEntered(typed);
+      if (typed !== search) navigate({ all: true, search: typed }, all ? "replace" : "push");
+    }
+  };
+  return (
+    <section class="panel" aria-label="Pages" data-testid="table-url">
+      <div class="panel-head">
+        {all || orders.length === 1 ? (
+          <h2>
+            {all ? "All pages" : ORDER_TITLES.top.title} {all && answers["allUrls"] && <span class="muted">{exact(found.length)}</span>}
+          </h2>
+        ) : (
+          <h2 class="panel-tabs">
+            {orders.map((name) => (
+              <button key={name} type="button" aria-pressed={name === order} title={ORDER_TITLES[name].hint} onClick={() => choose(name)}>
+                {ORDER_TITLES[name].title}
+              </button>
+            ))}
+          </h2>
+        )}
+        <Search text={all ? search : ""} onText={(text) => navigate({ all: true, search: text }, all ? "replace" : "push")} onEnter={enter} />
+        <button type="button" class="small-button" aria-pressed={all} onClick={() => navigate({ all: !all, search: "" })}>
+          All pages
+        </button>
+        <Export name={name} scope={scope} rows={rows} all={more} extra={byHeadline} titles={titles} headings={all ? undefined : recentHeadings(order, scope)} />
+      </div>
+      <Gap answer={answers[all ? "allUrls" : order === "top" ? "urls" : order]} />
+      {all && more && (
+        <p class="nothing" data-testid="cut">
+          These are the first {exact(found.length)} pages. There are more: search for them, or{" "}
+          <SaveAll name={name} scope={scope} all={more} extra={byHeadline} titles={titles}>save all as CSV</SaveAll>
+        </p>
+      )}
+      {result.isCut && <p class="nothing">More than {exact(MAX_HEADLINE_PAGES)} headlines match. Type another word to see the others.</p>}
+      {all ? (
+        <AllUrls key={search} answer={answers["allUrls"]} result={result} address={address} scope={scope} onOpen={open} onFilter={filter} />
+      ) : (
+        <UrlTable answers={answers} address={address} scope={scope} onOpen={open} onFilter={filter} />
+      )}
+      {!all && more && (
+        <p class="panel-foot">
+          <button type="button" class="small-button" onClick={() => navigate({ all: true, search: "" })}>
+            These are the first {exact(rows().length)}. Show all pages
+          </button>
+        </p>
+      )}
+    </section>
+  );
+}
+
+/** Returns the headings of the numbers that cover recent minutes instead of the range. */
+function recentHeadings(order: PageOrder, scope: Scope): Record<string, string> {
+  if (order !== "rising") return { active: "Visitors right now" };
+  const count = countOf(scope);
+  return { [count]: `${measureTitle(count)}, last 30 minutes`, [`versus.${count}`]: `${measureTitle(count)}, the 30 minutes before` };
+}
+
+interface SearchProps {
+  text: string;
+  onText: (text: string) => void;
+  onEnter: (text: string) => void;
+}
+
+function Search({ text, onText, onEnter }: SearchProps) {
+  const [typed, setTyped] = useState(text);
+  const isNarrow = useMedia(NARROW);
+  const timer = useRef<ReturnType<typeof setTimeout>>(undefined);
+  // The address changed otherwise, for example through Back.
+  useEffect(() => {
+    clearTimeout(timer.current);
+    setTyped(text);
+  }, [text]);
+  useEffect(() => () => clearTimeout(timer.current), []);
+  const type = (next: string) => {
+    setTyped(next);
+    clearTimeout(timer.current);
+    timer.current = setTimeout(() => onText(next), TYPING_MS);
+  };
+  return (
+    <input
+      type="search"
+      class="search"
+      id="search"
+      value={typed}
+      placeholder={isNarrow ? "Find a page" : "Find a page, or paste a link  ( / )"}
+      aria-label="Find a page by its headline, any part of its address, or a pasted link"
+      autocomplete="off"
+      spellcheck={false}
+      onInput={(event) => type(event.currentTarget.value)}
+      onKeyDown={(event) => {
+        if (event.key !== "Enter") return;
+        clearTimeout(timer.current);
+        onEnter(event.currentTarget.value);
+      }}
+    />
+  );
+}

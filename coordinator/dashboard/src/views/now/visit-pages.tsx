@@ -1,0 +1,182 @@
+// Panel of the pages on which visits began or ended.
+//
+// Owns: both tables, and their queries. Does not own: the numbers of all visits (parts/overview.tsx).
+
+import type { Answer, Query } from "../../live";
+import { type Entry, entries, number, text } from "../../answers/answer";
+import { Export, moreRows } from "../../export/export";
+import { Gap } from "../../parts/facts";
+import { exact } from "../../text/format";
+import { measureFormat } from "../../text/measures";
+import { memo } from "../../parts/memo";
+import { SortHead } from "../../parts/sort";
+import { type Address, toggleFilter } from "../../state/address";
+import type { Navigate } from "../../state/hooks";
+import { during } from "../../state/ranges";
+import { MORE_VALUES, type Scope, TOP_VALUES, filtersOf, hasTitles, pageColumns } from "./queries";
+import { type Page, UrlName } from "./url-name";
+import { keyOf, pageOf, titlesByPage } from "./url-table";
+
+/** Name of the panel in the address, and of its queries. */
+const PANEL = "visits";
+/** Name of the order in the address. */
+const ORDER = "visits.order";
+/** Number of visits or views from which a rate is that of a page, and not of a few readers. */
+const ENOUGH = 10;
+
+interface VisitTable {
+  name: "entry" | "exit";
+  title: string;
+  /** Number of visits, and the ratio beside it. */
+  count: "visits" | "exits";
+  rate: "bounce_rate" | "exit_rate";
+  /** Denominator of the ratio, and its name. */
+  base: "visits" | "visit_views";
+  baseName: string;
+  heads: [count: string, rate: string];
+  /** Explains the ratio. */
+  hint: string;
+}
+
+const TABLES: VisitTable[] = [
+  {
+    name: "entry",
+    title: "Entry pages",
+    count: "visits",
+    rate: "bounce_rate",
+    base: "visits",
+    baseName: "visits",
+    heads: ["Visits", "Bounce rate"],
+    hint: "Share of the visits that began on this page and ended without a second page",
+  },
+  {
+    name: "exit",
+    title: "Exit pages",
+    count: "exits",
+    rate: "exit_rate",
+    base: "visit_views",
+    baseName: "views",
+    heads: ["Exits", "Exit rate"],
+    hint: "Share of the views of this page after which the visit ended",
+  },
+];
+
+/** Returns the chosen table, or undefined if there is none: for bots, for a single page, and without the measures of visits. */
+function tableOf({ schema, audience, panels, where }: Scope): VisitTable | undefined {
+  const hasBoth = TABLES.every(({ count, rate }) => schema.measures.has(count) && schema.measures.has(rate));
+  if (!hasBoth || audience === "bots" || where["url"]) return undefined;
+  return TABLES.find(({ name }) => name === panels[PANEL]) ?? TABLES[0];
+}
+
+function isByRate({ panels }: Scope): boolean {
+  return panels[ORDER] === "rate";
+}
+
+export function hasVisitPages(scope: Scope): boolean {
+  return tableOf(scope) !== undefined;
+}
+
+/** Returns the queries of the panel. */
+export function visitPagesQueries(scope: Scope, opened: string): Record<string, Query> {
+  const table = tableOf(scope);
+  if (!table) return {};
+  const query = pagesQuery(scope, table, opened === PANEL || isByRate(scope) ? MORE_VALUES : TOP_VALUES + 1);
+  const titles = { ...query, measures: [query.orderBy], groupBy: [...pageColumns(scope), "title"], limit: MORE_VALUES } as Query;
+  return { "visits.pages": query, ...(hasTitles(scope.schema) && { "visits.titles": titles }) };
+}
+
+function pagesQuery(scope: Scope, { count, rate, base }: VisitTable, limit: number): Query {
+  const { site, range, where, audience } = scope;
+  const whole = { site, from: range.from, to: range.to, granularity: "all", filters: filtersOf(where, audience) };
+  // The highest rates are those of pages with a single reader, so the browser sorts the most read pages by their rate.
+  const orderBy = isByRate(scope) ? base : count;
+  return { ...whole, measures: [...new Set([count, rate, orderBy])], groupBy: pageColumns(scope), orderBy, limit };
+}
+
+/** Returns the pages of the chosen table. Events without visits have pages as well. */
+function visitPagesOf(answer: Answer | undefined, scope: Scope): Entry[] {
+  const table = tableOf(scope);
+  if (!table) return [];
+  if (!isByRate(scope)) return entries(answer).filter((row) => number(row[table.count]));
+  const rateOf = (row: Entry) => number(row[table.rate]) ?? 0;
+  return entries(answer)
+    .filter((row) => (number(row[table.base]) ?? 0) >= ENOUGH)
+    .sort((a, b) => rateOf(b) - rateOf(a));
+}
+
+interface Props {
+  pages: Answer | undefined;
+  titles: Answer | undefined;
+  address: Address;
+  scope: Scope;
+  isOpened: boolean;
+  onOpened: (name: string) => void;
+  navigate: Navigate;
+}
+
+export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpened, navigate }: Props) => {
+  const table = tableOf(scope);
+  const rows = visitPagesOf(pages, scope);
+  if (!table) return null;
+  const { count, rate, title, heads, hint, baseName } = table;
+  const isRanked = isByRate(scope);
+  const sort = (order: Record<string, string>) => navigate(({ panels: { [ORDER]: _, ...panels } }) => ({ panels: { ...panels, ...order } }), "replace");
+  const names = titlesByPage(titles);
+  const sortedBy = isRanked ? rate : count;
+  const most = number(rows[0]?.[sortedBy]) || 1;
+  const hasVisits = entries(pages).some((row) => number(row[count]));
+  const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
+  const filter = (url: string) => navigate(({ where }) => ({ where: toggleFilter(where, "url", url) }));
+  return (
+    <section class="panel" aria-label={title} data-testid="visit-pages" data-panel={PANEL}>
+      <div class="panel-head">
+        <h2 class="panel-tabs">
+          {TABLES.map(({ name, title }) => (
+            <button key={name} type="button" aria-pressed={name === table.name} onClick={() => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))}>
+              {title}
+            </button>
+          ))}
+        </h2>
+      </div>
+      <Gap answer={pages} />
+      {pages?.facts?.complete && !hasVisits && <p class="nothing">No visits were counted {during(scope.range)}.</p>}
+      <div class={isOpened ? "entries opened" : "entries"} hidden={!hasVisits} {...(isOpened && { tabIndex: 0, role: "group", "aria-label": title })}>
+        <table class="data">
+          <thead>
+            <tr>
+              <th scope="col" class="name">Page</th>
+              <SortHead title={heads[0]} direction={isRanked ? undefined : "descending"} onSort={() => sort({})} />
+              <SortHead title={heads[1]} hint={hint} direction={isRanked ? "descending" : undefined} onSort={() => sort({ [ORDER]: "rate" })} />
+            </tr>
+          </thead>
+          <tbody>
+            {(isOpened ? rows : rows.slice(0, TOP_VALUES)).map((row) => (
+              <tr key={keyOf(row)} data-testid="visit-page" data-url={text(row, "url")}>
+                <th scope="row" class="name">
+                  <UrlName page={pageOf(row)} title={names.get(keyOf(row))} share={(number(row[sortedBy]) ?? 0) / most} address={address} onOpen={open} onFilter={filter} />
+                </th>
+                <td class="number">{exact(number(row[count]))}</td>
+                <td>{measureFormat(rate)(number(row[rate]))}</td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      </div>
+      {isRanked && hasVisits && (
+        <p class="facts">
+          Pages with at least {ENOUGH} {baseName}
+          {pages?.facts?.truncated && `, of the ${MORE_VALUES} with the most`}
+          {rows.length === 0 && ": none yet"}
+        </p>
+      )}
+      <div class="panel-foot">
+        {(rows.length > TOP_VALUES || isOpened) && (
+          <button type="button" class="small-button" aria-expanded={isOpened} onClick={() => onOpened(isOpened ? "" : PANEL)}>
+            {isOpened ? "Show less" : "Show all"}
+          </button>
+        )}
+        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} titles={names} all={isRanked ? undefined : moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
+      </div>
+    </section>
+  );
+});

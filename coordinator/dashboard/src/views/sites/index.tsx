@@ -1,0 +1,106 @@
+// Sites view: all sites side by side.
+
+import { useMemo } from "preact/hooks";
+import { type Answer, type Query, useLive } from "../../live";
+import { type Scope, countOf, filtersOf, hasActive } from "../now/queries";
+import { useScope } from "../now/scope";
+import { seriesBy, sparkLabel } from "../now/url-table";
+import { type Entry, entries, number, text } from "../../answers/answer";
+import { ifComplete } from "../../answers/completeness";
+import { AnswerFacts } from "../../parts/facts";
+import { NONE, exact, wordsAfter } from "../../text/format";
+import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
+import { measureTitle } from "../../text/measures";
+import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { atPace } from "../../answers/series";
+import { Sparkline } from "../../parts/sparkline";
+import { Trend } from "../../parts/trend";
+import { formatAddress } from "../../state/address";
+
+/** Maximum number of sites. */
+const MAX_SITES = 200;
+
+function queriesOf(scope: Scope): Record<string, Query> {
+  const { range, where, audience, schema } = scope;
+  const count = countOf(scope);
+  const all = { site: "*", filters: filtersOf(where, audience), groupBy: ["site"], limit: MAX_SITES };
+  const whole = { ...all, from: range.from, to: range.to };
+  const visitors = audience === "people" && schema.measures.has("visitors") ? ["visitors"] : [];
+  const queries: Record<string, Query> = {
+    totals: { ...whole, granularity: "all", measures: [count, ...visitors] },
+    steps: { ...whole, granularity: range.spark, measures: [count] },
+  };
+  if (hasActive(scope)) queries["active"] = { ...all, from: "-5m", to: "now", granularity: "all", measures: ["active"] };
+  if (range.compared) queries["ended"] = { ...all, ...range.compared, granularity: "all", measures: [count], versus: range.versus };
+  return queries;
+}
+
+export function SitesView({ address, schema, sites, navigate, onConnection }: ViewProps) {
+  const scope = useScope(address, schema);
+  const queries = useMemo(() => queriesOf(scope), [scope]);
+  const known = useLive(queries, address.every || undefined);
+  useConnectionReport(known.connection, onConnection);
+  const { answers, settings: read, isOld } = useConsistentAnswers(known, Object.keys(queries), scope, "");
+  const current = currentAnswers(known, answers);
+  const { totals, steps, active, ended } = answers;
+  const count = countOf(read);
+  const { words, versusLabel } = read.range;
+  const lines = useMemo(() => seriesBy(["site"], steps, count, read.range), [steps, read]);
+  const [activeOf, endedOf, totalOf] = [active, ifComplete(ended), totals].map(bySite) as [Sites, Sites, Sites];
+  const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
+  return (
+    <div class={isOld ? "view is-old" : "view"} data-testid="sites-view">
+      <div class="url-head">
+        <h1>All sites</h1>
+        <span class="muted">{words}</span>
+      </div>
+      <Problems known={known} answers={current} />
+      <ul class="sites">
+        {totals &&
+          names.map((site) => {
+            const line = lines.get(site);
+            const compared = endedOf.get(site);
+            const visitors = active ? exact(number(activeOf.get(site)?.["active"]) ?? 0) : NONE;
+            const total = exact(number(totalOf.get(site)?.[count]) ?? 0);
+            const change = { site, where: {}, view: "now", all: false, search: "" } as const;
+            return (
+              <li key={site}>
+                <a
+                  class="panel site-card"
+                  data-testid="site-card"
+                  data-site={site}
+                  href={location.pathname + formatAddress({ ...address, ...change })}
+                  onClick={(event) => {
+                    if (event.metaKey || event.ctrlKey || event.shiftKey) return;
+                    event.preventDefault();
+                    navigate(change);
+                  }}
+                >
+                  <h2>{site}</h2>
+                  {hasActive(read) && (
+                    <p class="site-now">
+                      <b>{visitors}</b> {wordsAfter(visitors, "visitors")} right now
+                    </p>
+                  )}
+                  {line ? <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, count)} /> : <span class="spark" />}
+                  <p class="site-total">
+                    <span>
+                      <b>{total}</b> {wordsAfter(total, read.audience === "bots" ? "requests of bots" : measureTitle(count).toLowerCase())}
+                    </span>
+                    {compared && <Trend now={number(compared[count])} then={number(compared[`versus.${count}`])} versusLabel={versusLabel} measure={count} isLong />}
+                  </p>
+                </a>
+              </li>
+            );
+          })}
+      </ul>
+      <AnswerFacts facts={totals?.facts} answers={current} />
+    </div>
+  );
+}
+
+type Sites = Map<string, Entry>;
+
+function bySite(answer: Answer | undefined): Sites {
+  return new Map(entries(answer).map((row) => [text(row, "site"), row]));
+}

@@ -1,0 +1,83 @@
+// Card of a comparison with the usual: the verdict and its numbers in words, beside a chart.
+//
+// Does not own: the numbers, and the sentences about them (story-panel.tsx, day-panel.tsx).
+
+import type { ComponentChildren } from "preact";
+import { useMemo } from "preact/hooks";
+import { Chart, type Elapsed } from "../../parts/chart";
+import { exact } from "../../text/format";
+import { type Curve, type MiddleHalf, type Verdict, positionsOf, usualAt, viewsUntil } from "./curves";
+import "./usual.css";
+
+const CHART_HEIGHT = 190;
+const POINTS = 144;
+const SHORTEST_STEP = 300;
+
+const VERDICTS: Record<Verdict, string> = { above: "Better than usual", usual: "As usual", below: "Weaker than usual", unclear: "Too few views to tell" };
+
+export interface Plot {
+  name: string;
+  curve: Curve;
+  /** Position that `curve` has reached. */
+  current: number;
+  /** Empty to draw no band. */
+  usual: readonly Curve[];
+  end: number;
+  axis: Elapsed;
+}
+
+interface Props {
+  title: string;
+  verdict?: Verdict | undefined;
+  problem?: string | undefined;
+  plot?: Plot | undefined;
+  children?: ComponentChildren;
+}
+
+export function UsualPanel({ title, verdict, problem, plot, children }: Props) {
+  const isLoading = !children && problem === undefined;
+  return (
+    <section class={plot || isLoading ? "panel usual with-chart" : "panel usual"} aria-label={title} data-testid="usual" data-verdict={verdict}>
+      <div class="usual-words">
+        <h2>{title}</h2>
+        {problem !== undefined && (
+          <p class="gap" data-testid="gap">
+            {problem}. {children ? "This is the last complete comparison." : "A fair comparison needs all data."}
+          </p>
+        )}
+        {verdict && <p class="verdict">{VERDICTS[verdict]}</p>}
+        {isLoading ? <p class="muted">Loading …</p> : children}
+      </div>
+      {plot && <UsualChart {...plot} />}
+    </section>
+  );
+}
+
+/** Formats the middle half: "310 to 780". */
+export function spanOf({ low, high }: MiddleHalf): string {
+  return exact(low) === exact(high) ? exact(low) : `${exact(low)} to ${exact(high)}`;
+}
+
+function UsualChart({ name, curve, current, usual, end, axis }: Plot) {
+  const step = Math.max(1, Math.round(end / POINTS / SHORTEST_STEP)) * SHORTEST_STEP;
+  const positions = useMemo(() => positionsOf(end, step, current), [end, step, current]);
+  const values = useMemo(() => positions.map((position) => (position <= current ? viewsUntil(curve, position) : null)), [positions, curve]);
+  const halves = useMemo(() => positions.map((position) => usualAt(usual, position)), [positions, usual]);
+  const hasBand = usual.length > 0;
+  return (
+    <Chart
+      label={`${name}, views added up${hasBand ? ", beside the usual middle half" : ""}`}
+      times={positions}
+      stepSeconds={step}
+      running={positions.length}
+      height={CHART_HEIGHT}
+      format={exact}
+      elapsed={axis}
+      band={hasBand ? { label: "Middle half", colour: "--then", low: halves.map(({ low }) => low), high: halves.map(({ high }) => high) } : undefined}
+      lines={[
+        ...(hasBand ? [{ label: "Median", colour: "--then", values: halves.map(({ median }) => median), faint: true }] : []),
+        { label: name, colour: "--accent", values, hasEndPoint: true },
+      ]}
+    />
+  );
+}
