@@ -16,7 +16,7 @@ use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
-use tidemark_tests::benchmark::{Cluster, prepared};
+use tidemark_tests::clusters::benchmark::{Cluster, prepared};
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {

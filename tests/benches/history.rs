@@ -22,8 +22,8 @@ use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::NodeConfig;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::processes::{Process, free_port};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::processes::{Process, free_port};
 
 const DAY_MS: i64 = 86_400_000;
 /// Midnight of the simulated day.

@@ -13,10 +13,10 @@ use std::process::Stdio;
 use std::time::Duration;
 use tidemark_loadgen::load::search::RateSearch;
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_tests::benchmark::{Cluster, cpu_seconds};
+use tidemark_tests::clusters::benchmark::{Cluster, cpu_seconds};
+use tidemark_tests::clusters::processes::{Process, free_port, program};
 use tidemark_tests::http::until_ready;
 use tidemark_tests::machine::{CoreTime, Machine};
-use tidemark_tests::processes::{Process, free_port, program};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 

@@ -15,9 +15,9 @@
 use std::collections::BTreeMap;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
-use tidemark_tests::benchmark::Cluster;
+use tidemark_tests::clusters::benchmark::Cluster;
+use tidemark_tests::clusters::processes::program;
 use tidemark_tests::http::Http;
-use tidemark_tests::processes::program;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::process::Command;

@@ -17,7 +17,7 @@ use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
-use tidemark_tests::benchmark::{Cluster, prepared};
+use tidemark_tests::clusters::benchmark::{Cluster, prepared};
 use tokio::task::JoinSet;
 use tonic::transport::Endpoint;
 

@@ -1,6 +1,6 @@
 //! HTTP client of a coordinator, as users have it.
 
-use crate::secured::{self, SECURED};
+use crate::clusters::secured::{self, SECURED};
 use crate::tls::install_provider;
 use serde_json::Value;
 use std::time::Duration;

@@ -5,24 +5,14 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed assertion is a failed test")]
 
-pub mod benchmark;
 pub mod browser;
 pub mod churn;
-pub mod gated_socket;
-pub mod history_support;
+pub mod clusters;
+pub mod faults;
 pub mod http;
-pub mod in_process;
-pub mod logs;
-pub mod loop_disk;
 pub mod machine;
-pub mod many_urls;
-pub mod netns;
-pub mod processes;
-pub mod released;
-pub mod rows;
-pub mod secured;
-pub mod single_node;
 pub mod tls;
+pub mod traffic;
 
 use std::time::Duration;
 

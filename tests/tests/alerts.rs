@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use tidemark_alerts::detection::summary::SummaryInterval;
 use tidemark_alerts::{AlertConfig, Alerts, Destination, Secret};
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_tests::history_support::{DAY, MINUTE, advance, noon, quick};
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::run;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::traffic::history_support::{DAY, MINUTE, advance, noon, quick};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 

@@ -30,6 +30,7 @@ mod most_read;
 mod notes;
 mod old_days;
 mod one_process;
+mod planted;
 mod readiness;
 mod real_processes;
 mod refused;

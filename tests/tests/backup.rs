@@ -8,9 +8,9 @@ use tidemark_history::store::s3_server::S3Server;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::history_support::DAY;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, program};
 use tidemark_tests::http::Http;
-use tidemark_tests::processes::{Process, READY_COORDINATOR, READY_NODE, program};
+use tidemark_tests::traffic::history_support::DAY;
 use tokio::process::Command;
 use tokio::time::Instant;
 

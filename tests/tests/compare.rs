@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use std::io::Write as _;
 use std::sync::Arc;
 use tidemark_model::data::time::Clock as _;
-use tidemark_tests::history_support::noon;
+use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::http::client;
-use tidemark_tests::in_process::Cluster;
+use tidemark_tests::traffic::history_support::noon;
 
 const PATH: &str = "/v1/compare?site=s.de";
 

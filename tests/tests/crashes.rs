@@ -18,8 +18,8 @@ use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::processes::{Process, free_port};
 use tidemark_tests::http::Http;
-use tidemark_tests::processes::{Process, free_port};
 
 const READY: &str = "coordinator is listening";
 const SITE: &str = "crash.example";

@@ -9,12 +9,12 @@ use tidemark_history::day::DayStart;
 use tidemark_history::jobs::compact::Compactor;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_tests::history_support::{
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::processes::{Process, free_port, run};
+use tidemark_tests::traffic::history_support::{
     Counts, DAY, Damage, DamagedFile, MINUTE, Stream, advance, ask, ask_in_steps, ask_until, assert_sound,
     catalog, compactor_settings, files, noon, quick, until_all_is_history, verify_catalog,
 };
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::processes::{Process, free_port, run};
 
 const SHARDS: u32 = 4;
 
@@ -226,7 +226,8 @@ async fn a_running_node_notices_damage_and_restoration() {
     let harmed = site.damage(&commit, Damage::Delete);
     let range = (yesterday.time(), yesterday.end());
     let expected = site.counts(yesterday);
-    let names_it = |views: &tidemark_tests::history_support::Views| views.missing().contains(&commit);
+    let names_it =
+        |views: &tidemark_tests::traffic::history_support::Views| views.missing().contains(&commit);
     ask_until("the commit is missed", &site.cluster.http, range, &expected, names_it).await;
     harmed.restore();
     ask_until("the commit is back", &site.cluster.http, range, &expected, |views| views.is_complete()).await;

@@ -16,8 +16,10 @@ use tidemark_node::NodeConfig;
 use tidemark_proto::v1;
 use tidemark_proto::v1::RefusalReason;
 use tidemark_proto::v1::ingest_client::IngestClient;
-use tidemark_tests::history_support::{DAY, MINUTE, SITE, advance, event, faulty_store, noon, quick};
-use tidemark_tests::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::history_support::{
+    DAY, MINUTE, SITE, advance, event, faulty_store, noon, quick,
+};
 
 const SHARDS: u32 = 16;
 const HOUR: Duration = Duration::from_secs(3600);

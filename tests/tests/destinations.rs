@@ -16,9 +16,9 @@ use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
-use tidemark_tests::history_support::seeds;
+use tidemark_tests::clusters::processes::{Process, free_port};
 use tidemark_tests::http::Http;
-use tidemark_tests::processes::{Process, free_port};
+use tidemark_tests::traffic::history_support::seeds;
 
 /// Events that a webhook has accepted.
 #[derive(Debug, Default)]

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, run, start_all};
+use tidemark_tests::faults::loop_disk::LoopDisk;
 use tidemark_tests::http::{Http, until_ready};
-use tidemark_tests::loop_disk::LoopDisk;
-use tidemark_tests::processes::{Process, READY_COORDINATOR, READY_NODE, run, start_all};
 use tokio::time::{Instant, sleep};
 
 /// Size of a disk. It must hold more than the journal's reserve of 64 MiB.

@@ -13,10 +13,10 @@ use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::processes::{Process, free_port, run, start_all};
+use tidemark_tests::clusters::secured::Secured;
 use tidemark_tests::http::until_ready;
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::processes::{Process, free_port, run, start_all};
-use tidemark_tests::secured::Secured;
 
 /// Returns exit code and report.
 async fn examine(to: &str, at: &str, watch_for: &str) -> (i32, Value) {
@@ -214,7 +214,7 @@ async fn a_silent_node_few_owners_partial_answers_and_foreign_members_are_found(
         "--cluster-key",
         "another key, quite long",
     ];
-    let stranger = tidemark_tests::processes::Process::start(&arguments, ready[2]).await.unwrap();
+    let stranger = tidemark_tests::clusters::processes::Process::start(&arguments, ready[2]).await.unwrap();
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         let (_, report) = examine(&to, &at, "6s").await;

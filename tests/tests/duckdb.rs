@@ -16,8 +16,8 @@ use tidemark_model::data::hot_keys::pages_of;
 use tidemark_model::data::measure::unique::{self, STANDARD_ERROR};
 use tidemark_model::data::time::EventTime;
 use tidemark_node::clock::SystemClock;
-use tidemark_tests::logs::KnownLog;
-use tidemark_tests::processes::run;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::traffic::logs::KnownLog;
 use world::{Log, Step, TABLE, TestWorld};
 
 /// Site in the documented SQL.

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};
 use tidemark_server::routes::Routes;
-use tidemark_tests::history_support::noon;
-use tidemark_tests::in_process::Cluster;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::traffic::history_support::noon;
 use tokio_util::sync::CancellationToken;
 
 #[derive(Default)]

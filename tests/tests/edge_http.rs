@@ -23,9 +23,9 @@ use tidemark_model::data::time::EventTime;
 use tidemark_server::net::link::Dialer;
 use tidemark_server::telemetry::Telemetry;
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::processes::free_port;
 use tidemark_tests::http::{Http, rows_of, until_ready};
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::processes::free_port;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use tidemark_tests::processes::{Process, program};
+use tidemark_tests::clusters::processes::{Process, program};
 
 /// The shortest timeout that pip allows, so that a machine without network fails quickly.
 const PIP: [&str; 9] =

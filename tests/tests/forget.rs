@@ -11,8 +11,8 @@ use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock as _;
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::run;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::run;
 
 const SHARDS: u32 = 8;
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 use tidemark_model::data::time::Clock as _;
 use tidemark_proto::v1;
 use tidemark_proto::v1::ingest_client::IngestClient;
-use tidemark_tests::history_support::{noon, quick};
-use tidemark_tests::in_process::Cluster;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::traffic::history_support::{noon, quick};
 
 const INFINITY: &str = "yesoreyeram-infinity-datasource";
 fn file(path: &str) -> String {

@@ -11,9 +11,9 @@ use tidemark_history::store::StoreLocation;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_node::NodeConfig;
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::logs::{ACCEPT_LATE, KnownLog, assert_answers, stored_events};
-use tidemark_tests::processes::run;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::traffic::logs::{ACCEPT_LATE, KnownLog, assert_answers, stored_events};
 
 /// Earlier than the modification times of all objects in the store, so that none looks older than a day and is deleted as garbage.
 const NOW_MS: i64 = 1_773_100_860_000;

@@ -13,8 +13,8 @@ use tidemark_logs::import::{ImportOptions, ImportReport, find_own_host, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_tests::history_support::{DAY, advance};
-use tidemark_tests::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::history_support::{DAY, advance};
 use tokio::sync::Notify;
 
 const SITE: &str = "a.example";

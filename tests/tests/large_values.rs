@@ -1,8 +1,8 @@
 //! Values beyond the range of a distribution.
 
 use serde_json::json;
-use tidemark_tests::history_support::noon;
-use tidemark_tests::in_process::Cluster;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::traffic::history_support::noon;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_distribution_with_a_value_that_was_cut_is_not_exact() {

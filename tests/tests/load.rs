@@ -13,8 +13,8 @@ use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::{Process, free_port, run as run_program};
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::{Process, free_port, run as run_program};
 use tokio_util::sync::CancellationToken;
 
 const SHARDS: u32 = 16;

@@ -4,8 +4,8 @@
 use serde_json::Value;
 use std::process::Stdio;
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::processes::program;
 use tidemark_tests::http::Http;
-use tidemark_tests::processes::program;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 

@@ -6,10 +6,10 @@
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_proto::v1;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, run};
+use tidemark_tests::clusters::secured::Secured;
+use tidemark_tests::clusters::single_node::SingleNode;
 use tidemark_tests::http::client;
-use tidemark_tests::processes::{Process, READY_COORDINATOR, run};
-use tidemark_tests::secured::Secured;
-use tidemark_tests::single_node::SingleNode;
 
 const READY: &str = "listening for assistants";
 

@@ -19,8 +19,8 @@ use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_server::net::link::Dialer;
 use tidemark_server::telemetry::Telemetry;
+use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::http::Http;
-use tidemark_tests::in_process::Cluster;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 

@@ -12,11 +12,11 @@ use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
-use tidemark_tests::history_support::{DAY, files};
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::{Process, free_port, program};
+use tidemark_tests::clusters::released::unpack_release;
 use tidemark_tests::http::{Http, until_ready};
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::{Process, free_port, program};
-use tidemark_tests::released::unpack_release;
+use tidemark_tests::traffic::history_support::{DAY, files};
 
 /// Its days are those of New York, and so is the salt of its visitors.
 pub(super) const DAILY: &str = "daily.example";

@@ -4,11 +4,11 @@
 use serde_json::{Value, json};
 use std::time::Duration;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::history_support::{MINUTE, advance, noon, quick};
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::{READY_COORDINATOR, run};
+use tidemark_tests::clusters::single_node::SingleNode;
 use tidemark_tests::http::client;
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::{READY_COORDINATOR, run};
-use tidemark_tests::single_node::SingleNode;
+use tidemark_tests::traffic::history_support::{MINUTE, advance, noon, quick};
 
 fn story(title: &str) -> Value {
     json!({ "title": title, "published_at": "2026-03-10T08:00:00Z", "section": "News" })

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tidemark_history::notes;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_proto::v1;
-use tidemark_tests::history_support::{noon, quick};
+use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::http::client;
-use tidemark_tests::in_process::Cluster;
+use tidemark_tests::traffic::history_support::{noon, quick};
 
 const PATH: &str = "/v1/notes?site=example.com";
 

@@ -9,9 +9,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
-use tidemark_tests::history_support::DAY;
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::run;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::traffic::history_support::DAY;
 
 /// Posts a click from each previous page. A page is as long as its number, so the lowest numbers keep their names.
 async fn post_clicks(cluster: &Cluster, time: EventTime, pages: &[usize]) {

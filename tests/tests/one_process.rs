@@ -9,9 +9,9 @@ use tidemark_client::{Producer, ProducerConfig};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::http::{Http, rows_of};
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::logs::{ACCEPT_LATE, KnownLog, assert_answers};
+use tidemark_tests::traffic::logs::{ACCEPT_LATE, KnownLog, assert_answers};
 
 /// 2026-03-10T08:01:00Z. It is before the day on which tests run. Otherwise objects in the store would look old, and the store's probe like
 /// garbage.

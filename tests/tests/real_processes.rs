@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use serde_json::Value;
+use tidemark_tests::clusters::processes::{Process, run, start_all};
 use tidemark_tests::http::{Http, until_ready};
-use tidemark_tests::logs::{KnownLog, assert_answers};
-use tidemark_tests::processes::{Process, run, start_all};
+use tidemark_tests::traffic::logs::{KnownLog, assert_answers};
 
 const READY_NODE: &str = "the node serves";
 const READY_COORDINATOR: &str = "coordinator is listening";

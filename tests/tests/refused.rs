@@ -10,9 +10,9 @@ use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, free_port, run};
 use tidemark_tests::http::{Http, until_ready};
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::{Process, READY_COORDINATOR, free_port, run};
 use tokio::time::{Instant, sleep};
 
 const SITE: &str = "refused.example";

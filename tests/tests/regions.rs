@@ -25,11 +25,11 @@ use tidemark_proto::v1::value::Kind;
 use tidemark_server::regions::RegionConfig;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
-use tidemark_tests::history_support::{
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::processes::{free_port, run};
+use tidemark_tests::traffic::history_support::{
     DAY, MINUTE, SITE, Stream, advance, assert_sound, catalog, event, noon, send_blocks,
 };
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::processes::{free_port, run};
 
 const SHARDS: u32 = 4;
 /// Site that is bound to `eu`, in tests with a binding.

@@ -13,9 +13,9 @@ use tidemark_node::NodeConfig;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::ingest_client::IngestClient;
-use tidemark_tests::history_support::{DAY, MINUTE, SITE, advance, noon, quick};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::http::client;
-use tidemark_tests::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::history_support::{DAY, MINUTE, SITE, advance, noon, quick};
 
 const EVENTS: u64 = 100;
 const POSTS: u64 = 60;

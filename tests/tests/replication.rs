@@ -14,7 +14,7 @@ use tidemark_node::NodeConfig;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 
 const SITE: &str = "example.com";
 

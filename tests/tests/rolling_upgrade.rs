@@ -2,7 +2,7 @@
 //! answer has all acknowledged events.
 //!
 //! Owns: the order of the changes, and senders of both versions.
-//! Does not own: changes of settings (`upgrade.rs`), the released program (`tidemark_tests::released`).
+//! Does not own: changes of settings (`upgrade.rs`), the released program (`tidemark_tests::clusters::released`).
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use serde_json::{Value, json};
@@ -18,9 +18,9 @@ use tidemark_tests::churn::here;
 use tidemark_tests::churn::load::Load;
 use tidemark_tests::churn::members::{Member, assert_same, find_unsettled, until, views};
 use tidemark_tests::churn::probes::Probes;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, free_port, program, run};
+use tidemark_tests::clusters::released::unpack_release;
 use tidemark_tests::http::{Http, until_ready};
-use tidemark_tests::processes::{Process, READY_COORDINATOR, free_port, program, run};
-use tidemark_tests::released::unpack_release;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

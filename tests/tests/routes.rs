@@ -16,10 +16,10 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, free_port, run};
+use tidemark_tests::clusters::secured::Secured;
+use tidemark_tests::clusters::single_node::SingleNode;
 use tidemark_tests::http::until_ready;
-use tidemark_tests::processes::{Process, READY_COORDINATOR, READY_NODE, free_port, run};
-use tidemark_tests::secured::Secured;
-use tidemark_tests::single_node::SingleNode;
 
 const OURS: &str = "ours.example";
 const THEIRS: &str = "theirs.example";

@@ -9,11 +9,11 @@ use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::s3_server::S3Server;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_node::NodeConfig;
-use tidemark_tests::history_support::{assert_sound, files, noon, quick};
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::{free_port, program, run};
 use tidemark_tests::http::Http;
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::logs::{ACCEPT_LATE, KnownLog, assert_answers, stored_events};
-use tidemark_tests::processes::{free_port, program, run};
+use tidemark_tests::traffic::history_support::{assert_sound, files, noon, quick};
+use tidemark_tests::traffic::logs::{ACCEPT_LATE, KnownLog, assert_answers, stored_events};
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
 

@@ -5,8 +5,8 @@ use super::tenants::until;
 use reqwest::{Method, Response};
 use serde_json::json;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::processes::{Process, READY_COORDINATOR, READY_NODE, free_port};
-use tidemark_tests::secured::Secured;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, free_port};
+use tidemark_tests::clusters::secured::Secured;
 
 struct Members(Secured);
 

@@ -9,9 +9,9 @@ use tidemark_client::{Producer, ProducerConfig, QueryClient};
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_proto::v1;
-use tidemark_tests::history_support::DAY;
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::run;
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::traffic::history_support::DAY;
 
 const SHARDS: u32 = 8;
 

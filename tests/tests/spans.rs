@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::processes::start_all;
 use tidemark_tests::http::until_ready;
-use tidemark_tests::processes::start_all;
 use tokio::time::Instant;
 
 #[derive(Clone, Debug)]

@@ -10,11 +10,11 @@ use tidemark_history::store::faults::{Action, Faults};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::history_support::{
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::history_support::{
     DAY, MINUTE, Stream, advance, ask, ask_until, assert_sound, faulty_store, noon, quick, seeds,
     until_all_is_history,
 };
-use tidemark_tests::in_process::{Cluster, TestClock};
 use tokio::time::Instant;
 
 /// Ages of events: current, in a bucket that closes soon, and in buckets that closed long ago.

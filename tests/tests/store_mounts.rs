@@ -10,10 +10,10 @@ use std::time::Duration;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_tests::history_support::{
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::history_support::{
     DAY, MINUTE, Stream, advance, ask, assert_sound, files, noon, quick, until_all_is_history,
 };
-use tidemark_tests::in_process::{Cluster, TestClock};
 
 const SHARDS: u32 = 4;
 

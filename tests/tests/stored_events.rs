@@ -8,11 +8,11 @@ use tidemark_client::QueryClient;
 use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
-use tidemark_tests::history_support::{Counts, DAY, MINUTE, SITE, Stream, advance, noon, quick};
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::clusters::processes::READY_COORDINATOR;
+use tidemark_tests::clusters::single_node::SingleNode;
 use tidemark_tests::http::{Http, client};
-use tidemark_tests::in_process::Cluster;
-use tidemark_tests::processes::READY_COORDINATOR;
-use tidemark_tests::single_node::SingleNode;
+use tidemark_tests::traffic::history_support::{Counts, DAY, MINUTE, SITE, Stream, advance, noon, quick};
 
 /// Returns all events of a search, page by page, and asserts that the answers are complete and in order.
 async fn find_all(http: &Http, parameters: &str, limit: usize) -> Vec<Value> {

@@ -16,10 +16,10 @@ use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::refused_events_client::RefusedEventsClient;
 use tidemark_proto::v1::{self, Reason};
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, free_port, run};
+use tidemark_tests::clusters::secured::Secured;
+use tidemark_tests::clusters::single_node::SingleNode;
 use tidemark_tests::http::{Http, client, until_ready};
-use tidemark_tests::processes::{Process, READY_COORDINATOR, free_port, run};
-use tidemark_tests::secured::Secured;
-use tidemark_tests::single_node::SingleNode;
 
 const A: &str = "a.example";
 const B: &str = "b.example";

@@ -9,7 +9,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use tidemark_tests::browser::ready;
-use tidemark_tests::processes::program;
+use tidemark_tests::clusters::processes::program;
 
 #[test]
 #[ignore = "takes minutes: `tests/long` runs it"]

@@ -19,11 +19,11 @@ use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::NodeConfig;
 use tidemark_proto::v1;
-use tidemark_tests::history_support::{
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::history_support::{
     Counts, DAY, MINUTE, advance, ask, assert_sound, catalog, compactor_settings, counts, event,
     faulty_store, noon, quick, seeds, send_blocks, until_all_is_history,
 };
-use tidemark_tests::in_process::{Cluster, TestClock};
 
 const SHARDS: u32 = 4;
 

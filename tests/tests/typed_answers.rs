@@ -17,9 +17,9 @@ use tidemark_history::jobs::flat_files::columns_of_raw;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::history_support::{DAY, MINUTE, SITE, Stream, advance, noon, quick};
+use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::http::client;
-use tidemark_tests::in_process::Cluster;
+use tidemark_tests::traffic::history_support::{DAY, MINUTE, SITE, Stream, advance, noon, quick};
 
 const FORMATS: [&str; 2] = ["arrow", "parquet"];
 

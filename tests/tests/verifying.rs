@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::Clock as _;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::history_support::{Damage, DamagedFile, MINUTE, Stream, advance, files, noon, quick};
-use tidemark_tests::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::history_support::{
+    Damage, DamagedFile, MINUTE, Stream, advance, files, noon, quick,
+};
 
 const OFTEN: Option<Duration> = Some(Duration::from_millis(50));
 

@@ -10,8 +10,8 @@ use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_node::NodeConfig;
 use tidemark_proto::v1;
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::processes::run;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::processes::run;
 
 /// Earlier than the modification times of all objects in the store, so that none looks older than a day and is deleted as garbage.
 const NOW_MS: i64 = 1_773_100_860_000;

@@ -13,7 +13,7 @@ use tidemark_logs::import::{ImportOptions, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
 use tidemark_logs::replay::{ReplayOptions, Speed, replay};
 use tidemark_model::data::block::ProducerId;
-use tidemark_tests::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 
 const SITE: &str = "visits.example";
 const SHARDS: u32 = 8;

@@ -15,10 +15,10 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::cluster_client::ClusterClient;
-use tidemark_tests::history_support::{
+use tidemark_tests::clusters::in_process::Cluster;
+use tidemark_tests::traffic::history_support::{
     DAY, MINUTE, SITE, advance, event, faulty_store, noon, quick, send_blocks, verify,
 };
-use tidemark_tests::in_process::Cluster;
 
 const SHARDS: u32 = 4;
 

@@ -15,6 +15,7 @@ mod event_tables;
 mod forget;
 mod identity;
 mod local_days;
+mod reader;
 mod rebuild;
 mod repair;
 mod retention;

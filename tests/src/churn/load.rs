@@ -4,7 +4,7 @@
 //! Does not own: the hosts of the producers.
 
 use super::Spawn;
-use crate::secured::{dial, url};
+use crate::clusters::secured::{dial, url};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use std::collections::BTreeMap;

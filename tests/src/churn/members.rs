@@ -3,9 +3,9 @@
 //! Owns: their command lines, starting and stopping them, and their view of each other.
 //! Does not own: the program (`processes`), network namespaces.
 
+use crate::clusters::processes::{Process, program};
+use crate::clusters::secured::{SECURED, dial, is_secured, url};
 use crate::http::Http;
-use crate::processes::{Process, program};
-use crate::secured::{SECURED, dial, is_secured, url};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -6,7 +6,7 @@
 use super::markdown::Page;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
-use tidemark_tests::processes::program;
+use tidemark_tests::clusters::processes::program;
 
 /// Flags of cargo and of developer tools, which documents mention without their command.
 const OTHERS: [&str; 4] = ["--bench", "--build-arg", "--test", "--jobs"];

@@ -4,7 +4,7 @@ use super::procedure::{Client, EVENTS_PER_POST, PAUSE, Shell, log};
 use super::{missing_tools, print_notice};
 use std::collections::BTreeMap;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::processes::{free_port, program};
+use tidemark_tests::clusters::processes::{free_port, program};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 

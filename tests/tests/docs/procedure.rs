@@ -14,7 +14,7 @@ use std::time::Duration;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::processes::program;
+use tidemark_tests::clusters::processes::program;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{Instant, sleep, timeout};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::history_support::{DAY, files};
-use tidemark_tests::processes::{free_port, program};
+use tidemark_tests::clusters::processes::{free_port, program};
+use tidemark_tests::traffic::history_support::{DAY, files};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 use tempfile::TempDir;
-use tidemark_tests::processes::{free_port, program};
+use tidemark_tests::clusters::processes::{free_port, program};
 use tokio::process::Command;
 use tokio::time::Instant;
 

@@ -11,9 +11,9 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
+use tidemark_tests::clusters::processes::{Process, run};
 use tidemark_tests::http::Http;
-use tidemark_tests::logs::KnownLog;
-use tidemark_tests::processes::{Process, run};
+use tidemark_tests::traffic::logs::KnownLog;
 
 const READY_NODE: &str = "the node serves";
 const READY_COORDINATOR: &str = "coordinator is listening";

@@ -1,6 +1,6 @@
 //! Disk cache.
 
-use crate::segments::{TestSegment, all, config, keep_all, large, of_site, path, small, store_of};
+use super::segments::{TestSegment, all, config, keep_all, large, of_site, path, small, store_of};
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;

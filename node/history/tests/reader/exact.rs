@@ -1,7 +1,7 @@
 //! The reader returns exactly the rows that match the request and the filter.
 
-use crate::common::{NOW_MS, TestEvent, any_event};
-use crate::segments::{DAY, TestSegment, all, keep_all, made, path, reader_of, seconds, store_of};
+use super::common::{NOW_MS, TestEvent, any_event};
+use super::segments::{DAY, TestSegment, all, keep_all, made, path, reader_of, seconds, store_of};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Memory cache.
 
-use crate::segments::{all, config, keep_all, large, of_site, path, reader_of, small, store_of};
+use super::segments::{all, config, keep_all, large, of_site, path, reader_of, small, store_of};
 use std::sync::Arc;
 use tidemark_history::reader::{Reader, ReaderConfig, ScanRequest};
 use tidemark_history::store::Operation;

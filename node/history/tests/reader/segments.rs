@@ -1,6 +1,6 @@
 //! Segments of real rollups, and readers for them.
 
-use crate::common::{Cluster, NOW_MS, TestEvent, batches};
+use super::common::{Cluster, NOW_MS, TestEvent, batches};
 use bytes::Bytes;
 use object_store::memory::InMemory;
 use rand::rngs::StdRng;

@@ -1,6 +1,6 @@
 //! Reads from stores that work, fail, or have damaged segments.
 
-use crate::segments::{
+use super::segments::{
     TestSegment, all, bucket_of_now, config, keep_all, large, of_site, path, reader_of, small, store_of,
 };
 use futures::FutureExt as _;

@@ -1,7 +1,7 @@
 //! Helpers for tests of history: numbered events, their expected counts, and a check that a store has each event once.
 
+use crate::clusters::in_process::{Cluster, TestClock};
 use crate::http::Http;
-use crate::in_process::{Cluster, TestClock};
 use futures::StreamExt as _;
 use object_store::memory::InMemory;
 use serde_json::{Value, json};

@@ -1,4 +1,6 @@
 //! Checks that `planted.patch` fits the code. `tests/simulation/planted` searches for its defects.
+//!
+//! These tests are not with those of the simulator: a child process would hold the locks of their journals while it starts.
 
 use std::io::{ErrorKind, Write as _};
 use std::process::Command;
@@ -6,7 +8,7 @@ use std::process::Command;
 #[test]
 fn the_patch_with_planted_defects_applies() {
     let mut git = Command::new("git");
-    git.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    git.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     git.args(["apply", "--check", "--unidiff-zero", "--recount", "tests/simulation/planted.patch"]);
     let output = match git.output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -24,7 +26,7 @@ fn the_patch_with_planted_defects_applies() {
 
 #[test]
 fn each_hunk_replaces_a_line_so_that_line_numbers_do_not_matter() {
-    for hunk in include_str!("../planted.patch").split("\n@@ ").skip(1) {
+    for hunk in include_str!("../simulation/planted.patch").split("\n@@ ").skip(1) {
         assert!(hunk.lines().nth(1).is_some_and(|line| line.starts_with('-')), "{hunk}");
     }
 }

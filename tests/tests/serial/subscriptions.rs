@@ -1,5 +1,4 @@
 //! Subscriptions on whole clusters: subscribers always converge to the answer of a new query, within a time limit.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -12,8 +11,8 @@ use tidemark_model::query::change::apply;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
-use tidemark_tests::history_support::{advance, noon, quick, seeds};
-use tidemark_tests::in_process::{Cluster, TestClock};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::history_support::{advance, noon, quick, seeds};
 use tokio::time::timeout;
 use tonic::Streaming;
 use v1::update::Kind;
@@ -157,6 +156,7 @@ async fn post(cluster: &Cluster, path: &str, lines: String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscribers_always_converge_to_a_new_answer() {
+    let _turn = crate::TURN.lock().await;
     let questions = questions();
     for seed in seeds("subscriptions").into_iter().take(2) {
         let clock = noon();
@@ -283,10 +283,12 @@ async fn assert_within(every_ms: u32, probes: usize, limit: Duration) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_events_appear_within_a_second() {
+    let _turn = crate::TURN.lock().await;
     assert_within(0, 300, Duration::from_secs(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_events_appear_within_a_quarter_second_if_requested() {
+    let _turn = crate::TURN.lock().await;
     assert_within(100, 300, Duration::from_millis(250)).await;
 }

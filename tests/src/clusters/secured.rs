@@ -5,14 +5,14 @@
 //!
 //! A member's address determines whether it is secured: on loopback it is not.
 
-use crate::processes::program;
+use crate::clusters::processes::program;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 use tidemark_client::{ClientTls, Credential, Dialer};
 
-/// Networks of [`Net`](crate::netns::Net) and [`FaultyLinks`](crate::netns::wire::FaultyLinks), and the last numbers of their addresses.
+/// Networks of [`Net`](crate::faults::netns::Net) and [`FaultyLinks`](crate::faults::netns::wire::FaultyLinks), and the last numbers of their addresses.
 const NETWORKS: [&str; 2] = ["10.77.0", "10.78.0"];
 const HOSTS: std::ops::RangeInclusive<u8> = 1..=40;
 

@@ -1,5 +1,4 @@
 //! Top lists from history, for a site with more URLs in an hour than an answer may have groups.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use object_store::memory::InMemory;
 use serde_json::{Value, json};
@@ -8,8 +7,8 @@ use std::time::{Duration, Instant};
 use tidemark_history::store::Store;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
-use tidemark_tests::in_process::{Cluster, TestClock};
-use tidemark_tests::many_urls::{BUCKETS, ManyUrls, Numbers, SITE};
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::traffic::many_urls::{BUCKETS, ManyUrls, Numbers, SITE};
 
 /// 2026-03-10T12:00:00Z. The hour before has ended and is committed.
 const NOON_MS: i64 = 1_773_144_000_000;
@@ -49,6 +48,7 @@ fn row((url, numbers): &(String, Numbers)) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn top_lists_over_more_urls_than_groups_fit_into_an_answer_are_exact_after_a_restart() {
+    let _turn = crate::TURN.lock().await;
     let hour = ManyUrls { from: EventTime::from_unix_ms(NOON_MS - 3_600_000), urls: URLS };
     let cluster = cluster(hour).await;
     let orders: [(&str, OrderOf); 2] =

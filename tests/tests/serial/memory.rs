@@ -1,5 +1,4 @@
 //! Memory of a node process under load, as the operating system reports it.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 #![cfg(target_os = "linux")]
 
 use futures::future::join_all;
@@ -7,9 +6,9 @@ use serde_json::json;
 use std::time::Duration;
 use tidemark_proto::v1::RefusalReason;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::processes::run;
-use tidemark_tests::rows::Sender;
-use tidemark_tests::single_node::SingleNode;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::clusters::single_node::SingleNode;
+use tidemark_tests::traffic::rows::Sender;
 use tokio::time::{Instant, sleep};
 
 const BUDGET_MIB: u64 = 256;
@@ -48,6 +47,7 @@ async fn flood(mut sender: Sender) -> (u64, u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_flooded_refuses_before_its_process_has_more_memory_than_its_budget() {
+    let _turn = crate::TURN.lock().await;
     let single = SingleNode::start(&["--memory-budget", "256MiB", "--in-flight-bytes", "8MiB"]).await;
     let sites = ["a.example", "b.example", "c.example", "d.example"];
     let mut floods = Vec::new();
@@ -81,6 +81,7 @@ fn threads(process: u32) -> usize {
 // The allocator keeps memory per thread. If each burst started new threads, a process under load would keep growing.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_concurrent_queries_for_history_do_not_exceed_the_limit_of_threads() {
+    let _turn = crate::TURN.lock().await;
     let settings = ["--keep", "0s", "--settle", "1s", "--cache-memory", "1MiB", "--max-queries", "256"];
     let single = SingleNode::start(&settings).await;
     let to = single.node();

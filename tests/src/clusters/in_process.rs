@@ -1,6 +1,6 @@
 //! Cluster inside the test's process.
 
-use crate::gated_socket::GatedSocket;
+use crate::faults::gated_socket::GatedSocket;
 use crate::http::Http;
 use futures::future::join_all;
 use prometheus_client::registry::Registry;

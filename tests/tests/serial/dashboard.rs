@@ -5,14 +5,13 @@
 //! start, kill and restart themselves.
 //!
 //! To run a single test and print the browser's log if it fails: `TIDEMARK_E2E="part of its name" cargo test -p tidemark-tests --test
-//! dashboard`.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
+//! serial dashboard -- --ignored`.
 
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use tidemark_tests::browser::ready;
-use tidemark_tests::processes::program;
+use tidemark_tests::clusters::processes::program;
 
 /// Path of Playwright's command line program, below the packages of the tests.
 const PLAYWRIGHT: &str = "node_modules/@playwright/test/cli.js";
@@ -20,6 +19,7 @@ const PLAYWRIGHT: &str = "node_modules/@playwright/test/cli.js";
 #[test]
 #[ignore = "takes minutes: `tests/long` runs it"]
 fn the_browser_tests_of_the_dashboard_pass() {
+    let _turn = crate::TURN.blocking_lock();
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("coordinator/dashboard/e2e");
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let chromium = match tidemark_dashboard::MISSING_REASON {

@@ -1,13 +1,12 @@
 //! Slow clients, over TLS and on all connections of a port.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use serde_json::json;
 use std::time::Duration;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE};
+use tidemark_tests::clusters::secured::Secured;
+use tidemark_tests::clusters::single_node::SingleNode;
 use tidemark_tests::http::Http;
-use tidemark_tests::processes::{Process, READY_COORDINATOR, READY_NODE};
-use tidemark_tests::rows::Sender;
-use tidemark_tests::secured::Secured;
-use tidemark_tests::single_node::SingleNode;
+use tidemark_tests::traffic::rows::Sender;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -103,6 +102,7 @@ async fn open_connections(secured: &Secured, process: &Process, server: &str) ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn slow_clients_are_disconnected_and_others_are_served() {
+    let _turn = crate::TURN.lock().await;
     let secured = Secured::with_certificates(&["127.0.0.1", "localhost"]).with_token();
     let data = secured.folder().join("data").to_str().unwrap().to_owned();
     let mut arguments =
@@ -159,6 +159,7 @@ async fn slow_clients_are_disconnected_and_others_are_served() {
 
 #[tokio::test]
 async fn idle_connections_do_not_block_events_queries_or_health_checks() {
+    let _turn = crate::TURN.lock().await;
     let single = SingleNode::start(&["--max-connections", "6"]).await;
     let node = single.process.address(READY_NODE);
     let http = single.process.address(READY_COORDINATOR);

@@ -3,8 +3,8 @@
 //! Owns: starting them, their CPU time, and traffic that is prepared before a measurement.
 //! Does not own: the measurements (`benches/`).
 
+use crate::clusters::processes::{Process, free_port};
 use crate::http::{Http, until_ready};
-use crate::processes::{Process, free_port};
 use bytes::Bytes;
 use serde_json::json;
 use std::path::Path;

@@ -2,7 +2,6 @@
 //!
 //! Owns: checking that every event that the edge accepted counts once, and that the edge responds quickly.
 //! Does not own: browsers (`tracker.rs`), access rules (`edge_http.rs`).
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,16 +11,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::processes::{Process, free_port};
+use tidemark_tests::clusters::secured::Secured;
 use tidemark_tests::http::{Http, until_ready};
-use tidemark_tests::processes::{Process, free_port};
-use tidemark_tests::secured::Secured;
 
 const NODE_READY: &str = "coordinator is listening";
 const EDGE_READY: &str = "the edge is listening";
 const SITE: &str = "edge.example";
 const CLIENTS: u64 = 16;
-/// Runs tests one at a time, because one of them measures latency.
-static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 struct TestWorld {
     folder: tempfile::TempDir,
@@ -115,6 +112,7 @@ fn install_tls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn browsers_need_no_token_at_an_edge_with_tls_and_tokens() {
+    let _turn = crate::TURN.lock().await;
     let secured = Secured::with_certificates(&["localhost"]).with_token();
     let world = TestWorld::new();
     let _node = world.start_node().await;
@@ -178,7 +176,7 @@ async fn browsers_need_no_token_at_an_edge_with_tls_and_tokens() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepted_events_count_once_although_the_cluster_is_down_and_the_edge_is_killed() {
-    let _alone = ALONE.lock().await;
+    let _turn = crate::TURN.lock().await;
     install_tls();
     let world = TestWorld::new();
     let next = Arc::new(AtomicU64::new(0));
@@ -223,8 +221,8 @@ async fn accepted_events_count_once_although_the_cluster_is_down_and_the_edge_is
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_edge_responds_quickly_with_and_without_its_cluster_and_loses_nothing_when_it_stops() {
+    let _turn = crate::TURN.lock().await;
     const EVENTS: u64 = 1_500;
-    let _alone = ALONE.lock().await;
     install_tls();
     let world = TestWorld::new();
     let node = world.start_node().await;

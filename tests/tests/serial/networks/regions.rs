@@ -2,7 +2,7 @@
 //!
 //! One round of all failures takes over two minutes. With `TIDEMARK_REGION_MINUTES=60`, rounds with longer failures follow for an hour.
 
-use super::{PORT, RATE, TURN, assert_none_wrong, is_skipped, print_notice, within};
+use super::{PORT, RATE, assert_none_wrong, is_skipped, print_notice, within};
 use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,11 +15,11 @@ use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::load::{Load, SITE};
 use tidemark_tests::churn::members::{Member, assert_same, until, views};
 use tidemark_tests::churn::probes::Probes;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::clusters::secured::{dial, url};
+use tidemark_tests::faults::netns::Net;
+use tidemark_tests::faults::netns::wire::{FaultyLinks, LinkFaults};
 use tidemark_tests::http::Http;
-use tidemark_tests::netns::Net;
-use tidemark_tests::netns::wire::{FaultyLinks, LinkFaults};
-use tidemark_tests::processes::run;
-use tidemark_tests::secured::{dial, url};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -217,7 +217,7 @@ async fn fail_and_recover(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn every_event_counts_once_in_two_regions_that_fail_in_turn() {
-    let _turn = TURN.lock().await;
+    let _turn = crate::TURN.lock().await;
     if is_skipped("two regions") {
         return;
     }

@@ -1,7 +1,6 @@
 //! Members that join, leave and hang under load: no event is lost or counts twice, and queries are answered.
 //!
 //! The test uses real processes, signals and default timings. `TIDEMARK_CHURN_RATE` sets the events per second.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -14,8 +13,8 @@ use tidemark_tests::churn::here;
 use tidemark_tests::churn::load::{Finished, Load};
 use tidemark_tests::churn::members::{self, Member, assert_same, find_unsettled, until, until_owners, views};
 use tidemark_tests::churn::probes::Probes;
+use tidemark_tests::clusters::processes::{free_port, run};
 use tidemark_tests::http::until_ready;
-use tidemark_tests::processes::{free_port, run};
 
 /// Default number of events per second.
 const RATE: u64 = 2_000;
@@ -262,6 +261,7 @@ async fn start(folder: &Path, load: &mut Load) -> Cluster {
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn kills_pauses_restarts_joins_and_a_drain_under_load_lose_and_double_nothing_and_queries_are_answered()
 {
+    let _turn = crate::TURN.lock().await;
     let folder = tempfile::tempdir().unwrap();
     let mut load = Load::new();
     let mut cluster = start(folder.path(), &mut load).await;

@@ -2,9 +2,7 @@
 //!
 //! The tests need root and `ip` of iproute2. Without them, they print a notice and pass. `TIDEMARK_PARTITION` sets the duration of the
 //! partition in seconds; the default is 60.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
-#[path = "networks/regions.rs"]
 mod regions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,17 +13,14 @@ use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::load::{Finished, Load};
 use tidemark_tests::churn::members::{Member, assert_same, find_unsettled, until, until_owners, views};
 use tidemark_tests::churn::probes::Probes;
-use tidemark_tests::netns::wire::{FaultyLinks, LinkFaults};
-use tidemark_tests::netns::{Namespace, Net, missing};
-use tidemark_tests::processes::run;
+use tidemark_tests::clusters::processes::run;
+use tidemark_tests::faults::netns::wire::{FaultyLinks, LinkFaults};
+use tidemark_tests::faults::netns::{Namespace, Net, missing};
 
 /// Events per second of each producer.
 const RATE: u64 = 1_000;
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 const PORT: u16 = 7_100;
-
-/// Runs tests one at a time, because each needs the whole machine.
-static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// Writes to the terminal directly, because the test runner hides the output of passing tests.
 fn print_notice(line: &str) {
@@ -140,7 +135,7 @@ fn assert_none_wrong(probes: &Probes, lag: Duration) {
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn a_network_in_two_takes_events_on_both_sides_never_looks_complete_and_counts_each_once_when_it_heals()
 {
-    let _turn = TURN.lock().await;
+    let _turn = crate::TURN.lock().await;
     if is_skipped("a partition of 2 | 3") {
         return;
     }
@@ -226,7 +221,7 @@ async fn a_network_in_two_takes_events_on_both_sides_never_looks_complete_and_co
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn on_lossy_links_every_event_counts_once_even_if_a_node_is_killed() {
-    let _turn = TURN.lock().await;
+    let _turn = crate::TURN.lock().await;
     if is_skipped("5 % loss and 50 ms delay") {
         return;
     }

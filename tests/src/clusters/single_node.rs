@@ -1,7 +1,7 @@
 //! Single node with a coordinator, as one process.
 
+use crate::clusters::processes::{Process, READY_COORDINATOR, READY_NODE};
 use crate::http::Http;
-use crate::processes::{Process, READY_COORDINATOR, READY_NODE};
 
 /// Process of `tidemark node --single` in a temporary folder.
 #[derive(Debug)]

@@ -1,0 +1,8 @@
+//! Ways to start a cluster.
+
+pub mod benchmark;
+pub mod in_process;
+pub mod processes;
+pub mod released;
+pub mod secured;
+pub mod single_node;

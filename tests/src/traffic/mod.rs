@@ -1,0 +1,6 @@
+//! Events to send, and the answers that they must give.
+
+pub mod history_support;
+pub mod logs;
+pub mod many_urls;
+pub mod rows;

@@ -1,0 +1,15 @@
+//! Tests that measure time or memory, or need the whole machine. They run one at a time.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
+
+mod churn;
+mod dashboard;
+mod edge;
+mod many_urls;
+mod memory;
+mod networks;
+mod quotas;
+mod slow;
+mod subscriptions;
+
+/// Each test locks this in its first line, so it holds the lock until its clusters are dropped. `tree.rs` checks that.
+static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
