@@ -32,7 +32,7 @@ tidemark_server::settings! {
         /// free port.
         pub http: SocketAddr = DEFAULT_HTTP => Flag::address().under("Cluster"),
 
-        /// Path of a proxy that serves the coordinator below it, like /stats
+        /// Path below which a proxy serves the coordinator, like /stats
         ///
         /// Only for a proxy that forwards the path. One that removes it needs no setting.
         pub proxy_path: Option<ProxyPath> => Flag::new("PATH", str::parse::<ProxyPath>).optional().example("/stats").under("Cluster"),

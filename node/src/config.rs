@@ -108,7 +108,7 @@ tidemark_server::settings! {
         /// A higher limit helps many or distant producers. A lower one limits memory in a burst. At least one batch, 4MiB.
         pub in_flight_bytes: usize = 64 << 20 => Flag::size().parser(values::size_of_batches).into_usize().under("Limits"),
 
-        /// Memory budget of the process for rollups, batches and caches; near it senders have to wait
+        /// Memory budget of the process for events and caches; near it senders have to wait
         ///
         /// From 4/5 of the budget on, the oldest buckets leave memory, and history answers for them. From 15/16 on, no events are accepted;
         /// queries continue. A larger budget answers more queries from memory. Leave a quarter of the machine's memory for queries and

@@ -44,7 +44,7 @@ tidemark_server::settings! {
 
         /// Rows of a site per bucket, over the shards of this node; 0 is unlimited
         ///
-        /// A row is a URL with one combination of dimension values, and takes 80 to 184 bytes: the setting limits the memory of a site.
+        /// A row is a URL with one combination of dimension values. Memory grows with events, even equal ones: --site-rate limits those.
         /// Measured every second; a site at the limit must wait as with --site-urls.
         pub rows: u64 => Flag::count().key("site_rows").under("Limits of each site"),
 
