@@ -258,7 +258,7 @@ def command_lines(session: Session) -> None:
     while pending:
         command = pending.pop()
         text = session.run(f"{command} --help").stdout
-        listed = text.partition("Commands:\n")[2].partition("\n\n")[0]
+        listed = text.partition("\nOptions:\n")[0]
         pending += [f"{command} {name}" for name in re.findall(r"^  ([a-z-]+)", listed, re.M) if name != "help"]
         parts = re.split(r"^(?:  -\w, | {6})(--[a-z-]+)", text, flags=re.M)
         flags = {}

@@ -21,12 +21,10 @@ impl Program {
         let mut next = vec![Vec::new()];
         while let Some(words) = next.pop() {
             let help = help(&words);
-            // Commands are listed between the headings of commands and options.
-            let (_, listed) = help.split_once("\nCommands:\n").unwrap_or_default();
-            let (listed, _) = listed.split_once("\n\n").unwrap_or((listed, ""));
-            let named = listed.lines().filter(|line| line.starts_with("  ") && !line.starts_with("   "));
-            let named =
-                named.filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help");
+            // Commands are the indented words before the options. Arguments start with a bracket.
+            let (listed, _) = help.split_once("\nOptions:\n").unwrap();
+            let named = listed.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+            let named = named.filter(|name| name.starts_with(char::is_lowercase) && *name != "help");
             next.extend(named.map(|name| [&words[..], &[name.to_owned()]].concat()));
             commands.insert(words.join(" "), flags(&help).collect());
         }
