@@ -10,10 +10,8 @@ use std::process::Command;
 /// Returns the commands that the program's help lists.
 fn commands() -> Vec<String> {
     let help = stdout(&run(&["--help"]));
-    let (_, list) = help.split_once("Commands:\n").unwrap();
-    let lines = list.lines().take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("   "));
-    let names = lines.filter_map(|line| line.split_whitespace().next());
-    names.filter(|name| *name != "help").map(str::to_owned).collect()
+    let (list, _) = help.split_once("\nOptions:\n").unwrap();
+    list.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).map(str::to_owned).collect()
 }
 
 #[test]

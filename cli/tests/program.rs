@@ -186,3 +186,11 @@ fn an_open_stream_does_not_keep_a_node_from_stopping() {
     server.signal("INT");
     assert_eq!(server.exit_code(), 0);
 }
+
+/// The settings are a symbol of the library that no Rust code uses, so a linker could drop it.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[test]
+fn the_allocator_of_the_program_has_its_settings() {
+    let output = tidemark(&["--version"]).env("_RJEM_MALLOC_CONF", "confirm_conf:true").output().unwrap();
+    assert!(stderr(&output).contains("dirty_decay_ms:1000"), "{}", stderr(&output));
+}

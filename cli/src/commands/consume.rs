@@ -35,7 +35,7 @@ pub(crate) struct ConsumeOptions {
 
     /// Name of the Kafka cluster, if there are several, or if the topic was created again
     ///
-    /// Messages of another name are other messages.
+    /// The name is part of the identity of a message: under a new name, the same offsets count again.
     #[arg(long, value_name = "NAME", default_value = "")]
     cluster: String,
 

@@ -22,7 +22,7 @@ pub(crate) struct MembersOptions {
     #[command(flatten)]
     pub(crate) node: NodeOptions,
 
-    /// Give up a node that failed for good, and what only it has: answers no longer name it
+    /// Give up a lost node, and the events that only it has, so that answers are complete again
     ///
     /// Also for the lost events of a damaged journal, and for a region that is unreachable, by the name that answers give.
     #[arg(long, value_name = "NAME")]

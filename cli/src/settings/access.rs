@@ -18,9 +18,10 @@ tidemark_server::settings! {
         /// certificate must be valid for the name tidemark-member, besides the names of its host. `tidemark certs` creates a set.
         pub(crate) tls: Option<PathBuf> => Flag::path("DIR").optional().example("/etc/tidemark/tls").under("Access"),
 
-        /// File of tokens, managed by `tidemark token`: every call then needs a token
+        /// File of tokens, managed by `tidemark token`: clients then need a token
         ///
-        /// A changed file is read again. Without tokens, everyone who reaches the process may do everything.
+        /// A changed file is read again. Without tokens, everyone who reaches the process may do everything. Browsers that send
+        /// events to an edge never need one.
         pub(crate) tokens: Option<PathBuf> => Flag::path("FILE").optional().example("/etc/tidemark/tokens/tokens").under("Access"),
     }
 }

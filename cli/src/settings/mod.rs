@@ -68,7 +68,7 @@ tidemark_server::settings! {
 
         /// Your own dimensions for filters and groups, separated by commas
         ///
-        /// At most 32, with the default ones. Each dimension multiplies the rows of the same events, in memory and in every scan. Other
+        /// At most 32, with the default ones. Each dimension adds a column to the events, in memory and in the store. Other
         /// dimensions of events are ignored.
         pub(crate) add_dimensions: Vec<String>
             => Flag::new("NAME", StringValueParser::new()).list().example("plan,paywall").under(SCHEMA),
@@ -76,7 +76,7 @@ tidemark_server::settings! {
         /// Your own measures: name=count(kind), or sum(value), unique(visitor), distribution(value)
         ///
         /// Separated by commas; at most 64, with the default ones. The last three accept a kind of event as a second argument:
-        /// sum(engaged_ms, engage). Counts and sums take 8 bytes per row, unique counts and distributions up to a few kilobytes per row.
+        /// sum(engaged_ms, engage). Unique counts and distributions cost a query more memory than counts and sums.
         pub(crate) add_measures: Vec<MeasureList>
             => Flag::new("MEASURE", values::measures).repeated().example("signups=count(signup)").under(SCHEMA),
 
@@ -144,7 +144,7 @@ tidemark_server::settings! {
     /// Sites with larger quotas.
     #[derive(Clone, Debug)]
     pub(crate) struct SiteMultiples {
-        /// Sites with larger quotas, as site=times, separated by commas
+        /// Sites with a multiple of these limits, like big.example=20, separated by commas
         site_times: Vec<(String, NonZeroU32)>
             => Flag::new("SITE=TIMES", values::site_times).list().example("big.example=20").under("Limits of each site"),
     }
@@ -162,7 +162,7 @@ tidemark_server::settings! {
     pub(crate) struct LogSettings {
         /// Log filter: error, warn, info, debug or trace, also per module
         ///
-        /// The log goes to stderr. info,tidemark_node=debug logs more of one module. Levels above info cost speed.
+        /// The log goes to stderr. info,tidemark_node=debug logs more of one module. debug and trace cost speed.
         pub(crate) log: String = "info".to_owned() => Flag::new("FILTER", values::log_filter).format(String::clone).under("Program"),
 
         pub(crate) form: LogFormatOption => Flatten,

@@ -39,7 +39,7 @@ tidemark_server::settings! {
 
         /// Name of the node, unique in the cluster: letters, digits, and - _ . :
         ///
-        /// The name decides about the shards: with another name, a node gets other shards. By default it derives from the address of
+        /// The name determines the shards: with another name, a node gets other shards. By default it derives from the address of
         /// --listen, like 127.0.0.1-7100, or node-7100 for all interfaces.
         id: Option<NodeId> => Flag::new("NAME", str::parse::<NodeId>).optional().example("n1").under("Cluster"),
 
@@ -54,7 +54,7 @@ tidemark_server::settings! {
         /// Owners of a shard are spread over zones, so that a failed zone takes away only one of them.
         pub(crate) zone: Option<Zone> => Flag::new("NAME", str::parse::<Zone>).optional().example("rack-1").under("Cluster"),
 
-        /// Run a coordinator in the same process
+        /// Also run a coordinator, for queries and the dashboard
         ///
         /// The process then also answers queries, on --http. This is simple, but node and coordinator share their cores, and fail together.
         pub(crate) single: bool => Flag::new("BOOL", BoolValueParser::new()).format(ToString::to_string).under("Cluster")
@@ -63,7 +63,7 @@ tidemark_server::settings! {
         /// Address of the coordinator for HTTP and gRPC, with --single [default: 127.0.0.1:8100]
         http: Option<SocketAddr> => Flag::address().optional().example("127.0.0.1:8100").under("Cluster"),
 
-        /// Path of a proxy that serves the coordinator below it, like /stats, with --single
+        /// Path below which a proxy serves the coordinator, like /stats, with --single
         ///
         /// Only for a proxy that forwards the path. One that removes it needs no setting.
         proxy_path: Option<ProxyPath> => Flag::new("PATH", str::parse::<ProxyPath>).optional().example("/stats").under("Cluster"),

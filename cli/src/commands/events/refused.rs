@@ -23,7 +23,7 @@ use tidemark_refused::json::{refused_event_text, refused_to_json, refused_to_tab
 /// Options for refused events.
 #[derive(Clone, Debug, Args)]
 pub(super) struct RefusedOptions {
-    /// Print refused events instead, with the reasons. Limits: --site, --since and --reason
+    /// Print refused events instead, with the reasons; filter them by --site, --since and --reason
     #[arg(long, conflicts_with_all = ["url", "visitor", "from", "to", "conditions", "follow", "timezone"])]
     pub(super) refused: bool,
 

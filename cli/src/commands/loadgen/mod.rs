@@ -67,7 +67,7 @@ pub(crate) struct LoadgenOptions {
     #[arg(long, value_name = "RATES", value_parser = rate, value_delimiter = ',', conflicts_with_all = ["spike", "find_max"])]
     steps: Vec<f64>,
 
-    /// Rate during the third fifth of the duration; --rate otherwise
+    /// Rate from 40% to 60% of the duration; --rate otherwise
     #[arg(long, value_name = "RATE", value_parser = rate, conflicts_with = "find_max")]
     spike: Option<f64>,
 
@@ -87,7 +87,7 @@ pub(crate) struct LoadgenOptions {
 
     /// Longest time that an event waits in a batch, 1ms to 1s
     ///
-    /// The default is that of our client. A longer time makes larger blocks, which cost the cluster less. Latencies include it.
+    /// The default is that of the Rust client. A longer time makes larger blocks, which cost the cluster less. Latencies include it.
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = default_linger())]
     linger: Duration,
 

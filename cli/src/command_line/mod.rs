@@ -3,6 +3,8 @@
 //! Owns: the commands, the environment variables of settings, and reading the `--config` file.
 //! Does not own: the settings themselves (`settings`), what commands do.
 
+mod help;
+
 use crate::commands::alerts::AlertsOptions;
 use crate::commands::certs::CertsOptions;
 use crate::commands::check::CheckOptions;
@@ -58,13 +60,19 @@ DURATION is a number and a unit: 500ms, 2s, 90min, 48h, 20years. SIZE is a whole
 (powers of 1024), or KB, MB, GB or TB (powers of 1000). Separate the values of a list by commas, or repeat the flag; \
 in the file they are an array. A list replaces the default list.";
 
-/// Sources of settings and of further help, printed at the end of the program's help.
-const CLOSING_HELP: &str = "\
-Every setting of demo, node, coordinator and edge is a flag, an environment variable and a key of the --config file: \
---accept-late, TIDEMARK_ACCEPT_LATE, accept_late. A flag overrides the environment, which overrides the file.
+/// Printed at the end of the help of every server command.
+const SETTING_SOURCES: &str = "\
+Every setting is a flag, an environment variable and a key of the --config file: --log-format, TIDEMARK_LOG_FORMAT, log_format. \
+A flag overrides the environment, which overrides the file.";
 
-\
-`tidemark docs` shows the manual. Names like docs/edge.md in messages are its pages: `tidemark docs docs/edge.md`.";
+/// Printed at the end of the help of every store command.
+const STORE_ACCESS: &str = "\
+This command opens the store itself, and needs no running node. Name the store with --data, --store or a node's --config. \
+The store records the shards, schema, time zones and retention of its nodes; these take the place of the defaults.";
+
+const CLOSING_HELP: &str = "\
+Start with `tidemark demo`. `tidemark COMMAND -h` shows the common options of a command, and `tidemark help COMMAND` all of them. \
+`tidemark docs` shows the manual, and the pages that messages name.";
 
 /// Real-time web analytics in memory: what is happening on every URL, right now
 #[derive(Debug, Parser)]
@@ -81,79 +89,115 @@ pub(crate) struct CommandLine {
     pub(crate) command: Command,
 }
 
-/// Commands of the program.
+/// Commands of the program. Each needs a group in `help.rs`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a demo: three nodes, a coordinator and generated traffic in one process
+    /// Run a cluster with generated traffic, and its dashboard
+    ///
+    /// Three nodes and a coordinator run in one process.
     Demo(DemoSettings),
-    /// Run a node: stores events, counts them, and answers its part of queries
+    /// Run a node, which stores and counts events
+    ///
+    /// With --single, one process is a whole installation, with queries and the dashboard. In a cluster, nodes find each other through
+    /// --seeds and share one --store, and coordinators answer the queries.
+    #[command(
+        after_help = "Examples:\n  tidemark node --single\n  tidemark node --config /etc/tidemark/node.toml"
+    )]
     Node(Box<NodeSettings>),
-    /// Run a coordinator: answers queries over all nodes, and accepts posted events
+    /// Run a coordinator, which serves queries and the dashboard
+    ///
+    /// It merges the answers of all nodes, and forwards posted events to them. It stores no events.
+    #[command(
+        after_help = "Examples:\n  tidemark coordinator --seeds 127.0.0.1:7100\n  tidemark coordinator --config /etc/tidemark/coordinator.toml"
+    )]
     Coordinator(Box<CoordinatorSettings>),
-    /// Run an edge: accepts events from browsers and servers, and delivers them to nodes
+    /// Run an edge, which collects events from browsers and servers
+    ///
+    /// It serves the tracker script, and keeps events on disk until nodes have them.
+    #[command(
+        after_help = "Examples:\n  tidemark edge --sites example.com\n  tidemark edge --config /etc/tidemark/edge.toml"
+    )]
     Edge(Box<EdgeSettings>),
-    /// Create a CA and certificates for members
+    /// Create TLS certificates, and a CA that signs them
     Certs(CertsOptions),
-    /// Create, list and revoke tokens
+    /// Create, list and revoke access tokens
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Create all secrets of a cluster: certificates, tokens and the gossip key
+    /// Create the certificates, tokens and gossip key of a cluster
     MakeSecrets(SecretsOptions),
-    /// Query a coordinator and print the answer
+    /// Print views, visitors and other numbers of a site
     Query(QueryOptions),
-    /// Compare the numbers with those of another product or cluster, and explain the differences
+    /// Explain how the numbers differ from another product or cluster
     Compare(Box<CompareOptions>),
-    /// Print single events, the newest first, follow them, or see which were refused
+    /// List or follow single events, or see which were refused
     Events(EventsOptions),
-    /// Check that a site is counted right, and print problems with their remedies
+    /// Check that a site is counted right, and suggest remedies
     Check(CheckOptions),
     /// Show the answer to a query as a live table
     Watch(WatchOptions),
-    /// Offer numbers and alerts to AI assistants, over the Model Context Protocol
+    /// Serve numbers to AI assistants (Model Context Protocol)
     Mcp(McpOptions),
-    /// Test an alert: send its summary now, and print the result of each receiver
+    /// Test an alert by sending its summary to its receivers now
+    #[command(after_help = "Example:\n  tidemark alerts --test editors")]
     Alerts(AlertsOptions),
-    /// Import access logs: events keep their times, and each line counts once
+    /// Import access logs with their times; each line counts once
     Import(ImportCommand),
-    /// Consume a Kafka topic: each message counts once
+    /// Read events from a Kafka topic; each message counts once
     Consume(ConsumeOptions),
     /// Replay access logs as current events, to try things out
     Replay(ReplayCommand),
-    /// Generate load at a fixed rate, measure latencies, and verify the counts
+    /// Generate load, measure latencies, and verify the counts
     Loadgen(Box<LoadgenOptions>),
     /// Print what runs, what it costs, and when the disks will be full
     Status(StatusOptions),
-    /// Print the members of a cluster with their state, shards and lag
+    /// List nodes and coordinators with their state, shards and lag
     Members(MembersOptions),
-    /// Check a running cluster, and print problems with their remedies
+    /// Find problems of a running cluster, and suggest remedies
     Doctor(DoctorOptions),
-    /// Print the owners of each shard
+    /// Print the nodes that own each shard
     Placement(NodeOptions),
-    /// Drain a node: it hands over uncommitted events, leaves the cluster and stops
+    /// Stop a node after it has handed over its uncommitted events
+    ///
+    /// The node that --node names leaves the cluster, and its process ends.
+    #[command(after_help = "Example:\n  tidemark drain --node http://node-3:7100")]
     Drain(NodeOptions),
-    /// Print the fate of a site's events: received = counted + duplicate + rejected
+    /// Print how many events were counted, duplicate or rejected
+    ///
+    /// The three numbers add up to the events that nodes received.
+    #[command(after_help = "Example:\n  tidemark receipt --site example.com --since 1d")]
     Receipt(ReceiptOptions),
-    /// Recount raw events, and compare the result with all stored counts
+    /// Check stored history by recounting its events
+    #[command(after_help = "Example:\n  tidemark verify --since 7d")]
     Verify(VerifyOptions),
-    /// Recount a site's raw events under the current schema, and replace the stored counts
+    /// Recount a site's stored events under the current schema
+    ///
+    /// The result replaces the stored counts. It needs the raw events, which nodes keep for --keep-raw.
+    #[command(after_help = "Example:\n  tidemark rebuild --site example.com --since 7d")]
     Rebuild(RebuildOptions),
     /// List or delete expired history (nodes delete it every hour)
+    #[command(after_help = "Example:\n  tidemark retain --keep-raw 7d")]
     Retain(RetainOptions),
-    /// Delete the events of one visitor from the archive; numbers stay
+    /// Remove one visitor's identity from stored events
+    ///
+    /// The events lose the visitor's hash, their ids, properties and exact times, and searches no longer find them. They still count
+    /// in views, sums and percentiles. Numbers of visitors that are counted from these hashes drop by one. Backups and events that
+    /// were sent to destinations do not change.
+    #[command(after_help = "Example:\n  tidemark forget --site example.com --visitor ann --dry-run")]
     Forget(ForgetOptions),
-    /// Add a backup of the store, while nodes run
+    /// Back up the store of history, while nodes run
     Backup(BackupOptions),
-    /// Make an empty location the store as it was at a backup
+    /// Restore a backup into an empty store
     Restore(RestoreOptions),
     /// Move the store to a shared folder or a bucket, while nodes run
     Move(MoveOptions),
-    /// Print the Parquet files with committed data, for other programs
+    /// List Parquet files of history, for other programs to read
+    #[command(after_help = "Example:\n  tidemark segments --since 1d --kind raw")]
     Segments(SegmentsOptions),
-    /// Write tables of history for other engines, in the format of Delta Lake (nodes with `tables` do so by themselves)
+    /// Write history as Delta Lake tables, for other query engines
     Tables(TablesOptions),
     /// Print a page of the manual, or list the pages
     Docs(DocsOptions),
-    /// Print the script with which a shell completes commands and flags
+    /// Print a shell script that completes commands and flags
     Completions(CompletionsOptions),
     /// Write the man pages of all commands to a folder
     Man(ManOptions),
@@ -189,7 +233,7 @@ impl Command {
 /// # Errors
 /// Errors of clap, which include help and version.
 pub(crate) fn parse(arguments: &[OsString]) -> Result<CommandLine, clap::Error> {
-    let mut command = command();
+    let mut command = help::for_arguments(command(), arguments);
     let with_environment = with_trimmed_environment(&command, arguments, |name| std::env::var(name).ok());
     let parse = |command: &clap::Command| {
         let matches = command.clone().try_get_matches_from(&with_environment);
@@ -221,9 +265,11 @@ pub(crate) fn command() -> clap::Command {
         arg.env(variable)
     };
     let is_server = |command: &clap::Command| SERVER_COMMANDS.contains(&command.get_name());
-    let command = CommandLine::command().mut_subcommands(manual::with_hints).mut_subcommands(|command| {
+    let command = help::with_groups(CommandLine::command());
+    let command = command.mut_subcommands(manual::with_hints).mut_subcommands(|command| {
         if is_server(&command) {
-            command.after_long_help(VALUE_SYNTAX).mut_args(with_variable)
+            let closing = help::closing_with(&command, &format!("{SETTING_SOURCES}\n\n{VALUE_SYNTAX}"));
+            command.after_long_help(closing).mut_args(with_variable)
         } else {
             command
         }
@@ -232,7 +278,10 @@ pub(crate) fn command() -> clap::Command {
     let is_setting = |arg: &Arg| keys.contains(arg.get_id().as_str()) || arg.get_id() == "config";
     command.mut_subcommands(|command| {
         if STORE_COMMANDS.contains(&command.get_name()) {
-            command.mut_args(|arg| if is_setting(&arg) { with_variable(arg) } else { arg })
+            let closing = help::closing_with(&command, STORE_ACCESS);
+            command
+                .after_long_help(closing)
+                .mut_args(|arg| if is_setting(&arg) { with_variable(arg) } else { arg })
         } else {
             command
         }
