@@ -26,17 +26,15 @@ fn an_installed_program_prints_the_manual_beside_it() {
     let section = "## Mail, `smtp`\n\n```sh\n# a comment\n```\n\n### Ports\n\n";
     let page = format!("# Boards\n\n{section}## Walls\n");
     fs::write(docs.join("boards.md"), &page).unwrap();
-    fs::write(docs.join("mail.md"), "Moved to [Mail](boards.md#mail-smtp).\n").unwrap();
     fs::write(prefix.path().join("outside.md"), "# Outside\n").unwrap();
     let print = |page: &[&str]| Command::new(&program).arg("docs").args(page).output().unwrap();
 
     let list = stdout(&print(&[]));
-    assert!(list.contains("Boards") && !list.contains("  mail"), "{list}");
+    assert!(list.contains("Boards"), "{list}");
     for name in ["boards", "boards.md", "docs/boards.md", "../docs/boards.md"] {
         assert_eq!(stdout(&print(&[name])), page, "{name}");
     }
     assert_eq!(stdout(&print(&["boards#mail-smtp"])), section);
-    assert_eq!(stdout(&print(&["docs/mail.md"])), section);
     let without_heading = print(&["boards#a-comment"]);
     assert_eq!(stdout(&without_heading), page);
     assert!(stderr(&without_heading).contains("no heading"));
@@ -45,6 +43,23 @@ fn an_installed_program_prints_the_manual_beside_it() {
         assert_eq!(refusal.status.code(), Some(2), "{name}");
         assert!(stderr(&refusal).contains("lists the pages"), "{name}");
     }
+}
+
+#[test]
+fn names_of_released_manuals_lead_to_their_subjects() {
+    let names = [
+        ("README", "# Tidemark\n"),
+        ("docs/trackers.md", "## Keep its tracker\n"),
+        ("trackers#what-counts", "### What counts\n"),
+        ("docs/history.md#Restore", "## Restore\n"),
+        ("../docs/decisions/README.md", "# Design decisions\n"),
+        ("decisions/0037-fixed-shard-count", "## 37. "),
+        ("bench/README.md", "# Benchmarks\n"),
+    ];
+    for (name, start) in names {
+        assert!(stdout(&run(&["docs", name])).starts_with(start), "{name}");
+    }
+    assert!(!stdout(&run(&["docs"])).contains("  trackers"));
 }
 
 #[test]

@@ -56,7 +56,7 @@ def check(report, program):
 
 
 def has_all_attributes():
-    attributes = set(re.findall(r"`data-([a-z]+)", (ROOT / "docs/edge.md").read_text()))
+    attributes = set(re.findall(r"`data-([a-z]+)", (ROOT / "docs/tracker.md").read_text()))
     options = set(re.findall(r"^  (\w+)\??:", (DEPLOY / "npm/types.d.ts").read_text(), re.M))
     missing = {{"api": "edge", "dim": "dimensions"}.get(name, name) for name in attributes} - options
     expect(attributes and not missing, f"deploy/npm lacks the options {missing}")

@@ -1,4 +1,4 @@
-// Tidemark's tracker: sends views, engaged time, load times and clicked links of a page to an edge, without cookies. docs/edge.md describes its use.
+// Tidemark's tracker: sends views, engaged time, load times and clicked links of a page to an edge, without cookies. docs/tracker.md describes its use.
 //
 // The edge serves it without comment lines and indentation, so no text may span several lines.
 (function () {

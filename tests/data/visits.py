@@ -4,7 +4,7 @@ visits.py make LINES DAYS FILE    writes a log in the combined format that begin
 visits.py count FILE              prints visits, bounces, entries and exits as JSON: of all time, by day, and by URL
 
 A visit ends after 30 minutes without a view. Days are in UTC; local_days.py counts by local days. A view that continues a visit corrects
-the exit and the bounce of the view before it in its own day, as docs/numbers.md describes.
+the exit and the bounce of the view before it in its own day, as docs/visits.md describes.
 """
 
 import json

@@ -90,14 +90,25 @@ fn a_broken_link_is_found() {
 }
 
 #[test]
-fn a_link_to_a_stub_is_found() {
-    let folder = tempfile::tempdir().unwrap();
-    let page = folder.path().join("page.md");
-    let stub = folder.path().join("old.md");
-    fs::write(&page, "[a](old.md)\n").unwrap();
-    fs::write(&stub, "Moved to [Page](page.md).\n").unwrap();
-    assert_eq!(links::broken(folder.path(), &page), ["page.md:1: old.md: the page has moved"]);
-    assert!(links::broken(folder.path(), &stub).is_empty());
+fn messages_comments_and_rules_name_only_existing_pages() {
+    let mut files = Vec::new();
+    for extension in ["rs", "proto", "toml", "yml", "yaml", "json", "py", "js", "mjs", "ts", "tsx"] {
+        collect(&repository(), extension, &mut files);
+    }
+    // These tests make up pages, and ask for old names.
+    files.retain(|file| !file.ends_with(file!()) && !file.ends_with("cli/tests/manual.rs"));
+    let mut missing = Vec::new();
+    for file in files {
+        let pages = links::missing_pages(&repository(), &fs::read_to_string(&file).unwrap());
+        missing.extend(pages.iter().map(|page| format!("{}: {page}", shown(&file))));
+    }
+    assert!(missing.is_empty(), "pages that do not exist:\n{}", missing.join("\n"));
+}
+
+#[test]
+fn a_missing_page_in_code_is_found() {
+    let code = "See docs/edge.md. `docs/gone.md`, docs/edge.md#guarantees and (../docs/edge.md#gone)";
+    assert_eq!(links::missing_pages(&repository(), code), ["docs/gone.md", "docs/edge.md#gone"]);
 }
 
 #[test]
@@ -207,28 +218,14 @@ fn a_diary_entry_is_found() {
 }
 
 #[test]
-fn every_page_is_linked_from_the_readme() {
-    let readme = Page::of(&fs::read_to_string(repository().join("README.md")).unwrap());
-    let linked: Vec<&str> =
-        readme.links.iter().map(|link| link.to.split('#').next().unwrap_or_default()).collect();
-    let entries = fs::read_dir(repository().join("docs")).unwrap();
-    let names = entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned());
-    let mut pages: Vec<String> =
-        names.filter(|name| name.ends_with(".md")).map(|name| format!("docs/{name}")).collect();
-    pages.push("docs/decisions/README.md".to_owned());
-    pages.sort_unstable();
-    pages.retain(|page| !linked.contains(&page.as_str()) && !links::is_stub(&repository().join(page)));
-    assert!(pages.is_empty(), "pages without a link in README.md: {}", pages.join(", "));
-}
-
-#[test]
-fn the_readme_and_the_architecture_have_the_same_drawing_and_story() {
-    let read = |path: &str| fs::read_to_string(repository().join(path)).unwrap();
-    let readme = read("README.md");
-    let (_, rest) = readme.split_once("## The system in one picture\n").unwrap();
-    let (slide, _) = rest.split_once("\n## ").unwrap();
-    assert!(slide.contains("6. **Kept.**"), "{slide}");
-    assert!(read("ARCHITECTURE.md").contains(slide), "ARCHITECTURE.md lacks this:\n{slide}");
+fn every_page_is_linked_from_the_index() {
+    let docs = repository().join("docs");
+    let index = docs.join("README.md");
+    let links = Page::of(&fs::read_to_string(&index).unwrap()).links;
+    let mut pages = Vec::new();
+    collect(&docs, "md", &mut pages);
+    pages.retain(|page| *page != index && !links.iter().any(|link| docs.join(&link.to) == *page));
+    assert!(pages.is_empty(), "pages without a link in docs/README.md: {pages:?}");
 }
 
 #[test]
@@ -238,7 +235,7 @@ fn paths_in_documents_exist() {
     collect(&repository(), "rs", &mut files);
     let names: Vec<String> =
         files.iter().map(|file| file.file_name().unwrap().to_string_lossy().into_owned()).collect();
-    for document in ["ARCHITECTURE.md", "CONTRIBUTING.md"] {
+    for document in ["ARCHITECTURE.md", "CONTRIBUTING.md", "tests/README.md"] {
         let file = repository().join(document);
         let page = Page::of(&fs::read_to_string(&file).unwrap());
         let found = words::missing_paths(&repository(), &names, &page);

@@ -1,6 +1,6 @@
 //! Segments in DuckDB: plain SQL over committed segments gives the same answers as Tidemark.
 //!
-//! The test runs the SQL of `docs/tables.md` unchanged.
+//! The test runs the SQL of `docs/segments.md` unchanged.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 mod duck;
@@ -42,16 +42,16 @@ fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or_else(|| panic!("{value} is no whole number"))
 }
 
-/// Returns the SQL of `docs/tables.md` on rollup segments.
+/// Returns the SQL of `docs/segments.md` on rollup segments.
 fn documented_sql() -> String {
     sql_blocks().swap_remove(0)
 }
 
-/// Returns the blocks of SQL in `docs/tables.md`.
+/// Returns the blocks of SQL in `docs/segments.md`.
 fn sql_blocks() -> Vec<String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs/tables.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs/segments.md");
     let page = std::fs::read_to_string(page).unwrap();
-    let (_, section) = page.split_once("## Read segments with DuckDB").unwrap();
+    let (_, section) = page.split_once("# Read segments with DuckDB").unwrap();
     let blocks = section.split("```sql\n").skip(1);
     blocks.map(|after| after.split_once("```").unwrap().0.to_owned()).collect()
 }

@@ -1,5 +1,5 @@
 //! Client examples: those of `deploy/examples` in other languages, each with its own tests, `client/examples`, and the views of
-//! `docs/tables.md`.
+//! `docs/live-sql.md`.
 //!
 //! Owns: installing their packages from the indexes of their languages, or printing the reason why that is not possible.
 //! Does not own: the tests in other languages (`deploy/examples/*`, `seam`), which start the program themselves.

@@ -233,7 +233,7 @@ fn warn_of_missing_defaults(schema: &Schema) {
     let missing = schema.missing_defaults().join(",");
     if !missing.is_empty() {
         let remedy = "use only --add-dimensions and --add-measures, with other names than these: \
-                      docs/numbers.md#your-own-dimensions-and-measures";
+                      docs/schema.md";
         tracing::warn!(%missing, remedy, "the schema lacks names that the dashboard needs");
     }
 }

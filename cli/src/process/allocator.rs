@@ -7,7 +7,7 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// jemalloc settings, which jemalloc reads under this name at the start (docs/decisions/README.md, decision 35):
+/// jemalloc settings, which jemalloc reads under this name at the start (docs/decisions.md, decision 35):
 /// * Memory that was free for a second goes back to the system. A background thread returns it, because idle threads do not, and the memory
 ///   of the process would look like a leak.
 /// * No huge pages, even if they are the system's default: the kernel would clear 2 MiB for each small use.

@@ -25,7 +25,7 @@ tidemark_server::settings! {
         /// Alerts and summaries by name, as name={site="example.com", slack="https://..."}
         ///
         /// They tell of pages, sections and sites with far more or far fewer views than usual. The configuration file can have a table for
-        /// each, [alerts.NAME]; docs/dashboard.md explains its keys. Of the nodes that have an alert, one sends its messages.
+        /// each, [alerts.NAME]; docs/alerts.md explains its keys. Of the nodes that have an alert, one sends its messages.
         /// Each separate coordinator that has it sends them as well.
         pub(crate) alerts: Vec<NamedAlert> => Flag::new("NAME=TABLE", alert).repeated().secret().under("Alerts")
             .example(r#"editors={site="example.com", slack="https://hooks.slack.com/services/..."}"#),

@@ -208,7 +208,7 @@ fn the_example_file_of_a_coordinator_has_a_seed_and_its_defaults() {
 #[test]
 fn the_example_file_of_an_edge_has_a_site_and_its_defaults() {
     let introduction =
-        "All values except `sites` are defaults. docs/edge.md describes how to add the tracker to a page.";
+        "All values except `sites` are defaults. docs/tracker.md describes how to add the tracker to a page.";
     let own_lines = [r#"sites = ["example.com"]"#];
     let text = example_file("edge", "edge.toml", introduction, &own_lines);
     check_or_write("deploy/edge.toml", &text);

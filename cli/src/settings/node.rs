@@ -101,7 +101,7 @@ tidemark_server::settings! {
 
         /// Services that get committed events, as NAME={kind="file", address="/folder"}
         ///
-        /// The configuration file can have a table for each instead: [destinations.NAME]. docs/tables.md describes its settings. Give all
+        /// The configuration file can have a table for each instead: [destinations.NAME]. docs/destinations.md describes its settings. Give all
         /// nodes the same ones.
         destinations: Vec<DestinationSettings> => Flag::new("DESTINATION", str::parse::<DestinationSettings>).repeated().under("Storage")
             .example(r#"archive={kind="file", address="/var/lib/tidemark/archive"}"#),

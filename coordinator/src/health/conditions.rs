@@ -1,6 +1,6 @@
 //! The table of conditions.
 //!
-//! Owns: each condition with its thresholds, texts and alert. The table in `docs/runbook.md` and the rules in `deploy/grafana/alerts.yml`
+//! Owns: each condition with its thresholds, texts and alert. The table in `docs/conditions.md` and the rules in `deploy/grafana/alerts.yml`
 //! are made from it.
 //! Does not own: the evidence (`evidence`, `visit`).
 

@@ -191,7 +191,7 @@ export function classOf(key, classes) {
   return value % classes;
 }
 
-// Applies a change to the rows of the previous answer. docs/querying.md describes the rule.
+// Applies a change to the rows of the previous answer. docs/live.md describes the rule.
 export function applyChange(rows, change) {
   const removed = new Set([...change.gone, ...change.changed.map((placed) => placed.row)].map(keyOf));
   const classes = new Set(change.replaced?.classes);

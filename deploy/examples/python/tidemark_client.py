@@ -192,7 +192,7 @@ def class_of(key: tuple[str, ...], classes: int) -> int:
 
 
 def apply_change(rows: list, change) -> list:
-    """Applies a change to the rows of the previous answer. docs/querying.md describes the rule."""
+    """Applies a change to the rows of the previous answer. docs/live.md describes the rule."""
     removed = {key_of(row) for row in change.gone} | {key_of(placed.row) for placed in change.changed}
     rows = [row for row in rows if key_of(row) not in removed]
     if change.HasField("replaced"):

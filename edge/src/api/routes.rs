@@ -79,7 +79,7 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
     let mut routes = Routes::default();
     // Filter lists do not block the short names.
     for path in ["/tidemark.js", "/s.js"] {
-        routes = routes.route(script(path, "The tracker").manual("edge.md#on-a-page"), http::tracker);
+        routes = routes.route(script(path, "The tracker").manual("tracker.md"), http::tracker);
     }
     for path in ["/v1/collect", "/e"] {
         let collect = Route::post(path, Open, "Send events")
@@ -94,7 +94,7 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
     routes
         .route(
             Route::get("/t.gif", Open, "Send one event with an image")
-                .manual("edge.md")
+                .manual("tracker.md")
                 .parameters(&[Field::SITE, URL.or_absent(), KIND, REFERRER, VISITOR])
                 .reply(200, &[http::PIXEL])
                 .errors(http::REFUSALS),
@@ -114,7 +114,7 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
         .merge(trackers::routes())
         .route(
             Route::get("/readyz", Open, "Readiness for events")
-                .manual("runbook.md#health-checks")
+                .manual("observing.md#health-checks")
                 .reply(200, &[Json(READINESS)])
                 .reply(503, &[Json(READINESS)]),
             http::readyz,

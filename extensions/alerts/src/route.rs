@@ -51,7 +51,7 @@ const INCIDENT: Shape = Object(
 
 pub(crate) fn routes(statuses: Vec<SharedStatus>) -> Routes {
     let route = Route::get("/v1/alerts", Requirement::QUERY, "Alerts and their recent incidents")
-        .manual("assistants.md#alerts-over-http")
+        .manual("alerts.md#alerts-over-http")
         .parameters(&[Field::SITE.or_absent()])
         .reply(200, &[Content::Json(REPLY)]);
     Routes::default().route(route, get).with_state(Arc::new(statuses))

@@ -37,7 +37,7 @@ struct TestRoute {
 pub(crate) fn routes(api: &CoordinatorApi, alerts: &[AlertConfig]) -> Routes {
     let state = TestRoute { api: api.clone(), alerts: alerts.to_vec(), running: Semaphore::new(1) };
     let route = Route::post("/v1/alerts/test", Requirement::ADMIN, "Send the summary of an alert now")
-        .manual("dashboard.md#the-morning-mail")
+        .manual("alerts.md#the-morning-mail")
         .parameters(&[Field::optional("name", Text).about("Name of the alert, if there are several.")])
         .reply(200, &[Content::Json(REPLY)])
         .asks_nodes();

@@ -78,7 +78,7 @@ impl Extension for CompareRoute {
         let permits = Arc::new(Semaphore::new(MAX_COMPARISONS));
         let route =
             Route::post("/v1/compare", Requirement::QUERY, "Compare with the export of another product")
-                .manual("switch.md#compare-the-numbers")
+                .manual("compare.md")
                 .parameters(PARAMETERS)
                 .body(&[Content::CSV, Content::Media("application/octet-stream")])
                 .reply(200, &[Content::Json(REPORT)])

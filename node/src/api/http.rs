@@ -52,7 +52,7 @@ impl Pages {
             )
             .route(
                 Route::get("/readyz", Requirement::Open, "Readiness for events and queries")
-                    .manual("runbook.md#health-checks")
+                    .manual("observing.md#health-checks")
                     .reply(200, &[Content::TEXT])
                     .reply(503, &[Content::TEXT]),
                 move || async move { readiness(&shards, &recovered, &drain, &routing) },

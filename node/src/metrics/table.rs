@@ -167,7 +167,7 @@ tidemark_server::metrics! {
         failures: Counter,
         /// Segments that expired before their events were exported. Must stay 0.
         segments_expired: Counter,
-        /// Segments that wait in the archive.
+        /// Segments that wait in the store.
         segments_waiting: Gauge,
         /// End of the first bucket that waits; 0: none.
         waiting_since_timestamp_seconds: Gauge,

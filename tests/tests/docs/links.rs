@@ -1,6 +1,6 @@
 //! Checks links between documents.
 //!
-//! Owns: checking that the target of a relative link exists within the repository, and is not the stub of a page that has moved.
+//! Owns: checking that the target of a relative link exists within the repository, and so does each page that code names.
 //! Does not own: links to other sites, which tests never open.
 
 use super::markdown::Page;
@@ -18,10 +18,18 @@ pub(crate) fn broken(repository: &Path, file: &Path) -> Vec<String> {
     broken.collect()
 }
 
-/// Returns true if the file only links to the new place of a page. Stubs keep links from outside working.
-pub(crate) fn is_stub(file: &Path) -> bool {
-    file.extension().is_some_and(|extension| extension == "md")
-        && fs::read_to_string(file).is_ok_and(|text| text.starts_with("Moved to "))
+/// Returns the pages and sections that code names, like `docs/edge.md#guarantees`, and that do not exist.
+pub(crate) fn missing_pages(repository: &Path, code: &str) -> Vec<String> {
+    let words = code.split(|letter: char| !letter.is_ascii_alphanumeric() && !"/.#_-".contains(letter));
+    let mut missing = Vec::new();
+    for word in words {
+        let name = word.trim_start_matches("../").trim_end_matches(['.', '#']);
+        let is_page = name.starts_with("docs/") && name.contains(".md");
+        if is_page && lost(repository, &repository.join("README.md"), &Page::of(""), name).is_some() {
+            missing.push(name.to_owned());
+        }
+    }
+    missing
 }
 
 /// Returns the reason why a link is broken; `None` if it is valid or external.
@@ -41,9 +49,6 @@ fn lost(repository: &Path, file: &Path, page: &Page, to: &str) -> Option<String>
     };
     if !target.exists() {
         return Some("there is no such file".to_owned());
-    }
-    if is_stub(&target) {
-        return Some("the page has moved".to_owned());
     }
     let anchor = anchor?;
     let there = match path {

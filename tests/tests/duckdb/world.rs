@@ -38,7 +38,7 @@ const SETTINGS: [&str; 14] = [
 ];
 const BUSY_VISITORS: usize = 3_000;
 const BUSY_PAGES: usize = 18_000;
-/// View of `docs/tables.md`, stored as a table so that files are read only once.
+/// View of `docs/segments.md`, stored as a table so that files are read only once.
 pub(crate) const TABLE: &str = "SET TimeZone = 'UTC';
 SET VARIABLE segments = (SELECT string_split(trim(content, E'\\n'), E'\\n') FROM read_text('segments.txt'));
 CREATE TABLE history AS SELECT * FROM read_parquet(getvariable('segments'), union_by_name = true);

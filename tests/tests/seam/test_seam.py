@@ -1,4 +1,4 @@
-"""Runs the views of docs/tables.md in DuckDB and ClickHouse at random moments, while events arrive, commit and are compacted.
+"""Runs the views of docs/live-sql.md in DuckDB and ClickHouse at random moments, while events arrive, commit and are compacted.
 
     TIDEMARK_PROGRAM=target/debug/tidemark python test_seam.py [SECONDS]
 
@@ -28,7 +28,7 @@ import duckdb
 import duckdb_extensions
 from chdb.session import Session
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "tables.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "live-sql.md"
 PROGRAM = os.environ.get("TIDEMARK_PROGRAM", "tidemark")
 SITE = "example.com"
 TIMEOUT = 180
@@ -119,7 +119,7 @@ def send(cluster: Cluster, acknowledged: list[str], stop: threading.Event) -> No
 
 def documented(heading: str, block: int, cluster: Cluster) -> list[str]:
     """Returns the statements of a block of SQL, with the address, the folder and the token of the cluster."""
-    sql = PAGE.read_text().split(f"### {heading}\n")[1].split("```sql\n")[1 + block].split("```")[0]
+    sql = PAGE.read_text().split(f"## {heading}\n")[1].split("```sql\n")[1 + block].split("```")[0]
     header = re.search(r"`(ArrowStream, headers.*?)`", PAGE.read_text())[1]
     sql = re.sub(r"(?m)^--.*$", "", sql).replace("ArrowStream", header).replace("tmk_...", cluster.token)
     sql = re.sub(r"'(/srv/tidemark/)?history/", f"'{cluster.store}/", sql)

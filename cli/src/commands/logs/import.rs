@@ -127,7 +127,7 @@ fn overlap_hint(name: &Path, times: (i64, i64), others: &[(&Path, (i64, i64))]) 
     let (other, _) = others.iter().find(|(_, other)| together(*other))?;
     Some(format!(
         "hint: {} has the same times as {}. If visitors reach several servers, their visits count once per log: merge the logs by time \
-         before the import, as `tidemark docs events` shows",
+         before the import, as `tidemark docs logs` shows",
         name.display(),
         other.display()
     ))

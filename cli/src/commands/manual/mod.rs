@@ -25,13 +25,16 @@ const SOURCES: Option<&str> = match option_env!("TIDEMARK_PACKAGED") {
     None => Some(env!("CARGO_MANIFEST_DIR")),
 };
 
+/// Pages and sections of released manuals that have moved. A line has the old name and the new one, both in the form of `short_name`.
+const ALIASES: &str = include_str!("aliases.txt");
+
 /// Options of `tidemark docs`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
   tidemark docs
   tidemark docs quick-start | less
-  tidemark docs docs/edge.md#privacy")]
+  tidemark docs docs/edge.md#guarantees")]
 pub(crate) struct DocsOptions {
     /// Name or path of a page, with #HEADING for one section [default: list the pages]
     #[arg(value_name = "PAGE")]
@@ -75,6 +78,36 @@ fn split_anchor(name: &str) -> (&str, Option<&str>) {
     name.split_once('#').map_or((name, None), |(path, anchor)| (path, Some(anchor)))
 }
 
+/// Returns the name of a page without the parts that paths and links add: `edge` for `../docs/edge.md`.
+fn short_name(path: &str) -> &str {
+    let name = path.trim_start_matches("../").trim_end_matches('/');
+    let name = name.strip_suffix(".md").unwrap_or(name);
+    let name = name.strip_suffix("/README").unwrap_or(name);
+    name.strip_prefix("docs/").unwrap_or(name)
+}
+
+fn aliases() -> impl Iterator<Item = (&'static str, &'static str)> {
+    ALIASES.lines().filter_map(|line| line.split_once(' '))
+}
+
+/// Returns the page and the anchor that a name leads to today.
+fn resolve(name: &str) -> (&str, Option<&str>) {
+    let (path, anchor) = split_anchor(name);
+    let page = short_name(path);
+    for (old, new) in aliases() {
+        let (old_page, old_anchor) = split_anchor(old);
+        if old_page != page {
+            continue;
+        }
+        let (new_page, new_anchor) = split_anchor(new);
+        let Some(old_anchor) = old_anchor else { return (new_page, anchor.or(new_anchor)) };
+        if anchor.is_some_and(|anchor| anchor.eq_ignore_ascii_case(old_anchor)) {
+            return (new_page, new_anchor);
+        }
+    }
+    (page, anchor)
+}
+
 struct Manual {
     folder: PathBuf,
 }
@@ -97,26 +130,21 @@ impl Manual {
 
     /// Returns a page or section. An earlier name of a page leads to its new place.
     fn text(&self, name: &str) -> anyhow::Result<String> {
-        let (path, anchor) = split_anchor(name);
+        let (page, anchor) = resolve(name);
         let file = self
-            .find(path)
+            .find(page)
             .ok_or_else(|| UsageError::new("the manual has no such page: `tidemark docs` lists the pages"))?;
-        let text = read(&file)?;
-        let Some(target) = page::moved_to(&text) else { return Ok(section_or_all(&text, anchor)) };
-        let (new_path, new_anchor) = split_anchor(target);
-        Ok(section_or_all(&read(&file.with_file_name(new_path))?, anchor.or(new_anchor)))
+        Ok(section_or_all(&read(&file)?, anchor))
     }
 
-    /// Accepts the names of the list, paths as in messages, and links as in pages.
+    /// Returns the file of a page, by its short name.
     fn find(&self, name: &str) -> Option<PathBuf> {
-        let name = name.trim_start_matches("../").trim_end_matches('/');
-        let name = name.strip_suffix(".md").unwrap_or(name);
         if !Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
             return None;
         }
-        let paths = [format!("docs/{name}"), name.to_owned()];
-        let files = paths.iter().flat_map(|path| [format!("{path}.md"), format!("{path}/README.md")]);
-        let mut files = files.filter(|file| !file.starts_with('/')).map(|file| self.folder.join(file));
+        // `README` is that of the project, and `edge` is the page, not the crate.
+        let files = [format!("{name}.md"), format!("docs/{name}.md"), format!("{name}/README.md")];
+        let mut files = files.iter().filter(|file| !file.starts_with('/')).map(|file| self.folder.join(file));
         files.find(|file| file.is_file())
     }
 
@@ -126,9 +154,11 @@ impl Manual {
         let mut names: Vec<String> = entries
             .flatten()
             .filter_map(|entry| Some(entry.path().file_stem()?.to_str()?.to_owned()))
+            .filter(|name| name != "README")
             .collect();
         names.sort();
-        names.extend(["deploy", "README", "ARCHITECTURE", "CONTRIBUTING"].map(str::to_owned));
+        names
+            .extend(["docs", "deploy", "tests", "README", "ARCHITECTURE", "CONTRIBUTING"].map(str::to_owned));
         let mut contents = "`tidemark docs PAGE` prints one of these pages:\n\n".to_owned();
         for name in names {
             let Some(file) = self.find(&name) else { continue };
@@ -157,4 +187,26 @@ fn section_or_all(text: &str, anchor: Option<&str>) -> String {
 
 fn read(file: &Path) -> anyhow::Result<String> {
     fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_alias_leads_from_a_name_that_is_gone_to_one_that_exists() {
+        let manual = Manual { folder: env!("CARGO_MANIFEST_DIR").into() };
+        assert_eq!(aliases().count(), ALIASES.lines().count());
+        for (old, new) in aliases() {
+            assert!(!exists(&manual, old), "the alias {old} hides a page or section");
+            assert!(exists(&manual, new), "{old} leads to {new}, which does not exist");
+            assert_eq!(resolve(old), split_anchor(new));
+        }
+    }
+
+    fn exists(manual: &Manual, name: &str) -> bool {
+        let (name, anchor) = split_anchor(name);
+        let Some(file) = manual.find(name) else { return false };
+        anchor.is_none_or(|anchor| page::section(&read(&file).unwrap(), anchor).is_some())
+    }
 }

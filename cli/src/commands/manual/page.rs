@@ -9,15 +9,9 @@ struct Heading<'a> {
     text: &'a str,
 }
 
-/// Returns the first heading; `None` for a page that has moved.
+/// Returns the first heading.
 pub(super) fn title(page: &str) -> Option<&str> {
     headings(page).first().map(|heading| heading.text)
-}
-
-/// Returns the link of a page that only names its new place.
-pub(super) fn moved_to(page: &str) -> Option<&str> {
-    let (_, link) = page.strip_prefix("Moved to")?.split_once("](")?;
-    link.split_once(')').map(|(target, _)| target)
 }
 
 /// Returns the section with this anchor, including its subsections.

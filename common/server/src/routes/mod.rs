@@ -69,7 +69,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         )
         .route(
             Route::get("/healthz", Requirement::Open, "Health of this process")
-                .manual("runbook.md#health-checks")
+                .manual("observing.md#health-checks")
                 .reply(200, &[Content::TEXT]),
             move || async move { healthy },
         )

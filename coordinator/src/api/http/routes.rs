@@ -45,7 +45,7 @@ fn numbers() -> Routes<Arc<AppState>> {
         )
         .route(
             Route::get("/v1/watch", Requirement::QUERY, "Live answers, as server-sent events")
-                .manual("querying.md#live-answers")
+                .manual("live.md")
                 .parameters(requests::QUERY_PARAMETERS)
                 .parameters(&[FILTER, requests::LIMIT, requests::EVERY, requests::RESUME])
                 .header(Field::optional("Last-Event-ID", Shape::Text).about("The same as `resume`."))
@@ -61,7 +61,7 @@ fn numbers() -> Routes<Arc<AppState>> {
         )
         .route(
             Route::get("/v1/receipts", Requirement::QUERY, "Numbers of events per five minutes")
-                .manual("querying.md#arrow-and-parquet")
+                .manual("downloads.md#arrow-and-parquet")
                 .parameters(&[SITE, FROM, TO, requests::TYPED_FORMAT, PARTIAL])
                 .reply(200, &[ARROW, PARQUET])
                 .asks_nodes(),
@@ -73,7 +73,7 @@ fn numbers() -> Routes<Arc<AppState>> {
                 Requirement::AllSites(Scope::Query),
                 "Health, members and the flow of events",
             )
-            .manual("dashboard.md#the-page-system")
+            .manual("observing.md#the-page-system")
             .reply(200, &[Json(replies::FLOW)])
             .asks_nodes(),
             flow::get,
@@ -178,7 +178,7 @@ fn process() -> Routes<Arc<AppState>> {
         .listing(Route::get("/start", Requirement::Open, "First steps").reply(200, &[HTML]), pages::start)
         .route(
             Route::get("/readyz", Requirement::Open, "Readiness for complete answers")
-                .manual("runbook.md#health-checks")
+                .manual("observing.md#health-checks")
                 .reply(200, &[Json(replies::READINESS)])
                 .reply(503, &[Json(replies::READINESS)]),
             super::readyz,

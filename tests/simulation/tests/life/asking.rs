@@ -209,7 +209,7 @@ async fn follow(coordinator: Link, query: v1::Query, answer: Arc<Mutex<Result<v1
     }
 }
 
-/// Applies a change as docs/querying.md describes it.
+/// Applies a change as docs/live.md describes it.
 fn apply(answer: &mut v1::Answer, change: v1::Change) {
     let changed = change.changed.iter().filter_map(|placed| placed.row.as_ref());
     let removed: Vec<Vec<String>> = change.gone.iter().chain(changed).map(texts).collect();
