@@ -11,10 +11,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 use tidemark_coordinator::health::{Alert, CONDITIONS, Condition, HealthMetrics};
 use tidemark_proto::v1::Severity;
-use tidemark_server::metrics::Table;
+use tidemark_server::metrics::MetricGroup;
 use tidemark_server::{access, telemetry};
 
-const METRICS: [Table; 12] = [
+const METRICS: [MetricGroup; 12] = [
     telemetry::process::TABLE,
     telemetry::CallMetrics::TABLE,
     telemetry::HttpMetrics::TABLE,

@@ -12,9 +12,9 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{ScratchPool, Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
@@ -299,7 +299,7 @@ fn query(name: &str, rows: usize, sites: usize) {
         seq += 1;
     }
     let rows: usize = shards.iter().map(Shard::row_count).sum();
-    let buckets: Vec<Vec<Arc<Bucket>>> =
+    let buckets: Vec<Vec<Arc<Frame>>> =
         shards.iter().map(|shard| shard.buckets().cloned().collect()).collect();
     println!("queries over {rows} live rows of {name}, 64 shards, {} buckets", buckets[0].len());
     for (what, measures, group_by, granularity) in [
@@ -330,7 +330,7 @@ fn query(name: &str, rows: usize, sites: usize) {
     println!();
 }
 
-fn ask(buckets: &[Vec<Arc<Bucket>>], query: &Query) -> Duration {
+fn ask(buckets: &[Vec<Arc<Frame>>], query: &Query) -> Duration {
     let started = Instant::now();
     let context = ScanContext { share: 156, ..ScanContext::default() };
     let found = scan(buckets.iter().map(Vec::as_slice), query, &context);
@@ -341,11 +341,11 @@ fn ask(buckets: &[Vec<Arc<Bucket>>], query: &Query) -> Duration {
 }
 
 /// Runs the same query on several threads, each with a part of the shards, and merges the results, as a node does.
-fn ask_on_all_cores(buckets: &[Vec<Arc<Bucket>>], query: &Query) -> Duration {
+fn ask_on_all_cores(buckets: &[Vec<Arc<Frame>>], query: &Query) -> Duration {
     let started = Instant::now();
     let context = ScanContext { share: 156, ..ScanContext::default() };
     let threads = std::thread::available_parallelism().unwrap().get();
-    let parts: Vec<Vec<Arc<Bucket>>> =
+    let parts: Vec<Vec<Arc<Frame>>> =
         buckets.chunks(buckets.len().div_ceil(threads)).map(<[Vec<_>]>::concat).collect();
     let found: Vec<ScanResult> = std::thread::scope(|scope| {
         let scans: Vec<_> =

@@ -9,9 +9,9 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use std::hint::black_box;
 use std::sync::Arc;
 use tidemark_model::data::block::DecodedBlock;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
@@ -141,7 +141,7 @@ fn ingest(criterion: &mut Criterion) {
 fn answers(criterion: &mut Criterion) {
     let rules = rules(1);
     let shard = filled(&rules, 100);
-    let buckets: Vec<&Bucket> = shard.buckets().map(Arc::as_ref).collect();
+    let buckets: Vec<&Frame> = shard.buckets().map(Arc::as_ref).collect();
     let mut group = criterion.benchmark_group("answers");
     for (name, measures, group_by) in [
         ("top 10 URLs", &["views"][..], &["url"][..]),

@@ -4,12 +4,11 @@
 //!   [`properties`], [`derived_id`], [`rejection`].
 //! * Blocks, the unit of sending, replication and storage: [`split`], [`hot_keys`], [`block`], [`slice`](mod@slice), [`time_filter`], [`site_events`],
 //!   [`coverage`], [`checksum`], [`sharding`].
-//! * Counts: [`shard`], [`bucket`], [`table`], [`rows`], [`measure`], [`schema`], [`fingerprint`], [`cardinality`], [`active`].
+//! * Counts: [`shard`], [`frame`], [`rows`], [`measure`], [`schema`], [`fingerprint`], [`cardinality`], [`active`].
 //! * Shared parts: [`time`], [`calendar`], [`dictionary`], [`digits`], [`similar`], [`text`].
 
 pub mod active;
 pub mod block;
-pub mod bucket;
 pub mod calendar;
 pub mod canonical;
 pub mod cardinality;
@@ -27,6 +26,7 @@ pub mod event_ref;
 pub mod event_table;
 pub mod excerpt;
 pub mod fingerprint;
+pub mod frame;
 pub mod hot_keys;
 pub mod json;
 pub mod measure;
@@ -43,7 +43,6 @@ pub mod similar;
 pub mod site_events;
 pub mod slice;
 pub mod split;
-pub mod table;
 pub mod text;
 pub mod time;
 pub mod time_filter;
@@ -51,3 +50,5 @@ pub mod timestamp;
 pub mod visitor;
 pub mod visits;
 pub(crate) mod wire;
+
+pub use crate::released::{bucket, table};

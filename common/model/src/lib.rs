@@ -6,7 +6,7 @@
 //! Path of an event through this crate:
 //!
 //! ```text
-//! EventBatch --split--> Blocks --apply--> Shard { Bucket { Table } } --scan--> Partial --merge, finish--> Answer
+//! EventBatch --split--> Blocks --apply--> Shard { Frame } --scan--> Partial --merge, finish--> Answer
 //! ```
 #![forbid(unsafe_code)]
 

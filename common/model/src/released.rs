@@ -5,19 +5,50 @@
 #![allow(deprecated, reason = "these items refer to each other")]
 
 use crate::data::block::ProducerId;
-use crate::data::bucket::Bucket;
 use crate::data::canonical::{self, KeepParams};
 use crate::data::coverage::Coverage;
 use crate::data::derived_id::EVENTS_WITHOUT_TIME;
 use crate::data::fingerprint::SchemaFingerprint;
+use crate::data::frame::Frame;
+use crate::data::rows::FramePart;
+use crate::data::rows::builder::FrameBuilder;
 use crate::data::shard::Shard;
 use crate::data::time::{BucketStart, Granularity};
 use crate::query::event_search::{EventField, EventSearch};
 use crate::query::scan::{ScanContext, ScanResult, order_query, scan_order_untruncated};
 use crate::query::{Field, Predicate, Query, SiteSelection};
 
+/// Earlier name of [`frame`](crate::data::frame).
+pub mod bucket {
+    pub use crate::data::frame::ClosedTable;
+    use crate::data::frame::{Frame, FramePosition};
+
+    /// Earlier name of [`Frame`].
+    #[deprecated(note = "use `tidemark_model::data::frame::Frame`")]
+    pub type Bucket = Frame;
+
+    /// Earlier name of [`FramePosition`].
+    #[deprecated(note = "use `tidemark_model::data::frame::FramePosition`")]
+    pub type BucketPosition = FramePosition;
+}
+
+/// Earlier place of the facts of a [`frame`](crate::data::frame).
+pub mod table {
+    /// Facts about a site's events.
+    #[deprecated(note = "use `tidemark_model::data::frame::SiteFacts`")]
+    pub type SiteFacts = crate::data::frame::SiteFacts;
+}
+
+/// Earlier name of [`FrameBuilder`].
+#[deprecated(note = "use `FrameBuilder`")]
+pub type RollupBuilder<'a> = FrameBuilder<'a>;
+
+/// Earlier name of [`FramePart`].
+#[deprecated(note = "use `FramePart`")]
+pub type RollupPart<'a> = FramePart<'a>;
+
 /// Overlap of a bucket in memory with its commits.
-#[deprecated(note = "compare `Bucket::coverage` with the coverage of the commits")]
+#[deprecated(note = "compare `Frame::coverage` with the coverage of the commits")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommitOverlap {
     /// The bucket is not in memory.
@@ -32,7 +63,7 @@ pub enum CommitOverlap {
 
 impl Shard {
     /// Compares a bucket with `committed`, the coverage of its commits.
-    #[deprecated(note = "compare `Bucket::coverage` with the coverage of the commits")]
+    #[deprecated(note = "compare `Frame::coverage` with the coverage of the commits")]
     pub fn commit_overlap(&self, start: BucketStart, committed: &Coverage) -> CommitOverlap {
         let Some(bucket) = self.bucket(start) else { return CommitOverlap::NotInMemory };
         if bucket.coverage().is_disjoint(committed) {
@@ -47,7 +78,7 @@ impl Shard {
 
 /// Returns the first rows of each time step over all buckets of a shard, with the measure that orders them.
 #[deprecated(note = "use `scan_order_untruncated`")]
-pub fn scan_order(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> ScanResult {
+pub fn scan_order(buckets: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
     let mut scanned = scan_order_untruncated(buckets, query, context);
     scanned.partial.truncate_to_limit(&order_query(query));
     scanned

@@ -179,7 +179,7 @@ proptest! {
         let in_blocks: u32 = split.blocks.iter().map(|block| block.event_count).sum();
         prop_assert_eq!(in_blocks as usize, sent - bad);
         for block in &split.blocks { cluster.apply(block); }
-        let facts = |read: fn(&tidemark_model::data::table::SiteFacts) -> u64| -> u64 {
+        let facts = |read: fn(&tidemark_model::data::frame::SiteFacts) -> u64| -> u64 {
             let buckets = cluster.shards.iter().flat_map(|shard| shard.buckets());
             buckets.map(|bucket| bucket.sites().filter_map(|site| bucket.facts(site)).map(read).sum::<u64>()).sum()
         };
@@ -295,7 +295,7 @@ fn late_events_are_counted_and_reported() {
 
 #[test]
 fn rollups_from_before_a_dimension_and_a_measure_existed_read_as_empty() {
-    use tidemark_model::data::bucket::Bucket;
+    use tidemark_model::data::frame::Frame;
     use tidemark_model::data::schema::Schema;
     use tidemark_model::query::Query;
     use tidemark_model::query::answer::answer;
@@ -330,7 +330,7 @@ fn rollups_from_before_a_dimension_and_a_measure_existed_read_as_empty() {
     };
     let query = Query::parse(&wire, &new, now()).unwrap();
     let buckets: Vec<_> = cluster.shards[0].buckets().cloned().collect();
-    let answer_of = |buckets: &[Arc<Bucket>], query: &Query| {
+    let answer_of = |buckets: &[Arc<Frame>], query: &Query| {
         let scanned = scan([buckets], query, &ScanContext::default());
         rows(&answer(scanned.partial, query, now()))
     };

@@ -9,9 +9,9 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::bucket::{Bucket, BucketPosition};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::frame::{Frame, FramePosition};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
@@ -57,19 +57,19 @@ fn query(site: Option<&str>) -> v1::Query {
     }
 }
 
-fn scanned(buckets: &[Arc<Bucket>], site: Option<&str>) -> ScanResult {
-    let refs: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
+fn scanned(buckets: &[Arc<Frame>], site: Option<&str>) -> ScanResult {
+    let refs: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
     scan_without_active(&refs, &parse(&query(site)), &ScanContext { share: 1_000, ..ScanContext::default() })
 }
 
-/// Rows and facts of an answer, without the number of rollups.
+/// Rows and facts of an answer, without the number of frames.
 fn visible(scanned: ScanResult, site: Option<&str>) -> (Vec<Vec<String>>, v1::Facts) {
     let answer = answer(scanned.partial, &parse(&query(site)), now());
     (rows(&answer), v1::Facts { from_memory: 0, ..answer.facts.unwrap() })
 }
 
 fn all(shard: &Shard, site: Option<&str>) -> ScanResult {
-    let buckets: Vec<Arc<Bucket>> = shard.buckets().cloned().collect();
+    let buckets: Vec<Arc<Frame>> = shard.buckets().cloned().collect();
     scanned(&buckets, site)
 }
 
@@ -78,9 +78,9 @@ fn site(at: u8) -> Option<&'static str> {
 }
 
 /// Answer of a reader, and how far it has read each bucket.
-type Reader = (ScanResult, BTreeMap<BucketStart, BucketPosition>);
+type Reader = (ScanResult, BTreeMap<BucketStart, FramePosition>);
 
-fn positions(shard: &Shard, site: Option<&str>) -> BTreeMap<BucketStart, BucketPosition> {
+fn positions(shard: &Shard, site: Option<&str>) -> BTreeMap<BucketStart, FramePosition> {
     shard.buckets().map(|bucket| (bucket.start(), bucket.position(site))).collect()
 }
 
@@ -90,7 +90,7 @@ fn go_on(reader: &mut Reader, shard: &Shard, site: Option<&str>) {
         Some(position) => Arc::new(bucket.changes_since(position, site).unwrap()),
         None => Arc::clone(bucket),
     });
-    let since: Vec<Arc<Bucket>> = since.collect();
+    let since: Vec<Arc<Frame>> = since.collect();
     reader.0.merge(&scanned(&since, site));
     reader.1 = positions(shard, site);
 }
@@ -153,7 +153,7 @@ fn a_rollup_can_be_divided_between_its_sites() {
     let next = bucket.start().next();
     let parts = bucket.with_starts(|site| if site == "a.com" { next } else { first });
     let counted =
-        |part: &Bucket| ["a.com", "b.com"].map(|site| part.facts(site).map_or(0, |facts| facts.counted));
+        |part: &Frame| ["a.com", "b.com"].map(|site| part.facts(site).map_or(0, |facts| facts.counted));
     let found: Vec<_> = parts.iter().map(|part| (part.start(), part.row_count(), counted(part))).collect();
     assert_eq!(found, [(first, 1, [0, 1]), (next, 2, [2, 0])]);
     let moved = bucket.with_starts(|_| next);

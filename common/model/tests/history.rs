@@ -1,4 +1,4 @@
-//! Parts of history: slices of blocks, and conversion between rollups and rows.
+//! Parts of history: slices of blocks, and conversion between frames and rows.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic fails the test")]
 
 use super::common;
@@ -8,11 +8,11 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::event_table::EventTableBuilder;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{BlockOrigin, Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
@@ -42,11 +42,11 @@ fn blocks_of(events: &[TestEvent], size: usize, shards: u32, limit: u32) -> (Clu
     (cluster, blocks)
 }
 
-/// Rows of all buckets of all shards. Equal rollups have equal rows.
-fn rows_of<'a>(buckets: impl Iterator<Item = &'a Bucket>, schema: &Arc<Schema>) -> SegmentRows {
+/// Rows of all buckets of all shards. Equal frames have equal rows.
+fn rows_of<'a>(buckets: impl Iterator<Item = &'a Frame>, schema: &Arc<Schema>) -> SegmentRows {
     let shard = ShardCount::DEFAULT.shard(0).unwrap();
-    let parts: Vec<RollupPart<'_>> =
-        buckets.map(|bucket| RollupPart { shard, bucket, start: bucket.start() }).collect();
+    let parts: Vec<FramePart<'_>> =
+        buckets.map(|bucket| FramePart { shard, bucket, start: bucket.start() }).collect();
     SegmentRows::of(schema, &parts, &CardinalityCutoffs::default())
 }
 
@@ -143,7 +143,7 @@ proptest! {
     ) {
         let rules = rules(shards, limit);
         let (cluster, _) = blocks_of(&events, 7, shards, limit);
-        let buckets: Vec<&Bucket> = cluster.shards.iter().flat_map(Shard::buckets).map(Arc::as_ref).collect();
+        let buckets: Vec<&Frame> = cluster.shards.iter().flat_map(Shard::buckets).map(Arc::as_ref).collect();
         let rows = rows_of(buckets.iter().copied(), &rules.schema);
         let reversed = rows_of(buckets.iter().rev().copied(), &rules.schema);
         prop_assert_eq!(text_of(&rows), text_of(&reversed));

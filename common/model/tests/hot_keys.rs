@@ -6,7 +6,7 @@ use super::common;
 use common::{Cluster, NOW_MS, TestEvent, batch, fill, naive, parse, rows, to_wire};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::hot_keys::{HotKeySplitting, SALTS, pages_of, unsalted_url};
 use tidemark_model::query::scan::{ScanContext, scan_order_untruncated, winners};
 use tidemark_proto::v1;
@@ -177,7 +177,7 @@ fn a_second_pass_reads_the_salted_pages_of_rows_that_span_shards() {
     let mut cluster = Cluster::new(1, 64, 10_000);
     fill(&mut cluster, &viral_events(8_192), 8_192, &[]);
     let query = parse(&v1::Query { site: "*".into(), ..query(&["url"], 1) });
-    let buckets: Vec<&Bucket> =
+    let buckets: Vec<&Frame> =
         cluster.shards.iter().flat_map(|shard| shard.buckets()).map(Arc::as_ref).collect();
     let (first, ..) = winners(scan_order_untruncated(&buckets, &query, &ScanContext::default()), &query);
     let names = first.page_names(&query).unwrap();

@@ -56,7 +56,7 @@ macro_rules! metrics {
 
         impl $table {
             /// Description of the metrics.
-            $visibility const TABLE: $crate::metrics::Table = $crate::metrics::Table {
+            $visibility const TABLE: $crate::metrics::MetricGroup = $crate::metrics::MetricGroup {
                 from: $from,
                 scope: &[$(stringify!($scope)),*],
                 rows: &[$($($crate::metrics::Row {
@@ -79,7 +79,7 @@ macro_rules! metrics {
 
 /// Description of the metrics of a part of the program.
 #[derive(Clone, Copy, Debug)]
-pub struct Table {
+pub struct MetricGroup {
     /// Role that exports them: `node`, `coordinator`, `edge`, `members` or `all`.
     pub from: &'static str,
     /// Labels of all rows.
@@ -163,12 +163,12 @@ impl<T> fmt::Debug for Registered<T> {
 #[derive(Debug)]
 pub struct Registrar<'a> {
     registry: &'a mut Registry,
-    table: Table,
+    table: MetricGroup,
     next: usize,
 }
 
 impl<'a> Registrar<'a> {
-    pub fn new(registry: &'a mut Registry, table: Table) -> Self {
+    pub fn new(registry: &'a mut Registry, table: MetricGroup) -> Self {
         Self { registry, table, next: 0 }
     }
 

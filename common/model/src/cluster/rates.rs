@@ -85,11 +85,11 @@ impl RateMultipliers {
 pub struct RateLimiter<K> {
     rate: Option<Rate>,
     most: usize,
-    table: Mutex<Table<K>>,
+    table: Mutex<TokenBuckets<K>>,
 }
 
 #[derive(Debug)]
-struct Table<K> {
+struct TokenBuckets<K> {
     known: HashMap<K, TokenBucket>,
     /// Shared by all keys that do not fit, so that a flood from changing addresses counts as one client.
     others: Option<TokenBucket>,
@@ -102,7 +102,7 @@ const SWEEP_EVERY_MS: i64 = 1_000;
 impl<K: Hash + Eq> RateLimiter<K> {
     /// Limiter for at most `most` keys at a time.
     pub fn new(rate: Option<Rate>, most: usize) -> Self {
-        let table = Table { known: HashMap::new(), others: None, swept: EventTime::EPOCH };
+        let table = TokenBuckets { known: HashMap::new(), others: None, swept: EventTime::EPOCH };
         Self { rate, most, table: Mutex::new(table) }
     }
 
@@ -176,7 +176,7 @@ impl<K: Hash + Eq> RateLimiter<K> {
     }
 }
 
-impl<K: Hash + Eq> Table<K> {
+impl<K: Hash + Eq> TokenBuckets<K> {
     fn of<Q>(&mut self, who: &Q, rate: Rate, most: usize, now: EventTime) -> &mut TokenBucket
     where
         K: Borrow<Q>,

@@ -1,7 +1,7 @@
 //! Blocks: small columnar batches of events of one shard.
 //!
 //! Owns: block identities, and decoding a block's bytes into validated columns.
-//! Does not own: making blocks from rows (`split`), counting them (`bucket`).
+//! Does not own: making blocks from rows (`split`), counting them (`frame`).
 //!
 //! Invariant: a [`DecodedBlock`] holds only valid ids and positions, so code that counts it needs no further checks.
 

@@ -6,7 +6,7 @@ use crate::data::measure::make_room;
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// Positions of some rows of a table: a range, and further positions.
+/// Positions of some rows of a frame: a range, and further positions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RowSet {
     pub(crate) range: Range<usize>,

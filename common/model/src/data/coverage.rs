@@ -1,4 +1,4 @@
-//! Sets of blocks: the coverage of a rollup, commit or shard.
+//! Sets of blocks: the coverage of a frame, commit or shard.
 //!
 //! Owns: sets of block identities of one shard, by producer. Equal sets are equal values.
 //! Does not own: the contents of the blocks, the storage of sequence numbers (`seq_set`).

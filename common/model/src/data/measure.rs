@@ -1,7 +1,7 @@
 //! Mergeable aggregates.
 //!
-//! Owns: the column of one measure, over the rows of a rollup or a partial.
-//! Does not own: the selection of events (`schema`, `bucket`), rows (`table`, `partial`).
+//! Owns: the column of one measure, over the rows of a frame or a partial.
+//! Does not own: the selection of events (`schema`, `frame`), rows (`frame`, `partial`).
 //!
 //! Each kind of measure has a file of its own. Counts and sums are integers that saturate: `min(a + b, MAX)` is still commutative and associative.
 
@@ -207,7 +207,7 @@ impl MeasureColumn {
 /// Target row of values that are skipped, in [`MeasureColumn::merge_rows`].
 pub const NO_ROW: u32 = u32::MAX;
 
-/// Rows of a column that the rows of a table are added to.
+/// Rows of a column that the rows of a frame are added to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TargetRows<'a> {
     /// One for each row, or [`NO_ROW`].

@@ -1,34 +1,35 @@
-//! Sorted rows of rollups, as segments store them.
+//! Sorted rows of frames, as segments store them.
 //!
-//! Owns: the conversion of rollups in memory to sorted rows and back. Rows with equal keys are merged both ways.
+//! Owns: the conversion of frames in memory to sorted rows and back. Rows with equal keys are merged both ways.
 //! Does not own: the file format and location of segments (`tidemark-history`).
 //!
 //! Invariants:
-//! * The rows are a function of the contents of the rollups. The order of the rollups does not matter, bit for bit.
+//! * The rows are a function of the contents of the frames. The order of the frames does not matter, bit for bit.
 //! * Dictionaries are ascending. Rows ascend by (site, URL, bucket, dimensions), and each key occurs once.
 
 pub mod builder;
 mod events;
 mod sort;
 
+#[allow(deprecated, reason = "its released path")]
+pub use crate::released::RollupPart;
 pub use events::MeasuredEvents;
 pub use sort::order_by;
 
-use crate::data::bucket::Bucket;
 use crate::data::cardinality::{OTHER, OTHER_ID, UNSET_ID, ValueCutoff};
 use crate::data::cutoffs::CardinalityCutoffs;
 use crate::data::dictionary::Dictionary;
+use crate::data::frame::{Frame, SiteFacts};
 use crate::data::measure::unique::PendingHashes;
 use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::schema::Schema;
 use crate::data::sharding::{ShardCount, ShardId};
-use crate::data::table::SiteFacts;
 use crate::data::time::BucketStart;
-use builder::{RollupBuilder, RowColumns, RowMeasures, TextColumn};
+use builder::{FrameBuilder, RowColumns, RowMeasures, TextColumn};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Rows of one or more rollups.
+/// Rows of one or more frames.
 #[derive(Clone, Debug)]
 pub struct SegmentRows {
     /// Dimensions and measures of the rows.
@@ -66,19 +67,19 @@ pub struct FactsRow {
     pub facts: SiteFacts,
 }
 
-/// Rollup to convert into rows.
+/// Frame to convert into rows.
 #[derive(Clone, Copy, Debug)]
-pub struct RollupPart<'a> {
+pub struct FramePart<'a> {
     /// Shard of the facts: the first one of the shards that are converted together.
     pub shard: ShardId,
-    /// The rollup.
-    pub bucket: &'a Bucket,
-    /// Bucket of the rows: that of the rollup, or the first one of its day.
+    /// The frame.
+    pub bucket: &'a Frame,
+    /// Bucket of the rows: that of the frame, or the first one of its day.
     pub start: BucketStart,
 }
 
-/// Function that returns the bucket of the rows of a site and rollup.
-pub type RowStart<'a> = &'a dyn Fn(&str, &RollupPart<'_>) -> BucketStart;
+/// Function that returns the bucket of the rows of a site and frame.
+pub type RowStart<'a> = &'a dyn Fn(&str, &FramePart<'_>) -> BucketStart;
 
 impl SegmentRows {
     /// Makes an empty set of rows.
@@ -112,18 +113,18 @@ impl SegmentRows {
         self.site.is_empty() && self.facts.is_empty()
     }
 
-    /// Converts rollups to rows of `schema`. Values beyond the `cutoffs` become `(other)`.
+    /// Converts frames to rows of `schema`. Values beyond the `cutoffs` become `(other)`.
     ///
-    /// Dimensions that a rollup lacks are not set in its rows, and measures that it lacks are empty. Facts with the same site, start and shard are
+    /// Dimensions that a frame lacks are not set in its rows, and measures that it lacks are empty. Facts with the same site, start and shard are
     /// added up.
-    pub fn of(schema: &Arc<Schema>, parts: &[RollupPart<'_>], cutoffs: &CardinalityCutoffs) -> Self {
+    pub fn of(schema: &Arc<Schema>, parts: &[FramePart<'_>], cutoffs: &CardinalityCutoffs) -> Self {
         Self::with_starts(schema, parts, cutoffs, &|_, part| part.start)
     }
 
-    /// Converts rollups like [`SegmentRows::of`]. `start` returns the bucket of the rows of a site and rollup.
+    /// Converts frames like [`SegmentRows::of`]. `start` returns the bucket of the rows of a site and frame.
     pub fn with_starts(
         schema: &Arc<Schema>,
-        parts: &[RollupPart<'_>],
+        parts: &[FramePart<'_>],
         cutoffs: &CardinalityCutoffs,
         start: RowStart<'_>,
     ) -> Self {
@@ -137,7 +138,7 @@ impl SegmentRows {
         }
     }
 
-    /// Converts the rows to rollups, by bucket.
+    /// Converts the rows to frames, by bucket.
     ///
     /// If `keep` is given, only rows and facts for which it returns true are included. `limit` is the limit on distinct values under which the rows
     /// were written. It is `None` for rows of days, whose values were cut when they were written.
@@ -146,8 +147,8 @@ impl SegmentRows {
         shards: ShardCount,
         limit: Option<u32>,
         keep: Option<&dyn Fn(BucketStart, ShardId) -> bool>,
-    ) -> Vec<Bucket> {
-        let mut builder = RollupBuilder::new(Arc::clone(&self.schema), shards, limit, keep);
+    ) -> Vec<Frame> {
+        let mut builder = FrameBuilder::new(Arc::clone(&self.schema), shards, limit, keep);
         let sites = self.site.chunk_by(|a, b| a == b);
         let dimensions = self.values.iter().zip(&self.dimensions);
         builder.add(&RowColumns {
@@ -181,7 +182,7 @@ impl RankedTexts {
 
 struct RowConverter<'a> {
     schema: &'a Arc<Schema>,
-    parts: &'a [RollupPart<'a>],
+    parts: &'a [FramePart<'a>],
     sites: RankedTexts,
     urls: RankedTexts,
     values: Vec<RankedTexts>,
@@ -205,13 +206,13 @@ struct RowKeys {
 impl<'a> RowConverter<'a> {
     fn new(
         schema: &'a Arc<Schema>,
-        parts: &'a [RollupPart<'a>],
+        parts: &'a [FramePart<'a>],
         cutoffs: &CardinalityCutoffs,
         start: RowStart<'_>,
     ) -> Self {
         let mut values: Vec<RankedTexts> = Vec::new();
         values.resize_with(schema.dimensions().len(), RankedTexts::default);
-        // The ids of "not set" and `(other)` are the same as in a rollup.
+        // The ids of "not set" and `(other)` are the same as in a frame.
         for texts in &mut values {
             texts.0.intern("");
             texts.0.intern(OTHER);
@@ -234,11 +235,11 @@ impl<'a> RowConverter<'a> {
         converter
     }
 
-    fn read(&mut self, part: &RollupPart<'_>, start: RowStart<'_>, cutoffs: &CardinalityCutoffs) {
+    fn read(&mut self, part: &FramePart<'_>, start: RowStart<'_>, cutoffs: &CardinalityCutoffs) {
         let bucket = part.bucket;
         let dimensions: Vec<Option<usize>> =
             self.schema.dimensions().iter().map(|name| bucket.schema.dimension_index(name)).collect();
-        // Id of each value by its id in the rollup, per dimension. Computed at the first use.
+        // Id of each value by its id in the frame, per dimension. Computed at the first use.
         let mut value_ids: Vec<Vec<u32>> =
             bucket.dictionaries.iter().map(|dictionary| vec![NO_ROW; dictionary.len()]).collect();
         for site in bucket.rows_by_site().into_iter().filter(|site| !site.is_empty()) {
@@ -326,7 +327,7 @@ impl<'a> RowConverter<'a> {
 }
 
 impl SegmentRows {
-    fn merge_measures(&mut self, parts: &[RollupPart<'_>], row_of_source: &[u32]) {
+    fn merge_measures(&mut self, parts: &[FramePart<'_>], row_of_source: &[u32]) {
         let len = self.len();
         for (column, measure) in self.measures.iter_mut().zip(self.schema.measures()) {
             column.resize(len);
@@ -346,7 +347,7 @@ impl SegmentRows {
         }
     }
 
-    fn merge_facts(&mut self, parts: &[RollupPart<'_>]) {
+    fn merge_facts(&mut self, parts: &[FramePart<'_>]) {
         let mut merged: BTreeMap<(u32, BucketStart, ShardId), SiteFacts> = BTreeMap::new();
         let position: HashMap<&str, u32> = self.sites.iter().map(String::as_str).zip(0..).collect();
         for part in parts {

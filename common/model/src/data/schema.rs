@@ -1,9 +1,9 @@
-//! Schema of a cluster: the dimensions and measures that rollups keep.
+//! Schema of a cluster: the dimensions and measures that frames keep.
 //!
 //! Owns: the schema, its text form, and its validation.
 //! Does not own: storing and merging measures (`measure`).
 //!
-//! A new dimension or measure is one line of configuration. Rollups and blocks store the names of their columns, so a column that older data lacks
+//! A new dimension or measure is one line of configuration. Frames and blocks store the names of their columns, so a column that older data lacks
 //! reads as empty.
 
 mod lists;
@@ -206,7 +206,7 @@ pub enum Aggregate {
     Unique,
     /// Percentiles of a value, by its name.
     Distribution(String),
-    /// Distinct visitors of the last five minutes. Only queries have this aggregate: no schema has it, and so no rollup and no segment.
+    /// Distinct visitors of the last five minutes. Only queries have this aggregate: no schema has it, and so no frame and no segment.
     Active,
 }
 

@@ -16,12 +16,11 @@ pub use known::{KnownBlocks, RecentBlocks};
 pub use scratch_pool::ScratchPool;
 
 use crate::data::block::{BlockError, BlockId, DecodedBlock, MissedColumn, is_too_large};
-use crate::data::bucket::Bucket;
 use crate::data::coverage::Coverage;
 use crate::data::event::{GRACE, TimeRules};
+use crate::data::frame::{Frame, SiteFacts};
 use crate::data::schema::Schema;
 use crate::data::sharding::{ShardCount, ShardId};
-use crate::data::table::SiteFacts;
 use crate::data::time::{BucketStart, EventTime};
 #[allow(deprecated, reason = "its released path")]
 pub use crate::released::CommitOverlap;
@@ -75,14 +74,14 @@ pub enum BlockOrigin {
     Replica,
 }
 
-/// Rollups of one shard.
+/// Frames of one shard.
 #[derive(Debug)]
 pub struct Shard {
     id: ShardId,
     rules: ShardRules,
     /// Blocks that are known to be counted. Each bucket covers those of its events.
     known: KnownBlocks,
-    buckets: BTreeMap<BucketStart, Arc<Bucket>>,
+    buckets: BTreeMap<BucketStart, Arc<Frame>>,
     /// Buckets with rows that may not be grouped by site.
     ungrouped: BTreeSet<BucketStart>,
     /// Repeated events by bucket and site.
@@ -120,12 +119,12 @@ impl Shard {
     }
 
     /// Returns the buckets, oldest first.
-    pub fn buckets(&self) -> impl DoubleEndedIterator<Item = &Arc<Bucket>> {
+    pub fn buckets(&self) -> impl DoubleEndedIterator<Item = &Arc<Frame>> {
         self.buckets.values()
     }
 
     /// Returns a bucket, if it is in memory.
-    pub fn bucket(&self, start: BucketStart) -> Option<&Arc<Bucket>> {
+    pub fn bucket(&self, start: BucketStart) -> Option<&Arc<Frame>> {
         self.buckets.get(&start)
     }
 
@@ -135,7 +134,7 @@ impl Shard {
     }
 
     /// Removes a bucket from memory. Its blocks stay known, so they are not counted again.
-    pub fn forget(&mut self, start: BucketStart) -> Option<Arc<Bucket>> {
+    pub fn forget(&mut self, start: BucketStart) -> Option<Arc<Frame>> {
         self.buckets.remove(&start)
     }
 
@@ -214,7 +213,7 @@ impl Shard {
 
     /// Returns the same for each bucket, including its entry in the shard.
     pub fn heap_bytes_by_bucket(&self) -> impl Iterator<Item = (BucketStart, usize)> {
-        self.buckets.iter().map(|(&start, bucket)| (start, bucket.heap_bytes() + size_of::<Bucket>()))
+        self.buckets.iter().map(|(&start, bucket)| (start, bucket.heap_bytes() + size_of::<Frame>()))
     }
 
     /// Returns the same for all data outside of the buckets.
@@ -365,7 +364,7 @@ impl Shard {
             let range = placed.partition_point(|&(bucket, _)| bucket < start)
                 ..placed.partition_point(|&(bucket, _)| bucket <= start);
             // The coverage of a bucket remembers the block longer than the shard does.
-            let covers = |bucket: &Arc<Bucket>| bucket.coverage().contains(id.producer, id.seq);
+            let covers = |bucket: &Arc<Frame>| bucket.coverage().contains(id.producer, id.seq);
             if is_known || is_committed(start) || self.buckets.get(&start).is_some_and(covers) {
                 if only.is_none() {
                     applied.repeated = true;
@@ -381,9 +380,9 @@ impl Shard {
                 // The earlier buckets have probably ended.
                 let buckets = &mut self.buckets;
                 self.ungrouped.retain(|earlier| {
-                    buckets.get_mut(earlier).is_some_and(|earlier| !Bucket::group_rows(earlier))
+                    buckets.get_mut(earlier).is_some_and(|earlier| !Frame::group_rows(earlier))
                 });
-                self.buckets.insert(start, Arc::new(Bucket::new(start, Arc::clone(&self.rules.schema))));
+                self.buckets.insert(start, Arc::new(Frame::new(start, Arc::clone(&self.rules.schema))));
             }
             self.ungrouped.insert(start);
             let Some(bucket) = self.buckets.get_mut(&start) else { continue };
@@ -423,7 +422,7 @@ impl Shard {
 
 /// Records a dimension or value that the schema lacks for the sites of the bucket's events.
 fn miss_names(
-    bucket: &mut Bucket,
+    bucket: &mut Frame,
     block: &DecodedBlock,
     missed: &MissedColumn<'_>,
     applied: &mut ApplyOutcome,

@@ -9,8 +9,8 @@ mod facts;
 
 pub use facts::{MAX_GAPS, PartialFacts};
 
-use crate::data::bucket::MAX_MISSED_NAMES;
 use crate::data::dictionary::{Dictionary, hash_text, mix};
+use crate::data::frame::MAX_MISSED_NAMES;
 use crate::data::hot_keys::pages_of;
 use crate::data::measure::unique::PendingHashes;
 use crate::data::measure::{MeasureColumn, NO_ROW};

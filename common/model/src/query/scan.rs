@@ -1,7 +1,7 @@
-//! Scans rollups into a partial.
+//! Scans frames into a partial.
 //!
-//! Owns: the passes over some buckets.
-//! Does not own: choosing the buckets (`tidemark-node`), their step and period (`part`), the target rows (`rows`), merging (`partial`).
+//! Owns: the passes over some frames.
+//! Does not own: choosing the frames (`tidemark-node`), their step and period (`part`), the target rows (`rows`), merging (`partial`).
 //!
 //! One pass reads everything: [`scan_all`]. The first rows of many take two passes, if the caller has all rows of their groups. The first one finds these
 //! rows with the measure that orders them: [`UrlSums`] for pages, [`scan_order_untruncated`] and [`winners`] for all others.
@@ -12,14 +12,14 @@ mod part;
 mod result;
 mod rows;
 #[cfg(test)]
-mod test_buckets;
+mod test_frames;
 mod url_sums;
 mod urls;
 
 use crate::data::active::first_interval;
-use crate::data::bucket::{Bucket, SiteRows};
 use crate::data::cardinality::BottomKSketch;
 pub use crate::data::cutoffs::{CardinalityCutoffs, DimensionOfBucket, DistinctCounts};
+use crate::data::frame::{Frame, SiteRows};
 use crate::data::hot_keys::salted_urls;
 use crate::data::measure::unique::PendingHashes;
 use crate::data::measure::{MeasureColumn, TargetRows};
@@ -37,64 +37,64 @@ use std::sync::Arc;
 pub use url_sums::{OtherUrls, RankedUrls, TooManyUrls, UrlSums, ranks_urls_by_bounds, ranks_urls_by_sums};
 use urls::wanted_urls;
 
-/// Answers `query` from the buckets of each shard, in any order. The caller has all shards.
+/// Answers `query` from the frames of each shard, in any order. The caller has all shards.
 pub fn scan<'a>(
-    shards: impl IntoIterator<Item = &'a [Arc<Bucket>]>,
+    shards: impl IntoIterator<Item = &'a [Arc<Frame>]>,
     query: &Query,
     context: &ScanContext,
 ) -> ScanResult {
-    let buckets: Vec<&Bucket> = shards.into_iter().flatten().map(Arc::as_ref).collect();
+    let frames: Vec<&Frame> = shards.into_iter().flatten().map(Arc::as_ref).collect();
     if !query.has_shard_local_groups() {
-        return scan_all(&buckets, query, context);
+        return scan_all(&frames, query, context);
     }
-    by_url_sums(&buckets, query, context).unwrap_or_else(|| {
-        let (winners, facts, distinct) = winners(scan_order_untruncated(&buckets, query, context), query);
-        let mut partial = scan_winners(&buckets, &winners, query, context);
+    by_url_sums(&frames, query, context).unwrap_or_else(|| {
+        let (winners, facts, distinct) = winners(scan_order_untruncated(&frames, query, context), query);
+        let mut partial = scan_winners(&frames, &winners, query, context);
         partial.facts = facts;
         ScanResult { partial, distinct }
     })
 }
 
 /// Answers a query whose URLs [`UrlSums`] can rank. Returns `None` for others.
-fn by_url_sums(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> Option<ScanResult> {
+fn by_url_sums(frames: &[&Frame], query: &Query, context: &ScanContext) -> Option<ScanResult> {
     if !ranks_urls_by_sums(query) {
         return None;
     }
     let sums = UrlSums::default();
-    let first_pass = sums.add(buckets, query, context);
+    let first_pass = sums.add(frames, query, context);
     let RankedUrls { mut rows, others, .. } = sums.winners(query).ok()?;
     if ranks_urls_by_bounds(query) || !query.needs_only_order_measure() {
-        rows = scan_winners(buckets, &rows, query, context);
+        rows = scan_winners(frames, &rows, query, context);
         rows.truncate_to_limit(query);
     }
     rows.facts = first_pass.partial.facts;
     others.are_below(&rows, query).then_some(ScanResult { partial: rows, distinct: first_pass.distinct })
 }
 
-/// Reads all rows and measures from some buckets of a shard.
-pub fn scan_all(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(buckets, query, context, |_| true)
+/// Reads all rows and measures from some frames of a shard.
+pub fn scan_all(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
+    scan_parts(frames, query, context, |_| true)
 }
 
 /// Reads everything but `active`, which changes with time. The result can be cached.
-pub fn scan_without_active(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(buckets, query, context, |period| period != Period::Active)
+pub fn scan_without_active(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
+    scan_parts(frames, query, context, |period| period != Period::Active)
 }
 
 /// Reads `active` alone.
-pub fn scan_active(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(buckets, query, context, |period| period == Period::Active)
+pub fn scan_active(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
+    scan_parts(frames, query, context, |period| period == Period::Active)
 }
 
 fn scan_parts(
-    buckets: &[&Bucket],
+    frames: &[&Frame],
     query: &Query,
     context: &ScanContext,
     is_wanted: impl Fn(Period) -> bool,
 ) -> ScanResult {
     let mut scanned = ScanResult::new(query);
     let mut waiting = Vec::new();
-    for part in parts_of(buckets, query).into_iter().filter(|part| is_wanted(part.period)) {
+    for part in parts_of(frames, query).into_iter().filter(|part| is_wanted(part.period)) {
         scan_part(&part, query, &query_columns(query), context, &mut scanned.partial, &mut waiting);
         note_facts(&part, query, context, &mut scanned);
     }
@@ -103,37 +103,40 @@ fn scan_parts(
 }
 
 /// Returns `true` if a dimension of the query may exceed the limit of values per bucket.
-pub fn is_near_limit(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> bool {
+pub fn is_near_limit(frames: &[&Frame], query: &Query, context: &ScanContext) -> bool {
     let is_near = |site: &SiteRows<'_>, name: &str| {
-        let values = site.bucket.schema.dimension_index(name).map(|dimension| site.value_set(dimension));
+        let values = site.frame.schema.dimension_index(name).map(|dimension| site.value_set(dimension));
         values.is_some_and(|values| values.len() > u64::from(context.share) || values.has_other())
     };
     let dimensions = query.dimensions();
-    buckets.iter().any(|bucket| {
-        let sites = selected_sites(bucket, query);
+    frames.iter().any(|frame| {
+        let sites = selected_sites(frame, query);
         sites.iter().any(|site| dimensions.iter().any(|name| is_near(site, name)))
     })
 }
 
-/// Reads all rows from some buckets, with the measure that orders them. No row is dropped, because rows that are small here may be among the first in all
-/// buckets together.
-pub fn scan_order_untruncated(buckets: &[&Bucket], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_all(buckets, &order_query(query), context)
+/// Reads all rows from some frames, with the measure that orders them. No row is dropped, because rows that are small here may be among the first in all
+/// frames together.
+pub fn scan_order_untruncated(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
+    scan_all(frames, &order_query(query), context)
 }
 
-/// Returns the top rows after [`scan_order_untruncated`] over all buckets, and the facts of that pass.
+/// Returns the top rows after [`scan_order_untruncated`] over all frames, and the facts of that pass.
 pub fn winners(mut order: ScanResult, query: &Query) -> (Partial, PartialFacts, DistinctCounts) {
     order.partial.truncate_to_limit(&order_query(query));
     let facts = std::mem::take(&mut order.partial.facts);
     (order.partial, facts, order.distinct)
 }
 
-/// Reads all measures of the top rows from some buckets of a shard, without facts.
-pub fn scan_winners(buckets: &[&Bucket], winners: &Partial, query: &Query, context: &ScanContext) -> Partial {
+/// Reads all measures of the top rows from some frames of a shard. Of the facts it counts only the scanned rows.
+pub fn scan_winners(frames: &[&Frame], winners: &Partial, query: &Query, context: &ScanContext) -> Partial {
     let mut partial = winners.clone().with_fixed_rows(query.empty_columns());
     let mut waiting = Vec::new();
-    for part in parts_of(buckets, query) {
+    for part in parts_of(frames, query) {
         scan_part(&part, query, &query_columns(query), context, &mut partial, &mut waiting);
+        if !part.has_noted_facts {
+            partial.facts.rows_scanned += part.sites(query).iter().map(|site| site.len() as u64).sum::<u64>();
+        }
     }
     finish(&mut partial, waiting);
     partial
@@ -170,21 +173,21 @@ pub fn needs_bucket(query: &Query, start: BucketStart) -> bool {
         || query.active_from().is_some_and(|from| start >= from)
 }
 
-/// Returns a sketch of the distinct values of each of these dimensions, over the buckets of one shard.
-pub fn take_census(buckets: &[Arc<Bucket>], dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
-    let census = |bucket: &Arc<Bucket>, key: &DimensionOfBucket| {
-        let site = bucket.rows_of(&key.site)?;
-        let dimension = bucket.schema.dimension_index(&key.dimension)?;
-        let dictionary = &bucket.dictionaries[dimension];
-        let order = bucket.keep_order(dimension);
+/// Returns a sketch of the distinct values of each of these dimensions, over the frames of one shard.
+pub fn take_census(frames: &[Arc<Frame>], dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
+    let census = |frame: &Arc<Frame>, key: &DimensionOfBucket| {
+        let site = frame.rows_of(&key.site)?;
+        let dimension = frame.schema.dimension_index(&key.dimension)?;
+        let dictionary = &frame.dictionaries[dimension];
+        let order = frame.keep_order(dimension);
         Some(site.value_set(dimension).sketch(|id| order.rank_of(dictionary, id)))
     };
     dimensions
         .iter()
         .map(|key| {
             let mut all = BottomKSketch::default();
-            let parts = buckets.iter().filter(|bucket| bucket.start() == key.bucket);
-            for part in parts.filter_map(|bucket| census(bucket, key)) {
+            let parts = frames.iter().filter(|frame| frame.start() == key.bucket);
+            for part in parts.filter_map(|frame| census(frame, key)) {
                 all.merge(&part, u32::MAX);
             }
             all
@@ -244,11 +247,11 @@ fn merge_column(
 ) {
     if part.period == Period::Active {
         if let (TargetRows::Each(rows), MeasureColumn::Uniques(sets)) = (rows, out) {
-            site.merge_active(first_interval(part.bucket.start(), query.as_of), rows, (sets, waiting));
+            site.merge_active(first_interval(part.frame.start(), query.as_of), rows, (sets, waiting));
         }
         return;
     }
-    // A rollup that is older than the measure reads as empty.
-    let Some(index) = part.bucket.schema.measure_index(&measure.name) else { return };
+    // A frame that is older than the measure reads as empty.
+    let Some(index) = part.frame.schema.measure_index(&measure.name) else { return };
     site.merge_measure(index, rows, (out, waiting));
 }

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_model::data::bucket::{Bucket, ClosedTable};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::event::{TimeRules, visitor_hash};
+use tidemark_model::data::frame::{ClosedTable, Frame};
 use tidemark_model::data::hot_keys::HotKeySplitting;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
@@ -242,16 +242,16 @@ pub fn fill(cluster: &mut Cluster, events: &[TestEvent], size: usize, order: &[p
     }
 }
 
-/// Top URLs, computed as nodes do with a long history: one rollup after another.
+/// Top URLs, computed as nodes do with a long history: one frame after another.
 fn winners_by_url_sums<'a>(
-    shards: impl Iterator<Item = &'a [Arc<Bucket>]>,
+    shards: impl Iterator<Item = &'a [Arc<Frame>]>,
     query: &Query,
     context: &ScanContext,
 ) -> (RankedUrls, PartialFacts) {
     let sums = UrlSums::default();
     let mut known = ScanResult::new(query);
     for buckets in shards {
-        let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
+        let buckets: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
         let (closed, open) = buckets.split_at(buckets.len().saturating_sub(1));
         for &bucket in closed {
             known.merge(&sums.add(&[bucket], query, context));
@@ -264,19 +264,19 @@ fn winners_by_url_sums<'a>(
 
 /// Takes two passes, as nodes do with data in memory.
 fn scan_as_a_node_does<'a>(
-    shards: impl Iterator<Item = &'a [Arc<Bucket>]> + Clone,
+    shards: impl Iterator<Item = &'a [Arc<Frame>]> + Clone,
     query: &Query,
     context: &ScanContext,
 ) -> ScanResult {
     let mut order = ScanResult::new(&order_query(query));
     for buckets in shards.clone() {
-        let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
+        let buckets: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
         order.merge(&scan_order_untruncated(&buckets, query, context));
     }
     let second_pass = |winners: &Partial| {
         let mut partial = Partial::new(query);
         for buckets in shards.clone() {
-            let buckets: Vec<&Bucket> = buckets.iter().map(Arc::as_ref).collect();
+            let buckets: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
             let (closed, open) = buckets.split_at(buckets.len().saturating_sub(1));
             partial.merge(&scan_winners(open, winners, query, context));
             partial.merge(&scan_winners(closed, winners, query, context));

@@ -5,13 +5,13 @@
 //!
 //! The names are those of Prometheus' own clients, so that existing dashboards show them.
 
-use crate::metrics::{Row, Table};
+use crate::metrics::{MetricGroup, Row};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
 /// Description of the metrics. The system has the values of all rows but the first.
-pub const TABLE: Table = Table {
+pub const TABLE: MetricGroup = MetricGroup {
     from: "all",
     scope: &[],
     rows: &[

@@ -37,7 +37,8 @@ static WITHOUT_BROWSER: LazyLock<Regex> = LazyLock::new(|| {
 static NAME_AND_VERSION: LazyLock<Regex> =
     LazyLock::new(|| constant_pattern(r"(?-u)^(?:[^M/();]|M[^o/();])[^/();]*(?:/v?\d| v?\d+\.\d)[^ /();]*$"));
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| Table::new(include_str!("../../../data/bots.tsv")));
+static TABLE: LazyLock<BotPatterns> =
+    LazyLock::new(|| BotPatterns::new(include_str!("../../../data/bots.tsv")));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bot {
@@ -46,7 +47,7 @@ pub(super) struct Bot {
     pub(super) class: &'static str,
 }
 
-struct Table {
+struct BotPatterns {
     /// By index of the pattern in `texts`.
     entries: Vec<Entry>,
     texts: AhoCorasick,
@@ -68,7 +69,7 @@ enum Place {
     WithoutBrowser,
 }
 
-impl Table {
+impl BotPatterns {
     fn new(table: &'static str) -> Self {
         let mut entries = Vec::new();
         for line in lines(table) {
@@ -212,7 +213,7 @@ mod tests {
 
     #[test]
     fn texts_match_whole_words_at_their_place() {
-        let table = Table::new(
+        let table = BotPatterns::new(
             "# comment\nlibrary\tx\nlibrary\tFetcher\t^fetcher/\nmonitor\tUp\tup-check\npreview\tChat\t~Chat\n",
         );
         let name =

@@ -7,8 +7,8 @@ use super::tables::{is_comment, lines};
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-static BUILT_IN: LazyLock<Table> =
-    LazyLock::new(|| Table::default().with(include_str!("../../../data/sources.tsv")));
+static BUILT_IN: LazyLock<SourceIndex> =
+    LazyLock::new(|| SourceIndex::default().with(include_str!("../../../data/sources.tsv")));
 
 /// Categories of sources. Each is a channel.
 const CATEGORIES: [&str; 8] = ["ai", "email", "link", "search", "shopping", "social", "spam", "video"];
@@ -30,7 +30,7 @@ pub struct Source<'a> {
 
 /// Table of sources: the built-in one, and the lines that a user adds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sources(Option<Arc<Table>>);
+pub struct Sources(Option<Arc<SourceIndex>>);
 
 /// Error of a line in a table of sources.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +58,7 @@ impl Sources {
         Ok(Self(Some(Arc::new(BUILT_IN.clone().with(table)))))
     }
 
-    fn table(&self) -> &Table {
+    fn table(&self) -> &SourceIndex {
         self.0.as_deref().unwrap_or(&BUILT_IN)
     }
 
@@ -118,7 +118,7 @@ fn parse_line(line: &str) -> Result<(&'static str, &str, &str), String> {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Table {
+struct SourceIndex {
     /// Category and name.
     sources: Vec<(&'static str, String)>,
     /// By host, as positions in `sources`.
@@ -129,7 +129,7 @@ struct Table {
     by_source_name: HashMap<String, usize>,
 }
 
-impl Table {
+impl SourceIndex {
     /// Adds lines. Later lines replace earlier ones for the same host.
     fn with(mut self, table: &str) -> Self {
         for (category, name, hosts) in lines(table).filter_map(|line| parse_line(line).ok()) {

@@ -41,7 +41,7 @@ pub enum Distribution {
         values: [u32; FEW_MAX],
     },
     /// 4 to [`SAMPLES_MAX`] values, in the order of recording.
-    // Boxed to keep the enum at 16 bytes: a rollup has one multiset per row, and nearly all of them have a single value.
+    // Boxed to keep the enum at 16 bytes: a frame has one multiset per row, and nearly all of them have a single value.
     Samples(Box<SmallVec<[u32; INLINE_MAX]>>),
     /// More values, as a histogram.
     Histogram(Box<HistogramWithTotals>),

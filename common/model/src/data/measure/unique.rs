@@ -36,7 +36,7 @@ pub enum Unique {
     /// One hash.
     One(u64),
     /// 2 to [`EXACT_MAX`] hashes, ascending.
-    // Boxed to keep the enum at 16 bytes: a rollup has one set per row, and nearly all of them have a single hash.
+    // Boxed to keep the enum at 16 bytes: a frame has one set per row, and nearly all of them have a single hash.
     Exact(Box<SmallVec<[u64; INLINE_MAX]>>),
     /// More hashes, as HyperLogLog registers.
     Registers(Box<[u8; REGISTERS]>),

@@ -1,19 +1,20 @@
-//! Builds rollups from rows in columns.
+//! Builds frames from rows in columns.
 //!
-//! Owns: the rollup of each row, the filter on rows, and merging rows with equal keys.
-//! Does not own: the source of the columns (`rows`, segments), the structure of a rollup (`bucket`, `table`).
+//! Owns: the frame of each row, the filter on rows, and merging rows with equal keys.
+//! Does not own: the source of the columns (`rows`, segments), the structure of a frame (`frame`).
 //!
 //! Columns can be added in pieces, such as the row groups of a segment. Only one piece is needed at a time.
 
 use super::MeasuredEvents;
-use crate::data::bucket::{Bucket, BucketOrigin};
 use crate::data::column::RowSet;
 use crate::data::dictionary::mix;
+use crate::data::frame::{Cells, Frame, FrameOrigin, SiteFacts};
 use crate::data::measure::MeasureColumn;
 use crate::data::schema::Schema;
 use crate::data::sharding::{ShardCount, ShardId, page_hash};
-use crate::data::table::{Cells, SiteFacts};
 use crate::data::time::BucketStart;
+#[allow(deprecated, reason = "its released path")]
+pub use crate::released::RollupBuilder;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use std::collections::BTreeMap;
@@ -108,16 +109,16 @@ pub enum RowMeasures<'a> {
 /// Predicate on the bucket and shard of a row.
 pub type RowFilter<'a> = &'a dyn Fn(BucketStart, ShardId) -> bool;
 
-/// Builder for the rollups of one segment.
-pub struct RollupBuilder<'a> {
+/// Builder for the frames of one segment.
+pub struct FrameBuilder<'a> {
     schema: Arc<Schema>,
     shards: ShardCount,
     limit: Option<u32>,
     keep: Option<RowFilter<'a>>,
-    buckets: BTreeMap<BucketStart, Bucket>,
+    buckets: BTreeMap<BucketStart, Frame>,
 }
 
-impl<'a> RollupBuilder<'a> {
+impl<'a> FrameBuilder<'a> {
     /// Makes a builder for rows of this schema. If `keep` is given, only rows and facts for which it returns true are included. `limit` is the limit
     /// on distinct values under which the rows were written. It is `None` for rows of days, whose values were cut when they were written.
     pub fn new(
@@ -150,20 +151,20 @@ impl<'a> RollupBuilder<'a> {
                 ids.clear();
             }
             let value_ids = &mut value_ids;
-            BucketLoader { rows, hashes, value_ids, bucket: self.bucket(start) }.add(&positions);
+            FrameLoader { rows, hashes, value_ids, bucket: self.frame(start) }.add(&positions);
         }
     }
 
     /// Adds the facts of a site.
     pub fn add_facts(&mut self, site: &str, start: BucketStart, shard: ShardId, facts: &SiteFacts) {
         if self.keep.is_none_or(|keep| keep(start, shard)) {
-            self.bucket(start).add_facts(site, facts);
+            self.frame(start).add_facts(site, facts);
         }
     }
 
-    /// Returns the rollups, ascending by bucket.
-    pub fn finish(self) -> Vec<Bucket> {
-        let mut buckets: Vec<Bucket> = self.buckets.into_values().collect();
+    /// Returns the frames, ascending by bucket.
+    pub fn finish(self) -> Vec<Frame> {
+        let mut buckets: Vec<Frame> = self.buckets.into_values().collect();
         for bucket in &mut buckets {
             bucket.group_all_rows();
         }
@@ -175,10 +176,10 @@ impl<'a> RollupBuilder<'a> {
         buckets
     }
 
-    fn bucket(&mut self, start: BucketStart) -> &mut Bucket {
+    fn frame(&mut self, start: BucketStart) -> &mut Frame {
         self.buckets.entry(start).or_insert_with(|| {
-            let origin = if self.limit.is_some() { BucketOrigin::Segment } else { BucketOrigin::Day };
-            Bucket::with_origin(start, Arc::clone(&self.schema), origin)
+            let origin = if self.limit.is_some() { FrameOrigin::Segment } else { FrameOrigin::Day };
+            Frame::with_origin(start, Arc::clone(&self.schema), origin)
         })
     }
 
@@ -221,7 +222,7 @@ fn page_hashes(rows: &RowColumns<'_>) -> Vec<u64> {
     hashes
 }
 
-/// Ids of a dimension's values in the current rollup, by their position in the texts of the rows. Each entry has the stamp of its rollup, so that a
+/// Ids of a dimension's values in the current frame, by their position in the texts of the rows. Each entry has the stamp of its frame, so that a
 /// single increment clears all entries.
 struct ValueIds {
     ids: Vec<(u32, u32)>,
@@ -246,15 +247,15 @@ impl ValueIds {
     }
 }
 
-/// Rows that are being added to one rollup.
-struct BucketLoader<'a, 'b> {
+/// Rows that are being added to one frame.
+struct FrameLoader<'a, 'b> {
     rows: &'a RowColumns<'b>,
     hashes: &'a [u64],
     value_ids: &'a mut [ValueIds],
-    bucket: &'a mut Bucket,
+    bucket: &'a mut Frame,
 }
 
-impl BucketLoader<'_, '_> {
+impl FrameLoader<'_, '_> {
     /// Adds the rows at these positions, which are ascending.
     fn add(mut self, positions: &[u32]) {
         let mut end = 0;
@@ -273,7 +274,7 @@ impl BucketLoader<'_, '_> {
     fn add_site(&mut self, name: &str, from: &[u32]) {
         let Self { rows, hashes, bucket, .. } = self;
         let site = bucket.site(name);
-        let Bucket { schema, dictionaries, pages, table, .. } = &mut **bucket;
+        let Frame { schema, dictionaries, pages, columns, .. } = &mut **bucket;
         let pages = Arc::make_mut(pages);
         // Keys of the new rows: the URL, and the values of the dimensions that some row has.
         let used =
@@ -317,23 +318,23 @@ impl BucketLoader<'_, '_> {
                 }
             }
         }
-        let before = table.len();
+        let before = columns.len();
         let column = |at: usize| keys[at..].iter().step_by(width).map(|&id| u64::from(id));
         if !keys.is_empty() {
-            table.site.extend(std::iter::repeat_n(u64::from(site), keys.len() / width));
-            table.url.extend(column(0));
+            columns.site.extend(std::iter::repeat_n(u64::from(site), keys.len() / width));
+            columns.url.extend(column(0));
             for (at, (dimension, _)) in (1..).zip(&used) {
-                table.dimensions[*dimension].extend(column(at));
+                columns.dimensions[*dimension].extend(column(at));
             }
         }
-        let len = table.len();
-        for column in table.dimensions.iter_mut().filter(|column| column.len() < len) {
+        let len = columns.len();
+        for column in columns.dimensions.iter_mut().filter(|column| column.len() < len) {
             column.extend_zeros(len - before);
         }
         for row in &mut to {
             *row += before as u32;
         }
-        let Cells::Measures(measures) = &mut table.cells else { return };
+        let Cells::Measures(measures) = &mut columns.cells else { return };
         for column in measures.iter_mut() {
             column.resize(len);
         }

@@ -1,14 +1,14 @@
 //! Stored events as the input of measures.
 //!
 //! Owns: the columns that measures read, outside of a bucket.
-//! Does not own: adding events to a measure (`table::events`), their URLs and dimensions (`builder`).
+//! Does not own: adding events to a measure (`frame::events`), their URLs and dimensions (`builder`).
 
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;
+use crate::data::frame::EventColumns;
 use crate::data::measure::unique::PendingHashes;
 use crate::data::measure::{MeasureColumn, TargetRows};
 use crate::data::schema::{Measure, Schema};
-use crate::data::table::events::EventColumns;
 use std::sync::Arc;
 
 /// Kind, visitor and values of events.

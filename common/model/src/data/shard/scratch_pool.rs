@@ -4,7 +4,7 @@
 //! Does not own: their use (`super`).
 
 use crate::data::block::DecodedBlock;
-use crate::data::bucket::CountScratch;
+use crate::data::frame::CountScratch;
 use crate::data::time::BucketStart;
 use std::sync::{Arc, Mutex};
 

@@ -1,6 +1,6 @@
 use super::*;
-use crate::data::bucket::MAX_MISSED_NAMES;
 use crate::data::canonical::KeepParams;
+use crate::data::frame::MAX_MISSED_NAMES;
 use crate::data::split::{SplitRules, split};
 
 const START_MS: i64 = 1_700_000_400_000;
@@ -31,7 +31,7 @@ fn rows_are_grouped_by_site_when_the_next_bucket_begins() {
             shard.apply(block).unwrap();
         }
     }
-    let ungrouped: Vec<usize> = shard.buckets().map(|bucket| bucket.table.site.len()).collect();
+    let ungrouped: Vec<usize> = shard.buckets().map(|bucket| bucket.columns.site.len()).collect();
     assert_eq!(ungrouped, [0, 0, 3]);
     // Earlier buckets are not looked at again.
     assert_eq!(shard.ungrouped.len(), 1);

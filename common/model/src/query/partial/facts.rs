@@ -3,21 +3,21 @@
 //! Owns: merging them, and the limits of their lists.
 //! Does not own: their encoding (`super`), the facts of an answer (`answer`).
 
-use crate::data::bucket::MAX_MISSED_NAMES;
 use crate::data::canonical::site_name;
+use crate::data::frame::MAX_MISSED_NAMES;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most gaps of history that an answer lists. Further ones only make it partial.
 pub const MAX_GAPS: usize = 16;
 
-/// Facts about the events and rollups of a partial.
+/// Facts about the events and frames of a partial.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartialFacts {
     /// Time of the newest event, in milliseconds since the Unix epoch.
     pub newest_event_ms: Option<i64>,
-    /// Rollups read from memory: one bucket of one shard each.
+    /// Frames read from memory: one bucket of one shard each.
     pub rollups_from_memory: u64,
-    /// Rollups read from segments: one bucket or day of one segment each.
+    /// Frames read from segments: one bucket or day of one segment each.
     pub rollups_from_history: u64,
     /// Parts of history that could not be read, at most [`MAX_GAPS`].
     pub gaps: BTreeSet<String>,

@@ -80,7 +80,7 @@ impl Groups {
         (self.keys, self.len, self.width) = (new.keys, new.len, width + 1);
     }
 
-    /// Adds an id of 0 to all keys, for a column that the table lacks.
+    /// Adds an id of 0 to all keys, for a column that the frame lacks.
     pub(super) fn split_by_nothing(&mut self) {
         let width = self.width;
         let keys =

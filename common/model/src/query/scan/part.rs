@@ -1,26 +1,26 @@
-//! Parts of an answer that a bucket contributes to.
+//! Parts of an answer that a frame contributes to.
 //!
-//! Owns: the time steps and periods that a bucket counts in, and the facts that it adds.
-//! Does not own: the rows of its tables (`rows`), the passes over a shard (`scan`).
+//! Owns: the time steps and periods that a frame counts in, and the facts that it adds.
+//! Does not own: its rows (`rows`), the passes over a shard (`scan`).
 
 use super::result::{ScanContext, ScanResult};
 use crate::data::active::first_interval;
-use crate::data::bucket::{Bucket, BucketOrigin, SiteRows};
 use crate::data::canonical::site_name;
 use crate::data::cardinality::ValueSet;
 use crate::data::cutoffs::DimensionOfBucket;
+use crate::data::frame::{Frame, FrameOrigin, SiteRows};
 use crate::data::schema::Aggregate;
 use crate::query::{Field, Filter, Query, QueryColumn, SiteSelection};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 
-/// Contribution of a bucket to one step and period of the answer.
+/// Contribution of a frame to one step and period of the answer.
 pub(super) struct Part<'a> {
-    pub(super) bucket: &'a Bucket,
+    pub(super) frame: &'a Frame,
     /// Start of the step, seconds since the Unix epoch.
     pub(super) step: u32,
     pub(super) period: Period,
-    /// An earlier part of the same bucket has added its facts already.
+    /// An earlier part of the same frame has added its facts already.
     pub(super) has_noted_facts: bool,
     sites: OnceCell<Vec<SiteRows<'a>>>,
 }
@@ -44,13 +44,13 @@ pub(super) enum Period {
 }
 
 impl<'a> Part<'a> {
-    fn new(bucket: &'a Bucket, step: u32, period: Period) -> Self {
-        Self { bucket, step, period, has_noted_facts: false, sites: OnceCell::new() }
+    fn new(frame: &'a Frame, step: u32, period: Period) -> Self {
+        Self { frame, step, period, has_noted_facts: false, sites: OnceCell::new() }
     }
 
     /// Returns the rows of the sites that the query reads.
     pub(super) fn sites(&self, query: &Query) -> &[SiteRows<'a>] {
-        self.sites.get_or_init(|| selected_sites(self.bucket, query))
+        self.sites.get_or_init(|| selected_sites(self.frame, query))
     }
 
     /// Returns whether the part has values for this column.
@@ -79,42 +79,42 @@ impl<'a> Part<'a> {
         };
         let mask = match self.period {
             Period::Now | Period::Then => mask,
-            Period::Active => site.active(first_interval(self.bucket.start(), query.as_of)),
+            Period::Active => site.active(first_interval(self.frame.start(), query.as_of)),
         };
         SelectedRows { site, mask }
     }
 }
 
-pub(super) fn parts_of<'a>(buckets: &[&'a Bucket], query: &Query) -> Vec<Part<'a>> {
+pub(super) fn parts_of<'a>(frames: &[&'a Frame], query: &Query) -> Vec<Part<'a>> {
     let mut parts = Vec::new();
     let versus = query.versus_range();
     let active_from = query.active_from();
-    for &bucket in buckets {
-        let start = bucket.start().time();
+    for &frame in frames {
+        let start = frame.start().time();
         let already = parts.len();
         if (query.from..query.to).contains(&start) {
-            parts.push(Part::new(bucket, query.step_of(start), Period::Now));
+            parts.push(Part::new(frame, query.step_of(start), Period::Now));
         }
         if let Some((from, to)) = versus
             && (from..to).contains(&start)
         {
-            parts.push(Part::new(bucket, query.step_of(query.compared_with(start)), Period::Then));
+            parts.push(Part::new(frame, query.step_of(query.compared_with(start)), Period::Then));
         }
-        // Segments have no log of active visitors. A bucket without active visitors still matters to the limit on values.
-        let is_segment = matches!(bucket.origin, BucketOrigin::Segment | BucketOrigin::Day);
-        if !is_segment && active_from.is_some_and(|from| bucket.start() >= from) {
+        // Segments have no log of active visitors. A frame without active visitors still matters to the limit on values.
+        let is_segment = matches!(frame.origin, FrameOrigin::Segment | FrameOrigin::Day);
+        if !is_segment && active_from.is_some_and(|from| frame.start() >= from) {
             let has_noted_facts = parts.len() > already;
-            let part = Part::new(bucket, query.step_of(start), Period::Active);
+            let part = Part::new(frame, query.step_of(start), Period::Active);
             parts.push(Part { has_noted_facts, ..part });
         }
     }
     parts
 }
 
-pub(super) fn selected_sites<'a>(bucket: &'a Bucket, query: &Query) -> Vec<SiteRows<'a>> {
+pub(super) fn selected_sites<'a>(frame: &'a Frame, query: &Query) -> Vec<SiteRows<'a>> {
     let mut sites = match &query.site {
-        SiteSelection::One(site) => bucket.rows_by_spelling(site),
-        SiteSelection::All => bucket.rows_by_site(),
+        SiteSelection::One(site) => frame.rows_by_spelling(site),
+        SiteSelection::All => frame.rows_by_site(),
     };
     let filters: Vec<&Filter> = query.filters.iter().filter(|filter| filter.field == Field::Site).collect();
     sites.retain(|site| {
@@ -127,47 +127,45 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
     if part.has_noted_facts {
         return;
     }
-    let bucket = part.bucket;
+    let frame = part.frame;
     let sites = part.sites(query);
     let facts = &mut scanned.partial.facts;
-    match bucket.origin {
-        BucketOrigin::Memory | BucketOrigin::Closed => {
+    match frame.origin {
+        FrameOrigin::Memory | FrameOrigin::Closed => {
             facts.rollups_from_memory += u64::from(!sites.is_empty());
         }
-        BucketOrigin::Segment | BucketOrigin::Day => {
-            facts.rollups_from_history += u64::from(!sites.is_empty())
-        }
-        // The bucket itself counts for that.
-        BucketOrigin::Changes => {}
+        FrameOrigin::Segment | FrameOrigin::Day => facts.rollups_from_history += u64::from(!sites.is_empty()),
+        // The frame itself counts for that.
+        FrameOrigin::Changes => {}
     }
     for site in sites {
         scanned.partial.facts.rows_scanned += site.len() as u64;
         scanned.partial.facts.note_spelling(site.name);
         for name in query.dimensions() {
-            let Some(dimension) = bucket.schema.dimension_index(name) else { continue };
+            let Some(dimension) = frame.schema.dimension_index(name) else { continue };
             let values = site.value_set(dimension);
             let key = || DimensionOfBucket {
                 site: site.name.to_owned(),
-                bucket: bucket.start(),
+                bucket: frame.start(),
                 dimension: name.to_owned(),
             };
-            match bucket.origin {
-                BucketOrigin::Memory if values.len() > u64::from(context.share) => {
+            match frame.origin {
+                FrameOrigin::Memory if values.len() > u64::from(context.share) => {
                     scanned.distinct.add(key(), values.len(), true);
                 }
                 // Several parts of history may hold values of one dimension, so only their sum can be compared with the limit.
-                BucketOrigin::Closed | BucketOrigin::Segment if values.len() > 0 => {
+                FrameOrigin::Closed | FrameOrigin::Segment if values.len() > 0 => {
                     scanned.distinct.add(key(), values.len(), false);
                 }
-                BucketOrigin::Memory
-                | BucketOrigin::Changes
-                | BucketOrigin::Closed
-                | BucketOrigin::Segment
-                | BucketOrigin::Day => {}
+                FrameOrigin::Memory
+                | FrameOrigin::Changes
+                | FrameOrigin::Closed
+                | FrameOrigin::Segment
+                | FrameOrigin::Day => {}
             }
             if values.max_kept_hash().is_some()
-                || was_cut(&values, bucket.origin, query, context)
-                || bucket.cutoff(name, site.name, &context.cutoffs).is_some()
+                || was_cut(&values, frame.origin, query, context)
+                || frame.cutoff(name, site.name, &context.cutoffs).is_some()
             {
                 scanned.partial.facts.capped.insert(name.to_owned());
             }
@@ -185,12 +183,12 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
 }
 
 /// Returns whether stored rows may have lost their values to the limit. Then they are under `(other)`, which is an ordinary text as well.
-fn was_cut(values: &ValueSet, origin: BucketOrigin, query: &Query, context: &ScanContext) -> bool {
+fn was_cut(values: &ValueSet, origin: FrameOrigin, query: &Query, context: &ScanContext) -> bool {
     match origin {
-        // These buckets know their cutoffs.
-        BucketOrigin::Memory | BucketOrigin::Changes | BucketOrigin::Closed => false,
+        // These frames know their cutoffs.
+        FrameOrigin::Memory | FrameOrigin::Changes | FrameOrigin::Closed => false,
         // All shards together have as many values as the limit, so some have more than their share. Filters may leave out most values.
-        BucketOrigin::Segment | BucketOrigin::Day => {
+        FrameOrigin::Segment | FrameOrigin::Day => {
             values.has_other() && (values.len() >= u64::from(context.share) || !query.filters.is_empty())
         }
     }
@@ -198,7 +196,7 @@ fn was_cut(values: &ValueSet, origin: BucketOrigin, query: &Query, context: &Sca
 
 #[cfg(test)]
 mod tests {
-    use super::super::test_buckets::{bucket, query};
+    use super::super::test_frames::{frame, query};
     use super::*;
     use crate::data::cardinality::OTHER_ID;
     use crate::data::column::Column;
@@ -206,16 +204,16 @@ mod tests {
 
     #[test]
     fn an_ordinary_text_other_in_stored_rows_is_no_sign_of_the_limit() {
-        let mut bucket = bucket(&[("/a", 7, 1), ("/b", 8, 1), ("/c", 9, 1)]);
-        let country = bucket.schema.dimension_index("country").unwrap();
+        let mut frame = frame(&[("/a", 7, 1), ("/b", 8, 1), ("/c", 9, 1)]);
+        let country = frame.schema.dimension_index("country").unwrap();
         let mut ids = Column::default();
         ids.extend([OTHER_ID, 2, 3].into_iter().map(u64::from));
-        bucket.table.dimensions[country] = ids;
+        frame.columns.dimensions[country] = ids;
         let by_country = Query { group_by: vec![Field::Dimension("country".to_owned())], ..query(10) };
         let capped = |query: &Query, share: u32| {
             let context = ScanContext { share, ..ScanContext::default() };
             let mut scanned = ScanResult::new(query);
-            for part in &parts_of(&[&bucket], query) {
+            for part in &parts_of(&[&frame], query) {
                 note_facts(part, query, &context, &mut scanned);
             }
             !scanned.partial.facts.capped.is_empty()
@@ -224,7 +222,7 @@ mod tests {
         assert!(capped(&by_country, 2));
         let filter = v1::Filter { dimension: "url".into(), r#in: vec!["/a".into()], ..v1::Filter::default() };
         let wire = v1::Query { filters: vec![filter], ..by_country.to_wire() };
-        let of_a_page = Query::parse(&wire, &bucket.schema, by_country.as_of).unwrap();
+        let of_a_page = Query::parse(&wire, &frame.schema, by_country.as_of).unwrap();
         assert!(capped(&of_a_page, 3), "the filter may have left out the other countries");
     }
 }

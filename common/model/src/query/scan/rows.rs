@@ -1,16 +1,16 @@
 //! Maps the rows of a site to rows of the answer.
 //!
 //! Owns: the filters of dimensions, and the groups of a query over these rows.
-//! Does not own: the measures of the rows (`bucket`), the combinations of groups (`groups`), filters of URLs (`urls`).
+//! Does not own: the measures of the rows (`frame`), the combinations of groups (`groups`), filters of URLs (`urls`).
 //!
 //! A filter evaluates each distinct value once. A row only looks up the results for its ids.
 
 use super::groups::Groups;
 use super::result::ScanContext;
-use crate::data::bucket::SiteRows;
 use crate::data::canonical::site_name;
 use crate::data::cardinality::{OTHER_ID, UNSET_ID, ValueCutoff};
 use crate::data::dictionary::hash_text;
+use crate::data::frame::SiteRows;
 use crate::data::hot_keys::url_of;
 use crate::data::measure::NO_ROW;
 
@@ -22,17 +22,17 @@ use std::borrow::Cow;
 pub(super) struct SiteScan<'a> {
     site: &'a SiteRows<'a>,
     query: &'a Query,
-    /// By dimension of the bucket. Set only for those that the query uses.
+    /// By dimension of the frame. Set only for those that the query uses.
     cutoffs: Vec<Option<ValueCutoff>>,
 }
 
 impl<'a> SiteScan<'a> {
     pub(super) fn new(site: &'a SiteRows<'a>, query: &'a Query, context: &ScanContext) -> Self {
-        let bucket = site.bucket;
-        let mut cutoffs = vec![None; bucket.dictionaries.len()];
+        let frame = site.frame;
+        let mut cutoffs = vec![None; frame.dictionaries.len()];
         for name in query.dimensions() {
-            let Some(dimension) = bucket.schema.dimension_index(name) else { continue };
-            let agreed = bucket.cutoff(name, site.name, &context.cutoffs);
+            let Some(dimension) = frame.schema.dimension_index(name) else { continue };
+            let agreed = frame.cutoff(name, site.name, &context.cutoffs);
             let own = site.max_kept_hash(dimension);
             cutoffs[dimension] = agreed.into_iter().chain(own).min().map(|rank| ValueCutoff::new(name, rank));
         }
@@ -47,14 +47,14 @@ impl<'a> SiteScan<'a> {
         groups.filter(mask);
         for filter in &self.query.filters {
             let Field::Dimension(name) = &filter.field else { continue };
-            match self.site.bucket.schema.dimension_index(name) {
+            match self.site.frame.schema.dimension_index(name) {
                 Some(dimension) => {
-                    let values = self.site.bucket.dictionaries[dimension].iter();
+                    let values = self.site.frame.dictionaries[dimension].iter();
                     let passes: Vec<bool> =
                         values.map(|value| filter.predicate.passes_on(self.site.name, value)).collect();
                     groups.filter_by(&self.ids(dimension), &passes);
                 }
-                // The rollup is older than the dimension.
+                // The frame is older than the dimension.
                 None if !filter.predicate.passes("") => return vec![NO_ROW; self.site.len()],
                 None => {}
             }
@@ -64,9 +64,9 @@ impl<'a> SiteScan<'a> {
         }
         for field in &self.query.group_by {
             let Field::Dimension(name) = field else { continue };
-            match self.site.bucket.schema.dimension_index(name) {
+            match self.site.frame.schema.dimension_index(name) {
                 Some(dimension) => {
-                    groups.split(&self.ids(dimension), self.site.bucket.dictionaries[dimension].len())
+                    groups.split(&self.ids(dimension), self.site.frame.dictionaries[dimension].len())
                 }
                 None => groups.split_by_nothing(),
             }
@@ -89,7 +89,7 @@ impl<'a> SiteScan<'a> {
     /// Returns the id under which a value counts: its own, or that of `(other)`.
     fn folded(&self, dimension: usize, id: u32) -> u32 {
         match self.cutoffs[dimension] {
-            Some(cutoff) if cutoff.folds(&self.site.bucket.dictionaries[dimension], id) => OTHER_ID,
+            Some(cutoff) if cutoff.folds(&self.site.frame.dictionaries[dimension], id) => OTHER_ID,
             _ => id,
         }
     }
@@ -111,10 +111,10 @@ impl<'a> SiteScan<'a> {
                 }
                 Field::Dimension(name) => {
                     let id = ids.next().copied().unwrap_or(UNSET_ID);
-                    match self.site.bucket.schema.dimension_index(name) {
+                    match self.site.frame.schema.dimension_index(name) {
                         None => out.intern(group, "", hash_text("")),
                         Some(dimension) => {
-                            let dictionary = &self.site.bucket.dictionaries[dimension];
+                            let dictionary = &self.site.frame.dictionaries[dimension];
                             out.intern(group, dictionary.get(id), dictionary.hash_of(id))
                         }
                     }

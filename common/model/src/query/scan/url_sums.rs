@@ -1,4 +1,4 @@
-//! Top URLs over rollups that are read one after another.
+//! Top URLs over frames that are read one after another.
 //!
 //! Owns: the sum of each URL and time step so far, and the limit on their number.
 //! Does not own: the other measures of the top URLs ([`scan_winners`](super::scan_winners)).
@@ -13,10 +13,10 @@ use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
 use super::rows::SiteScan;
 use super::urls::wanted_urls;
-use crate::data::bucket::{Bucket, SiteRows};
 use crate::data::canonical::site_name;
 use crate::data::dictionary::id_index::IdIndex;
 use crate::data::dictionary::{Dictionary, mix};
+use crate::data::frame::{Frame, SiteRows};
 use crate::data::hot_keys::{salted_urls, unsalted_url};
 use crate::data::measure::NO_ROW;
 use crate::data::schema::Aggregate;
@@ -138,10 +138,10 @@ impl UrlSums {
         }
     }
 
-    /// Adds some buckets of a shard. Returns their facts.
-    pub fn add(&self, buckets: &[&Bucket], query: &Query, context: &ScanContext) -> ScanResult {
+    /// Adds some frames of a shard. Returns their facts.
+    pub fn add(&self, frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
         let mut scanned = ScanResult::new(query);
-        for part in parts_of(buckets, query) {
+        for part in parts_of(frames, query) {
             for site in part.sites(query) {
                 if site.urls().may_have_salts() {
                     lock(&self.salted).extend(salted_urls(site.urls()).map(str::to_owned));
@@ -382,7 +382,7 @@ fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, context: &Scan
 
 #[cfg(test)]
 mod tests {
-    use super::super::test_buckets::{bucket, now, query};
+    use super::super::test_frames::{frame, now, query};
     use super::*;
     use crate::data::schema::Schema;
     use tidemark_proto::v1;
@@ -400,11 +400,11 @@ mod tests {
         let urls: Vec<String> = (0..3_000).map(|at| format!("/page/{at}")).collect();
         let rows: Vec<(&str, u64, u64)> =
             urls.iter().zip(0..).map(|(url, at)| (url.as_str(), page_hash("s", url), at % 50)).collect();
-        let bucket = bucket(&rows);
+        let frame = frame(&rows);
         let sums = UrlSums::default();
         std::thread::scope(|scope| {
             for _ in 0..4 {
-                scope.spawn(|| sums.add(&[&bucket], &query(3), &ScanContext::default()));
+                scope.spawn(|| sums.add(&[&frame], &query(3), &ScanContext::default()));
             }
         });
         // Ties are broken by name.
@@ -415,8 +415,8 @@ mod tests {
     #[test]
     fn urls_that_share_a_hash_are_separate() {
         let sums = UrlSums::default();
-        let bucket = bucket(&[("/a", 7, 5), ("/b", 7, 6)]);
-        sums.add(&[&bucket], &query(2), &ScanContext::default());
+        let frame = frame(&[("/a", 7, 5), ("/b", 7, 6)]);
+        sums.add(&[&frame], &query(2), &ScanContext::default());
         assert_eq!(names(&sums, 2), [("/b".to_owned(), 6), ("/a".to_owned(), 5)]);
     }
 
@@ -424,7 +424,7 @@ mod tests {
     fn more_urls_than_the_limit_are_refused_and_as_many_are_not() {
         let sums = UrlSums::with_limit(2);
         let add = |urls: &[(&str, u64, u64)]| {
-            sums.add(&[&bucket(urls)], &query(2), &ScanContext::default());
+            sums.add(&[&frame(urls)], &query(2), &ScanContext::default());
             sums.check()
         };
         assert_eq!(add(&[("/a", 7, 1), ("/b", 8, 1)]), Ok(()));
@@ -437,8 +437,8 @@ mod tests {
     fn a_url_that_is_salted_in_one_step_is_kept_in_all() {
         let wire = v1::Query { granularity: "5m".to_owned(), ..query(1).to_wire() };
         let query = Query::parse(&wire, &Schema::default(), now()).unwrap();
-        let earlier = bucket(&[("/a", 7, 1), ("/b", 8, 5)]);
-        let mut later = bucket(&[("/a#3", 9, 2)]);
+        let earlier = frame(&[("/a", 7, 1), ("/b", 8, 5)]);
+        let mut later = frame(&[("/a#3", 9, 2)]);
         later.start = later.start.next();
         let sums = UrlSums::default();
         sums.add(&[&earlier, &later], &query, &ScanContext::default());

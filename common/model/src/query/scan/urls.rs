@@ -1,12 +1,12 @@
 //! Selects the URLs of a site that a scan reads.
 //!
 //! Owns: filters of URLs, and the URLs that a first pass has left.
-//! Does not own: the rows of these URLs (`bucket`).
+//! Does not own: the rows of these URLs (`frame`).
 //!
 //! A few wanted names are looked up among those of the site. Other filters test each distinct URL once.
 
-use crate::data::bucket::SiteRows;
 use crate::data::canonical::site_name;
+use crate::data::frame::SiteRows;
 use crate::data::hot_keys::{pages_of, url_of};
 use crate::data::sharding::page_hash;
 use crate::query::partial::Partial;

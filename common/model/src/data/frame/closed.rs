@@ -6,34 +6,33 @@
 //! A query reads one table in place of one per shard, and each name once. In a merged table, each site is a range of rows, and so is each URL.
 
 use super::merge::merge_rows;
-use super::{Bucket, BucketOrigin};
+use super::{Frame, FrameOrigin, SiteFacts};
 use crate::data::column::RowSet;
 use crate::data::shard::ShardRules;
 use crate::data::sharding::{ShardCount, ShardId};
-use crate::data::table::SiteFacts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Events of one bucket in one or more shards.
 #[derive(Debug)]
 pub struct ClosedTable {
-    rows: Arc<Bucket>,
+    rows: Arc<Frame>,
     /// By shard: the facts of its sites, by the id of the site.
     facts: BTreeMap<ShardId, BTreeMap<u32, SiteFacts>>,
 }
 
 impl ClosedTable {
     /// Makes a table of a bucket that has left its shard. Copies no events, unless a query still reads the bucket.
-    pub fn of_shard(shard: ShardId, bucket: Arc<Bucket>) -> Self {
+    pub fn of_shard(shard: ShardId, bucket: Arc<Frame>) -> Self {
         let mut rows = Arc::unwrap_or_clone(bucket);
-        rows.origin = BucketOrigin::Closed;
+        rows.origin = FrameOrigin::Closed;
         let facts = (0..).zip(rows.sites.iter().map(|site| site.facts.clone())).collect();
         Self { rows: Arc::new(rows), facts: BTreeMap::from([(shard, facts)]) }
     }
 
     /// Merges tables of one bucket that have no event in common. Returns `None` if there are none.
     pub fn merge(tables: &[&Self], rules: &ShardRules) -> Option<Self> {
-        let buckets: Vec<&Bucket> = tables.iter().map(|table| table.rows.as_ref()).collect();
+        let buckets: Vec<&Frame> = tables.iter().map(|table| table.rows.as_ref()).collect();
         let mut rows = merge_rows(&buckets)?;
         let mut facts: BTreeMap<ShardId, BTreeMap<u32, SiteFacts>> = BTreeMap::new();
         for table in tables {
@@ -56,7 +55,7 @@ impl ClosedTable {
     }
 
     /// Returns the events and facts of all shards.
-    pub fn rows(&self) -> &Arc<Bucket> {
+    pub fn rows(&self) -> &Arc<Frame> {
         &self.rows
     }
 
@@ -66,7 +65,7 @@ impl ClosedTable {
         site: Option<&str>,
         shards: ShardCount,
         is_wanted: impl Fn(ShardId) -> bool,
-    ) -> Bucket {
+    ) -> Frame {
         let all = &self.rows;
         let mut sites = all.sites.as_ref().clone();
         for site in &mut sites {
@@ -81,14 +80,14 @@ impl ClosedTable {
             let urls = all.pages.of_site(id);
             let wanted_urls =
                 (0..urls.len() as u32).filter(|&url| is_wanted(shards.shard_of(urls.hash_of(url))));
-            rows[id as usize] = all.table.rows_of_urls(&all.table.rows_of(id), id, wanted_urls);
+            rows[id as usize] = all.columns.rows_of_urls(&all.columns.rows_of(id), id, wanted_urls);
         }
-        Bucket { sites: Arc::new(sites), table: all.table.select(&rows), ..all.clone_without_rows() }
+        Frame { sites: Arc::new(sites), columns: all.columns.select(&rows), ..all.clone_without_rows() }
     }
 
     /// Returns the approximate size on the heap in bytes.
     pub fn heap_bytes(&self) -> usize {
         let facts: usize = self.facts.values().map(BTreeMap::len).sum();
-        self.rows.heap_bytes() + size_of::<Bucket>() + facts * size_of::<(u32, SiteFacts)>()
+        self.rows.heap_bytes() + size_of::<Frame>() + facts * size_of::<(u32, SiteFacts)>()
     }
 }

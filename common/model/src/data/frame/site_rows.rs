@@ -1,9 +1,9 @@
-//! Rows of one site in a bucket.
+//! Rows of one site in a frame.
 //!
 //! Owns: reading the columns of these rows, and adding them to measures.
-//! Does not own: the columns (`table`), the meaning of a query (`scan`).
+//! Does not own: the columns (`columns`), the meaning of a query (`scan`).
 
-use super::{Bucket, BucketOrigin, Site};
+use super::{Cells, Frame, FrameOrigin, Site, SiteFacts};
 use crate::data::cardinality::ValueSet;
 use crate::data::column::RowSet;
 use crate::data::dictionary::mix;
@@ -11,14 +11,13 @@ use crate::data::measure::unique::{PendingHashes, Unique};
 use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::pages::SiteUrls;
 use crate::data::schema::{Aggregate, Measure};
-use crate::data::table::{Cells, SiteFacts};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// Rows of one site, by position from 0.
 #[derive(Clone, Debug)]
 pub(crate) struct SiteRows<'a> {
-    pub(crate) bucket: &'a Bucket,
+    pub(crate) frame: &'a Frame,
     pub(crate) id: u32,
     pub(crate) name: &'a str,
     site: &'a Site,
@@ -26,8 +25,8 @@ pub(crate) struct SiteRows<'a> {
 }
 
 impl<'a> SiteRows<'a> {
-    pub(super) fn new(bucket: &'a Bucket, id: u32, rows: RowSet) -> Self {
-        Self { bucket, id, name: bucket.site_names.get(id), site: &bucket.sites[id as usize], rows }
+    pub(super) fn new(frame: &'a Frame, id: u32, rows: RowSet) -> Self {
+        Self { frame, id, name: frame.site_names.get(id), site: &frame.sites[id as usize], rows }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -53,22 +52,22 @@ impl<'a> SiteRows<'a> {
     }
 
     pub(crate) fn urls(&self) -> SiteUrls<'a> {
-        self.bucket.pages.of_site(self.id)
+        self.frame.pages.of_site(self.id)
     }
 
     /// Returns whether each URL of the site has rows. A selection from a closed table shares the names of other shards.
     pub(crate) fn has_all_urls(&self) -> bool {
-        self.bucket.origin != BucketOrigin::Closed || self.bucket.table.url_starts(self.id).is_some()
+        self.frame.origin != FrameOrigin::Closed || self.frame.columns.url_starts(self.id).is_some()
     }
 
     /// Returns whether each row is an event.
     pub(crate) fn has_events(&self) -> bool {
-        matches!(self.bucket.table.cells, Cells::Events(_))
+        matches!(self.frame.columns.cells, Cells::Events(_))
     }
 
     /// Returns the rows of some distinct URLs. Only events can be read that way: measures are read as a range.
     pub(crate) fn of_urls(&self, urls: &[u32]) -> Self {
-        let rows = self.bucket.table.rows_of_urls(&self.rows, self.id, urls.iter().copied());
+        let rows = self.frame.columns.rows_of_urls(&self.rows, self.id, urls.iter().copied());
         Self { rows, ..*self }
     }
 
@@ -82,16 +81,16 @@ impl<'a> SiteRows<'a> {
     }
 
     pub(crate) fn url_ids(&self) -> Cow<'a, [u32]> {
-        self.bucket.table.url.ids(&self.rows)
+        self.frame.columns.url.ids(&self.rows)
     }
 
     pub(crate) fn dimension_ids(&self, dimension: usize) -> Cow<'a, [u32]> {
-        self.bucket.table.dimensions[dimension].ids(&self.rows)
+        self.frame.columns.dimensions[dimension].ids(&self.rows)
     }
 
     /// Returns true if no row has a value of this dimension.
     pub(crate) fn lacks_dimension(&self, dimension: usize) -> bool {
-        self.bucket.table.dimensions[dimension].is_zero()
+        self.frame.columns.dimensions[dimension].is_zero()
     }
 
     /// Returns the distinct values of a dimension.
@@ -107,15 +106,15 @@ impl<'a> SiteRows<'a> {
         self.limited_values(dimension)?.max_kept_hash()
     }
 
-    /// Returns the distinct values of a dimension, if the bucket stores them because they may exceed the limit.
+    /// Returns the distinct values of a dimension, if the frame stores them because they may exceed the limit.
     fn limited_values(&self, dimension: usize) -> Option<&'a ValueSet> {
-        self.site.values.get(dimension).filter(|_| self.bucket.limited >> dimension & 1 == 1)
+        self.site.values.get(dimension).filter(|_| self.frame.limited >> dimension & 1 == 1)
     }
 
     /// Returns the number of distinct combinations of a URL and values, as [`Unique`] counts them.
     pub(crate) fn distinct_keys(&self) -> u64 {
         let mut hashes: Vec<u64> = self.url_ids().iter().map(|&url| mix(u64::from(url))).collect();
-        for dimension in (0..self.bucket.dictionaries.len()).filter(|&at| !self.lacks_dimension(at)) {
+        for dimension in (0..self.frame.dictionaries.len()).filter(|&at| !self.lacks_dimension(at)) {
             let ids = self.dimension_ids(dimension);
             let hashes = hashes.iter_mut().zip(&*ids);
             for (hash, &id) in hashes {
@@ -138,10 +137,10 @@ impl<'a> SiteRows<'a> {
         to: TargetRows<'_>,
         (out, pending): (&mut MeasureColumn, &mut PendingHashes),
     ) {
-        let schema = &*self.bucket.schema;
-        match &self.bucket.table.cells {
+        let schema = &*self.frame.schema;
+        match &self.frame.columns.cells {
             Cells::Events(events) => {
-                let names = (schema, &*self.bucket.kinds);
+                let names = (schema, &*self.frame.kinds);
                 events.merge_into(&self.rows, names, &schema.measures()[measure], to, (out, pending));
             }
             Cells::Measures(measures) => {
@@ -150,14 +149,14 @@ impl<'a> SiteRows<'a> {
         }
     }
 
-    /// Returns a count or sum by URL, or zeros if the bucket lacks the measure. For distinct visitors it returns an upper bound: those of all rows added
+    /// Returns a count or sum by URL, or zeros if the frame lacks the measure. For distinct visitors it returns an upper bound: those of all rows added
     /// up. `urls` has the URL of each row or [`NO_ROW`]; without it all rows count.
     pub(crate) fn sums_by_url(&self, name: &str, urls: Option<&[u32]>) -> Vec<u64> {
         let mut sums = vec![0_u64; self.urls().len()];
-        let Some(at) = self.bucket.schema.measure_index(name) else { return sums };
-        let measure = &self.bucket.schema.measures()[at];
+        let Some(at) = self.frame.schema.measure_index(name) else { return sums };
+        let measure = &self.frame.schema.measures()[at];
         let counts_every_row = self.counts_every_row(measure);
-        if let (None, true, Some(starts)) = (urls, counts_every_row, self.bucket.table.url_starts(self.id)) {
+        if let (None, true, Some(starts)) = (urls, counts_every_row, self.frame.columns.url_starts(self.id)) {
             return starts.windows(2).map(|url| u64::from(url[1] - url[0])).collect();
         }
         let urls = urls.map_or_else(|| self.url_ids(), Cow::Borrowed);
@@ -166,7 +165,7 @@ impl<'a> SiteRows<'a> {
             for (_, &url) in rows {
                 sums[url as usize] += 1;
             }
-        } else if let Cells::Measures(measures) = &self.bucket.table.cells {
+        } else if let Cells::Measures(measures) = &self.frame.columns.cells {
             for (row, &url) in rows {
                 sums[url as usize] = sums[url as usize].saturating_add(measures[at].number(row as usize));
             }
@@ -181,9 +180,7 @@ impl<'a> SiteRows<'a> {
     /// Returns whether each row adds one to [`sums_by_url`](Self::sums_by_url).
     fn counts_every_row(&self, measure: &Measure) -> bool {
         match measure.aggregate {
-            Aggregate::Count => {
-                self.has_events() && self.bucket.kinds.iter().all(|kind| measure.counts(kind))
-            }
+            Aggregate::Count => self.has_events() && self.frame.kinds.iter().all(|kind| measure.counts(kind)),
             Aggregate::Unique => self.has_events(),
             Aggregate::Sum(_) | Aggregate::Distribution(_) | Aggregate::Active => false,
         }
@@ -191,7 +188,7 @@ impl<'a> SiteRows<'a> {
 
     /// Returns for each row if it has a visitor who was active in the intervals from `first` on.
     pub(crate) fn active(&self, first: u8) -> Vec<bool> {
-        match &self.bucket.table.cells {
+        match &self.frame.columns.cells {
             Cells::Events(events) => events.active(&self.rows, first),
             Cells::Measures(_) => vec![false; self.len()],
         }
@@ -199,7 +196,7 @@ impl<'a> SiteRows<'a> {
 
     /// Adds the visitors who were active in the intervals from `first` on to the sets of their target rows.
     pub(crate) fn merge_active(&self, first: u8, to: &[u32], out: (&mut [Unique], &mut PendingHashes)) {
-        if let Cells::Events(events) = &self.bucket.table.cells {
+        if let Cells::Events(events) = &self.frame.columns.cells {
             events.merge_active(&self.rows, first, to, out);
         }
     }

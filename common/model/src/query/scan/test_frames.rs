@@ -1,9 +1,8 @@
-//! Buckets with given URLs, for the tests of scans.
+//! Frames with given URLs, for the tests of scans.
 
-use crate::data::bucket::{Bucket, BucketOrigin};
+use crate::data::frame::{Cells, Frame, FrameOrigin};
 use crate::data::measure::MeasureColumn;
 use crate::data::schema::Schema;
-use crate::data::table::Cells;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::Query;
 use std::sync::Arc;
@@ -26,23 +25,23 @@ pub(super) fn query(limit: u32) -> Query {
     Query::parse(&wire, &Schema::default(), now()).unwrap()
 }
 
-/// Bucket with these URLs, their hashes and views.
-pub(super) fn bucket(urls: &[(&str, u64, u64)]) -> Bucket {
+/// Frame with these URLs, their hashes and views.
+pub(super) fn frame(urls: &[(&str, u64, u64)]) -> Frame {
     let start = BucketStart::containing(now().minus(std::time::Duration::from_secs(1_200)));
-    let mut bucket = Bucket::with_origin(start, Arc::new(Schema::default()), BucketOrigin::Segment);
-    let site = bucket.site("s");
-    let measure = bucket.schema.measure_index("views").unwrap();
-    let pages = Arc::make_mut(&mut bucket.pages);
+    let mut frame = Frame::with_origin(start, Arc::new(Schema::default()), FrameOrigin::Segment);
+    let site = frame.site("s");
+    let measure = frame.schema.measure_index("views").unwrap();
+    let pages = Arc::make_mut(&mut frame.pages);
     let ids: Vec<u64> = urls.iter().map(|&(url, hash, _)| pages.intern(site, url, hash).into()).collect();
-    let table = &mut bucket.table;
-    table.site.extend_zeros(urls.len());
-    table.url.extend(ids.into_iter());
-    for column in &mut table.dimensions {
+    let columns = &mut frame.columns;
+    columns.site.extend_zeros(urls.len());
+    columns.url.extend(ids.into_iter());
+    for column in &mut columns.dimensions {
         column.extend_zeros(urls.len());
     }
-    if let Cells::Measures(measures) = &mut table.cells {
+    if let Cells::Measures(measures) = &mut columns.cells {
         measures[measure] = MeasureColumn::Integers(urls.iter().map(|&(_, _, views)| views).collect());
     }
-    bucket.group_all_rows();
-    bucket
+    frame.group_all_rows();
+    frame
 }

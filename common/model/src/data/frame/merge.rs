@@ -1,24 +1,22 @@
-//! Merges the events of several buckets, sorted by site and page.
+//! Merges the events of several frames, sorted by site and page.
 //!
 //! Owns: the place of each event in the new table, and moving the columns there.
-//! Does not own: facts and shards (`closed`), the columns (`table`).
+//! Does not own: facts and shards (`closed`), the columns (`columns`).
 //!
 //! Only pages are sorted. The place of each event is computed once, and each column is then moved in one loop.
 
-use super::{Bucket, BucketOrigin};
+use super::{Cells, EventColumns, Frame, FrameColumns, FrameOrigin};
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;
 use crate::data::pages::SiteUrls;
-use crate::data::table::events::EventColumns;
-use crate::data::table::{Cells, Table};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Site of a bucket that is merged.
+/// Site of a frame that is merged.
 struct SourceSite<'a> {
-    /// Position of its bucket.
-    bucket: usize,
+    /// Position of its frame.
+    frame: usize,
     /// Its id in the new table.
     id: u32,
     urls: SiteUrls<'a>,
@@ -40,69 +38,69 @@ struct SourcePage {
     url: u32,
 }
 
-/// Rows of all buckets, and their places in the new table.
+/// Rows of all frames, and their places in the new table.
 struct MovedRows<'a> {
-    buckets: &'a [&'a Bucket],
-    /// By bucket and row.
+    frames: &'a [&'a Frame],
+    /// By frame and row.
     places: Vec<Vec<u32>>,
 }
 
-/// Merges the events of buckets with the same start and schema, without their facts. Returns `None` if there are no buckets.
-pub(super) fn merge_rows(buckets: &[&Bucket]) -> Option<Bucket> {
-    let first = buckets.first()?;
-    let mut merged = Bucket::with_origin(first.start, Arc::clone(&first.schema), BucketOrigin::Closed);
-    let names: BTreeSet<&str> = buckets.iter().flat_map(|bucket| bucket.sites()).collect();
+/// Merges the events of frames with the same start and schema, without their facts. Returns `None` if there are no frames.
+pub(super) fn merge_rows(frames: &[&Frame]) -> Option<Frame> {
+    let first = frames.first()?;
+    let mut merged = Frame::with_origin(first.start, Arc::clone(&first.schema), FrameOrigin::Closed);
+    let names: BTreeSet<&str> = frames.iter().flat_map(|frame| frame.sites()).collect();
     for name in names {
         merged.site(name);
     }
-    let mut sources = source_sites(buckets, &mut merged);
+    let mut sources = source_sites(frames, &mut merged);
     let url_starts = add_pages(&mut sources, &mut merged);
-    let moved = MovedRows::new(buckets, sources);
+    let moved = MovedRows::new(frames, sources);
     let mut dimensions = Vec::with_capacity(merged.dictionaries.len());
     for (at, dictionary) in merged.dictionaries.iter_mut().enumerate() {
         dimensions
-            .push(moved.ids(|bucket| (&bucket.table.dimensions[at], &bucket.dictionaries[at]), dictionary));
+            .push(moved.ids(|frame| (&frame.columns.dimensions[at], &frame.dictionaries[at]), dictionary));
     }
     let values = (0..first.schema.values().len()).map(|at| moved.numbers(|events| &events.values[at]));
     let events = EventColumns {
-        kind: moved.ids(|bucket| (&events_of(bucket).kind, &bucket.kinds), &mut merged.kinds),
+        kind: moved.ids(|frame| (&events_of(frame).kind, &frame.kinds), &mut merged.kinds),
         interval: moved.numbers(|events| &events.interval),
         visitor: moved.numbers(|events| &events.visitor),
         values: values.collect(),
     };
-    merged.table = Table::of_sorted_events(url_starts, dimensions, events);
+    merged.columns = FrameColumns::of_sorted_events(url_starts, dimensions, events);
     Some(merged)
 }
 
-fn events_of(bucket: &Bucket) -> &EventColumns {
-    match &bucket.table.cells {
+fn events_of(frame: &Frame) -> &EventColumns {
+    match &frame.columns.cells {
         Cells::Events(events) => events,
-        Cells::Measures(_) => unreachable!("only buckets with events are merged"),
+        Cells::Measures(_) => unreachable!("only frames with events are merged"),
     }
 }
 
-fn source_sites<'a>(buckets: &[&'a Bucket], merged: &mut Bucket) -> Vec<SourceSite<'a>> {
+fn source_sites<'a>(frames: &[&'a Frame], merged: &mut Frame) -> Vec<SourceSite<'a>> {
     let mut sources = Vec::new();
-    for (at, bucket) in buckets.iter().enumerate() {
-        for (site, rows) in (0..).zip(bucket.table.rows_by_site(bucket.sites.len())) {
-            let name = bucket.site_names.get(site);
-            for missed in &bucket.sites[site as usize].missed_names {
+    for (at, frame) in frames.iter().enumerate() {
+        for (site, rows) in (0..).zip(frame.columns.rows_by_site(frame.sites.len())) {
+            let name = frame.site_names.get(site);
+            for missed in &frame.sites[site as usize].missed_names {
                 merged.miss_name(name, missed);
             }
-            let urls = bucket.pages.of_site(site);
-            let url_ids = bucket.table.url.ids(&rows);
+            let urls = frame.pages.of_site(site);
+            let url_ids = frame.columns.url.ids(&rows);
             let mut places = vec![0; urls.len()];
             for &url in &*url_ids {
                 places[url as usize] += 1;
             }
-            sources.push(SourceSite { bucket: at, id: merged.site(name), urls, rows, url_ids, places });
+            sources.push(SourceSite { frame: at, id: merged.site(name), urls, rows, url_ids, places });
         }
     }
     sources
 }
 
 /// Adds the URLs of all sources, and determines the places of their rows. Returns by site the first row of each URL, and the end of the last one.
-fn add_pages(sources: &mut [SourceSite<'_>], merged: &mut Bucket) -> Vec<Vec<u32>> {
+fn add_pages(sources: &mut [SourceSite<'_>], merged: &mut Frame) -> Vec<Vec<u32>> {
     let mut pages: Vec<SourcePage> = Vec::with_capacity(sources.iter().map(|source| source.urls.len()).sum());
     for (at, SourceSite { id, urls, .. }) in (0..).zip(&*sources) {
         let page = |url: u32| SourcePage { site: *id, hash: urls.hash_of(url), source: at, url };
@@ -132,21 +130,21 @@ fn add_pages(sources: &mut [SourceSite<'_>], merged: &mut Bucket) -> Vec<Vec<u32
 }
 
 impl<'a> MovedRows<'a> {
-    fn new(buckets: &'a [&'a Bucket], sources: Vec<SourceSite<'_>>) -> Self {
-        let mut all: Vec<Vec<u32>> = buckets.iter().map(|bucket| vec![0; bucket.table.len()]).collect();
-        for SourceSite { bucket, rows, url_ids, mut places, .. } in sources {
+    fn new(frames: &'a [&'a Frame], sources: Vec<SourceSite<'_>>) -> Self {
+        let mut all: Vec<Vec<u32>> = frames.iter().map(|frame| vec![0; frame.columns.len()]).collect();
+        for SourceSite { frame, rows, url_ids, mut places, .. } in sources {
             for (row, &url) in rows.positions().zip(&*url_ids) {
                 let place = &mut places[url as usize];
-                all[bucket][row as usize] = *place;
+                all[frame][row as usize] = *place;
                 *place += 1;
             }
         }
-        Self { buckets, places: all }
+        Self { frames, places: all }
     }
 
     /// Merges a column of numbers.
     fn numbers(&self, column_of: impl Fn(&EventColumns) -> &Column) -> Column {
-        let columns: Vec<&Column> = self.buckets.iter().map(|bucket| column_of(events_of(bucket))).collect();
+        let columns: Vec<&Column> = self.frames.iter().map(|frame| column_of(events_of(frame))).collect();
         if columns.iter().all(|column| column.is_zero()) {
             return Column::Zeros(self.len());
         }
@@ -156,12 +154,12 @@ impl<'a> MovedRows<'a> {
     /// Merges a column of ids, and adds their names to `names`.
     fn ids(
         &self,
-        column_of: impl Fn(&Bucket) -> (&Column, &Arc<Dictionary>),
+        column_of: impl Fn(&Frame) -> (&Column, &Arc<Dictionary>),
         names: &mut Arc<Dictionary>,
     ) -> Column {
-        let mut columns = Vec::with_capacity(self.buckets.len());
-        let mut new_ids: Vec<Vec<u32>> = Vec::with_capacity(self.buckets.len());
-        for (column, old) in self.buckets.iter().map(|bucket| column_of(bucket)) {
+        let mut columns = Vec::with_capacity(self.frames.len());
+        let mut new_ids: Vec<Vec<u32>> = Vec::with_capacity(self.frames.len());
+        for (column, old) in self.frames.iter().map(|frame| column_of(frame)) {
             let new_id = |id: u32| {
                 let existing = names.find_hashed(old.get(id), old.hash_of(id));
                 existing.unwrap_or_else(|| Arc::make_mut(names).intern_hashed(old.get(id), old.hash_of(id)))
@@ -174,15 +172,15 @@ impl<'a> MovedRows<'a> {
         if columns.iter().zip(&new_ids).all(stays_zero) {
             return Column::Zeros(self.len());
         }
-        self.column(&columns, |bucket, id| new_ids[bucket][id as usize].into())
+        self.column(&columns, |frame, id| new_ids[frame][id as usize].into())
     }
 
-    /// Moves the values of a column to their places. `convert` gets the position of the bucket and a value.
+    /// Moves the values of a column to their places. `convert` gets the position of the frame and a value.
     fn column(&self, columns: &[&Column], convert: impl Fn(usize, u64) -> u64) -> Column {
         let mut values = vec![0; self.len()];
-        for (bucket, (column, places)) in columns.iter().zip(&self.places).enumerate() {
+        for (frame, (column, places)) in columns.iter().zip(&self.places).enumerate() {
             for (&place, &value) in places.iter().zip(&*column.values(&column.all())) {
-                values[place as usize] = convert(bucket, value);
+                values[place as usize] = convert(frame, value);
             }
         }
         let mut merged = Column::default();

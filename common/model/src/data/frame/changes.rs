@@ -6,27 +6,26 @@
 //! Events of a site keep their order, so the number of its events is a position. A reader that keeps its answer and its position only has to read the
 //! events after it.
 
-use super::{Bucket, BucketOrigin, Site};
+use super::{Frame, FrameOrigin, Site, SiteFacts};
 use crate::data::canonical::spellings_in;
 use crate::data::column::RowSet;
 use crate::data::coverage::Coverage;
-use crate::data::table::SiteFacts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// End of the events that a reader has seen of one bucket.
 #[derive(Clone, Debug)]
-pub struct BucketPosition {
+pub struct FramePosition {
     identity: Arc<()>,
     /// Facts of the sites at that time, by id. They include the number of events.
     sites: BTreeMap<u32, SiteFacts>,
 }
 
-impl Bucket {
+impl Frame {
     /// Returns the current end of one site's events, or of all sites without a name.
-    pub fn position(&self, site: Option<&str>) -> BucketPosition {
+    pub fn position(&self, site: Option<&str>) -> FramePosition {
         let facts = |id: u32| (id, self.sites[id as usize].facts.clone());
-        BucketPosition {
+        FramePosition {
             identity: Arc::clone(&self.identity),
             sites: self.ids_of(site).into_iter().map(facts).collect(),
         }
@@ -34,7 +33,7 @@ impl Bucket {
 
     /// Returns the events after `position`, of one site or of all as [`position`](Self::position) does. `None` if the position belongs to an earlier
     /// copy of the bucket, which was rebuilt since.
-    pub fn changes_since(&self, position: &BucketPosition, site: Option<&str>) -> Option<Self> {
+    pub fn changes_since(&self, position: &FramePosition, site: Option<&str>) -> Option<Self> {
         if !Arc::ptr_eq(&self.identity, &position.identity) {
             return None;
         }
@@ -45,7 +44,7 @@ impl Bucket {
             let before = position.sites.get(&id).cloned().unwrap_or_default();
             let now = &self.sites[at];
             if now.facts != before {
-                rows[at] = self.table.rows_of(id).skip(before.counted as usize);
+                rows[at] = self.columns.rows_of(id).skip(before.counted as usize);
                 let values = now.values.clone();
                 let missed_names = now.missed_names.clone();
                 sites[at] = Site { facts: now.facts.since(&before), values, missed_names };
@@ -53,9 +52,9 @@ impl Bucket {
         }
         Some(Self {
             coverage: Coverage::default(),
-            origin: BucketOrigin::Changes,
+            origin: FrameOrigin::Changes,
             sites: Arc::new(sites),
-            table: self.table.select(&rows),
+            columns: self.columns.select(&rows),
             ..self.clone_without_rows()
         })
     }

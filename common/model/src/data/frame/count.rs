@@ -1,19 +1,18 @@
 //! Appends the events of a block to a bucket.
 //!
 //! Owns: the ids of sites, URLs, kinds and dimension values, the limit on distinct values, and the facts of sites.
-//! Does not own: the selection of the events (`shard`), the columns (`table`).
+//! Does not own: the selection of the events (`shard`), the columns (`columns`).
 //!
 //! Between two blocks of a shard come those of all other shards. Few of its tables are then left in the CPU caches, and counting would mostly wait
 //! for memory. So all lookups of a step are prefetched first ([`prefetch`](crate::data::dictionary::prefetch)).
 
-use super::{Bucket, SPECIAL_IDS};
+use super::{Cells, Frame, SPECIAL_IDS};
 use crate::data::active::{MAX_DELAY, interval_of};
 use crate::data::block::{DecodedBlock, DimensionColumn};
 use crate::data::cardinality::{OTHER_ID, UNSET_ID};
 use crate::data::checksum::EventsChecksum;
 use crate::data::dictionary::prefetch;
 use crate::data::event::{MAX_DIMENSION_BYTES, OTHER_REQUEST};
-use crate::data::table::Cells;
 use std::sync::Arc;
 
 const UNKNOWN: u32 = u32::MAX;
@@ -47,7 +46,7 @@ struct BlockDimension<'a> {
     events: &'a [u32],
 }
 
-impl Bucket {
+impl Frame {
     /// Counts these events of `block`.
     pub(crate) fn count(
         &mut self,
@@ -71,7 +70,7 @@ impl Bucket {
         self.append(block, events, scratch);
         self.checksum += EventsChecksum::of(block, events.iter().copied());
         self.add_event_facts(block, events, late, scratch);
-        self.table.group_if_many(self.sites.len(), GROUP_FROM);
+        self.columns.group_if_many(self.sites.len(), GROUP_FROM);
     }
 
     fn resolve_pages(&mut self, block: &DecodedBlock, events: &[u32], scratch: &mut CountScratch) {
@@ -203,16 +202,16 @@ impl Bucket {
 
     fn append(&mut self, block: &DecodedBlock, events: &[u32], scratch: &CountScratch) {
         let page_of = |&event: &u32| scratch.pages[block.page[event as usize] as usize];
-        self.table.site.extend(events.iter().map(|event| u64::from(page_of(event).0)));
-        self.table.url.extend(events.iter().map(|event| u64::from(page_of(event).1)));
-        for (column, ids) in self.table.dimensions.iter_mut().zip(&scratch.dimensions) {
+        self.columns.site.extend(events.iter().map(|event| u64::from(page_of(event).0)));
+        self.columns.url.extend(events.iter().map(|event| u64::from(page_of(event).1)));
+        for (column, ids) in self.columns.dimensions.iter_mut().zip(&scratch.dimensions) {
             if ids.is_empty() {
                 column.extend_zeros(events.len())
             } else {
                 column.extend(ids.iter().map(|&id| u64::from(id)))
             }
         }
-        let Cells::Events(columns) = &mut self.table.cells else { return };
+        let Cells::Events(columns) = &mut self.columns.cells else { return };
         columns.kind.extend(scratch.kinds.iter().map(|&kind| u64::from(kind)));
         columns.visitor.extend(events.iter().map(|&event| block.visitor[event as usize]));
         // The time of sealing decides, not the time of counting, so that the result is a function of the blocks.

@@ -1,7 +1,7 @@
-//! Events of one bucket, as columns.
+//! Events of one frame, as columns.
 //!
 //! Owns: the columns that measures read, and feeding measures from them.
-//! Does not own: sites, URLs and dimensions of the events (`table`).
+//! Does not own: sites, URLs and dimensions of the events (`columns`).
 //!
 //! Nearly all events of five minutes differ in their URL or a dimension. Rows that add them up would save nothing, and finding a row costs more than
 //! storing an event. So events stay as they are, and queries add them up.
@@ -15,7 +15,7 @@ use crate::data::schema::{Aggregate, Measure, Schema};
 /// Columns of events, in the order of arrival.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EventColumns {
-    /// Ids in the bucket's dictionary of kinds.
+    /// Ids in the frame's dictionary of kinds.
     pub(crate) kind: Column,
     /// Interval of ten seconds in which the visitor was active, plus one. 0 if `active` ignores the event.
     pub(crate) interval: Column,

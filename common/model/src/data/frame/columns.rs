@@ -1,23 +1,19 @@
-//! Rows of one rollup, as columns.
+//! Rows of one frame, as columns.
 //!
 //! Owns: the URL and dimensions of each row, its measures or event, and the rows of each site.
-//! Does not own: the names that ids stand for (`bucket`, `pages`, `dictionary`).
+//! Does not own: the names that ids stand for (`frame`, `pages`, `dictionary`).
 //!
 //! A row is a position in all columns. In memory each event is a row, in the order of arrival. Rows from a segment are events that were added up.
 
-pub(crate) mod events;
-
+use super::events::EventColumns;
 use crate::data::column::{Column, RowSet};
 use crate::data::measure::MeasureColumn;
 use crate::data::schema::Schema;
-use events::EventColumns;
-use std::collections::BTreeMap;
 use std::ops::Range;
-use tidemark_proto::v1::Reason;
 
 /// Rows of all sites.
 #[derive(Clone, Debug)]
-pub(crate) struct Table {
+pub(crate) struct FrameColumns {
     /// By site: its rows among the grouped ones, which come first.
     groups: Vec<Range<usize>>,
     /// By site: the first row of each URL, and the end of the last one. Empty unless the rows are sorted by URL.
@@ -39,58 +35,12 @@ pub(crate) enum Cells {
     Measures(Vec<MeasureColumn>),
 }
 
-/// Facts about a site's events in a bucket.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SiteFacts {
-    /// Number of counted events.
-    pub counted: u64,
-    /// Number of counted events that were sealed after the bucket had closed.
-    pub late: u64,
-    /// Time of the newest counted event, in milliseconds since the Unix epoch.
-    pub newest_event_ms: Option<i64>,
-    /// Number of rejected events, by reason.
-    pub rejected: BTreeMap<Reason, u64>,
-    /// Number of repeated events. The only number here that is not a function of the blocks.
-    pub duplicate: u64,
-}
-
-impl SiteFacts {
-    /// Adds the facts of another part.
-    pub fn merge(&mut self, other: &Self) {
-        self.counted += other.counted;
-        self.late += other.late;
-        self.newest_event_ms = self.newest_event_ms.max(other.newest_event_ms);
-        self.duplicate += other.duplicate;
-        for (&reason, &events) in &other.rejected {
-            *self.rejected.entry(reason).or_default() += events;
-        }
-    }
-
-    /// Subtracts earlier facts of the same bucket.
-    pub(crate) fn since(&self, earlier: &Self) -> Self {
-        let before = |reason| earlier.rejected.get(reason).copied().unwrap_or(0);
-        let rejected = self.rejected.iter().map(|(reason, events)| (*reason, events - before(reason)));
-        Self {
-            counted: self.counted - earlier.counted,
-            late: self.late - earlier.late,
-            newest_event_ms: self.newest_event_ms,
-            rejected: rejected.collect(),
-            duplicate: self.duplicate - earlier.duplicate,
-        }
-    }
-
-    /// Returns the number of rejected events, for all reasons.
-    pub fn rejected_total(&self) -> u64 {
-        self.rejected.values().sum()
-    }
-}
-
-impl Table {
+impl FrameColumns {
     pub(crate) fn of_events(schema: &Schema) -> Self {
         Self::with_cells(schema, Cells::Events(EventColumns::new(schema)))
     }
 
-    /// Makes a table of events that are sorted by site and URL. `url_starts` has by site the first row of each URL, and the end of the last one.
+    /// Makes columns of events that are sorted by site and URL. `url_starts` has by site the first row of each URL, and the end of the last one.
     pub(crate) fn of_sorted_events(
         url_starts: Vec<Vec<u32>>,
         dimensions: Vec<Column>,
@@ -217,7 +167,7 @@ impl Table {
         }
     }
 
-    /// Returns a table of events with these rows of each site.
+    /// Returns columns with these rows of each site.
     pub(crate) fn select(&self, rows: &[RowSet]) -> Self {
         let all = RowSet { range: 0..0, rest: rows.iter().flat_map(RowSet::positions).collect() };
         Self {

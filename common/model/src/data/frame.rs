@@ -1,15 +1,21 @@
-//! Rollup of one shard and bucket (five minutes), with its coverage.
+//! Frames: rows in memory, by column, as scans read them.
 //!
-//! Owns: counting the events of a block that belong to the bucket.
+//! Owns: the rows and their names, and counting the events of a block into them.
 //! Does not own: the assignment of events to buckets (`shard`), answering queries (`scan`).
 //!
-//! Invariants:
+//! A shard has a frame for each bucket (five minutes), with a row for each event. A stored file is decoded into frames of buckets, days or longer
+//! spans, whose rows are sums of events.
+//!
+//! Invariants of a shard's frames:
 //! * The numbers are a function of the coverage: the same blocks result in the same numbers, in any order.
 //! * A block counts once.
 
 mod changes;
 mod closed;
+mod columns;
 mod count;
+mod events;
+mod facts;
 mod merge;
 mod site_rows;
 
@@ -22,28 +28,29 @@ use crate::data::cutoffs::CardinalityCutoffs;
 use crate::data::dictionary::{Dictionary, hash_text};
 use crate::data::pages::Pages;
 use crate::data::schema::{MAX_DIMENSIONS, Schema};
-use crate::data::table::{SiteFacts, Table};
 use crate::data::time::BucketStart;
-pub use changes::BucketPosition;
+pub use changes::FramePosition;
 pub use closed::ClosedTable;
+pub(crate) use columns::{Cells, FrameColumns};
 pub(crate) use count::CountScratch;
-
+pub(crate) use events::EventColumns;
+pub use facts::SiteFacts;
 pub(crate) use site_rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_proto::v1::Reason;
 
-/// Rollup of one shard and bucket.
+/// Rows of one span of time.
 #[derive(Clone, Debug)]
-pub struct Bucket {
+pub struct Frame {
     pub(crate) start: BucketStart,
     pub(crate) schema: Arc<Schema>,
-    /// Distinguishes the bucket from others with the same start. Copies share it.
+    /// Distinguishes the frame from others with the same start. Copies share it.
     identity: Arc<()>,
     pub(crate) coverage: Coverage,
     /// Checksum of the events of these blocks.
     checksum: EventsChecksum,
-    pub(crate) origin: BucketOrigin,
+    pub(crate) origin: FrameOrigin,
     /// One dictionary per dimension of the schema; id 0 is "not set", id 1 is `(other)`.
     pub(crate) dictionaries: Vec<Arc<Dictionary>>,
     /// Kinds of the events in memory.
@@ -52,7 +59,7 @@ pub struct Bucket {
     pub(crate) pages: Arc<Pages>,
     /// By id.
     sites: Arc<Vec<Site>>,
-    pub(crate) table: Table,
+    pub(crate) columns: FrameColumns,
     /// Bitmap of the dimensions whose distinct values are stored by site, because some site may have more of them than the limit.
     limited: u32,
 }
@@ -61,7 +68,7 @@ pub struct Bucket {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Site {
     pub(crate) facts: SiteFacts,
-    /// Some names of dimensions and values that events have and the schema lacks. Only for buckets in memory.
+    /// Some names of dimensions and values that events have and the schema lacks. Only for frames in memory.
     pub(crate) missed_names: BTreeSet<String>,
     /// Distinct values of the dimensions in `limited`; empty if there are none.
     values: Vec<ValueSet>,
@@ -73,10 +80,10 @@ pub(crate) const MAX_MISSED_NAMES: usize = 16;
 /// Number of ids in the dictionary of a dimension that are not values.
 const SPECIAL_IDS: usize = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BucketOrigin {
+pub(crate) enum FrameOrigin {
     /// Counted from blocks.
     Memory,
-    /// Events that were counted since an earlier read of the bucket.
+    /// Events that were counted since an earlier read of the frame.
     Changes,
     /// Committed events of one or more shards ([`ClosedTable`]).
     Closed,
@@ -86,19 +93,21 @@ pub(crate) enum BucketOrigin {
     Day,
 }
 
-impl Bucket {
-    /// Makes an empty bucket.
+impl Frame {
+    /// Makes an empty frame.
     pub fn new(start: BucketStart, schema: Arc<Schema>) -> Self {
-        Self::with_origin(start, schema, BucketOrigin::Memory)
+        Self::with_origin(start, schema, FrameOrigin::Memory)
     }
 
-    pub(crate) fn with_origin(start: BucketStart, schema: Arc<Schema>, origin: BucketOrigin) -> Self {
+    pub(crate) fn with_origin(start: BucketStart, schema: Arc<Schema>, origin: FrameOrigin) -> Self {
         let mut dictionary = Dictionary::default();
         assert_eq!((dictionary.intern(""), dictionary.intern(OTHER)), (UNSET_ID, OTHER_ID));
         let unset = Arc::new(dictionary);
-        let table = match origin {
-            BucketOrigin::Memory | BucketOrigin::Changes | BucketOrigin::Closed => Table::of_events(&schema),
-            BucketOrigin::Segment | BucketOrigin::Day => Table::of_measures(&schema),
+        let columns = match origin {
+            FrameOrigin::Memory | FrameOrigin::Changes | FrameOrigin::Closed => {
+                FrameColumns::of_events(&schema)
+            }
+            FrameOrigin::Segment | FrameOrigin::Day => FrameColumns::of_measures(&schema),
         };
         Self {
             start,
@@ -112,13 +121,13 @@ impl Bucket {
             site_names: Arc::default(),
             pages: Arc::default(),
             sites: Arc::default(),
-            table,
+            columns,
             limited: 0,
             schema,
         }
     }
 
-    /// Returns a bucket with the same names, but without rows, facts and coverage.
+    /// Returns a frame with the same names, but without rows, facts and coverage.
     fn clone_without_rows(&self) -> Self {
         Self {
             start: self.start,
@@ -132,17 +141,17 @@ impl Bucket {
             site_names: Arc::clone(&self.site_names),
             pages: Arc::clone(&self.pages),
             sites: Arc::default(),
-            table: Table::of_events(&self.schema),
+            columns: FrameColumns::of_events(&self.schema),
             limited: self.limited,
         }
     }
 
-    /// Returns the start of the bucket.
+    /// Returns the first bucket of the span.
     pub fn start(&self) -> BucketStart {
         self.start
     }
 
-    /// Returns the rows of this rollup at other starts. `start` returns that of a site. Sites with the same start stay in one rollup.
+    /// Returns the rows of this frame at other starts. `start` returns that of a site. Sites with the same start stay in one frame.
     pub fn with_starts(&self, start: impl Fn(&str) -> BucketStart) -> Vec<Self> {
         let mut by_start: BTreeMap<BucketStart, Vec<usize>> = BTreeMap::new();
         for (id, site) in self.sites().enumerate() {
@@ -151,7 +160,7 @@ impl Bucket {
         if let (1, Some((&start, _))) = (by_start.len(), by_start.first_key_value()) {
             return vec![Self { start, ..self.clone() }];
         }
-        let all = self.table.rows_by_site(self.sites.len());
+        let all = self.columns.rows_by_site(self.sites.len());
         let part = |(start, ids): (BucketStart, Vec<usize>)| {
             let mut rows = vec![RowSet::default(); self.sites.len()];
             let mut sites = vec![Site::default(); self.sites.len()];
@@ -160,13 +169,13 @@ impl Bucket {
                 sites[id].clone_from(&self.sites[id]);
             }
             let sites = Arc::new(sites);
-            let table = self.table.select(&rows);
-            Self { start, sites, table, ..self.clone_without_rows() }
+            let columns = self.columns.select(&rows);
+            Self { start, sites, columns, ..self.clone_without_rows() }
         };
         by_start.into_iter().map(part).collect()
     }
 
-    /// Returns the blocks whose events in this bucket are counted.
+    /// Returns the blocks whose events in this frame are counted.
     pub fn coverage(&self) -> &Coverage {
         &self.coverage
     }
@@ -178,15 +187,15 @@ impl Bucket {
 
     /// Returns the number of rows.
     pub fn row_count(&self) -> usize {
-        self.table.len()
+        self.columns.len()
     }
 
     /// Returns true if there are neither rows nor facts.
     pub fn is_empty(&self) -> bool {
-        self.table.len() == 0 && self.sites.iter().all(|site| site.facts == SiteFacts::default())
+        self.columns.len() == 0 && self.sites.iter().all(|site| site.facts == SiteFacts::default())
     }
 
-    /// Returns the sites that have events in the bucket.
+    /// Returns the sites that have events in the frame.
     pub fn sites(&self) -> impl Iterator<Item = &str> {
         self.site_names.iter()
     }
@@ -221,17 +230,17 @@ impl Bucket {
 
     pub(crate) fn rows_of(&self, site: &str) -> Option<SiteRows<'_>> {
         let id = self.site_names.find(site)?;
-        Some(SiteRows::new(self, id, self.table.rows_of(id)))
+        Some(SiteRows::new(self, id, self.columns.rows_of(id)))
     }
 
     /// Returns the rows of each spelling of a site.
     pub(crate) fn rows_by_spelling(&self, site: &str) -> Vec<SiteRows<'_>> {
         let ids = self.ids_of(Some(site)).into_iter();
-        ids.map(|id| SiteRows::new(self, id, self.table.rows_of(id))).collect()
+        ids.map(|id| SiteRows::new(self, id, self.columns.rows_of(id))).collect()
     }
 
     pub(crate) fn rows_by_site(&self) -> Vec<SiteRows<'_>> {
-        let rows = self.table.rows_by_site(self.sites.len());
+        let rows = self.columns.rows_by_site(self.sites.len());
         (0..).zip(rows).map(|(id, rows)| SiteRows::new(self, id, rows)).collect()
     }
 
@@ -271,8 +280,8 @@ impl Bucket {
 
     /// Returns the cutoff that all shards agreed on for a dimension of this bucket.
     pub(crate) fn cutoff(&self, dimension: &str, site: &str, cutoffs: &CardinalityCutoffs) -> Option<u64> {
-        // The rollup of a day has the start of its first bucket, whose cutoff does not apply to the day.
-        (self.origin != BucketOrigin::Day).then(|| cutoffs.of(self.start, dimension, site)).flatten()
+        // The frame of a day has the start of its first bucket, whose cutoff does not apply to the day.
+        (self.origin != FrameOrigin::Day).then(|| cutoffs.of(self.start, dimension, site)).flatten()
     }
 
     /// Returns the approximate size on the heap in bytes.
@@ -287,7 +296,7 @@ impl Bucket {
             + self.pages.heap_bytes()
             + self.sites.capacity() * size_of::<Site>()
             + values.map(|values| values.heap_bytes() + size_of::<ValueSet>()).sum::<usize>()
-            + self.table.heap_bytes()
+            + self.columns.heap_bytes()
     }
 
     /// Adds a block to the coverage.
@@ -344,12 +353,12 @@ impl Bucket {
     /// the bucket.
     pub(crate) fn group_rows(bucket: &mut Arc<Self>) -> bool {
         let Some(bucket) = Arc::get_mut(bucket) else { return false };
-        bucket.table.group_if_many(bucket.sites.len(), 1);
+        bucket.columns.group_if_many(bucket.sites.len(), 1);
         true
     }
 
     /// Groups all rows by site, after the rows of a segment were added.
     pub(crate) fn group_all_rows(&mut self) {
-        self.table.group(self.sites.len());
+        self.columns.group(self.sites.len());
     }
 }
