@@ -15,9 +15,10 @@ const CODEC: &str = "crate::codec::FastCodec";
 /// Folder of the generated servers, in the build's output folder.
 const SERVERS: &str = "servers";
 const QUERY_TYPES: [&str; 2] = ["Query", "Filter"];
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "events.proto",
     "query.proto",
+    "plan.proto",
     "partial.proto",
     "history.proto",
     "live.proto",

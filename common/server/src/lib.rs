@@ -1,7 +1,7 @@
 //! Network and process code that all servers and clients share.
 //!
 //! Owns: connections, ports, TLS and datagrams; tokens and permissions ([`access`]); metrics and traces ([`telemetry`]); tables of
-//! [`routes`] and settings ([`settings!`]); the nodes of other [`regions`];
+//! [`routes`] and settings ([`settings!`]); the nodes of other [`regions`]; the measured steps of a query ([`explain`]);
 //! the thread pool for computations ([`work`]). A simulated network provides its own
 //! [`Connect`](net::link::Connect), [`Datagrams`](net::datagrams::Datagrams) and [`Port`](net::port::Port).
 //! Does not own: the services that are served.
@@ -10,6 +10,8 @@
 #[cfg(feature = "access")]
 pub mod access;
 pub mod backoff;
+#[cfg(feature = "explain")]
+pub mod explain;
 #[cfg(feature = "net")]
 pub mod http_error;
 #[cfg(feature = "net")]

@@ -215,6 +215,7 @@ impl PartialCollector<'_> {
             stored_urls: self.query.stored_urls.to_wire(),
             derived_order: self.query.derived_order_to_wire(),
             has_spread_urls: self.query.has_spread_urls,
+            explain: false,
         });
         let ShardRequest { peer, shards, .. } = request.clone();
         let query = Arc::clone(self.query);
