@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::export::Destination;
 use tidemark_history::format::cold::OldEvents;
-use tidemark_history::jobs::flat_files::Publisher;
+use tidemark_history::jobs::publish::Publisher;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::{StoreIdentity, StoreLocation};
 use tidemark_journal::SyncPolicy;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::export::raw_segments;
-use tidemark_history::format::segment::read_raw;
+use tidemark_history::format::table::read_raw;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::sharding::ShardCount;

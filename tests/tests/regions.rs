@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig, SpoolConfig, Subscription};
 use tidemark_history::export::raw_segments;
-use tidemark_history::format::segment::read_raw;
+use tidemark_history::format::table::read_raw;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::cluster::placement::Replication;
@@ -219,6 +219,11 @@ async fn a_coordinator_without_nodes_answers_and_accepts_through_the_other_regio
 
     eu.stop_node(0).await;
     until_answer(&eu, SITE, 5, json!({ "region": "us", "insteadOf": "eu" })).await;
+    let (_, plan) = eu.http.get(&format!("/v1/explain?site={SITE}&from=-3h")).await;
+    assert!(
+        plan.contains(r#""ask region us","note":"replaces the partial answer above","rows":5"#),
+        "{plan}"
+    );
     until_live(5, "us").await;
     post(&eu, json!(regions.views(SITE, 2, Duration::ZERO))).await;
     until_live(7, "us").await;

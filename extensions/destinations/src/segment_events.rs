@@ -8,7 +8,8 @@
 use crate::event::{ArchivedEvent, EventId, text};
 use std::collections::BTreeSet;
 use tidemark_history::export::RawSegment;
-use tidemark_history::format::segment::{ArchivedBlocks, SegmentError};
+use tidemark_history::format::SegmentError;
+use tidemark_history::format::table::ArchivedBlocks;
 use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_history::store::{Store, StoreError};
 use tidemark_model::data::block::{BlockError, DecodedBlock};

@@ -162,7 +162,7 @@ fn to_json(row: &Row) -> Value {
 mod tests {
     use super::super::log::TableEntry;
     use super::*;
-    use tidemark_history::jobs::flat_files::{ColumnType, TableColumn};
+    use crate::file::{ColumnType, TableColumn};
 
     #[test]
     fn a_checkpoint_has_the_whole_state() {

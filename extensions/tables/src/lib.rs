@@ -1,7 +1,7 @@
 //! Tables of history for other engines, in the format of Delta Lake.
 //!
 //! Owns: the files that each table consists of, and their replacement when history changes.
-//! Does not own: the log of a table (`log`), the columns and the content of the files (`tidemark_history::jobs::flat_files`).
+//! Does not own: the log of a table (`log`), the columns and the content of the files (`file`, `encode`).
 //!
 //! ```text
 //! commits and replacements ─> units of a day ─> Parquet files ─> next version of the table's log
@@ -16,8 +16,14 @@
 #![forbid(unsafe_code)]
 
 mod checkpoint;
+mod encode;
+mod file;
+mod hll;
 mod log;
 
+pub use file::{ColumnType, TableColumn, columns_of_raw};
+
+use file::{TableFile, columns_of_events, columns_of_receipts, columns_of_rows};
 use log::{TableChange, TableEntry, TableLog, TableState, put};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,12 +31,9 @@ use std::str::FromStr;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::export::raw_segments_of;
-use tidemark_history::format::segment::is_table;
+use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::compact::CompactError;
-use tidemark_history::jobs::flat_files::{
-    FlatFiles, Publisher, RowSource, TableColumn, TableFile, columns_of_events, columns_of_raw,
-    columns_of_receipts, columns_of_rows, name_of, row_sources,
-};
+use tidemark_history::jobs::publish::{FlatFiles, Publisher, RowSource, name_of, row_sources};
 use tidemark_history::store::StoreError;
 use tidemark_history::store::retry::RetryError;
 use tidemark_model::data::schema::Schema;
@@ -273,7 +276,7 @@ impl TableUpdate<'_> {
                 _ if self.written.contains_key(&key) => {}
                 Unit::Rows(source) => {
                     // Reading the segments takes longer than writing both tables.
-                    let (rows, receipts) = self.files.rows(&source).await?;
+                    let (rows, receipts) = encode::rows(self.files, &source).await?;
                     self.write(TableName::Rows, &name, rows).await?;
                     self.write(TableName::Receipts, &name, vec![receipts]).await?;
                 }
@@ -282,7 +285,7 @@ impl TableUpdate<'_> {
                     self.written.insert(key.clone(), [file].into());
                 }
                 Unit::Events(segment) => {
-                    self.write(table, &name, vec![self.files.events(&segment).await?]).await?
+                    self.write(table, &name, vec![encode::events(self.files, &segment).await?]).await?
                 }
             }
             entries.extend(self.written[&key].clone());

@@ -10,12 +10,13 @@
 //! * A damaged log is continued by a version with a checkpoint that has the whole table. Readers then need no earlier version.
 
 use crate::checkpoint;
+use crate::file::{ColumnType, TableColumn};
 use bytes::Bytes;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::time::Duration;
-use tidemark_history::jobs::flat_files::{ColumnType, FlatFiles, TableColumn};
+use tidemark_history::jobs::publish::FlatFiles;
 use tidemark_history::store::retry::{RetryError, retry};
 use tidemark_history::store::{CreateOutcome, ObjectInfo, StoreError};
 use tidemark_model::data::time::EventTime;

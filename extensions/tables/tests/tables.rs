@@ -15,7 +15,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tidemark_history::jobs::flat_files::FlatFiles;
+use tidemark_history::jobs::publish::FlatFiles;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;

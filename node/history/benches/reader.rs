@@ -9,7 +9,7 @@ mod segments;
 use crate::segments::{LIMIT, TestSegment, all, config, keep_all, of_site, path, small};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tidemark_history::format::segment::{Footer, Selection};
+use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::reader::{Reader, ScanRequest};
 use tidemark_history::store::Store;
 

@@ -12,9 +12,11 @@ use rand_distr::{Distribution as _, LogNormal, Zipf};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidemark_history::format::segment::{
-    EncodedSegment, Footer, RowGroup, Selection, read_raw, write_raw, write_rollup,
-};
+use tidemark_history::format::EncodedSegment;
+use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::scan::{Footer, Selection};
+use tidemark_history::format::table::read_raw;
+use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;

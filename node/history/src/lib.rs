@@ -8,10 +8,10 @@
 
 pub mod catalog;
 pub mod day;
+pub mod export;
 pub mod format;
 pub mod jobs;
-
-pub mod export;
+pub mod legacy;
 pub mod notes;
 pub mod reader;
 pub mod regions;

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::export::raw_segments;
-use tidemark_history::format::segment::{
-    ArchivedBlocks, Footer, ReadPlan, SegmentError, Selection, is_table, read_table,
-};
+use tidemark_history::format::SegmentError;
+use tidemark_history::format::scan::{Footer, ReadPlan, Selection};
+use tidemark_history::format::table::{ArchivedBlocks, is_table, read_table};
 use tidemark_history::jobs::compact::CompactorSettings;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
 use tidemark_history::jobs::retention::Retention;

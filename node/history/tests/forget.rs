@@ -4,7 +4,7 @@
 use crate::world::{World, after, assert_same, bucket, day, events, naive};
 use std::sync::Arc;
 use tidemark_history::export::{exported, mark, raw_segments};
-use tidemark_history::format::segment::read_raw;
+use tidemark_history::format::table::read_raw;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;

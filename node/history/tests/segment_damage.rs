@@ -5,9 +5,10 @@ use crate::segment_common::*;
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::sync::LazyLock;
-use tidemark_history::format::segment::{
-    EncodedSegment, Footer, SegmentError, Selection, read_raw, write_raw,
-};
+use tidemark_history::format::scan::{Footer, Selection};
+use tidemark_history::format::table::read_raw;
+use tidemark_history::format::{EncodedSegment, SegmentError};
+use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;

@@ -8,11 +8,12 @@ use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use tidemark_history::format::segment::{Selection, read_raw, write_raw};
+use tidemark_history::format::scan::Selection;
+use tidemark_history::format::table::read_raw;
+use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::table::SiteFacts;
-use tidemark_proto::v1;
-use tidemark_proto::v1::Reason;
+use tidemark_proto::v1::{self, Reason};
 
 fn golden_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name)

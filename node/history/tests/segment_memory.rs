@@ -11,7 +11,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::Arc;
-use tidemark_history::format::segment::RawWriter;
+use tidemark_history::legacy::raw_v2::RawWriter;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;

@@ -8,9 +8,11 @@ use proptest::prelude::*;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::format::segment::{
-    Footer, RowGroup, Selection, WriteError, read_raw, write_raw, write_rollup,
-};
+use tidemark_history::format::WriteError;
+use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::scan::{Footer, Selection};
+use tidemark_history::format::table::read_raw;
+use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;

@@ -12,7 +12,6 @@
 //! * No two commits of a bucket cover the same block.
 
 mod block_reader;
-mod format;
 mod repetitions;
 mod rows_and_raw;
 mod schedule;
@@ -20,7 +19,6 @@ mod uncommitted;
 mod write;
 
 pub(crate) use block_reader::BlockReader;
-pub(crate) use format::FormatChoice;
 pub(crate) use uncommitted::COMMIT_BYTES;
 pub(crate) use write::{GROUP_EVENTS, TABLE_EVENTS};
 
@@ -28,7 +26,6 @@ use crate::committed::history::{HistoryError, NodeHistory};
 use crate::metrics::NodeMeter;
 use crate::replication::anti_entropy::AntiEntropy;
 use crate::shard::{ShardHandle, ShardResources};
-use format::{CommitFormat, FormatFacts};
 use futures::StreamExt as _;
 use schedule::FlushSchedule;
 use std::collections::BTreeMap;
@@ -36,6 +33,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tidemark_history::catalog::commit::CommitOutcome;
 use tidemark_history::day::DayStart;
+use tidemark_history::legacy::commit_format::{CommitFormat, FormatChoice, FormatFacts};
 use tidemark_journal::Full;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardId;
@@ -319,7 +317,7 @@ pub(crate) enum FlushError {
     History(#[from] HistoryError),
     /// Report this error.
     #[error("cannot write the segment: {0}")]
-    Write(#[from] tidemark_history::format::segment::WriteError),
+    Write(#[from] tidemark_history::format::WriteError),
     /// The node's log has the cause. Report it.
     #[error("a block of the journal cannot be archived")]
     Failed,

@@ -3,7 +3,6 @@
 //! The events come from the journal: only that has their properties, and their values beyond the limit.
 
 use super::block_reader::BlockReader;
-use super::format::CommitFormat;
 use super::rows_and_raw::write_rows_and_raw;
 use super::uncommitted::UncommittedShard;
 use super::{FlushError, Flusher};
@@ -12,7 +11,8 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::commit::listed_sites;
-use tidemark_history::format::segment::TableWriter;
+use tidemark_history::format::table::TableWriter;
+use tidemark_history::legacy::commit_format::CommitFormat;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::data::checksum::EventsChecksum;
 use tidemark_model::data::coverage::Coverage;

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::export::Destination;
-use tidemark_history::format::segment::{RawSearch, search_raw};
+use tidemark_history::format::table::{RawSearch, search_raw};
 use tidemark_journal::{Entry, ReadError};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::sharding::ShardId;

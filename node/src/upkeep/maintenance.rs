@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
 use tidemark_history::jobs::compact::{self, Compactor};
-use tidemark_history::jobs::flat_files::{FlatFiles, Publisher};
+use tidemark_history::jobs::publish::{FlatFiles, Publisher};
 use tidemark_history::jobs::retention::{GARBAGE_AFTER, Retention};
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::{MemberState, View};

@@ -13,18 +13,20 @@ mod merge;
 mod store_usage;
 mod verification;
 
-use crate::flush::{Flusher, FormatChoice};
+use crate::flush::Flusher;
 use crate::ingest::read_only::ReadOnlySwitch;
 use crate::shard::ShardHandle;
-pub(crate) use compactors::Compactors;
-pub(crate) use context::TaskContext;
 use futures::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tidemark_history::legacy::commit_format::FormatChoice;
 use tidemark_model::cluster::member::NodeId;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+
+pub(crate) use compactors::Compactors;
+pub(crate) use context::TaskContext;
 
 /// Timeout for a shard to count the blocks of the journal.
 const RECOVER_WITHIN: Duration = Duration::from_secs(3600);

@@ -7,19 +7,20 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 use tidemark_fuzz::counting::{NOW, shards, split_as_node};
 use tidemark_fuzz::frames::Frame;
 use tidemark_fuzz::pages::Page;
+use tidemark_history::format::EncodedSegment;
 use tidemark_history::format::cold::fuzzing::sample_tables;
-use tidemark_history::format::segment::fuzzing::{ColumnContent, UnpackedPage, pages, read_column};
-use tidemark_history::format::segment::{
-    EncodedSegment, Footer, RowGroup, TableWriter, read_table, write_raw, write_rollup,
-};
+use tidemark_history::format::parquet::fuzzing::{ColumnContent, UnpackedPage, pages, read_column};
+use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::scan::Footer;
+use tidemark_history::format::table::{TableWriter, read_table};
+use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_journal::fuzzing as journal;
 use tidemark_membership::fuzzing::{FuzzedMember, HEAD_BYTES};
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};

@@ -9,7 +9,7 @@ use libfuzzer_sys::fuzz_target;
 use std::ops::Range;
 use tidemark_fuzz::frames;
 use tidemark_fuzz::pages::Page;
-use tidemark_history::format::segment::fuzzing::{ColumnContent, read_column};
+use tidemark_history::format::parquet::fuzzing::{ColumnContent, read_column};
 
 /// Largest number of pages, which is more than any seed has.
 const MAX_PAGES: usize = 16;

@@ -7,11 +7,12 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use std::ops::Range;
-use tidemark_fuzz as _;
-use tidemark_history::format::segment::{Footer, Selection};
+use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
+
+use tidemark_fuzz as _;
 
 /// Columns of the segment whose footer is the seed.
 static COLUMNS: &[u8] = include_bytes!("../seeds/columns.bin");

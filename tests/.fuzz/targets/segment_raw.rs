@@ -6,11 +6,13 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use tidemark_fuzz as _;
-use tidemark_history::format::segment::{read_raw, write_raw};
+use tidemark_history::format::table::read_raw;
+use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
+
+use tidemark_fuzz as _;
 
 // The input consists of the number of blocks in the commit, and the object.
 fuzz_target!(|input: &[u8]| {

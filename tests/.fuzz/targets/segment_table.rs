@@ -6,10 +6,12 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use tidemark_fuzz as _;
-use tidemark_history::format::segment::{Footer, Selection, TableWriter, read_table};
+use tidemark_history::format::scan::{Footer, Selection};
+use tidemark_history::format::table::{TableWriter, read_table};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
+
+use tidemark_fuzz as _;
 
 /// Reads the rows of the table, as a query does.
 fn read_rows(segment: &v1::Segment, object: &Bytes) {

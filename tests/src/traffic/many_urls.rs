@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::commit::{CommitOutcome, commit};
-use tidemark_history::format::segment::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_rollup};
 use tidemark_history::store::Store;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::cluster::member::NodeId;
@@ -145,7 +145,7 @@ impl ManyUrls {
         BucketStart::from_unix_seconds(seconds).unwrap()
     }
 
-    fn segment(&self, at: u32, shards: ShardCount) -> tidemark_history::format::segment::EncodedSegment {
+    fn segment(&self, at: u32, shards: ShardCount) -> tidemark_history::format::EncodedSegment {
         let mut by_shard: Vec<Vec<(String, u32)>> = vec![Vec::new(); shards.get() as usize];
         for url in (0..self.urls).filter(|&url| Self::views(url, at) > 0) {
             let name = Self::name(url);

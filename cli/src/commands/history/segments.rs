@@ -7,16 +7,15 @@ mod local_rows;
 
 use super::{BucketRange, open};
 use crate::output;
-use crate::settings::ConfigFileOption;
 use crate::settings::history::StoreSettings;
-use crate::settings::values;
+use crate::settings::{ConfigFileOption, values};
 use clap::{Args, ValueEnum};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::History;
 use tidemark_history::day::DayStart;
-use tidemark_history::format::segment::is_table;
+use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::cluster::member::NodeId;

@@ -4,7 +4,7 @@ use super::MaintenanceOptions;
 use crate::output;
 use clap::Args;
 use std::collections::BTreeMap;
-use tidemark_history::jobs::flat_files::FlatFiles;
+use tidemark_history::jobs::publish::FlatFiles;
 use tidemark_tables::{TableName, TableReport, Tables};
 
 /// Options of `tidemark tables`.

@@ -16,14 +16,13 @@ use std::sync::Mutex;
 use tidemark_history::catalog::commit::commit;
 use tidemark_history::catalog::{Catalog, CatalogSettings, RefreshScope};
 use tidemark_history::export::Observer;
-use tidemark_history::format::segment::write_raw;
+use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::store::Store;
 use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::time::Clock;
-use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
 
 /// Archive in memory.

@@ -7,7 +7,7 @@
 
 use crate::format::packed::PackedCoverage;
 use crate::format::record::{self, RecordError, RecordFault, RecordKind};
-use crate::format::segment::is_table;
+use crate::format::table::is_table;
 use crate::store::paths::ObjectPath;
 use crate::store::retry::Retryable;
 use crate::store::{CreateOutcome, Store, StoreError};

@@ -14,7 +14,7 @@ use crate::catalog::commit::CommitRecord;
 use crate::catalog::known_records::KnownRecords;
 use crate::catalog::replacement::ReplacementRecord;
 use crate::day::DayStart;
-use crate::format::segment::is_table;
+use crate::format::table::is_table;
 use crate::store::paths::ObjectPath;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -6,9 +6,10 @@
 use crate::catalog::{Catalog, DayHistory, History};
 use crate::day::DayStart;
 use crate::format::cold::ColdRequest;
-use crate::format::segment::Selection;
-use crate::jobs::compact::segment_store::SegmentStore;
-use crate::jobs::compact::{CompactError, ObjectError};
+use crate::format::scan::Selection;
+use crate::jobs::compact::CompactError;
+use crate::jobs::files::ObjectError;
+use crate::jobs::files::segment_store::SegmentStore;
 use crate::store::Store;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;

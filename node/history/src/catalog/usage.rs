@@ -5,7 +5,7 @@
 
 use crate::catalog::{DayHistory, History};
 use crate::day::{DAY_SECONDS, DayStart};
-use crate::format::segment::is_table;
+use crate::format::table::is_table;
 use crate::jobs::retention::Retention;
 use std::collections::BTreeMap;
 use std::time::Duration;

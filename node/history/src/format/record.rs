@@ -8,7 +8,7 @@
 //! ```
 //! Numbers are little-endian, the length is that of the message in bytes, the checksum its xxh3-64.
 
-use crate::format::segment::is_table;
+use super::table::is_table;
 use bytes::Bytes;
 use prost::Message;
 use std::fmt;

@@ -3,11 +3,11 @@
 //! Owns: making these rows.
 //! Does not own: listing segments (`tidemark segments`), retention periods (`retention`).
 
+use super::files::inputs::RollupInput;
+use crate::catalog::DayRows;
 use crate::day::DayStart;
-use crate::format::day_rows::DayRows;
-use crate::format::segment::is_table;
+use crate::format::table::is_table;
 use crate::jobs::compact::day::by_schema;
-use crate::jobs::compact::inputs::RollupInput;
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::store::Store;
 use crate::store::paths::{DaySegment, ObjectPath};

@@ -2,9 +2,10 @@
 
 pub mod compact;
 pub(crate) mod exported_rows;
-pub mod flat_files;
+pub mod files;
 pub mod forget;
 pub(crate) mod months;
+pub mod publish;
 pub mod rebuild;
 pub mod retention;
 pub mod transfer;

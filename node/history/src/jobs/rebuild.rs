@@ -8,17 +8,18 @@
 //! * It copies rows of other sites and of other buckets unchanged, with their schema.
 //! * It recounts only what raw events determine completely.
 
+use super::files::inputs::{InputGroup, RollupInput, RowPick};
+use super::files::row_files::first_bucket;
 use crate::catalog::replacement::ReplacementRecord;
-use crate::catalog::{DamageScope, DayHistory, History, HistoryFault, RefreshScope};
+use crate::catalog::{DamageScope, DayHistory, DayRows, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
-use crate::format::day_rows::DayRows;
-use crate::format::segment::{Selection, is_table};
+use crate::format::scan::Selection;
+use crate::format::table::is_table;
 use crate::jobs::compact::compactor::MAX_ATTEMPTS;
 use crate::jobs::compact::day::{CoverageByBucket, by_schema, group_of, raw_segments, replaced_buckets};
-use crate::jobs::compact::day_segments::first_bucket;
-use crate::jobs::compact::inputs::{InputGroup, RawInput, RollupInput, RowPick};
 use crate::jobs::compact::replace::ReplaceAttempt;
 use crate::jobs::compact::{CompactError, Compactor, check_damage, collect_sites};
+use crate::legacy::rows::recount::RawInput;
 use std::sync::Arc;
 use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::schema::Schema;

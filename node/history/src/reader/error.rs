@@ -2,7 +2,7 @@
 //!
 //! Owns: classifying errors by their remedy.
 
-use crate::format::segment::SegmentError;
+use crate::format::SegmentError;
 use crate::store::StoreError;
 use crate::store::retry::RetryError;
 use std::sync::Arc;

@@ -40,8 +40,9 @@ pub use scan_request::ScanRequest;
 pub use shard_filter::ShardFilter;
 pub use shard_set::ShardSet;
 
+use crate::format::SegmentError;
 use crate::format::cold::{ColdFooter, ColdRows};
-use crate::format::segment::{ReadPlan, SegmentError};
+use crate::format::scan::ReadPlan;
 use crate::store::Store;
 use crate::store::retry::RetryPolicy;
 use bytes::Bytes;
@@ -58,6 +59,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
+use tidemark_server::explain::Step;
 use tokio::sync::Semaphore;
 
 /// Maximum size of a segment that is fetched whole. Transferring this many bytes takes as long as a request to an object
@@ -219,6 +221,11 @@ impl fmt::Debug for Reader {
 }
 
 impl Inner {
+    fn count_hit(&self) {
+        self.hits.fetch_add(1, Ordering::Relaxed);
+        Step::current().count("cache hits", 1);
+    }
+
     /// Returns a segment with its footer, from memory if possible.
     async fn opened(&self, segment: &v1::Segment) -> Result<WithBytes, ReadError> {
         match self.memory.opened(segment) {
@@ -262,7 +269,7 @@ impl Inner {
         bytes: Option<Bytes>,
     ) -> Result<LoadedRollups, ReadError> {
         if let Some(rollups) = self.memory.rollups(lookup) {
-            self.hits.fetch_add(1, Ordering::Relaxed);
+            self.count_hit();
             return Ok(rollups);
         }
         self.misses.fetch_add(1, Ordering::Relaxed);

@@ -4,7 +4,7 @@
 //! Does not own: the included shards and buckets (`shard_filter`).
 
 use super::shard_filter::RowShardFilter;
-use crate::format::segment::Selection;
+use crate::format::scan::Selection;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use tidemark_model::data::schema::Measure;

@@ -10,10 +10,12 @@
 use crate::catalog::{DayHistory, History};
 use crate::day::DayStart;
 use crate::format::cold::ColdWriter;
-use crate::format::segment::{EncodedSegment, RollupWriter, RowGroup, SegmentError, Selection, is_table};
-use crate::jobs::compact::cold_files::ColdFile;
+use crate::format::table::is_table;
+use crate::format::{EncodedSegment, SegmentError};
 use crate::jobs::compact::replace::ReplaceAttempt;
-use crate::jobs::compact::{CompactError, Compactor, ObjectError};
+use crate::jobs::compact::{CompactError, Compactor};
+use crate::jobs::files::ObjectError;
+use crate::jobs::files::cold_files::ColdFile;
 use crate::jobs::retention::{GARBAGE_AFTER, Retention};
 use crate::store::paths::ObjectPath;
 use crate::store::retry::retry;
@@ -160,29 +162,6 @@ impl Compactor {
         }
         let (encoded, days) = work::run_on_own_thread(move || writer.finish()).await?;
         Ok((!days.is_empty()).then_some(encoded))
-    }
-
-    async fn unbound_rows(
-        &self,
-        segment: &v1::Segment,
-        bindings: &SiteBindings,
-    ) -> Result<Option<EncodedSegment>, CompactError> {
-        let store = &self.loader.segment_store;
-        let footer = store.footer(segment).await?;
-        let sites: Vec<String> =
-            footer.sites().filter(|site| !bindings.is_bound(site)).map(str::to_owned).collect();
-        if sites.is_empty() {
-            return Ok(None);
-        }
-        let selection = Selection { sites: Some(sites), ..Selection::everything(footer.schema()) };
-        let mut writer = RollupWriter::new(footer.schema(), footer.row_seconds(), footer.shard_count())?;
-        for group in 0..footer.row_groups() {
-            let (plan, shards) = footer.plan(&selection).only_group(group);
-            let rows = store.planned_rows(footer.path(), plan).await?;
-            let copy = move || writer.push(RowGroup { shards: &shards, rows: &rows }).map(|()| writer);
-            writer = work::run_on_own_thread(copy).await?;
-        }
-        Ok(Some(writer.finish()?))
     }
 
     /// Stores a file of another region under its path.

@@ -9,7 +9,7 @@
 //! Invariant: each wanted block is sent, if necessary without any event. So both regions end with the same coverage.
 
 use crate::catalog::History;
-use crate::format::segment::{ArchivedBlocks, FlushId, TableWriter, is_table};
+use crate::format::table::{ArchivedBlocks, FlushId, TableWriter, is_table};
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::reader::archive::ArchiveReader;
 use std::collections::BTreeMap;

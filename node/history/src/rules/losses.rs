@@ -4,7 +4,7 @@ use super::StoreRules;
 use crate::catalog::usage::{StoredSize, sizes_by_day};
 use crate::catalog::{DayHistory, DayStage, History};
 use crate::format::cold::OldEvents;
-use crate::format::segment::is_table;
+use crate::format::table::is_table;
 use crate::jobs::retention::Retention;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

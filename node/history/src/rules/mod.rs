@@ -17,7 +17,7 @@ use crate::day::DayStart;
 use crate::format::cold::OldEvents;
 use crate::format::record::{self, RecordError, RecordFault, RecordKind};
 use crate::jobs::compact::CompactorSettings;
-use crate::jobs::compact::segment_store::SegmentStore;
+use crate::jobs::files::segment_store::SegmentStore;
 use crate::jobs::retention::Retention;
 use crate::store::{ObjectInfo, Store, StoreError};
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::format::segment::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_rollup};
 use tidemark_history::reader::{Reader, ReaderConfig, ScanRequest, ShardFilter};
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_history::format::segment::{
-    EncodedSegment, Footer, RowGroup, SegmentError, Selection, write_rollup,
-};
+use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::scan::{Footer, Selection};
+use tidemark_history::format::{EncodedSegment, SegmentError};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::measure::MeasureColumn;
@@ -23,8 +23,7 @@ use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_proto::v1;
-use tidemark_proto::v1::Reason;
+use tidemark_proto::v1::{self, Reason};
 
 pub const PATH: &str = "rollup/5m/2026-11-22/10-05/a-1.parquet";
 pub const START_S: u32 = 1_795_000_200;

@@ -5,8 +5,6 @@
 mod naive_rows;
 
 use bytes::Bytes;
-#[allow(unused_imports, reason = "each test file uses a part of it")]
-pub use naive_rows::{assert_same, folds, naive, text_of};
 use object_store::memory::InMemory;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -17,11 +15,13 @@ use std::time::Duration;
 use tidemark_history::catalog::commit::{CommitOutcome, commit};
 use tidemark_history::catalog::{Catalog, CatalogSettings, RefreshScope};
 use tidemark_history::day::DayStart;
-use tidemark_history::format::segment::{
-    EncodedSegment, Footer, RowGroup, Selection, TableWriter, write_raw, write_rollup,
-};
+use tidemark_history::format::EncodedSegment;
+use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::scan::{Footer, Selection};
+use tidemark_history::format::table::TableWriter;
 use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
 use tidemark_history::jobs::verify::{Verifier, VerifyReport};
+use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
@@ -41,6 +41,9 @@ use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
+
+#[allow(unused_imports, reason = "each test file uses a part of it")]
+pub use naive_rows::{assert_same, folds, naive, text_of};
 
 /// Later than the clock of any store, so every object is old.
 pub const DAY: &str = "2090-03-01";

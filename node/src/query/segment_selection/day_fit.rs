@@ -4,7 +4,7 @@
 //! Does not own: the division of a day into rows (`tidemark_history::format::day_rows`), the choice of segments (`segment_selection`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_history::format::day_rows::{DayRows, ZoneRows};
+use tidemark_history::catalog::{DayRows, ZoneRows};
 use tidemark_model::data::calendar::Timezone;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::scan::ranges_of;

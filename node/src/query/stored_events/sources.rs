@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::catalog::DayHistory;
 use tidemark_history::export::{RawSegment, raw_segments_of};
-use tidemark_history::format::segment::FlushId;
+use tidemark_history::format::table::FlushId;
 use tidemark_journal::{Entry, Journal};
 use tidemark_model::data::canonical;
 use tidemark_model::data::time::{BucketStart, EventTime};

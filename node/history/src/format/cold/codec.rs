@@ -6,7 +6,7 @@
 //! Numbers are stored by byte: first the lowest byte of all of them, then the next one, as far as the largest number needs. Zstandard then finds
 //! the runs and the frequent values of each byte.
 
-use crate::format::segment::FormatError;
+use crate::format::FormatError;
 use prost::encoding::{decode_varint, encode_varint};
 use std::io;
 use tidemark_model::data::rows::builder::PackedTexts;

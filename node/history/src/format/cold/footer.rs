@@ -8,7 +8,7 @@
 
 use super::builder::LocalDay;
 use super::slice::{SliceHead, Visitors, after_buckets, field_count};
-use crate::format::segment::{FormatError, SegmentError};
+use crate::format::{FormatError, SegmentError};
 use bytes::Bytes;
 use prost::Message;
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@
 
 use super::footer::{FooterMessage, MAGIC};
 use super::{ColdFooter, ColdWriter, LocalDay, SectionReader, SliceBuilder, TextIds};
-use crate::format::segment::StoredTable;
+use crate::format::table::StoredTable;
 use bytes::Bytes;
 use prost::Message as _;
 use std::sync::Arc;

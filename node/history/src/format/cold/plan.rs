@@ -9,7 +9,7 @@
 use super::footer::{Chunk, ColdFooter, EventColumn, FieldPart, IndexedSlice, SectionIndex};
 use super::request::{ColdRequest, Purpose};
 use super::slice::{DIMENSIONS, KIND, URL, Visitors};
-use crate::format::segment::{SegmentError, merge_ranges};
+use crate::format::{SegmentError, merge_ranges};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;

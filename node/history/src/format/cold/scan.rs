@@ -12,7 +12,7 @@ use super::request::Purpose;
 use super::section::SectionReader;
 use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
 use crate::day::DayStart;
-use crate::format::segment::{FetchedRanges, SegmentError};
+use crate::format::{FetchedRanges, SegmentError};
 use bytes::Bytes;
 use rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

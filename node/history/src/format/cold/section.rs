@@ -9,7 +9,7 @@ use super::footer::{
 };
 use super::slice::{Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
 use super::totals::{MeasureTotals, Totals};
-use crate::format::segment::{FetchedRanges, FormatError, SegmentError};
+use crate::format::{FetchedRanges, FormatError, SegmentError};
 use bytes::Bytes;
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};

@@ -11,7 +11,7 @@ use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED};
 use super::slice::{Events, KIND, Slice, URL, field_count};
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
 use crate::day::DayStart;
-use crate::format::segment::{EncodedSegment, WriteError};
+use crate::format::{EncodedSegment, WriteError};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -5,15 +5,16 @@
 //!
 //! Invariant: a site has as many events in the cold tables as its receipts have counted.
 
-use super::cold_files::{ColdKind, ColdOutput};
 use super::compactor::Compactor;
-use super::day_segments::ShardBatches;
 use super::error::CompactError;
-use super::inputs::{InputGroup, RawInput};
-use super::segment_store::ObjectError;
 use crate::day::DayStart;
 use crate::format::cold::{ColdFooter, ColdRequest, LocalDay, SiteCutoffs, SliceBuilder, TextIds};
-use crate::format::segment::{Selection, is_table};
+use crate::format::scan::Selection;
+use crate::format::table::is_table;
+use crate::jobs::files::ObjectError;
+use crate::jobs::files::batches::ShardBatches;
+use crate::jobs::files::cold_files::{ColdKind, ColdOutput};
+use crate::jobs::files::inputs::InputGroup;
 use crate::reader::archive::flush_name;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -251,15 +252,6 @@ fn with_all_values(source: &ColdSource, events: u64) -> InputGroup {
     group.raw_rows = events;
     group.raw.clone_from(&source.queried.raw);
     group
-}
-
-/// Returns the raw events of a replaced day's buckets as inputs.
-pub(crate) fn raw_inputs(day: &v1::ReplacedDay) -> Vec<RawInput> {
-    let input = |bucket: &v1::ReplacedBucket| {
-        let start = BucketStart::from_unix_seconds(bucket.bucket_start_s)?;
-        Some(RawInput { bucket: start, segments: bucket.raw.clone(), coverage: BTreeMap::new(), site: None })
-    };
-    day.buckets.iter().filter_map(input).collect()
 }
 
 /// Slices of a day that are not written yet.

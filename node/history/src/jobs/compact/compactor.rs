@@ -3,11 +3,11 @@
 //! Owns: the store, the catalog and the clock that all three use, and unique names.
 //! Does not own: the work itself (`compact`, `rebuild`, `retention`).
 
-use super::inputs::InputLoader;
-use super::segment_store::SegmentStore;
 use crate::catalog::{Catalog, History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::cold::OldEvents;
+use crate::jobs::files::inputs::InputLoader;
+use crate::jobs::files::segment_store::SegmentStore;
 use crate::store::Store;
 use crate::store::retry::SplitMix64;
 use std::collections::BTreeMap;

@@ -7,10 +7,10 @@
 
 use super::compactor::Compactor;
 use super::error::CompactError;
-use super::inputs::{InputGroup, RollupInput};
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{DayHistory, History};
 use crate::day::DayStart;
+use crate::jobs::files::inputs::{InputGroup, RollupInput};
 use crate::store::paths::ObjectPath;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};

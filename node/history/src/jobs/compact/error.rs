@@ -2,11 +2,11 @@
 //!
 //! Owns: the causes, each with its remedy.
 
-use super::segment_store::ObjectError;
 use crate::catalog::replacement::ReplaceError;
 use crate::catalog::{CatalogError, CoverageError, Damage};
 use crate::day::DayStart;
-use crate::format::segment::WriteError;
+use crate::format::WriteError;
+use crate::jobs::files::ObjectError;
 use crate::store::StoreError;
 use crate::store::retry::RetryError;
 use tidemark_model::data::block::BlockError;

@@ -7,12 +7,13 @@
 //! suffice to find them.
 
 use super::cold_day::{ColdSource, Cutoffs};
-use super::cold_files::{ColdFile, with_cold_replaced};
 use super::day::{CoverageByBucket, replaced_buckets};
-use super::inputs::InputGroup;
-use super::{CompactError, Compactor, ObjectError, collect_sites, source_of};
+use super::{CompactError, Compactor, collect_sites, source_of};
 use crate::catalog::commit::listed_sites;
 use crate::catalog::{DayHistory, History};
+use crate::jobs::files::ObjectError;
+use crate::jobs::files::cold_files::{ColdFile, with_cold_replaced};
+use crate::jobs::files::inputs::InputGroup;
 use std::sync::Arc;
 use tidemark_proto::v1;
 use tidemark_server::work;

@@ -7,9 +7,9 @@
 
 use super::compactor::Compactor;
 use super::error::CompactError;
-use super::inputs::RollupInput;
 use crate::day::DayStart;
-use crate::format::segment::TableWriter;
+use crate::format::table::TableWriter;
+use crate::jobs::files::inputs::RollupInput;
 use crate::store::paths::{DaySegment, ObjectPath};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;

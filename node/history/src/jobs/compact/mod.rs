@@ -20,36 +20,26 @@
 //! * A reader sees all of a compaction or nothing. An interrupted compaction leaves only unreferenced objects.
 
 pub(crate) mod cold_day;
-pub(crate) mod cold_files;
 pub(crate) mod compactor;
-pub(crate) mod cutoffs;
 pub(crate) mod day;
-pub(crate) mod day_segments;
 mod error;
-pub(crate) mod inputs;
 mod late_events;
-pub(crate) mod layout;
 pub(crate) mod merge_tables;
-pub(crate) mod repeated_blocks;
 pub(crate) mod replace;
-pub(crate) mod segment_store;
-mod site_rows;
 
 pub use compactor::{Compactor, CompactorSettings};
 pub use error::CompactError;
-pub use segment_store::ObjectError;
 
+use super::files::inputs::{InputGroup, RollupInput};
+use super::files::row_files::DaySegments;
 use crate::catalog::commit::listed_sites;
 use crate::catalog::replacement::ReplacementRecord;
-use crate::catalog::{DayHistory, DayStage, History, HistoryFault, RefreshScope};
+use crate::catalog::{DayHistory, DayRows, DayStage, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
-use crate::format::day_rows::DayRows;
-use crate::format::segment::is_table;
+use crate::format::table::is_table;
 use cold_day::ColdSource;
 use compactor::MAX_ATTEMPTS;
 use day::{CoverageByBucket, by_schema, expired_bucket_starts, replaced_buckets};
-use day_segments::DaySegments;
-use inputs::{InputGroup, RollupInput};
 use merge_tables::replace_tables;
 use replace::ReplaceAttempt;
 use std::collections::BTreeSet;

@@ -5,12 +5,13 @@
 
 use super::{ForgetReport, ForgetRequest};
 use crate::catalog::{History, RefreshScope};
+use crate::format::SegmentError;
 use crate::format::cold::{SectionReader, Slice, SliceBuilder};
-use crate::format::segment::SegmentError;
-use crate::jobs::compact::cold_files::{ColdFile, WrittenCold, with_cold_replaced};
 use crate::jobs::compact::compactor::MAX_ATTEMPTS;
 use crate::jobs::compact::replace::ReplaceAttempt;
-use crate::jobs::compact::{CompactError, Compactor, ObjectError};
+use crate::jobs::compact::{CompactError, Compactor};
+use crate::jobs::files::ObjectError;
+use crate::jobs::files::cold_files::{ColdFile, WrittenCold, with_cold_replaced};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::canonical::{is_same_site, spellings_in};

@@ -2,7 +2,7 @@
 
 use crate::catalog::History;
 use crate::day::DayStart;
-use crate::jobs::compact::cold_files::ColdKind;
+use crate::jobs::files::cold_files::ColdKind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;

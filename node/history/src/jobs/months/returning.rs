@@ -1,9 +1,9 @@
 //! Recognizes sites that count returning visitors. Without their hashes, the visitors of a week would change.
 
 use crate::format::cold::ColdFooter;
-use crate::jobs::compact::ObjectError;
-use crate::jobs::compact::cold_files::{ColdFile, ColdKind};
-use crate::jobs::compact::segment_store::SegmentStore;
+use crate::jobs::files::ObjectError;
+use crate::jobs::files::cold_files::{ColdFile, ColdKind};
+use crate::jobs::files::segment_store::SegmentStore;
 use std::collections::HashMap;
 use std::time::Duration;
 use tidemark_model::data::time::BucketStart;

@@ -14,7 +14,8 @@
 use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope, named_segments};
 use crate::day::DayStart;
 use crate::export::raw_segments;
-use crate::jobs::compact::{Compactor, ObjectError};
+use crate::jobs::compact::Compactor;
+use crate::jobs::files::ObjectError;
 use crate::regions::erasures;
 use crate::rules;
 use crate::store::paths::{BucketSegment, ObjectPath, REPLACEMENTS};

@@ -2,9 +2,9 @@
 
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::day::DayStart;
-use crate::jobs::compact::ObjectError;
-use crate::jobs::compact::cold_files::ColdFile;
-use crate::jobs::compact::segment_store::SegmentStore;
+use crate::jobs::files::ObjectError;
+use crate::jobs::files::cold_files::ColdFile;
+use crate::jobs::files::segment_store::SegmentStore;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::time::BucketStart;

@@ -8,15 +8,14 @@
 
 use super::compare::{FactsBySite, RowComparison, compare_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
-use crate::catalog::DayHistory;
 use crate::catalog::replacement::DayCoverage;
-use crate::format::day_rows::DayRows;
+use crate::catalog::{DayHistory, DayRows};
 use crate::jobs::compact::CompactError;
-use crate::jobs::compact::cold_day::raw_inputs;
 use crate::jobs::compact::day::{by_schema, is_same};
-use crate::jobs::compact::day_segments::ShardBatches;
-use crate::jobs::compact::inputs::{InputGroup, InputLoader, RawInput, RollupInput};
-use crate::jobs::compact::layout;
+use crate::jobs::files::batches::ShardBatches;
+use crate::jobs::files::inputs::{InputGroup, InputLoader, RollupInput};
+use crate::jobs::files::sums;
+use crate::legacy::rows::recount::from_raw;
 use std::sync::Arc;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::query::scan::CardinalityCutoffs;
@@ -90,8 +89,8 @@ pub(super) async fn compare_days(
         let at = ComparedPart::Day(day.start());
         let (batch_report, all_facts) = work::run_on_own_thread(move || {
             let place = (&day_rows, shard, count);
-            let recomputed = layout::days(&schema, &loaded, &cutoffs, place);
-            let stored = layout::days(&schema, &stored, &CardinalityCutoffs::default(), place);
+            let recomputed = sums::days(&schema, &loaded, &cutoffs, place);
+            let stored = sums::days(&schema, &stored, &CardinalityCutoffs::default(), place);
             let mut report = VerifyReport::default();
             RowComparison { at, stored: &stored, recomputed: &recomputed, sites: None }.compare(&mut report);
             add_facts(&stored, &mut facts.0);
@@ -105,22 +104,6 @@ pub(super) async fn compare_days(
     // Raw events do not contain the number of duplicates.
     compare_facts(ComparedPart::Day(day.start()), &facts.0, &facts.1, !is_expired, report);
     Ok(())
-}
-
-/// Returns the raw events of a day as inputs, if all of them are kept and the rows of the day have one schema.
-fn from_raw(day: &DayHistory, days: &[InputGroup], coverage: &DayCoverage) -> Vec<InputGroup> {
-    let ([day_group], Some(replacement)) = (days, day.replacement()) else { return Vec::new() };
-    let is_whole =
-        |raw: &[v1::Segment]| !raw.is_empty() && raw.iter().all(|segment| segment.removed_events == 0);
-    if !replacement.day.buckets.iter().all(|bucket| is_whole(&bucket.raw)) {
-        return Vec::new();
-    }
-    let mut group = InputGroup::new(Arc::clone(&day_group.schema));
-    group.raw_rows = day_group.rollups.iter().map(|rollup| rollup.segment.rows).sum();
-    for input in raw_inputs(&replacement.day) {
-        group.raw.push(RawInput { coverage: coverage.shards_of(input.bucket), ..input });
-    }
-    vec![group]
 }
 
 fn add_facts(rows: &SegmentRows, by_site: &mut FactsBySite) {

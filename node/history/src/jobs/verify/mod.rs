@@ -25,16 +25,17 @@ mod second_count;
 
 pub use report::{ComparedPart, Difference, DifferenceKind, LISTED, VerifyReport};
 
+use super::files::ObjectError;
+use super::files::inputs::{InputGroup, InputLoader, RollupInput, RowPick};
+use super::files::row_files::{by_bucket, first_bucket};
+use super::files::segment_store::SegmentStore;
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{
     Catalog, CatalogError, CoverageError, DamageScope, DayHistory, History, HistoryFault, RefreshScope,
 };
-use crate::format::segment::Selection;
-use crate::jobs::compact::day_segments::by_bucket;
-use crate::jobs::compact::inputs::{InputGroup, InputLoader, RollupInput, RowPick};
-use crate::jobs::compact::segment_store::SegmentStore;
-use crate::jobs::compact::{CompactError, CompactorSettings, ObjectError};
+use crate::format::scan::Selection;
+use crate::jobs::compact::{CompactError, CompactorSettings};
 use crate::reader::archive::ArchiveReader;
 use crate::store::Store;
 use bucket::{BucketCheck, StoredRows};
@@ -98,7 +99,7 @@ impl Verifier {
         for day in
             history.all_days().filter(|day| day.start().time() < to.time() && day.start().end() > from.time())
         {
-            let buckets = from.max(crate::jobs::compact::day_segments::first_bucket(day.start()))..to;
+            let buckets = from.max(first_bucket(day.start()))..to;
             let day_report = self.day(&history, day, &buckets).await?;
             report.merge(day_report);
             for segment in day.replacement().into_iter().flat_map(|replacement| &replacement.day.cold) {

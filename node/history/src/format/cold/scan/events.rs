@@ -1,9 +1,9 @@
 //! Scans the events of a slice: selects them, finds their rows, and adds them to the measures.
 
 use super::SiteScan;
+use crate::format::SegmentError;
 use crate::format::cold::footer::{EventsPlace, IndexedSlice};
 use crate::format::cold::slice::{KIND, URL, Visitors, made_up_hash};
-use crate::format::segment::SegmentError;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::schema::Aggregate;

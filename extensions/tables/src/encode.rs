@@ -1,0 +1,126 @@
+//! Reads segments of history, and encodes them as the files of Delta tables.
+//!
+//! Owns: merging the rows of hot URLs, and the receipts of a source.
+//! Does not own: the columns (`file`), choosing and reading segments (`tidemark_history::jobs::publish`).
+
+use crate::file::{TableFile, write_events, write_receipts, write_rows};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_history::format::WriteError;
+use tidemark_history::jobs::compact::CompactError;
+use tidemark_history::jobs::publish::{FlatFiles, RowBatch, RowSource};
+use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::hot_keys::{unsalted_url, url_of};
+use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::{ShardCount, ShardId, page_hash};
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::scan::CardinalityCutoffs;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Returns the events of a table or raw segment, without forgotten ones.
+pub(crate) async fn events(files: &FlatFiles, segment: &v1::Segment) -> Result<TableFile, CompactError> {
+    let blocks = files.blocks(segment).await?;
+    let schema = Arc::clone(files.schema());
+    let shards = files.shards();
+    Ok(work::run_on_own_thread(move || write_events(&blocks, &schema, shards)).await?)
+}
+
+/// Returns the files of rows, and that of receipts.
+pub(crate) async fn rows(
+    files: &FlatFiles,
+    source: &RowSource,
+) -> Result<(Vec<TableFile>, TableFile), CompactError> {
+    let period = if source.is_by_day() { "1d" } else { "5m" };
+    let mut encoder = RowsEncoder { schema: Arc::clone(files.schema()), period, ..RowsEncoder::default() };
+    let mut batches = files.open(source).await?;
+    while let Some(batch) = batches.load_next().await? {
+        encoder = work::run_on_own_thread(move || encoder.push(&batch).map(|()| encoder)).await?;
+    }
+    Ok(work::run_on_own_thread(move || encoder.finish()).await?)
+}
+
+/// Encoder for the rows of a source.
+///
+/// Events of a hot URL have up to sixteen names, which are in different shards. Their rows wait until all shards are read, and become one.
+#[derive(Default)]
+struct RowsEncoder {
+    schema: Arc<Schema>,
+    period: &'static str,
+    files: Vec<TableFile>,
+    /// Shards of hot URLs, out of the largest number of shards. The few other URLs in them wait as well.
+    hot: BTreeSet<ShardId>,
+    waiting: Vec<Bucket>,
+    facts: BTreeMap<(String, BucketStart), SiteFacts>,
+}
+
+/// Number of shards that separates hot URLs from others.
+fn fine_shards() -> ShardCount {
+    ShardCount::new(ShardCount::MAX).unwrap_or(ShardCount::DEFAULT)
+}
+
+impl RowsEncoder {
+    /// Adds the rows of a range of shards.
+    fn push(&mut self, batch: &RowBatch) -> Result<(), WriteError> {
+        for ((site, bucket, _), facts) in &batch.facts {
+            self.facts.entry((site.clone(), *bucket)).or_default().merge(facts);
+        }
+        let parts: Vec<RollupPart<'_>> = batch.rollups.iter().map(|rollup| part(rollup)).collect();
+        let mut rows = SegmentRows::of(&self.schema, &parts, &CardinalityCutoffs::default());
+        rows.facts.clear();
+        if !rows.urls.iter().any(|url| unsalted_url(url).is_some()) {
+            return self.write(&rows);
+        }
+        let shards = fine_shards();
+        for (site, url) in rows.site.iter().zip(&rows.url) {
+            if let Some(url) = unsalted_url(&rows.urls[*url as usize]) {
+                self.hot.insert(shards.shard_of(page_hash(&rows.sites[*site as usize], url)));
+            }
+        }
+        for url in &mut rows.urls {
+            *url = url_of(url).to_owned();
+        }
+        let hot = std::mem::take(&mut self.hot);
+        self.waiting.extend(of_shards(&rows, &|_, shard| hot.contains(&shard)));
+        let others = of_shards(&rows, &|_, shard| !hot.contains(&shard));
+        self.hot = hot;
+        self.write_buckets(&others)
+    }
+
+    fn write_buckets(&mut self, buckets: &[Bucket]) -> Result<(), WriteError> {
+        let parts: Vec<RollupPart<'_>> = buckets.iter().map(part).collect();
+        let mut rows = SegmentRows::of(&self.schema, &parts, &CardinalityCutoffs::default());
+        rows.facts.clear();
+        self.write(&rows)
+    }
+
+    fn write(&mut self, rows: &SegmentRows) -> Result<(), WriteError> {
+        if !rows.is_empty() {
+            self.files.push(write_rows(rows, self.period)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the files of rows, and that of the receipts.
+    fn finish(mut self) -> Result<(Vec<TableFile>, TableFile), WriteError> {
+        let waiting = std::mem::take(&mut self.waiting);
+        self.write_buckets(&waiting)?;
+        if self.files.is_empty() {
+            // A source without a file would be read again at each update.
+            self.files.push(write_rows(&SegmentRows::new(Arc::clone(&self.schema)), self.period)?);
+        }
+        Ok((self.files, write_receipts(&self.facts, self.period)?))
+    }
+}
+
+fn part(bucket: &Bucket) -> RollupPart<'_> {
+    let shard = ShardCount::DEFAULT.shard_of(0);
+    RollupPart { shard, bucket, start: bucket.start() }
+}
+
+/// Returns the rows of some shards, with equal keys merged.
+fn of_shards(rows: &SegmentRows, keep: &dyn Fn(BucketStart, ShardId) -> bool) -> Vec<Bucket> {
+    rows.to_buckets(fine_shards(), None, Some(keep))
+}

@@ -1,0 +1,458 @@
+//! Committed state of one day.
+//!
+//! Owns: combining the day's replacement with the commits of its buckets.
+//! Does not own: other days, and reading the records.
+//!
+//! Invariants:
+//! * The state is a function of the set of records, in any order.
+//! * It contains no replaced commit.
+
+mod division;
+
+pub use division::{DayRows, ZoneRows};
+
+use super::damage::{Damage, DamageScope, HistoryFault};
+use crate::catalog::commit::CommitRecord;
+use crate::catalog::replacement::ReplacementRecord;
+use crate::day::DayStart;
+use crate::format::table::is_table;
+use crate::store::paths::ObjectPath;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+
+/// Stage in the life of a day. In each stage, later commits count beside the replacement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DayStage {
+    /// The day has only commits.
+    Committed,
+    /// The day has tables or five-minute rows, and their cold tables or day rows.
+    Compacted,
+    /// The day has only cold tables or day rows.
+    Summarized,
+    /// The day had events, and retention has deleted them. It is not an empty day.
+    Expired,
+}
+
+/// Part of a replacement that concerns one day.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DayReplacement {
+    /// Number of the replacement.
+    pub number: u64,
+    /// Shard count of the cluster that wrote the replacement.
+    pub shard_count: u32,
+    /// Reason: "compaction", "rebuild", "retention", "migration", "month", "forget", "region" or "repair".
+    pub reason: String,
+    /// Member that wrote the replacement.
+    pub writer: String,
+    /// Time of the replacement, in milliseconds since the Unix epoch.
+    pub committed_at_ms: i64,
+    /// Message about the day; buckets ascend.
+    pub day: v1::ReplacedDay,
+}
+
+impl DayReplacement {
+    /// Splits a replacement into its days.
+    pub(super) fn all_of(record: &ReplacementRecord) -> impl Iterator<Item = (DayStart, Self)> + '_ {
+        let message = record.message();
+        record.days().zip(&message.days).map(|(start, day)| {
+            let part = Self {
+                number: record.number(),
+                shard_count: message.shard_count,
+                reason: message.reason.clone(),
+                writer: message.writer.clone(),
+                committed_at_ms: message.committed_at_ms,
+                day: day.clone(),
+            };
+            (start, part)
+        })
+    }
+
+    /// Returns the path of the replacement.
+    pub fn path(&self) -> ObjectPath {
+        ObjectPath::Replacement { number: self.number }
+    }
+
+    /// Returns the entry of a bucket.
+    pub fn bucket(&self, bucket: BucketStart) -> Option<&v1::ReplacedBucket> {
+        let seconds = bucket.as_unix_seconds();
+        let at = self.day.buckets.binary_search_by_key(&seconds, |bucket| bucket.bucket_start_s).ok()?;
+        self.day.buckets.get(at)
+    }
+
+    /// Returns the highest replaced commit of the bucket; 0 if none is replaced.
+    pub fn through(&self, bucket: BucketStart) -> u64 {
+        self.bucket(bucket).map_or(0, |bucket| bucket.through)
+    }
+
+    /// Returns the stage that the replacement gives its day.
+    pub fn stage(&self) -> DayStage {
+        if !self.day.five_minutes.is_empty() {
+            DayStage::Compacted
+        } else if self.day.days.is_empty() && self.day.cold.is_empty() {
+            DayStage::Expired
+        } else {
+            DayStage::Summarized
+        }
+    }
+
+    /// Returns the buckets whose events have expired, ascending. Late events do not make such a bucket complete again.
+    pub fn expired_buckets(&self) -> impl Iterator<Item = BucketStart> + '_ {
+        let is_all_gone = self.stage() == DayStage::Expired;
+        // Version 0.3.0 compacted late events of an expired day without a mark. Only such a day has tables and lacks raw events.
+        let has_only_tables = !self.day.five_minutes.is_empty() && self.day.five_minutes.iter().all(is_table);
+        let expired = self.day.buckets.iter().filter(move |bucket| {
+            is_all_gone
+                || has_only_tables && bucket.raw.is_empty()
+                || self.day.expired_bucket_start_s.binary_search(&bucket.bucket_start_s).is_ok()
+        });
+        expired.filter_map(|bucket| BucketStart::from_unix_seconds(bucket.bucket_start_s))
+    }
+
+    fn throughs(&self) -> impl Iterator<Item = (BucketStart, u64)> + '_ {
+        self.day.buckets.iter().filter_map(|bucket| {
+            Some((BucketStart::from_unix_seconds(bucket.bucket_start_s)?, bucket.through))
+        })
+    }
+
+    /// Returns the paths of the replacement and of every object that it names.
+    pub(super) fn paths(&self) -> impl Iterator<Item = String> + '_ {
+        self.segments().map(|segment| segment.path.clone()).chain([self.path().to_string()])
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &v1::Segment> {
+        named_segments(&self.day)
+    }
+}
+
+/// Returns the segments that the record of a day names. A table occurs once for each of its flushes.
+pub(crate) fn named_segments(day: &v1::ReplacedDay) -> impl Iterator<Item = &v1::Segment> {
+    let raw = day.buckets.iter().flat_map(|bucket| &bucket.raw);
+    raw.chain(&day.five_minutes).chain(&day.days).chain(&day.cold).chain(&day.coverage)
+}
+
+/// Commits of a bucket that are not replaced.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct BucketCommits {
+    /// By number.
+    held: Vec<Arc<CommitRecord>>,
+    /// Damage by commit number.
+    faults: BTreeMap<u64, HistoryFault>,
+    /// Pairs of commits that cover the same block, the lower number first.
+    overlaps: BTreeMap<(u64, u64), ShardId>,
+}
+
+impl BucketCommits {
+    fn insert(&mut self, record: Arc<CommitRecord>) {
+        let number = record.number();
+        match self.held.binary_search_by_key(&number, |held| held.number()) {
+            Ok(at) if *self.held[at] == *record => {
+                self.faults.remove(&number);
+            }
+            Ok(_) => {
+                tracing::error!(path = %record.path(), "commit was changed in the store");
+                self.faults.insert(number, HistoryFault::Changed);
+            }
+            Err(at) => {
+                self.faults.remove(&number);
+                for other in &self.held {
+                    let Some(shard) = other.overlap(&record) else { continue };
+                    let pair = (number.min(other.number()), number.max(other.number()));
+                    tracing::error!(path = %record.path(), other = other.number(), %shard, "two commits cover the same block");
+                    self.overlaps.insert(pair, shard);
+                }
+                self.held.insert(at, record);
+            }
+        }
+    }
+
+    fn forget_through(&mut self, through: u64) {
+        self.held.retain(|held| held.number() > through);
+        self.faults.retain(|&number, _| number > through);
+        self.overlaps.retain(|&(lower, _), _| lower > through);
+    }
+
+    fn is_empty(&self) -> bool {
+        self.held.is_empty() && self.faults.is_empty()
+    }
+
+    fn numbers(&self) -> BTreeSet<u64> {
+        self.held.iter().map(|held| held.number()).chain(self.faults.keys().copied()).collect()
+    }
+
+    fn damage(&self, bucket: BucketStart, through: u64, out: &mut Vec<Damage>) {
+        let mut push = |number, fault| {
+            let path = ObjectPath::Commit { bucket, number }.to_string();
+            out.push(Damage { path, scope: DamageScope::Bucket(bucket), fault });
+        };
+        for (&number, fault) in &self.faults {
+            push(number, fault.clone());
+        }
+        for (&(other, number), &shard) in &self.overlaps {
+            push(number, HistoryFault::Overlaps { other, shard });
+        }
+        // Commit numbers have no gaps: a commit takes the number after the highest. One entry stands for a whole gap.
+        let mut previous = through;
+        for number in self.numbers() {
+            if number > previous.saturating_add(1) {
+                push(previous + 1, HistoryFault::Missing);
+            }
+            previous = number;
+        }
+    }
+}
+
+/// Committed state of a bucket.
+#[derive(Clone, Copy, Debug)]
+pub struct BucketHistory<'a> {
+    /// Commits that are not replaced, by number.
+    pub commits: &'a [Arc<CommitRecord>],
+    /// Highest replaced commit; 0 if none is replaced.
+    pub through: u64,
+    /// Replacement of the commits up to `through`.
+    pub replaced_by: Option<&'a Arc<DayReplacement>>,
+}
+
+/// Committed state of a day.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DayHistory {
+    start: DayStart,
+    replacement: Option<Arc<DayReplacement>>,
+    buckets: BTreeMap<BucketStart, Arc<BucketCommits>>,
+    /// Highest commit that was ever replaced, of buckets whose replacement in effect replaces fewer. Empty unless a writer
+    /// broke the rules.
+    reopened: BTreeMap<BucketStart, u64>,
+    /// Newest replacement, if the store no longer has it.
+    missing_replacement: Option<u64>,
+    /// True if there is [damage](Self::damage). Computing it reads all buckets, and each new commit is followed by a check of all days.
+    is_damaged: bool,
+}
+
+impl DayHistory {
+    pub(super) fn new(start: DayStart) -> Self {
+        let buckets = BTreeMap::new();
+        let reopened = BTreeMap::new();
+        Self { start, replacement: None, buckets, reopened, missing_replacement: None, is_damaged: false }
+    }
+
+    /// Returns the day.
+    pub const fn start(&self) -> DayStart {
+        self.start
+    }
+
+    /// Returns the replacement in effect: of those that name the day, the one with the highest number.
+    pub const fn replacement(&self) -> Option<&Arc<DayReplacement>> {
+        self.replacement.as_ref()
+    }
+
+    /// Returns the stage of the day.
+    pub fn stage(&self) -> DayStage {
+        self.replacement.as_ref().map_or(DayStage::Committed, |replacement| replacement.stage())
+    }
+
+    /// Returns true if the replacement has only cold tables or day rows.
+    pub fn is_summarized(&self) -> bool {
+        self.stage() == DayStage::Summarized
+    }
+
+    /// Returns the buckets whose events have expired, ascending.
+    pub fn expired_buckets(&self) -> impl Iterator<Item = BucketStart> + '_ {
+        self.replacement.iter().flat_map(|replacement| replacement.expired_buckets())
+    }
+
+    /// Returns the day with other segments, as the input of its next replacement. `queried` maps the segments that queries read, and `raw`
+    /// maps the raw events of a flush. `None` drops a segment.
+    pub(crate) fn with_segments(
+        &self,
+        queried: impl Fn(&v1::Segment) -> Option<v1::Segment>,
+        raw: impl Fn(&v1::Segment) -> Option<v1::Segment>,
+    ) -> Self {
+        let mut day = self.clone();
+        if let Some(replacement) = &mut day.replacement {
+            let record = &mut Arc::make_mut(replacement).day;
+            record.five_minutes = record.five_minutes.iter().filter_map(&queried).collect();
+            for bucket in &mut record.buckets {
+                bucket.raw = bucket.raw.iter().filter_map(&raw).collect();
+            }
+        }
+        for commit in day.buckets.values_mut().flat_map(|commits| &mut Arc::make_mut(commits).held) {
+            let message = commit.message();
+            let rollup = message.rollup.as_ref().and_then(&queried);
+            let events = message.raw.as_ref().and_then(&raw);
+            Arc::make_mut(commit).set_segments(rollup, events);
+        }
+        day
+    }
+
+    /// Returns the committed state of a bucket of this day.
+    pub fn bucket(&self, bucket: BucketStart) -> BucketHistory<'_> {
+        BucketHistory {
+            commits: self.buckets.get(&bucket).map_or(&[], |commits| &commits.held),
+            through: self.through(bucket),
+            replaced_by: self.replacement.as_ref().filter(|replacement| replacement.through(bucket) > 0),
+        }
+    }
+
+    /// Returns the buckets with commits that are not replaced, ascending.
+    pub fn open_buckets(&self) -> impl Iterator<Item = BucketStart> + '_ {
+        self.buckets.iter().filter(|(_, commits)| !commits.held.is_empty()).map(|(&bucket, _)| bucket)
+    }
+
+    /// Returns all commits that are not replaced, by bucket and number.
+    pub fn commits(&self) -> impl Iterator<Item = &Arc<CommitRecord>> {
+        self.buckets.values().flat_map(|commits| &commits.held)
+    }
+
+    /// Returns the segments that the day's records name. A segment may occur several times, and in other days.
+    pub fn segments(&self) -> impl Iterator<Item = &v1::Segment> {
+        let committed =
+            self.commits().flat_map(|commit| commit.message().rollup.iter().chain(&commit.message().raw));
+        self.replacement.iter().flat_map(|replacement| replacement.segments()).chain(committed)
+    }
+
+    /// Returns the paths of commits that are unreadable, missing or changed.
+    pub(super) fn faulty_paths(&self) -> impl Iterator<Item = String> + '_ {
+        self.buckets.iter().flat_map(|(&bucket, commits)| {
+            commits.faults.keys().map(move |&number| ObjectPath::Commit { bucket, number }.to_string())
+        })
+    }
+
+    /// Returns the newest commit of each bucket with commits that are not replaced, including lost ones.
+    pub(crate) fn newest_commits(&self) -> impl Iterator<Item = (BucketStart, u64)> + '_ {
+        self.buckets.iter().filter_map(|(&bucket, commits)| Some((bucket, *commits.numbers().last()?)))
+    }
+
+    /// Returns the number of the newest replacement, including a lost one.
+    pub(crate) fn newest_replacement(&self) -> Option<u64> {
+        self.replacement.as_ref().map(|replacement| replacement.number).max(self.missing_replacement)
+    }
+
+    /// Returns the bucket and number of all commits that are not replaced, including unreadable ones.
+    pub(super) fn commit_keys(&self) -> BTreeSet<(BucketStart, u64)> {
+        let keys_of = |(&bucket, commits): (&BucketStart, &Arc<BucketCommits>)| {
+            commits.numbers().into_iter().map(move |number| (bucket, number)).collect::<Vec<_>>()
+        };
+        self.buckets.iter().flat_map(keys_of).collect()
+    }
+
+    /// Returns the damage that reading the day's records revealed.
+    pub fn damage(&self) -> Vec<Damage> {
+        let mut damage = Vec::new();
+        for (&bucket, commits) in &self.buckets {
+            commits.damage(bucket, self.through(bucket), &mut damage);
+        }
+        if let Some(number) = self.missing_replacement {
+            let path = ObjectPath::Replacement { number }.to_string();
+            let scope = DamageScope::Day(self.start);
+            damage.push(Damage { path, scope, fault: HistoryFault::Missing });
+        }
+        let Some(replacement) = &self.replacement else { return damage };
+        for (&bucket, &through) in &self.reopened {
+            let fault = HistoryFault::Reopens { replaces: replacement.through(bucket), through };
+            damage.push(Damage {
+                path: replacement.path().to_string(),
+                scope: DamageScope::Bucket(bucket),
+                fault,
+            });
+        }
+        damage
+    }
+
+    /// Returns whether there was damage at the last [update](Self::update_damage).
+    pub(super) const fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// Must be called after each change.
+    pub(super) fn update_damage(&mut self) {
+        self.is_damaged = !self.damage().is_empty();
+    }
+
+    /// Returns the number for the next commit of the bucket.
+    pub fn next_number(&self, bucket: BucketStart) -> u64 {
+        let highest =
+            self.buckets.get(&bucket).map_or(0, |commits| commits.numbers().last().copied().unwrap_or(0));
+        highest.max(self.through(bucket)).saturating_add(1)
+    }
+
+    /// Returns the highest replaced commit of the bucket.
+    pub(super) fn through(&self, bucket: BucketStart) -> u64 {
+        let replacement = self.replacement.as_ref().map_or(0, |replacement| replacement.through(bucket));
+        replacement.max(self.reopened.get(&bucket).copied().unwrap_or(0))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.newest_replacement().is_none() && self.buckets.is_empty()
+    }
+
+    pub(super) fn has_commit(&self, bucket: BucketStart, number: u64) -> bool {
+        self.buckets
+            .get(&bucket)
+            .is_some_and(|commits| commits.held.binary_search_by_key(&number, |held| held.number()).is_ok())
+    }
+
+    pub(super) fn has_fault(&self, bucket: BucketStart, number: u64) -> bool {
+        self.buckets.get(&bucket).is_some_and(|commits| commits.faults.contains_key(&number))
+    }
+
+    pub(super) fn add_commit(&mut self, record: Arc<CommitRecord>) {
+        let bucket = record.bucket();
+        if record.number() > self.through(bucket) {
+            Arc::make_mut(self.buckets.entry(bucket).or_default()).insert(record);
+        }
+    }
+
+    pub(super) fn add_fault(&mut self, bucket: BucketStart, number: u64, fault: HistoryFault) {
+        if number > self.through(bucket) {
+            Arc::make_mut(self.buckets.entry(bucket).or_default()).faults.insert(number, fault);
+        }
+    }
+
+    pub(super) const fn missing_replacement(&self) -> Option<u64> {
+        self.missing_replacement
+    }
+
+    pub(super) fn set_missing_replacement(&mut self, missing: Option<u64>) {
+        self.missing_replacement = missing;
+    }
+
+    pub(super) fn add_replacement(&mut self, part: Arc<DayReplacement>) {
+        if self.replacement.as_ref().is_some_and(|replacement| replacement.number == part.number) {
+            return;
+        }
+        let before = self.replacement.take();
+        let all = before.iter().chain([&part]).flat_map(|each| each.throughs());
+        let mut replaced: BTreeMap<BucketStart, u64> = BTreeMap::new();
+        for (bucket, through) in all.chain(std::mem::take(&mut self.reopened)) {
+            let highest = replaced.entry(bucket).or_default();
+            *highest = through.max(*highest);
+        }
+        let part_is_newer = before.as_ref().is_none_or(|before| before.number < part.number);
+        let replacement = match before {
+            Some(before) if !part_is_newer => before,
+            _ => part,
+        };
+        if part_is_newer {
+            self.missing_replacement =
+                self.missing_replacement.filter(|&missing| missing > replacement.number);
+        }
+        for (&bucket, commits) in &mut self.buckets {
+            if let Some(&through) = replaced.get(&bucket) {
+                Arc::make_mut(commits).forget_through(through);
+            }
+        }
+        self.buckets.retain(|_, commits| !commits.is_empty());
+        replaced.retain(|&bucket, through| *through > replacement.through(bucket));
+        if !replaced.is_empty() {
+            tracing::error!(path = %replacement.path(), day = %self.start, "replacement replaces fewer commits than an earlier one");
+        }
+        self.reopened = replaced;
+        self.replacement = Some(replacement);
+        debug_assert!(
+            self.commits().all(|commit| commit.number() > self.through(commit.bucket())),
+            "a day contains no replaced commit"
+        );
+    }
+}

@@ -1,0 +1,15 @@
+//! Reads the parts that a query needs of a table or of rows.
+//!
+//! ```text
+//! last footer_bytes ─> Footer::parse ─> plan(Selection) ─> bloom_ranges ─> apply_blooms ─> ranges ─> read
+//! ```
+
+pub(crate) mod footer;
+pub(crate) mod index;
+pub(crate) mod plan;
+pub(crate) mod read;
+mod table;
+pub(crate) mod verified_columns;
+
+pub use footer::Footer;
+pub use plan::{ReadPlan, Selection};

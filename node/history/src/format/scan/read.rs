@@ -1,0 +1,356 @@
+//! Reads rows from the fetched ranges of a segment.
+//!
+//! Owns: filtering rows, and assembling columns: into `SegmentRows` for jobs that write rows again, and into rollups for
+//! queries.
+//! Does not own: choosing the ranges (`plan`), columns (`column`), facts (`facts`).
+
+use super::plan::{GroupPlan, ReadPlan, RowSpan};
+use super::table::TableReader;
+use super::verified_columns::VerifiedColumns;
+use crate::format::parquet::page::NULL;
+use crate::format::{FetchedRanges, SegmentError};
+use crate::legacy::rows::facts::{self, GroupFacts};
+use crate::legacy::rows::read::RowsReader;
+use bytes::Bytes;
+use std::sync::Arc;
+use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::measure::MeasureColumn;
+use tidemark_model::data::rows::builder::{
+    PackedTexts, RollupBuilder, RowColumns, RowFilter, RowMeasures, TextColumn, TextList as _,
+};
+use tidemark_model::data::rows::{FactsRow, MeasuredEvents, SegmentRows};
+use tidemark_model::data::time::BucketStart;
+
+impl ReadPlan {
+    /// Reads the selected rows and facts from the bytes of [`ranges`](Self::ranges).
+    ///
+    /// Their schema has the selected dimensions and measures that exist in the segment. A schema must have a measure. If
+    /// none of the selected measures exists, the schema has the first of them, without values. If no measure was selected,
+    /// it has the first measure of the segment.
+    ///
+    /// Rows are ordered by row group, and keep their order within one. Each event of a table is a row. Other keys are unique and ascend only if all
+    /// dimensions are selected and the rows are from one row group. Dictionaries and facts always ascend, and contain no unused
+    /// entries.
+    ///
+    /// # Errors
+    /// If `fetched` are other ranges, the bytes differ from the committed ones, or they are invalid.
+    pub fn read(&self, fetched: Vec<Bytes>) -> Result<SegmentRows, SegmentError> {
+        let fetched = FetchedRanges::new(&self.segment.path, &self.ranges(), fetched)?;
+        read(self, &fetched)
+    }
+
+    /// Reads the same as rollups, ascending by bucket. `limit` and `keep` are those of [`RollupBuilder::new`].
+    ///
+    /// # Errors
+    /// As [`read`](Self::read).
+    pub fn read_rollups(
+        &self,
+        fetched: Vec<Bytes>,
+        limit: Option<u32>,
+        keep: Option<RowFilter<'_>>,
+    ) -> Result<Vec<Bucket>, SegmentError> {
+        let fetched = FetchedRanges::new(&self.segment.path, &self.ranges(), fetched)?;
+        let schema = Arc::clone(&self.projection.schema);
+        let builder = RollupBuilder::new(schema, self.segment.head.shards, limit, keep);
+        read_rollups(self, &fetched, builder)
+    }
+}
+
+/// Reads all planned row groups.
+fn read(plan: &ReadPlan, fetched: &FetchedRanges) -> Result<SegmentRows, SegmentError> {
+    let mut collector = RowCollector::new(plan, fetched)?;
+    for group in &plan.groups {
+        collector.read_facts(group)?;
+        if !group.rows.is_empty() {
+            let rows = collector.read_rows(group)?;
+            collector.append(group.group, rows);
+        }
+    }
+    collector.read_table_facts()?;
+    Ok(collector.finish())
+}
+
+/// Reads all planned row groups into rollups. Besides the rollups, it holds the rows of at most one row group in memory.
+fn read_rollups(
+    plan: &ReadPlan,
+    fetched: &FetchedRanges,
+    mut builder: RollupBuilder<'_>,
+) -> Result<Vec<Bucket>, SegmentError> {
+    let mut collector = RowCollector::new(plan, fetched)?;
+    for group in &plan.groups {
+        collector.read_facts(group)?;
+        if !group.rows.is_empty() {
+            let rows = collector.read_rows(group)?;
+            builder.add(&rows.columns(plan, group.group));
+        }
+    }
+    collector.read_table_facts()?;
+    collector.add_totals(&mut builder)?;
+    for facts in &collector.rows.facts {
+        builder.add_facts(collector.sites.get(facts.site), facts.bucket, facts.shard, &facts.facts);
+    }
+    Ok(builder.finish())
+}
+
+/// Collects rows. Texts have ids in the order of their arrival until `finish` replaces the ids by positions.
+struct RowCollector<'a> {
+    columns: VerifiedColumns<'a>,
+    sites: Dictionary,
+    urls: Dictionary,
+    values: Vec<Dictionary>,
+    rows: SegmentRows,
+}
+
+/// Selected rows of a row group, as columns.
+pub(crate) struct GroupRows {
+    pub(crate) spans: Vec<RowSpan>,
+    pub(crate) times: Vec<BucketStart>,
+    /// Contains only the empty text if the query does not read URLs.
+    pub(crate) urls: TextRows,
+    pub(crate) dimensions: Vec<TextRows>,
+    pub(crate) measures: GroupMeasures,
+}
+
+/// Selected measures of rows, or their input.
+pub(crate) enum GroupMeasures {
+    Rows(Vec<MeasureColumn>),
+    Events(Box<MeasuredEvents>),
+}
+
+/// Texts, and the position of each row's text.
+pub(crate) struct TextRows {
+    pub(crate) texts: PackedTexts,
+    pub(crate) rows: Vec<u32>,
+}
+
+impl TextRows {
+    /// Creates rows with the empty text.
+    pub(crate) fn unset(rows: usize) -> Self {
+        let mut texts = PackedTexts::default();
+        texts.push("");
+        Self { texts, rows: vec![0; rows] }
+    }
+
+    fn column(&self) -> TextColumn<'_> {
+        TextColumn { texts: &self.texts, rows: &self.rows }
+    }
+
+    /// Returns the id in `dictionary` of each row's text.
+    fn intern(&self, dictionary: &mut Dictionary) -> impl Iterator<Item = u32> {
+        let mut ids = vec![NULL; self.texts.text_count()];
+        self.rows.iter().map(move |&at| {
+            let id = &mut ids[at as usize];
+            if *id == NULL {
+                *id = dictionary.intern(self.texts.text(at));
+            }
+            *id
+        })
+    }
+}
+
+impl GroupRows {
+    fn columns<'a>(&'a self, plan: &'a ReadPlan, group: usize) -> RowColumns<'a> {
+        let sites = &plan.segment.groups[group].sites;
+        RowColumns {
+            sites: self.spans.iter().map(|span| (&*sites[span.site].site, span.rows.len())).collect(),
+            buckets: &self.times,
+            urls: self.urls.column(),
+            dimensions: self.dimensions.iter().map(TextRows::column).collect(),
+            measures: match &self.measures {
+                GroupMeasures::Rows(columns) => RowMeasures::Rows(columns),
+                GroupMeasures::Events(events) => RowMeasures::Events(events),
+            },
+        }
+    }
+}
+
+impl<'a> RowCollector<'a> {
+    fn new(plan: &'a ReadPlan, fetched: &'a FetchedRanges) -> Result<Self, SegmentError> {
+        let schema = Arc::clone(&plan.projection.schema);
+        let mut unset = Dictionary::default();
+        // The empty text means "not set", and is always the first.
+        unset.intern("");
+        Ok(Self {
+            columns: VerifiedColumns::new(plan, fetched)?,
+            sites: Dictionary::default(),
+            urls: Dictionary::default(),
+            values: vec![unset; schema.dimensions().len()],
+            rows: SegmentRows::new(schema),
+        })
+    }
+
+    /// Returns the id of a site of a row group.
+    fn site(&mut self, group: usize, site: usize) -> u32 {
+        self.sites.intern(&self.columns.plan.segment.groups[group].sites[site].site)
+    }
+
+    fn read_facts(&mut self, group: &GroupPlan) -> Result<(), SegmentError> {
+        if group.facts.is_empty() {
+            return Ok(());
+        }
+        for group_facts in facts::read(&self.columns, group)? {
+            let site = self.site(group.group, group_facts.site);
+            let GroupFacts { bucket, shard, facts, .. } = group_facts;
+            self.rows.facts.push(FactsRow { site, bucket, shard, facts });
+        }
+        Ok(())
+    }
+
+    fn table(&self) -> Option<TableReader<'_>> {
+        Some(TableReader { columns: &self.columns, index: self.columns.plan.segment.table()? })
+    }
+
+    fn read_table_facts(&mut self) -> Result<(), SegmentError> {
+        let plan = self.columns.plan;
+        let Some(index) = plan.segment.table() else { return Ok(()) };
+        for &at in &plan.table_facts {
+            for (bucket, shard, facts) in (TableReader { columns: &self.columns, index }).facts(at)? {
+                let site = self.sites.intern(&index.sites[at].name);
+                self.rows.facts.push(FactsRow { site, bucket, shard, facts });
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the planned totals of a table, as rows without URL.
+    fn add_totals(&self, builder: &mut RollupBuilder<'_>) -> Result<(), SegmentError> {
+        let Some(table) = self.table() else { return Ok(()) };
+        let plan = self.columns.plan;
+        for &site in &plan.table_totals {
+            let (rows, mut measures) = table.totals(site)?;
+            let is_selected = |row: &u32| plan.selection.includes_time(rows[*row as usize].0);
+            let selected: Vec<u32> = (0..rows.len() as u32).filter(is_selected).collect();
+            for column in &mut measures {
+                column.resize(rows.len());
+                column.select(&selected);
+            }
+            let (buckets, shards): (Vec<_>, Vec<_>) = selected.iter().map(|&row| rows[row as usize]).unzip();
+            let urls = TextRows::unset(buckets.len());
+            let rows = RowColumns {
+                sites: vec![(&table.index.sites[site].name, buckets.len())],
+                buckets: &buckets,
+                urls: urls.column(),
+                dimensions: Vec::new(),
+                measures: RowMeasures::Rows(&measures),
+            };
+            builder.add_totals(&rows, &shards);
+        }
+        Ok(())
+    }
+
+    fn read_rows(&self, group: &GroupPlan) -> Result<GroupRows, SegmentError> {
+        match self.table() {
+            Some(table) => table.rows(group),
+            None => RowsReader { columns: &self.columns }.rows(group),
+        }
+    }
+
+    /// Appends the rows of a row group.
+    fn append(&mut self, group: usize, rows: GroupRows) {
+        for span in &rows.spans {
+            let site = self.site(group, span.site);
+            self.rows.site.resize(self.rows.site.len() + span.rows.len(), site);
+        }
+        self.rows.bucket.extend(&rows.times);
+        self.rows.url.extend(rows.urls.intern(&mut self.urls));
+        let columns = self.rows.dimensions.iter_mut().zip(&mut self.values);
+        for ((column, dictionary), values) in columns.zip(&rows.dimensions) {
+            column.extend(values.intern(dictionary));
+        }
+        let len = self.rows.site.len();
+        let measures = match rows.measures {
+            GroupMeasures::Rows(columns) => columns,
+            GroupMeasures::Events(events) => {
+                let each: Vec<u32> = (0..rows.times.len() as u32).collect();
+                self.rows
+                    .schema
+                    .measures()
+                    .iter()
+                    .map(|measure| events.column(measure, &each, each.len()))
+                    .collect()
+            }
+        };
+        for (all, of_group) in self.rows.measures.iter_mut().zip(measures) {
+            append_measure(all, of_group);
+            all.resize(len);
+        }
+    }
+
+    /// Sorts texts and facts, and replaces the ids of texts by their positions.
+    fn finish(self) -> SegmentRows {
+        let mut rows = self.rows;
+        let (sites, site_rank) = ranked(&self.sites);
+        let (urls, url_rank) = ranked(&self.urls);
+        (rows.sites, rows.urls) = (sites, urls);
+        for id in &mut rows.site {
+            *id = site_rank[*id as usize];
+        }
+        for id in &mut rows.url {
+            *id = url_rank[*id as usize];
+        }
+        for ((column, dictionary), values) in
+            rows.dimensions.iter_mut().zip(&self.values).zip(&mut rows.values)
+        {
+            let (texts, rank) = ranked(dictionary);
+            *values = texts;
+            for id in column.iter_mut() {
+                *id = rank[*id as usize];
+            }
+        }
+        for facts in &mut rows.facts {
+            facts.site = site_rank[facts.site as usize];
+        }
+        rows.facts.sort_by_key(|facts| (facts.site, facts.bucket, facts.shard));
+        rows
+    }
+}
+
+/// Returns all texts, ascending, and the position of each id among them.
+fn ranked(texts: &Dictionary) -> (Vec<String>, Vec<u32>) {
+    let mut ids: Vec<u32> = (0..texts.len() as u32).collect();
+    ids.sort_unstable_by_key(|&id| texts.get(id));
+    let mut rank = vec![0; ids.len()];
+    for (&id, position) in ids.iter().zip(0..) {
+        rank[id as usize] = position;
+    }
+    (ids.iter().map(|&id| texts.get(id).to_owned()).collect(), rank)
+}
+
+fn append_measure(all: &mut MeasureColumn, more: MeasureColumn) {
+    match (all, more) {
+        (MeasureColumn::Integers(all), MeasureColumn::Integers(mut more)) => all.append(&mut more),
+        (MeasureColumn::Uniques(all), MeasureColumn::Uniques(mut more)) => all.append(&mut more),
+        (MeasureColumn::Distributions(all), MeasureColumn::Distributions(mut more)) => all.append(&mut more),
+        (MeasureColumn::Integers(_) | MeasureColumn::Uniques(_) | MeasureColumn::Distributions(_), _) => {
+            unreachable!("columns of one measure have one kind")
+        }
+    }
+}
+
+/// Removes the rows that are not `kept`.
+pub(crate) fn narrow(spans: &mut Vec<RowSpan>, kept: &[bool]) {
+    if kept.iter().all(|&kept| kept) {
+        return;
+    }
+    let mut narrowed: Vec<RowSpan> = Vec::new();
+    let mut rest = kept;
+    for span in spans.iter() {
+        let (mine, others) = rest.split_at(span.rows.len().min(rest.len()));
+        rest = others;
+        let mut first = span.rows.start;
+        for run in mine.chunk_by(|a, b| a == b) {
+            let end = first + run.len() as u32;
+            if run[0] {
+                narrowed.push(RowSpan { site: span.site, rows: first..end });
+            }
+            first = end;
+        }
+    }
+    *spans = narrowed;
+}
+
+pub(crate) fn retain<T>(values: &mut Vec<T>, kept: &[bool]) {
+    let mut kept = kept.iter();
+    values.retain(|_| kept.next().copied().unwrap_or_default());
+}

@@ -1,0 +1,249 @@
+//! Reads parts of a table for queries and for rows of days.
+//!
+//! Owns: the columns that a selection needs, reading its events as rows, and the facts and totals of sites.
+//! Does not own: choosing row groups and sites (`plan`), adding rows up (`read`).
+
+use super::plan::{GroupPlan, ReadPlan, RowSpan, row_count, row_ranges};
+use super::read::{GroupMeasures, GroupRows, TextRows, narrow, retain};
+use super::verified_columns::VerifiedColumns;
+use crate::format::parquet::column::{read_integers, read_texts};
+use crate::format::table::columns::RawColumn;
+use crate::format::table::index::{TableIndex, TotalsMessage};
+use crate::format::{FormatError, SegmentError};
+use prost::Message as _;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::event::MAX_DIMENSION_BYTES;
+use tidemark_model::data::hot_keys::salted_page;
+use tidemark_model::data::measure::MeasureColumn;
+use tidemark_model::data::rows::MeasuredEvents;
+use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::schema::Aggregate;
+use tidemark_model::data::sharding::{ShardId, page_hash};
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::BucketStart;
+
+/// Facts of a site in a bucket. The first shard of their flush stands for all of them.
+pub(crate) type TableFacts = (BucketStart, ShardId, SiteFacts);
+
+/// Totals of a site: the bucket and first shard of each row, and the selected measures.
+pub(crate) type TableTotals = (Vec<(BucketStart, ShardId)>, Vec<MeasureColumn>);
+
+pub(crate) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<RawColumn> {
+    let mut columns = Vec::new();
+    if index.only_bucket().is_none() {
+        columns.push(RawColumn::Origin);
+    }
+    if reads_urls(plan) {
+        columns.extend([RawColumn::Url, RawColumn::Salt]);
+    }
+    columns.extend(plan.projection.dimensions.iter().map(|&at| RawColumn::Dimension(at)));
+    columns.extend(measure_inputs(plan));
+    columns
+}
+
+fn reads_urls(plan: &ReadPlan) -> bool {
+    plan.selection.with_urls || plan.selection.filters_urls()
+}
+
+/// Returns the columns that the measures of a plan are computed from.
+fn measure_inputs(plan: &ReadPlan) -> Vec<RawColumn> {
+    let schema = &plan.segment.head.schema;
+    let mut columns = Vec::new();
+    for measure in plan.projection.measures.iter().flatten().map(|&at| &schema.measures()[at]) {
+        let value = schema.values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value());
+        let visitor =
+            matches!(measure.aggregate, Aggregate::Unique | Aggregate::Active).then_some(RawColumn::Visitor);
+        for column in [Some(RawColumn::Kind), value.map(RawColumn::Value), visitor].into_iter().flatten() {
+            if !columns.contains(&column) {
+                columns.push(column);
+            }
+        }
+    }
+    columns
+}
+
+/// Reader of the planned parts of a table.
+pub(crate) struct TableReader<'a> {
+    pub(crate) columns: &'a VerifiedColumns<'a>,
+    pub(crate) index: &'a TableIndex,
+}
+
+impl TableReader<'_> {
+    /// Reads the selected facts of a site.
+    pub(crate) fn facts(&self, site: usize) -> Result<Vec<TableFacts>, SegmentError> {
+        let bytes = self.columns.bytes(&self.index.sites[site].facts, "the facts of a site")?;
+        let all = self.index.decode_facts(&bytes).map_err(|error| self.columns.unreadable(error))?;
+        let all = all.into_iter().map(|(origin, facts)| {
+            let origin = &self.index.origins[origin];
+            (origin.flush.0, origin.shards[0], facts)
+        });
+        Ok(all.filter(|(bucket, ..)| self.columns.plan.selection.includes_time(*bucket)).collect())
+    }
+
+    /// Reads the totals of a site, of all times.
+    pub(crate) fn totals(&self, site: usize) -> Result<TableTotals, SegmentError> {
+        let malformed = || self.columns.unreadable("the totals of a site are malformed".into());
+        let place = self.index.sites[site].totals.as_ref().ok_or_else(malformed)?;
+        let bytes = self.columns.bytes(place, "the totals of a site")?;
+        let TotalsMessage { origins, measures } = TotalsMessage::decode(bytes).map_err(|_| malformed())?;
+        let origins = origins.iter().map(|&origin| self.index.origins.get(origin as usize));
+        let rows: Vec<(BucketStart, ShardId)> = origins
+            .map(|origin| origin.map(|origin| (origin.flush.0, origin.shards[0])))
+            .collect::<Option<_>>()
+            .ok_or_else(malformed)?;
+        let projection = &self.columns.plan.projection;
+        let columns =
+            projection.schema.measures().iter().zip(&projection.measures).map(|(measure, at)| match at {
+                Some(at) => {
+                    MeasureColumn::from_wire(measures.get(*at)?.clone(), &measure.aggregate, rows.len())
+                }
+                None => Some(MeasureColumn::new(&measure.aggregate)),
+            });
+        let columns = columns.collect::<Option<_>>().ok_or_else(malformed)?;
+        Ok((rows, columns))
+    }
+
+    /// Reads the selected events of a row group, each as a row.
+    pub(crate) fn rows(&self, plan: &GroupPlan) -> Result<GroupRows, SegmentError> {
+        let selection = &self.columns.plan.selection;
+        let group = plan.group;
+        let mut spans = plan.rows.clone();
+        let mut times = self.buckets(group, &spans)?;
+        let kept: Vec<bool> = times.iter().map(|&start| selection.includes_time(start)).collect();
+        narrow(&mut spans, &kept);
+        retain(&mut times, &kept);
+        let mut urls = TextRows::unset(times.len());
+        if reads_urls(self.columns.plan) {
+            let mut pages = self.pages(group, &spans)?;
+            if selection.filters_urls() || selection.shards.is_some() {
+                let kept = self.selected_pages(group, &spans, &pages);
+                narrow(&mut spans, &kept);
+                retain(&mut times, &kept);
+                retain(&mut pages.rows, &kept);
+            }
+            urls = if selection.with_urls { pages } else { TextRows::unset(times.len()) };
+        }
+        let dimensions =
+            self.columns.plan.projection.dimensions.iter().map(|&at| self.dimension(group, at, &spans));
+        let dimensions = dimensions.collect::<Result<_, _>>()?;
+        let measures = self.measures(group, &spans)?;
+        Ok(GroupRows { spans, times, urls, dimensions, measures })
+    }
+
+    fn buckets(&self, group: usize, spans: &[RowSpan]) -> Result<Vec<BucketStart>, SegmentError> {
+        if let Some(bucket) = self.index.only_bucket() {
+            return Ok(vec![bucket; row_count(spans)]);
+        }
+        let origins = self.integers(group, RawColumn::Origin, spans)?.into_iter();
+        let buckets =
+            origins.map(|origin| Some(self.index.origins.get(usize::try_from(origin).ok()?)?.flush.0));
+        buckets.collect::<Option<_>>().ok_or_else(|| self.columns.unreadable("an event has no origin".into()))
+    }
+
+    /// Reads the URLs, and gives salted pages their names.
+    fn pages(&self, group: usize, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
+        let mut pages = self.texts(group, RawColumn::Url, spans)?;
+        let mut salted: HashMap<(u32, u64), u32> = HashMap::new();
+        for (page, salt) in pages.rows.iter_mut().zip(self.integers(group, RawColumn::Salt, spans)?) {
+            if let Some(salt) = salt.checked_sub(1) {
+                let name = || salted_page(pages.texts.text(*page), salt as u32);
+                let name = salted.get(&(*page, salt)).copied().ok_or_else(name);
+                let id = name.unwrap_or_else(|name| pages.texts.push(&name));
+                salted.insert((std::mem::replace(page, id), salt), id);
+            }
+        }
+        Ok(pages)
+    }
+
+    /// Returns for each row whether the selection includes its page and its shard.
+    fn selected_pages(&self, group: usize, spans: &[RowSpan], pages: &TextRows) -> Vec<bool> {
+        let ReadPlan { segment, selection, .. } = self.columns.plan;
+        let mut kept = Vec::with_capacity(pages.rows.len());
+        for span in spans {
+            let site = &segment.groups[group].sites[span.site].site;
+            for same in pages.rows[kept.len()..][..span.rows.len()].chunk_by(|a, b| a == b) {
+                let page = pages.texts.text(same[0]);
+                let has_shard = |shards: &Vec<ShardId>| {
+                    shards.binary_search(&segment.head.shards.shard_of(page_hash(site, page))).is_ok()
+                };
+                let is_selected =
+                    selection.includes_url(page) && selection.shards.as_ref().is_none_or(has_shard);
+                kept.resize(kept.len() + same.len(), is_selected);
+            }
+        }
+        kept
+    }
+
+    /// Reads a dimension. Values that are too long are not set, as in memory.
+    fn dimension(&self, group: usize, at: usize, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
+        let mut values = self.texts(group, RawColumn::Dimension(at), spans)?;
+        if values.texts.iter().any(|text| text.len() > MAX_DIMENSION_BYTES) {
+            for id in values.rows.iter_mut().filter(|id| values.texts.text(**id).len() > MAX_DIMENSION_BYTES)
+            {
+                *id = 0;
+            }
+        }
+        Ok(values)
+    }
+
+    fn measures(&self, group: usize, spans: &[RowSpan]) -> Result<GroupMeasures, SegmentError> {
+        let plan = self.columns.plan;
+        let inputs = measure_inputs(plan);
+        if inputs.is_empty() {
+            let measures = plan.projection.schema.measures().iter();
+            return Ok(GroupMeasures::Rows(
+                measures.map(|measure| MeasureColumn::new(&measure.aggregate)).collect(),
+            ));
+        }
+        let mut kinds = Dictionary::default();
+        let unset = kinds.intern("");
+        let ids = read_texts(
+            &self.columns.table_chunk(group, RawColumn::Kind)?,
+            &row_ranges(spans),
+            &mut kinds,
+            unset,
+        );
+        let mut events =
+            MeasuredEvents::new(Arc::clone(&plan.segment.head.schema), kinds, &self.checked(ids, spans)?);
+        for column in inputs {
+            match column {
+                RawColumn::Visitor => events.set_visitors(self.integers(group, column, spans)?),
+                RawColumn::Value(at) => events.set_value(at, self.integers(group, column, spans)?),
+                _ => {}
+            }
+        }
+        Ok(GroupMeasures::Events(Box::new(events)))
+    }
+
+    fn texts(&self, group: usize, column: RawColumn, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
+        let mut texts = TextRows::unset(0);
+        let rows =
+            read_texts(&self.columns.table_chunk(group, column)?, &row_ranges(spans), &mut texts.texts, 0);
+        texts.rows = self.checked(rows, spans)?;
+        Ok(texts)
+    }
+
+    /// Reads integers in the form that [`RawColumn::in_memory`] gives them.
+    fn integers(&self, group: usize, column: RawColumn, spans: &[RowSpan]) -> Result<Vec<u64>, SegmentError> {
+        let chunk = self.columns.table_chunk(group, column)?;
+        let mut values = Vec::new();
+        let outcome = read_integers(&chunk, column.width(), &row_ranges(spans), |value| {
+            values.push(column.in_memory(value))
+        });
+        self.checked(outcome.map(|()| values), spans)
+    }
+
+    /// Checks that a column has all rows. A shorter one would shift the others.
+    fn checked<T>(
+        &self,
+        values: Result<Vec<T>, FormatError>,
+        spans: &[RowSpan],
+    ) -> Result<Vec<T>, SegmentError> {
+        let has_all = |values: Vec<T>| {
+            if values.len() == row_count(spans) { Ok(values) } else { Err("a column ends early".into()) }
+        };
+        values.and_then(has_all).map_err(|error| self.columns.unreadable(error))
+    }
+}

@@ -1,0 +1,171 @@
+//! Events as the rows of a file have them, each with the identity of its block.
+//!
+//! Owns: reading all columns of some rows.
+//! Does not own: the columns (`raw_table`), the order of a table's blocks (`table`).
+
+use super::columns::{RawColumn, RawColumns};
+use crate::format::FormatError;
+use crate::format::parquet::column::{read_integers, read_texts};
+use crate::format::parquet::file::chunk_of;
+use crate::format::parquet::page::Unpacker;
+use bytes::Bytes;
+use parquet::basic::Type as Physical;
+use parquet::file::metadata::RowGroupMetaData;
+use std::ops::Range;
+use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::event_table::{EventTable, TableBlock};
+use tidemark_model::data::schema::Schema;
+
+/// Rows of one or more row groups. Integers have the form of [`RawColumn::in_memory`].
+#[derive(Default)]
+pub(crate) struct FlatEvents {
+    /// The events, without texts and blocks.
+    table: EventTable,
+    texts: Dictionary,
+    /// Ids in `texts`.
+    pub(crate) producers: Vec<u32>,
+    pub(crate) shards: Vec<u64>,
+    pub(crate) seqs: Vec<u64>,
+    sealed: Vec<u64>,
+    /// Empty unless the file is a table, as is `origins`.
+    pub(crate) positions: Vec<u64>,
+    pub(crate) origins: Vec<u64>,
+}
+
+impl FlatEvents {
+    pub(crate) fn new(schema: &Schema) -> Self {
+        let mut flat = Self::default();
+        flat.texts.intern("");
+        flat.table.dimensions.resize(schema.dimensions().len(), Vec::new());
+        flat.table.values.resize(schema.values().len(), Vec::new());
+        flat
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.seqs.len()
+    }
+
+    /// Adds all rows of a row group.
+    pub(crate) fn read_all(
+        &mut self,
+        group: &RowGroupMetaData,
+        columns: &RawColumns,
+        body: &Bytes,
+    ) -> Result<(), FormatError> {
+        let all = 0..u32::try_from(group.num_rows()).map_err(|_| "a row group has too many rows")?;
+        if all.is_empty() { Ok(()) } else { self.read(group, columns, body, &[all]) }
+    }
+
+    /// Adds the wanted rows of a row group.
+    pub(crate) fn read(
+        &mut self,
+        group: &RowGroupMetaData,
+        columns: &RawColumns,
+        body: &Bytes,
+        wanted: &[Range<u32>],
+    ) -> Result<(), FormatError> {
+        let unpacker = Unpacker::shared()?;
+        let before = self.len();
+        let end = before + wanted.iter().map(Range::len).sum::<usize>();
+        for (at, &(_, column)) in columns.iter().enumerate() {
+            let chunk = chunk_of(group, at, body, &unpacker)?;
+            let rows_read = if column.types().0 == Physical::BYTE_ARRAY {
+                let ids = read_texts(&chunk, wanted, &mut self.texts, 0)?;
+                self.add_texts(column, ids, before)
+            } else {
+                let mut values = Vec::new();
+                read_integers(&chunk, column.width(), wanted, |value| values.push(column.in_memory(value)))?;
+                self.add_numbers(column, values, before)
+            };
+            if before + rows_read != end {
+                return Err("its columns have different lengths".into());
+            }
+        }
+        let table = &mut self.table;
+        table.properties.resize(end, 0);
+        for column in table.dimensions.iter_mut().filter(|column| !column.is_empty()) {
+            column.resize(end, 0);
+        }
+        for column in table.values.iter_mut().filter(|column| !column.is_empty()) {
+            column.resize(end, 0);
+        }
+        Ok(())
+    }
+
+    /// Appends texts after `before` rows. Returns their number.
+    fn add_texts(&mut self, column: RawColumn, ids: Vec<u32>, before: usize) -> usize {
+        let table = &mut self.table;
+        let all = match column {
+            RawColumn::Site => &mut table.site,
+            RawColumn::Url => &mut table.url,
+            RawColumn::Kind => &mut table.kind,
+            RawColumn::Dimension(_) if ids.iter().all(|&id| id == 0) => return ids.len(),
+            RawColumn::Dimension(at) => &mut table.dimensions[at],
+            RawColumn::More => &mut table.more,
+            RawColumn::Properties => &mut table.properties,
+            _ => &mut self.producers,
+        };
+        all.resize(before, 0);
+        all.extend(&ids);
+        ids.len()
+    }
+
+    /// Appends numbers after `before` rows. Returns their number.
+    fn add_numbers(&mut self, column: RawColumn, values: Vec<u64>, before: usize) -> usize {
+        let table = &mut self.table;
+        let all = match column {
+            RawColumn::Time => {
+                table.time_ms.extend(values.iter().map(|&time| time as i64));
+                return values.len();
+            }
+            RawColumn::Visitor => &mut table.visitor,
+            RawColumn::Value(_) if values.iter().all(|&value| value == 0) => return values.len(),
+            RawColumn::Value(at) => &mut table.values[at],
+            RawColumn::Salt => &mut table.salt,
+            RawColumn::Shard => &mut self.shards,
+            RawColumn::Seq => &mut self.seqs,
+            RawColumn::Position => &mut self.positions,
+            RawColumn::Origin => &mut self.origins,
+            _ => &mut self.sealed,
+        };
+        all.resize(before, 0);
+        all.extend(&values);
+        values.len()
+    }
+
+    /// Returns the block of a row, without events.
+    pub(crate) fn block_of(&self, row: usize) -> Result<TableBlock, FormatError> {
+        Ok(TableBlock {
+            producer: parse_producer(self.texts.get(self.producers[row]))?,
+            shard: self.shards[row] as u32,
+            seq: self.seqs[row],
+            sealed_at_ms: self.sealed[row] as i64,
+            events: 0,
+            rejected: Vec::new(),
+        })
+    }
+
+    /// Returns the events without blocks.
+    pub(crate) fn into_table(self) -> EventTable {
+        EventTable { texts: self.texts.iter().map(str::to_owned).collect(), ..self.table }
+    }
+
+    /// Returns the events. Consecutive rows with the same identity make a block.
+    pub(crate) fn into_blocks(self) -> Result<EventTable, FormatError> {
+        let identity = |row: usize| (self.producers[row], self.shards[row], self.seqs[row], self.sealed[row]);
+        let mut blocks: Vec<TableBlock> = Vec::new();
+        for row in 0..self.len() {
+            match blocks.last_mut() {
+                Some(block) if identity(row - 1) == identity(row) => block.events += 1,
+                _ => blocks.push(TableBlock { events: 1, ..self.block_of(row)? }),
+            }
+        }
+        Ok(EventTable { blocks, ..self.into_table() })
+    }
+}
+
+pub(crate) fn parse_producer(text: &str) -> Result<ProducerId, FormatError> {
+    let number = u128::from_str_radix(text, 16).map_err(|_| "a producer is not a hexadecimal number")?;
+    Ok(ProducerId::from_u128(number))
+}

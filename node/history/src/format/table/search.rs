@@ -1,0 +1,511 @@
+//! Searches tables and raw segments for single events.
+//!
+//! Owns: reading only the columns and rows that a search needs.
+//! Does not own: the meaning of a search (`tidemark_model::query::event_search`), the format (`raw_table`).
+//!
+//! A search reads the most selective column first, and of the next columns only the rows that are left. All columns are read only for the
+//! events that are returned.
+
+use super::columns::{RawColumn, RawColumns, read_columns};
+use super::flat_events::{FlatEvents, parse_producer};
+use super::index::TableIndex;
+use super::{FlushId, is_table};
+use crate::format::parquet::chunk::Chunk;
+use crate::format::parquet::column::{read_integers, read_texts};
+use crate::format::parquet::file::{chunk_of, open_raw};
+use crate::format::parquet::page::Unpacker;
+use crate::format::{FormatError, SegmentError};
+use crate::legacy::raw_v1::read_blocks;
+use crate::legacy::raw_v2::has_event_columns;
+use bytes::Bytes;
+use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
+use parquet::file::statistics::Statistics;
+use serde_json::Value;
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
+use tidemark_model::data::canonical::{is_same_site, site_name, site_spellings};
+use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::event_id::EventId;
+use tidemark_model::data::hot_keys::url_of;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::event_search::{EventCursor, EventField, EventSearch, NewestEvents, stored_event};
+use tidemark_model::query::{Field, Predicate, SiteSelection};
+use tidemark_proto::v1;
+
+/// Search in a raw segment or a table.
+#[derive(Clone, Copy, Debug)]
+pub struct RawSearch<'a> {
+    /// Criteria of the events.
+    pub search: &'a EventSearch,
+    /// Flushes of the segment to search, each with the number of its commit. A raw segment has one.
+    pub flushes: &'a BTreeMap<FlushId, u64>,
+    /// Shards of the cluster.
+    pub shards: ShardCount,
+    /// By shard: whether its events are searched.
+    pub wanted_shards: &'a [bool],
+}
+
+/// Adds the matching events of a segment to the newest ones, which must not have events of others yet.
+///
+/// # Errors
+/// If the bytes differ from the committed ones, or are invalid.
+pub fn search_raw(
+    segment: &v1::Segment,
+    bytes: &Bytes,
+    search: RawSearch<'_>,
+    newest: &mut NewestEvents<v1::StoredEvent>,
+) -> Result<(), SegmentError> {
+    let (metadata, body) = open_raw(segment, bytes)?;
+    let searched = if has_event_columns(&metadata) {
+        search.search_columns(segment, &metadata, &body, newest)
+    } else {
+        read_blocks(&metadata, &body).and_then(|blocks| search.search_blocks(&blocks, newest))
+    };
+    searched.map_err(|error| error.unreadable(&segment.path))
+}
+
+/// Bucket and commit number of a flush that is searched.
+type SearchedFlush = (BucketStart, u64);
+
+/// Matching event in a file.
+#[derive(Clone, Copy)]
+struct FoundRow {
+    group: usize,
+    row: u32,
+    flush: SearchedFlush,
+}
+
+impl RawSearch<'_> {
+    /// Searches the blocks of a segment of format 1.
+    fn search_blocks(
+        &self,
+        blocks: &[v1::Block],
+        newest: &mut NewestEvents<v1::StoredEvent>,
+    ) -> Result<(), FormatError> {
+        let Some((bucket, commit)) = self.only_flush() else { return Ok(()) };
+        let mut decoded = DecodedBlock::default();
+        for block in blocks.iter().filter(|block| self.wants(block.shard)) {
+            let id = BlockId::of(block, self.shards).map_err(|error| error.to_string())?;
+            decoded.read(block, self.shards).map_err(|error| error.to_string())?;
+            let events: Vec<u32> = (0..block.event_count).collect();
+            self.search.search_block((id, &decoded), bucket, &events, newest);
+        }
+        for event in newest.events_mut() {
+            event.commit = commit;
+        }
+        Ok(())
+    }
+
+    fn only_flush(&self) -> Option<SearchedFlush> {
+        self.flushes.first_key_value().map(|(&(bucket, _), &commit)| (bucket, commit))
+    }
+
+    fn search_columns(
+        &self,
+        segment: &v1::Segment,
+        metadata: &ParquetMetaData,
+        body: &Bytes,
+        newest: &mut NewestEvents<v1::StoredEvent>,
+    ) -> Result<(), FormatError> {
+        let (head, columns) = read_columns(metadata)?;
+        let origins: Vec<Option<SearchedFlush>> = if is_table(segment) {
+            let index = TableIndex::read(metadata, columns.clone(), segment, head.shards)?;
+            let searched = |flush: FlushId| Some((flush.0, *self.flushes.get(&flush)?));
+            index.origins.iter().map(|origin| searched(origin.flush)).collect()
+        } else {
+            vec![self.only_flush()]
+        };
+        let mut places = NewestEvents::new(self.search.limit);
+        for (at, group) in metadata.row_groups().iter().enumerate() {
+            let group = GroupSearch {
+                of: *self,
+                group,
+                columns: &columns,
+                origins: &origins,
+                body,
+                unpacker: Unpacker::shared()?,
+            };
+            group.add_places(at, &mut places, newest)?;
+        }
+        let mut rows: BTreeMap<usize, BTreeMap<u32, (EventCursor, SearchedFlush)>> = BTreeMap::new();
+        for (place, FoundRow { group, row, flush }) in places.into_events() {
+            if newest.admits(place.time_ms) {
+                rows.entry(group).or_default().insert(row, (place, flush));
+            }
+        }
+        for (at, rows) in rows {
+            self.read_events(metadata.row_group(at), (&head.schema, &columns), body, &rows, newest)?;
+        }
+        Ok(())
+    }
+
+    fn wants(&self, shard: u32) -> bool {
+        self.wanted_shards.get(shard as usize).copied().unwrap_or(false)
+    }
+
+    /// Reads these events of a row group.
+    fn read_events(
+        &self,
+        group: &RowGroupMetaData,
+        (schema, columns): (&Schema, &RawColumns),
+        body: &Bytes,
+        rows: &BTreeMap<u32, (EventCursor, SearchedFlush)>,
+        newest: &mut NewestEvents<v1::StoredEvent>,
+    ) -> Result<(), FormatError> {
+        let mut flat = FlatEvents::new(schema);
+        flat.read(group, columns, body, &ranges(rows.keys().copied()))?;
+        let table = flat.into_blocks()?;
+        let mut places = rows.values();
+        let mut decoded = DecodedBlock::default();
+        for block in table.to_blocks(schema)? {
+            decoded.read(&block, self.shards).map_err(|error| error.to_string())?;
+            for (event, &(place, (bucket, commit))) in decoded.to_events().into_iter().zip(places.by_ref()) {
+                newest.add(
+                    place,
+                    v1::StoredEvent { commit, ..stored_event(place, event, block.sealed_at_ms, bucket) },
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+struct GroupSearch<'a> {
+    of: RawSearch<'a>,
+    group: &'a RowGroupMetaData,
+    columns: &'a [(String, RawColumn)],
+    /// By origin: its flush, if that is searched.
+    origins: &'a [Option<SearchedFlush>],
+    body: &'a Bytes,
+    unpacker: Rc<RefCell<Unpacker>>,
+}
+
+impl GroupSearch<'_> {
+    /// Adds the places of the matching events, each with the number of the row group and the row.
+    fn add_places(
+        &self,
+        number: usize,
+        places: &mut NewestEvents<FoundRow>,
+        newest: &NewestEvents<v1::StoredEvent>,
+    ) -> Result<(), FormatError> {
+        if !self.may_match() {
+            return Ok(());
+        }
+        let (rows, times) = self.matching()?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let mut producers = Dictionary::default();
+        let producer_ids =
+            read_texts(&self.chunk(RawColumn::Producer)?, &ranges(rows.iter().copied()), &mut producers, 0)?;
+        let producers: Vec<ProducerId> = producers.iter().map(parse_producer).collect::<Result<_, _>>()?;
+        let seqs = self.integers(RawColumn::Seq, &rows)?;
+        let shards = self.integers(RawColumn::Shard, &rows)?;
+        let (positions, origins) = if self.position(RawColumn::Origin).is_some() {
+            (self.integers(RawColumn::Position, &rows)?, self.integers(RawColumn::Origin, &rows)?)
+        } else {
+            (self.positions_in_blocks(&rows)?, vec![0; rows.len()])
+        };
+        for (at, (&row, &time_ms)) in rows.iter().zip(&times).enumerate() {
+            let flush = self.origins.get(origins[at] as usize).ok_or("an event has no origin")?;
+            // A forgotten event has no position.
+            let (Some(flush), Some(position)) = (*flush, positions[at].checked_sub(1)) else { continue };
+            let shard = shards[at] as u32;
+            if !self.of.wants(shard) || !places.admits(time_ms) || !newest.admits(time_ms) {
+                continue;
+            }
+            let producer = producer_ids
+                .get(at)
+                .and_then(|&id| producers.get(id as usize))
+                .ok_or("a column ends early")?;
+            let place = EventCursor {
+                time_ms,
+                id: EventId::of((*producer, shard, seqs[at]), flush.0, position as u32),
+            };
+            if self.of.search.continues_at(place) {
+                places.add(place, FoundRow { group: number, row, flush });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the position of each of these rows in its block plus one. In format 2, the rows of a block follow each other.
+    fn positions_in_blocks(&self, rows: &[u32]) -> Result<Vec<u64>, FormatError> {
+        let all: Vec<u32> = (0..rows.last().map_or(0, |last| last + 1)).collect();
+        let producers = read_texts(
+            &self.chunk(RawColumn::Producer)?,
+            &ranges(all.iter().copied()),
+            &mut Dictionary::default(),
+            0,
+        )?;
+        let seqs = self.integers(RawColumn::Seq, &all)?;
+        let shards = self.integers(RawColumn::Shard, &all)?;
+        let block_of = |row: usize| (producers.get(row), shards[row], seqs[row]);
+        let mut positions = vec![1; all.len()];
+        for row in (1..all.len()).filter(|&row| block_of(row - 1) == block_of(row)) {
+            positions[row] = positions[row - 1] + 1;
+        }
+        Ok(rows.iter().map(|&row| positions[row as usize]).collect())
+    }
+
+    /// Returns whether the statistics allow a matching event.
+    fn may_match(&self) -> bool {
+        let EventSearch { from, to, site, .. } = self.of.search;
+        let times = match self.statistics(RawColumn::Time) {
+            Some(Statistics::Int64(statistics)) => statistics.min_opt().zip(statistics.max_opt()),
+            _ => None,
+        };
+        let sites = match self.statistics(RawColumn::Site) {
+            Some(Statistics::ByteArray(statistics)) => statistics.min_opt().zip(statistics.max_opt()),
+            _ => None,
+        };
+        let has_site = match (site, sites) {
+            // Long texts are cut in the statistics, and then compare as their beginning.
+            (SiteSelection::One(site), Some((least, most))) if site.is_ascii() => {
+                site_spellings(site).iter().map(String::as_bytes).any(|site| {
+                    least.data() <= site && &site[..site.len().min(most.data().len())] <= most.data()
+                })
+            }
+            _ => true,
+        };
+        has_site && times.is_none_or(|(&least, &most)| least < to.as_unix_ms() && most >= from.as_unix_ms())
+    }
+
+    /// Returns the matching rows, and their times.
+    fn matching(&self) -> Result<(Vec<u32>, Vec<i64>), FormatError> {
+        let search = self.of.search;
+        let mut rows: Vec<u32> = (0..self.len()?).collect();
+        if !search.visitors.is_empty() {
+            let visitors = self.integers(RawColumn::Visitor, &rows)?;
+            retain(&mut rows, |at| search.has_visitor(visitors[at]));
+        }
+        if let SiteSelection::One(name) = &search.site {
+            self.retain_texts(RawColumn::Site, &mut rows, |site| is_same_site(site, name))?;
+        }
+        for (field, predicate) in &search.filters {
+            match field {
+                EventField::Kind => {
+                    self.retain_texts(RawColumn::Kind, &mut rows, |kind| predicate.passes(kind))?;
+                }
+                EventField::Query(Field::Site) => {
+                    self.retain_texts(RawColumn::Site, &mut rows, |site| predicate.passes(&site_name(site)))?;
+                }
+                EventField::Query(Field::Url) => {
+                    self.retain_passing(RawColumn::Url, &mut rows, predicate, |url| url_of(url).into())?;
+                }
+                EventField::Query(Field::Dimension(name)) => {
+                    self.retain_dimension(name, predicate, &mut rows)?;
+                }
+            }
+        }
+        let mut times = self.integers(RawColumn::Time, &rows)?.into_iter().map(|time| time as i64);
+        let matches: Vec<(u32, i64)> =
+            rows.into_iter().zip(&mut times).filter(|&(_, time)| search.has_time(time)).collect();
+        Ok(matches.into_iter().unzip())
+    }
+
+    fn retain_dimension(
+        &self,
+        name: &str,
+        predicate: &Predicate,
+        rows: &mut Vec<u32>,
+    ) -> Result<(), FormatError> {
+        let is_column =
+            |column: &&(String, RawColumn)| column.0 == name && matches!(column.1, RawColumn::Dimension(_));
+        match self.columns.iter().find(is_column) {
+            Some(&(_, column)) => self.retain_passing(column, rows, predicate, |text| text.into()),
+            // The schema had no such dimension when the segment was written.
+            None => self.retain_passing(RawColumn::More, rows, predicate, |more| {
+                let more: Value = serde_json::from_str(more).unwrap_or_default();
+                more["dimensions"][name].as_str().unwrap_or_default().to_owned().into()
+            }),
+        }
+    }
+
+    /// Removes the rows that fail a condition. `value` returns the tested value from the text of the column.
+    fn retain_passing(
+        &self,
+        column: RawColumn,
+        rows: &mut Vec<u32>,
+        predicate: &Predicate,
+        value: impl Fn(&str) -> Cow<'_, str>,
+    ) -> Result<(), FormatError> {
+        if !predicate.depends_on_site() || rows.is_empty() {
+            return self.retain_texts(column, rows, |text| predicate.passes(&value(text)));
+        }
+        let (sites, site_ids) = self.texts(RawColumn::Site, rows)?;
+        let (texts, ids) = self.texts(column, rows)?;
+        retain(rows, |at| predicate.passes_on(sites.get(site_ids[at]), &value(texts.get(ids[at]))));
+        Ok(())
+    }
+
+    /// Returns the distinct texts of these rows, and the id of each row's text.
+    fn texts(&self, column: RawColumn, rows: &[u32]) -> Result<(Dictionary, Vec<u32>), FormatError> {
+        let mut texts = Dictionary::default();
+        texts.intern("");
+        let ids = read_texts(&self.chunk(column)?, &ranges(rows.iter().copied()), &mut texts, 0)?;
+        if ids.len() == rows.len() { Ok((texts, ids)) } else { Err("a column ends early".into()) }
+    }
+
+    /// Removes the rows whose text fails the test. A missing text is an empty one.
+    fn retain_texts(
+        &self,
+        column: RawColumn,
+        rows: &mut Vec<u32>,
+        passes: impl Fn(&str) -> bool,
+    ) -> Result<(), FormatError> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let (texts, ids) = self.texts(column, rows)?;
+        let passing: Vec<bool> = texts.iter().map(passes).collect();
+        retain(rows, |at| passing[ids[at] as usize]);
+        Ok(())
+    }
+
+    fn integers(&self, column: RawColumn, rows: &[u32]) -> Result<Vec<u64>, FormatError> {
+        let mut values = Vec::with_capacity(rows.len());
+        if !rows.is_empty() {
+            let wanted = ranges(rows.iter().copied());
+            read_integers(&self.chunk(column)?, column.width(), &wanted, |value| {
+                values.push(column.in_memory(value))
+            })?;
+        }
+        if values.len() == rows.len() { Ok(values) } else { Err("a column ends early".into()) }
+    }
+
+    fn len(&self) -> Result<u32, FormatError> {
+        Ok(u32::try_from(self.group.num_rows()).map_err(|_| "a row group has too many rows")?)
+    }
+
+    fn position(&self, column: RawColumn) -> Option<usize> {
+        self.columns.iter().position(|(_, candidate)| *candidate == column)
+    }
+
+    fn statistics(&self, column: RawColumn) -> Option<&Statistics> {
+        self.group.column(self.position(column)?).statistics()
+    }
+
+    fn chunk(&self, column: RawColumn) -> Result<Chunk, FormatError> {
+        let at = self.position(column).ok_or("it lacks a column")?;
+        chunk_of(self.group, at, self.body, &self.unpacker)
+    }
+}
+
+/// Keeps the rows at positions that pass.
+fn retain(rows: &mut Vec<u32>, passes: impl Fn(usize) -> bool) {
+    let mut at = 0;
+    rows.retain(|_| {
+        at += 1;
+        passes(at - 1)
+    });
+}
+
+/// Returns ascending rows as ranges.
+fn ranges(rows: impl Iterator<Item = u32>) -> Vec<Range<u32>> {
+    let mut ranges: Vec<Range<u32>> = Vec::new();
+    for row in rows {
+        match ranges.last_mut() {
+            Some(last) if last.end == row => last.end = row + 1,
+            _ => ranges.push(row..row + 1),
+        }
+    }
+    ranges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::legacy::raw_v2::write_raw;
+    use proptest::prelude::*;
+    use tidemark_model::data::calendar::Calendar;
+    use tidemark_model::data::canonical::KeepParams;
+    use tidemark_model::data::event::TimeRules;
+    use tidemark_model::data::split::{SplitRules, split};
+    use tidemark_model::data::time::EventTime;
+    use tidemark_model::query::condition::parse_filter;
+    use v1::event::DimensionsEntry;
+
+    const START_MS: i64 = 1_795_000_200_000;
+
+    fn any_event() -> impl Strategy<Value = v1::Event> {
+        let one_of = |names: &'static [&'static str]| prop::sample::select(names);
+        let texts =
+            (one_of(&["a.example", "b.example"]), one_of(&["/", "/a", "/b"]), one_of(&["view", "buy"]));
+        (texts, 0_i64..2_000, 0_u64..5, one_of(&["", "mobile", "tv"]), one_of(&["", "gold"])).prop_map(
+            |((site, url, kind), time_ms, visitor_hash, device, plan)| v1::Event {
+                site: site.into(),
+                url: url.into(),
+                kind: kind.into(),
+                time_ms: START_MS + time_ms,
+                visitor_hash,
+                dimensions: [("device", device), ("plan", plan)]
+                    .map(|(key, value)| DimensionsEntry { key: key.into(), value: value.into() })
+                    .into(),
+                ..v1::Event::default()
+            },
+        )
+    }
+
+    fn any_search() -> impl Strategy<Value = v1::EventsRequest> {
+        let site = prop::sample::select(vec!["*", "a.example"]);
+        let filters = ["kind=buy", "url=/a", "device=mobile", "device=", "plan=gold", "site^=b"];
+        let filters = prop::sample::subsequence(filters.to_vec(), 0..3);
+        let visitor = prop::sample::select(vec!["", "0000000000000003"]);
+        (site, filters, visitor, 1_u32..20, prop::option::of(0_i64..2_000)).prop_map(
+            |(site, filters, visitor, limit, before)| v1::EventsRequest {
+                site: site.into(),
+                filters: filters.into_iter().map(|text| parse_filter(text).unwrap()).collect(),
+                visitor: visitor.into(),
+                limit,
+                before: before.map_or_else(String::new, |before| {
+                    EventCursor { time_ms: START_MS + before, id: EventId::from_u128(1 << 127) }.to_string()
+                }),
+                ..v1::EventsRequest::default()
+            },
+        )
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+        #[test]
+        fn a_segment_and_its_blocks_have_the_same_events(
+            events in prop::collection::vec(any_event(), 1..150),
+            wire in any_search(),
+        ) {
+            let shards = ShardCount::new(4).unwrap();
+            // The archive was written before the dimension `plan` existed.
+            let dimensions = [Schema::default().dimensions(), &["plan".to_owned()]].concat();
+            let schema = Schema::new(dimensions, Schema::default().measures().to_vec()).unwrap();
+            let now = EventTime::from_unix_ms(START_MS + 5_000);
+            let batch = v1::EventBatch {
+                producer: vec![1; 16].into(), seq: 1, sealed_at_ms: now.as_unix_ms(), events,
+            };
+            let rules = SplitRules {
+                schema: Some(&schema), keep_params: &KeepParams::default(), times: TimeRules::default(), shards,
+            };
+            let blocks = split(&batch, &rules, now).unwrap().blocks;
+            let search = EventSearch::parse(&wire, &schema, &Calendar::default(), now).unwrap();
+            let bucket = BucketStart::containing(EventTime::from_unix_ms(START_MS));
+            let wanted_shards = [true, true, false, true];
+            let flushes = BTreeMap::from([((bucket, 7), 1)]);
+            let raw_search = RawSearch { search: &search, flushes: &flushes, shards, wanted_shards: &wanted_shards };
+            let mut expected = NewestEvents::new(search.limit);
+            let mut actual = NewestEvents::new(search.limit);
+            raw_search.search_blocks(&blocks, &mut expected).unwrap();
+            let encoded = write_raw(&blocks, shards).unwrap();
+            search_raw(&encoded.to_segment("raw/x"), &encoded.bytes, raw_search, &mut actual).unwrap();
+            let sorted = |newest: NewestEvents<v1::StoredEvent>| newest.into_events().map(|(_, mut event)| {
+                if let Some(event) = &mut event.event { event.dimensions.sort_by(|a, b| a.key.cmp(&b.key)); }
+                event
+            }).collect::<Vec<_>>();
+            prop_assert_eq!(sorted(actual), sorted(expected));
+        }
+    }
+}

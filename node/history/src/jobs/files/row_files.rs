@@ -1,0 +1,148 @@
+//! Writes rows, a batch of shards at a time: for `tidemark segments`, and for the days of old stores.
+//!
+//! Owns: the names of these segments, and storing them.
+//! Does not own: the batches (`batches`), adding up (`sums`), the format (`format::rows`).
+//!
+//! Invariant: the rows are a function of the inputs. The number of rows in memory only determines the division into
+//! segments.
+
+use super::batches::ShardBatches;
+use super::inputs::{InputGroup, LoadedInputs};
+use super::sums;
+use crate::catalog::DayRows;
+use crate::day::{DAY_SECONDS, DayStart};
+use crate::format::EncodedSegment;
+use crate::format::rows::{RollupWriter, RowGroup};
+use crate::jobs::compact::{CompactError, Compactor};
+use crate::store::paths::{DaySegment, ObjectPath};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
+use tidemark_model::query::scan::CardinalityCutoffs;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// New segments of a day, stored.
+#[derive(Debug, Default)]
+pub(crate) struct DaySegments {
+    pub(crate) five_minutes: Vec<v1::Segment>,
+    pub(crate) days: Vec<v1::Segment>,
+}
+
+pub(crate) fn first_bucket(day: DayStart) -> BucketStart {
+    BucketStart::containing(day.time())
+}
+
+impl Compactor {
+    pub(crate) async fn make(
+        &self,
+        day_rows: &DayRows,
+        groups: &[InputGroup],
+        keep_five_minutes: bool,
+    ) -> Result<DaySegments, CompactError> {
+        let day = DayStart::of(day_rows.first());
+        let mut batches = ShardBatches::new(&self.loader, groups, self.settings.rows_at_once);
+        let cutoffs = Arc::new(batches.cutoffs().await?);
+        let mut made = DaySegments::default();
+        let attempt = self.attempt();
+        for at in 0..batches.len() {
+            let (loaded, schema, shards) = batches.get(at).await?;
+            let encoder = self.encoder(schema, shards);
+            let name = |n| DaySegment { day, writer: self.settings.writer.clone(), attempt, n };
+            if keep_five_minutes {
+                let encoder = encoder.clone();
+                let loaded = Arc::clone(&loaded);
+                let written = work::run_on_own_thread(move || encoder.five_minutes(&loaded)).await?;
+                let path = ObjectPath::DayFiveMinutes(name(made.five_minutes.len() as u32));
+                self.store(&mut made.five_minutes, path, written).await?;
+            }
+            let cutoffs = Arc::clone(&cutoffs);
+            let day_rows = day_rows.clone();
+            let written = work::run_on_own_thread(move || encoder.days(&loaded, &cutoffs, &day_rows)).await?;
+            let path = ObjectPath::DayRollup(name(made.days.len() as u32));
+            self.store(&mut made.days, path, written).await?;
+        }
+        Ok(made)
+    }
+
+    /// Makes and stores only five-minute rows. `path` returns the path of a segment by its number.
+    pub(crate) async fn make_five_minutes(
+        &self,
+        groups: &[InputGroup],
+        path: impl Fn(u32) -> ObjectPath,
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        let mut batches = ShardBatches::new(&self.loader, groups, self.settings.rows_at_once);
+        let mut made = Vec::new();
+        for at in 0..batches.len() {
+            let (loaded, schema, shards) = batches.get(at).await?;
+            let encoder = self.encoder(schema, shards);
+            let written = work::run_on_own_thread(move || encoder.five_minutes(&loaded)).await?;
+            let path = path(made.len() as u32);
+            self.store(&mut made, path, written).await?;
+        }
+        Ok(made)
+    }
+
+    fn encoder(&self, schema: Arc<Schema>, shards: Vec<ShardId>) -> SegmentEncoder {
+        SegmentEncoder { schema, shards, count: self.settings.shards, rows: self.settings.group_rows }
+    }
+
+    async fn store(
+        &self,
+        segments: &mut Vec<v1::Segment>,
+        path: ObjectPath,
+        written: Option<EncodedSegment>,
+    ) -> Result<(), CompactError> {
+        let Some(written) = written else { return Ok(()) };
+        let path = path.to_string();
+        segments.push(written.to_segment(&path));
+        self.loader.segment_store.put(&path, written.bytes).await?;
+        Ok(())
+    }
+}
+
+#[derive(Clone)]
+struct SegmentEncoder {
+    schema: Arc<Schema>,
+    shards: Vec<ShardId>,
+    count: ShardCount,
+    rows: usize,
+}
+
+impl SegmentEncoder {
+    fn five_minutes(&self, loaded: &LoadedInputs) -> Result<Option<EncodedSegment>, CompactError> {
+        let Some(&shard) = self.shards.first() else { return Ok(None) };
+        self.write(&sums::five_minutes(&self.schema, loaded, shard), BUCKET_SECONDS)
+    }
+
+    fn days(
+        &self,
+        loaded: &LoadedInputs,
+        cutoffs: &CardinalityCutoffs,
+        day_rows: &DayRows,
+    ) -> Result<Option<EncodedSegment>, CompactError> {
+        let Some(&shard) = self.shards.first() else { return Ok(None) };
+        self.write(&sums::days(&self.schema, loaded, cutoffs, (day_rows, shard, self.count)), DAY_SECONDS)
+    }
+
+    fn write(&self, rows: &SegmentRows, row_seconds: u32) -> Result<Option<EncodedSegment>, CompactError> {
+        if rows.is_empty() {
+            return Ok(None);
+        }
+        let mut writer = RollupWriter::new(&rows.schema, row_seconds, self.count)?;
+        writer.push_divided(RowGroup { shards: &self.shards, rows }, self.rows)?;
+        Ok(Some(writer.finish()?))
+    }
+}
+
+pub(crate) fn by_bucket(buckets: &[Arc<Bucket>]) -> BTreeMap<BucketStart, Vec<Arc<Bucket>>> {
+    let mut by_bucket: BTreeMap<BucketStart, Vec<Arc<Bucket>>> = Default::default();
+    for bucket in buckets {
+        by_bucket.entry(bucket.start()).or_default().push(Arc::clone(bucket));
+    }
+    by_bucket
+}

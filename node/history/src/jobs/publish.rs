@@ -1,0 +1,213 @@
+//! History for extensions that publish it in another form.
+//!
+//! Owns: the segments that make up the rows of a day, and reading them.
+//! Does not own: the published files ([`Publisher`]).
+
+use super::files::batches::{ShardBatch, divide_into_batches};
+use super::files::inputs::{InputGroup, InputLoader, RollupInput};
+use crate::catalog::{DayHistory, History, RefreshScope};
+use crate::day::DayStart;
+use crate::jobs::compact::day::by_schema;
+use crate::jobs::compact::{CompactError, Compactor};
+use crate::legacy::raw_v2::RawWriter;
+use crate::store::Store;
+use crate::store::retry::RetryPolicy;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::schema::Schema;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::table::SiteFacts;
+use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Approximate number of rows in memory at once.
+const ROWS_AT_ONCE: u64 = 1_000_000;
+
+/// Keeps something that derives from history up to date. One node of a cluster calls it after each change.
+#[async_trait::async_trait]
+pub trait Publisher: fmt::Debug + Send + Sync {
+    /// Follows the current state of history. After an error the node calls it again.
+    async fn publish(&self, files: &FlatFiles) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
+}
+
+/// Segments whose rows are added and removed together.
+#[derive(Clone, Debug)]
+pub struct RowSource {
+    /// Path that is unique for this content. It begins with the day.
+    pub name: String,
+    segments: Vec<v1::Segment>,
+    /// True if a row covers a day.
+    of_days: bool,
+    /// Day that has cold tables in place of segments.
+    cold: Option<(DayStart, v1::ReplacedDay)>,
+}
+
+impl RowSource {
+    /// Returns true if a row covers a day, and false if it covers five minutes.
+    pub const fn is_by_day(&self) -> bool {
+        self.of_days
+    }
+}
+
+/// Returns the sources that together have each row of a day once.
+pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
+    let mut sources = Vec::new();
+    if let Some(replacement) = day.replacement() {
+        let of_days = day.is_summarized();
+        let segments = if of_days { &replacement.day.days } else { &replacement.day.five_minutes };
+        let name = format!("{}/replacement-{:08}", day.start(), replacement.number);
+        let cold =
+            (of_days && !replacement.day.cold.is_empty()).then(|| (day.start(), replacement.day.clone()));
+        sources.push(RowSource { name, segments: segments.clone(), of_days, cold });
+    }
+    for segment in day.commits().filter_map(|commit| commit.message().rollup.as_ref()) {
+        sources.push(RowSource {
+            name: name_of(segment),
+            segments: vec![segment.clone()],
+            of_days: false,
+            cold: None,
+        });
+    }
+    sources.retain(|source| !source.segments.is_empty() || source.cold.is_some());
+    sources
+}
+
+/// Returns the path of a segment from its day on, without the extension.
+pub fn name_of(segment: &v1::Segment) -> String {
+    segment
+        .path
+        .trim_start_matches("rollup/5m/")
+        .trim_start_matches("raw/")
+        .trim_end_matches(".parquet")
+        .to_owned()
+}
+
+/// Access of a publisher to history and its store.
+pub struct FlatFiles {
+    compactor: Compactor,
+    schema: Arc<Schema>,
+}
+
+impl FlatFiles {
+    /// Reads the history of a compactor.
+    pub const fn new(compactor: Compactor, schema: Arc<Schema>) -> Self {
+        Self { compactor, schema }
+    }
+
+    /// Returns the schema of the files.
+    pub fn schema(&self) -> &Arc<Schema> {
+        &self.schema
+    }
+
+    /// Returns the store.
+    pub const fn store(&self) -> &Store {
+        &self.compactor.loader.segment_store.store
+    }
+
+    /// Returns the retries of a request for this path.
+    pub fn retry(&self, path: &str) -> RetryPolicy {
+        self.compactor.loader.segment_store.retry(path)
+    }
+
+    /// Returns the current time.
+    pub fn now(&self) -> EventTime {
+        self.compactor.clock.now()
+    }
+
+    /// Returns a random number.
+    pub fn random(&self) -> u64 {
+        self.compactor.attempt()
+    }
+
+    /// Reads the current state of history.
+    ///
+    /// # Errors
+    /// If the store does not answer.
+    pub async fn history(&self) -> Result<Arc<History>, CompactError> {
+        self.compactor.catalog.refresh(RefreshScope::All).await?;
+        Ok(self.compactor.catalog.current())
+    }
+
+    /// Returns the shard count of the cluster.
+    pub const fn shards(&self) -> ShardCount {
+        self.compactor.settings.shards
+    }
+
+    /// Returns the blocks of a table or raw segment, without forgotten events.
+    ///
+    /// # Errors
+    /// If the segment cannot be read.
+    pub async fn blocks(&self, segment: &v1::Segment) -> Result<Vec<v1::Block>, CompactError> {
+        Ok(self.compactor.loader.segment_store.blocks(segment).await?)
+    }
+
+    /// Returns the events of a raw segment of any format, with the column types of a table.
+    ///
+    /// # Errors
+    /// If the segment cannot be read.
+    pub async fn converted(&self, segment: &v1::Segment) -> Result<Bytes, CompactError> {
+        let store = &self.compactor.loader.segment_store;
+        let blocks = store.blocks(segment).await?;
+        let mut writer = RawWriter::new(&self.schema, store.shards)?;
+        let encode = move || {
+            for block in &blocks {
+                writer.push(block)?;
+            }
+            writer.finish()
+        };
+        Ok(work::run_on_own_thread(encode).await?.bytes)
+    }
+
+    /// Opens the segments of a source.
+    ///
+    /// # Errors
+    /// If a segment cannot be read.
+    pub async fn open(&self, source: &RowSource) -> Result<RowBatches<'_>, CompactError> {
+        let loader = &self.compactor.loader;
+        let mut inputs = Vec::new();
+        for segment in &source.segments {
+            let footer = loader.segment_store.footer(segment).await?;
+            inputs.push(RollupInput::whole(footer, segment, source.of_days));
+        }
+        let groups = match &source.cold {
+            Some((day, record)) => loader.cold_groups(*day, record).await?,
+            None => by_schema(inputs),
+        };
+        let batches = divide_into_batches(&groups, ROWS_AT_ONCE, self.shards()).into_iter();
+        Ok(RowBatches { loader, groups, batches })
+    }
+}
+
+/// Rows of a source in a range of shards.
+pub struct RowBatch {
+    /// The rows. Equal keys are not merged yet.
+    pub rollups: Vec<Arc<Bucket>>,
+    /// Facts by site, start and shard.
+    pub facts: BTreeMap<(String, BucketStart, ShardId), SiteFacts>,
+}
+
+/// Batches of a source that were not read yet.
+pub struct RowBatches<'a> {
+    loader: &'a InputLoader,
+    groups: Vec<InputGroup>,
+    batches: std::vec::IntoIter<ShardBatch>,
+}
+
+impl RowBatches<'_> {
+    /// Reads the next batch; `None` after the last one.
+    ///
+    /// # Errors
+    /// If a segment cannot be read.
+    pub async fn load_next(&mut self) -> Result<Option<RowBatch>, CompactError> {
+        let Some(batch) = self.batches.next() else { return Ok(None) };
+        let mut loaded = self.loader.load(&self.groups[batch.group], &batch.shards).await?;
+        // A source has five minutes or days, never both.
+        loaded.buckets.append(&mut loaded.days);
+        loaded.facts.append(&mut loaded.day_facts);
+        Ok(Some(RowBatch { rollups: loaded.buckets, facts: loaded.facts }))
+    }
+}

@@ -1,0 +1,155 @@
+//! Blocks that a writer has committed twice, as version 0.3.0 could.
+//!
+//! Owns: finding them in the commits and tables of a day, and the segments without them.
+//! Does not own: the replacement that names these segments (`compact`, `rebuild`), reporting them (`verify`).
+//!
+//! Invariant: the first copy of each block stays, in the flush that had it.
+
+use crate::catalog::DayHistory;
+use crate::catalog::replacement::DayCoverage;
+use crate::day::DayStart;
+use crate::format::table::{FlushId, TableWriter, is_table};
+use crate::jobs::compact::day::CoverageByBucket;
+use crate::jobs::compact::{CompactError, Compactor};
+use crate::jobs::files::ObjectError;
+use crate::reader::archive::flush_name;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
+use tidemark_server::work;
+
+/// Remainder of a segment that had repeated blocks.
+#[derive(Default)]
+struct Remainder {
+    /// Not set if all blocks were repeated.
+    table: Option<v1::Segment>,
+    flushes: BTreeSet<FlushId>,
+}
+
+/// Remainders by the path of the old segment.
+type Remainders = BTreeMap<String, Remainder>;
+
+impl Compactor {
+    /// Returns the day with each block once. Reads no segment if no block is repeated.
+    pub(crate) async fn without_repeated_blocks(&self, day: &DayHistory) -> Result<DayHistory, CompactError> {
+        let covered = self.replaced_coverage(day).await?;
+        let mut remainders = Remainders::new();
+        let mut seen = CoverageByBucket::new();
+        for table in overfull_tables(day, &covered) {
+            seen = self.drop_seen(day.start(), table, seen, &mut remainders).await?;
+        }
+        self.drop_from_commits(day, &covered, &mut remainders).await?;
+        if remainders.is_empty() {
+            return Ok(day.clone());
+        }
+        tracing::warn!(day = %day.start(), segments = remainders.len(), "dropping blocks that were committed twice");
+        let queried = |segment: &v1::Segment| match remainders.get(&segment.path) {
+            Some(remainder) => remainder.table.clone(),
+            None => Some(segment.clone()),
+        };
+        let raw = |segment: &v1::Segment| {
+            let Some(remainder) = remainders.get(&segment.path) else { return Some(segment.clone()) };
+            flush_name(segment).filter(|name| remainder.flushes.contains(&(name.bucket, name.attempt)))?;
+            let flushed_as = if segment.flushed_as.is_empty() { &segment.path } else { &segment.flushed_as };
+            Some(v1::Segment { flushed_as: flushed_as.clone(), ..remainder.table.clone()? })
+        };
+        Ok(day.with_segments(queried, raw))
+    }
+
+    /// Returns true if the tables of a compacted day have more blocks than it covers.
+    pub(crate) async fn has_repeated_blocks(&self, day: &DayHistory) -> Result<bool, CompactError> {
+        Ok(!overfull_tables(day, &*self.replaced_coverage(day).await?).is_empty())
+    }
+
+    async fn replaced_coverage(&self, day: &DayHistory) -> Result<Arc<DayCoverage>, CompactError> {
+        Ok(match day.replacement() {
+            Some(_) => self.catalog.day_coverage(day.start()).await?.unwrap_or_default(),
+            None => Arc::default(),
+        })
+    }
+
+    async fn drop_from_commits(
+        &self,
+        day: &DayHistory,
+        covered: &DayCoverage,
+        remainders: &mut Remainders,
+    ) -> Result<(), CompactError> {
+        for bucket in day.open_buckets().collect::<Vec<_>>() {
+            let mut earlier = covered.shards_of(bucket);
+            for commit in day.bucket(bucket).commits {
+                let mut blocks = 0;
+                let mut repeated = 0;
+                let before = CoverageByBucket::from([(bucket, earlier.clone())]);
+                for shard in commit.shards() {
+                    let coverage = commit.coverage(shard);
+                    let earlier = earlier.entry(shard).or_default();
+                    blocks += coverage.len();
+                    repeated += coverage.intersection(earlier).len();
+                    earlier.merge(&coverage);
+                }
+                if repeated == 0 {
+                    continue;
+                }
+                let message = commit.message();
+                if repeated == blocks {
+                    for segment in message.rollup.iter().chain(&message.raw) {
+                        remainders.insert(segment.path.clone(), Remainder::default());
+                    }
+                } else if let Some(table) = message.raw.as_ref().filter(|raw| is_table(raw)) {
+                    self.drop_seen(day.start(), table, before, remainders).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a table again if it has blocks that were `seen`, or a block twice. Returns `seen` with its blocks.
+    async fn drop_seen(
+        &self,
+        day: DayStart,
+        segment: &v1::Segment,
+        mut seen: CoverageByBucket,
+        remainders: &mut Remainders,
+    ) -> Result<CoverageByBucket, CompactError> {
+        let mut table = self.loader.segment_store.table(segment).await?;
+        let shards = self.settings.shards;
+        let path = segment.path.clone();
+        let filter = move || {
+            let dropped = table.retain_blocks(&path, |bucket, block| {
+                let Some(shard) = shards.shard(block.shard) else { return true };
+                seen.entry(bucket).or_default().entry(shard).or_default().insert(block.producer, block.seq)
+            })?;
+            let flushes: BTreeSet<FlushId> = table.flushes().collect();
+            Ok::<_, ObjectError>(((dropped > 0).then(|| (TableWriter::of_table(table), flushes)), seen))
+        };
+        let (changed, seen) = work::run_on_own_thread(filter).await?;
+        if let Some((writer, flushes)) = changed {
+            let table = if flushes.is_empty() { None } else { Some(self.put_table(day, writer).await?) };
+            remainders.insert(segment.path.clone(), Remainder { table, flushes });
+        }
+        Ok(seen)
+    }
+}
+
+/// Returns the tables of a day's replacement if they have more blocks than their buckets cover.
+fn overfull_tables<'a>(day: &'a DayHistory, covered: &DayCoverage) -> Vec<&'a v1::Segment> {
+    let mut tables: Vec<&v1::Segment> = Vec::new();
+    let mut blocks = 0;
+    for bucket in day.replacement().iter().flat_map(|&replacement| &replacement.day.buckets) {
+        let Some(start) = BucketStart::from_unix_seconds(bucket.bucket_start_s) else { continue };
+        if bucket.raw.iter().any(is_table) {
+            blocks += covered.shards_of(start).values().map(Coverage::len).sum::<u64>();
+        }
+        for table in bucket.raw.iter().filter(|raw| is_table(raw)) {
+            if tables.iter().all(|listed| listed.path != table.path) {
+                tables.push(table);
+            }
+        }
+    }
+    if tables.iter().map(|table| table.table_blocks).sum::<u64>() <= blocks {
+        tables.clear();
+    }
+    tables
+}

@@ -1,0 +1,8 @@
+//! Days of rows: reading them, and keeping them up to date until they get cold tables or expire.
+
+pub(crate) mod facts;
+mod migration;
+pub(crate) mod read;
+pub(crate) mod recount;
+mod share;
+mod site_rows;
