@@ -5,6 +5,7 @@
 
 use crate::api::extension::Extension;
 use crate::api::http::ProxyPath;
+use crate::query::QuerySettings;
 use crate::query::quotas::SiteQuotas;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
@@ -97,6 +98,18 @@ tidemark_server::settings! {
 }
 
 impl CoordinatorConfig {
+    pub(crate) fn query_settings(&self) -> QuerySettings {
+        QuerySettings {
+            schema: Arc::clone(&self.schema),
+            shard_count: self.shards.get(),
+            dimension_values: self.dimension_values,
+            calendars: self.calendars.clone(),
+            timeout: self.query_timeout,
+            max_queries: self.max_queries,
+            site_quotas: self.site_quotas.clone(),
+        }
+    }
+
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         for (setting, value) in
             [("query_timeout", self.query_timeout), ("ingest_timeout", self.ingest_timeout)]

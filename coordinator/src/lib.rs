@@ -6,10 +6,10 @@
 //! argument), connections (`tidemark_server`), time and randomness (arguments).
 //!
 //! ```text
-//!        .--> live, check --> query --.
-//! api ---+--> events -----------------+--> cluster --> nodes
-//!  |     '--> health -----------------'
-//!  '--> output
+//! config --> api --+--> check --> live --+--> query --+--> cluster --> nodes
+//!                  +--> health ----------'            |
+//!                  +--> events -----------------------'
+//!                  '--> output
 //! ```
 //!
 //! Other crates add routes and background tasks as an [`Extension`].
@@ -42,12 +42,13 @@ mod tests;
 pub use api::extension::{CoordinatorApi, Extension, ExtensionError};
 pub use api::http::params::{Pairs, set_once};
 pub use api::http::{ProxyPath, ProxyPathError, read_body_within};
-pub use cluster::sign_outs::SignOutReplica;
+pub use api::sign_outs::SignOutReplica;
 pub use config::{ConfigError, CoordinatorConfig};
 pub use metrics::CoordinatorMetrics;
 pub use output::answer_csv::{answer_to_csv, rows_to_csv};
 pub use output::answer_json::{answer_to_json, change_to_json};
 pub use output::csv_writer::{CsvCell, CsvWriter};
+pub use output::plan_json::explanation_to_json;
 pub use output::readable::{isolated, readable_url};
 pub use output::stored_event_csv::events_to_csv;
 pub use output::stored_event_json::{events_to_json, stored_event_to_json};
@@ -61,6 +62,7 @@ use crate::cluster::regions::Regions;
 use crate::events::event_forwarder::EventForwarder;
 use crate::events::refused_events::{RefusedEventService, RefusedEventsApi};
 use crate::health::flow::FlowMonitor;
+use crate::health::region_differences::compare_receipts;
 use crate::live::Subscriptions;
 use crate::query::QueryService;
 use crate::query::similar_sites::SimilarSites;
@@ -173,15 +175,15 @@ impl Coordinator {
         let clock = Arc::clone(&parts.clock);
         let access = parts.access;
         let metrics = parts.metrics.clone();
-        let queries = QueryService::new(&config, Arc::clone(&regions), clock, metrics, access.clone());
+        let queries =
+            QueryService::new(config.query_settings(), Arc::clone(&regions), clock, metrics, access.clone());
         let queries = Arc::new(queries);
         if regions.has_others() {
             let regions = Arc::clone(&regions);
             let queries = Arc::clone(&queries);
             let every = config.compare_regions_every;
-            let following = async move {
-                tokio::join!(regions.watch(), cluster::regions::compare_receipts(&regions, &queries, every))
-            };
+            let following =
+                async move { tokio::join!(regions.watch(), compare_receipts(&regions, &queries, every)) };
             tokio::spawn(tasks.clone().run_until_cancelled_owned(following));
         }
         let subscriptions = Arc::new(Subscriptions::new(
@@ -200,7 +202,13 @@ impl Coordinator {
         ));
         let schema = Arc::clone(&config.schema);
         let similar_sites = Arc::new(SimilarSites::new(Arc::clone(&peers)));
-        let events = EventForwarder::new(&config, Arc::clone(&regions), parts.clock, parts.producer);
+        let events = EventForwarder::new(
+            config.ingest_timeout,
+            config.max_posts,
+            Arc::clone(&regions),
+            parts.clock,
+            parts.producer,
+        );
         let events = Arc::new(events);
         let refused = RefusedEventService::new(Arc::clone(&peers), Arc::clone(&events));
         let refused = Arc::new(refused);
@@ -214,7 +222,6 @@ impl Coordinator {
             subscriptions: Arc::clone(&subscriptions),
             flow: Arc::clone(&flow),
             schema: Arc::clone(&schema),
-            peers: Arc::clone(&peers),
         };
         let telemetry = parts.telemetry;
         let readiness = Arc::new(Readiness::new(Arc::clone(&regions), shutdown.clone()));

@@ -3,7 +3,6 @@
 //! Owns: the metrics and the values of their labels.
 //! Does not own: the registry, which is an argument.
 
-use crate::health::OwnCounters;
 use std::time::Duration;
 use tidemark_proto::v1::Reason;
 use tidemark_server::metrics::{Counter, Family, Gauge, Histogram, Registry};
@@ -101,5 +100,31 @@ impl CoordinatorMetrics {
         self.queries.with([outcome]).inc();
         self.query_seconds.observe(took);
         self.slow_queries.add((took > SLOW_QUERY).into());
+    }
+}
+
+/// Counters of the coordinator itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct OwnCounters {
+    pub(crate) posts: u64,
+    pub(crate) posts_unavailable: u64,
+    pub(crate) queries: u64,
+    pub(crate) queries_partial: u64,
+    pub(crate) queries_failed: u64,
+    pub(crate) queries_slow: u64,
+    pub(crate) subscriptions_refused: u64,
+}
+
+impl OwnCounters {
+    pub(crate) fn since(self, before: Self) -> Self {
+        Self {
+            posts: self.posts - before.posts,
+            posts_unavailable: self.posts_unavailable - before.posts_unavailable,
+            queries: self.queries - before.queries,
+            queries_partial: self.queries_partial - before.queries_partial,
+            queries_failed: self.queries_failed - before.queries_failed,
+            queries_slow: self.queries_slow - before.queries_slow,
+            subscriptions_refused: self.subscriptions_refused - before.subscriptions_refused,
+        }
     }
 }

@@ -1,11 +1,10 @@
 //! gRPC interface.
 //!
-//! Owns: the service `Analytics`, and the routes of all services, with health and reflection.
+//! Owns: the services `Analytics` and `Plans`, and the routes of all services, with health and reflection.
 //! Does not own: answering (`query`, `live`, `flow`, `describe`, `sites`), the port (`tidemark_server`).
 
 use crate::api::describe::describe;
 use crate::cluster::fanout::Deadline;
-use crate::cluster::peers::Peers;
 use crate::cluster::readiness::Readiness;
 use crate::events::refused_events::RefusedEventsApi;
 use crate::health::flow::{FlowError, FlowFeed, FlowMonitor};
@@ -22,6 +21,7 @@ use std::time::Duration;
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_server::{Analytics, AnalyticsServer};
+use tidemark_proto::v1::plans_server::{Plans, PlansServer};
 use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller, Requirement};
@@ -45,7 +45,6 @@ pub(crate) struct AnalyticsService {
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) flow: Arc<FlowMonitor>,
     pub(crate) schema: Arc<Schema>,
-    pub(crate) peers: Arc<Peers>,
 }
 
 #[tonic::async_trait]
@@ -104,8 +103,7 @@ impl Analytics for AnalyticsService {
         let connection = request.extensions().get::<RequestConnection>().cloned();
         let search = request.into_inner();
         let checked = self.queries.check_search(&search, &caller)?;
-        let changes = self.subscriptions.listen(&checked.search.site, connection.as_ref())?;
-        let feed = EventFeed::new(Arc::clone(&self.queries), Arc::clone(&self.peers), changes, checked);
+        let feed = self.subscriptions.follow_events(checked, connection.as_ref())?;
         Ok(Response::new(arrivals(feed)))
     }
 
@@ -116,6 +114,15 @@ impl Analytics for AnalyticsService {
         request: Request<v1::FlowRequest>,
     ) -> Result<Response<Self::WatchFlowStream>, Status> {
         Ok(Response::new(reports(self.flow.watch(request.get_ref().every_ms)?)))
+    }
+}
+
+#[tonic::async_trait]
+impl Plans for QueryService {
+    async fn explain(&self, request: Request<v1::Query>) -> Result<Response<v1::Explanation>, Status> {
+        let timeout = caller_timeout(request.metadata());
+        let caller = Caller::of(request.extensions());
+        Ok(Response::new(self.explain(request.get_ref(), &caller, timeout).await?))
     }
 }
 
@@ -184,6 +191,7 @@ impl From<SubscriptionError> for Status {
 /// Names of the services that health reports.
 const SERVICES: &[&str] = &[
     <AnalyticsServer<AnalyticsService> as NamedService>::NAME,
+    <PlansServer<QueryService> as NamedService>::NAME,
     <RefusedEventsServer<RefusedEventsApi> as NamedService>::NAME,
 ];
 
@@ -198,6 +206,8 @@ const ANALYTICS_CALLS: &[Call] = &[
     Call::stream("WatchFlow", Requirement::AllSites(Scope::Query)),
 ];
 
+const PLANS_CALLS: &[Call] = &[Call::new("Explain", Requirement::AllSites(Scope::Query))];
+
 pub(crate) fn routes(
     (analytics, refused): (AnalyticsService, RefusedEventsApi),
     readiness: Arc<Readiness>,
@@ -209,6 +219,7 @@ pub(crate) fn routes(
         async move { readiness.is_ready().await }
     };
     let services = GrpcServices::new(access)
+        .service(PlansServer::from_arc(Arc::clone(&analytics.queries)), PLANS_CALLS)
         .service(AnalyticsServer::new(analytics), ANALYTICS_CALLS)
         .service(RefusedEventsServer::new(refused), tidemark_refused::CALLS);
     let routes = add_standard_services(services, SERVICES, is_ready)?.into_router();

@@ -10,6 +10,7 @@ mod check;
 mod csv;
 mod event_export;
 mod events;
+mod explain;
 mod export;
 mod fallback;
 mod flow;
@@ -30,7 +31,7 @@ pub use body::read_body_within;
 pub use proxy_path::{ProxyPath, ProxyPathError};
 pub(crate) use typed::MAX_FILES;
 
-use crate::cluster::plan::NO_NODES;
+use crate::cluster::routing::NO_NODES;
 use crate::health;
 use axum::Router;
 use axum::extract::State;

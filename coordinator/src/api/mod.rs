@@ -8,3 +8,4 @@ pub(crate) mod extension;
 pub mod fuzzing;
 pub(crate) mod grpc;
 pub(crate) mod http;
+pub(crate) mod sign_outs;

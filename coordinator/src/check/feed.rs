@@ -5,15 +5,18 @@
 
 use super::event::without_query;
 use super::{MAX_EVENTS, Report, Sample, Subject};
-use crate::api::http::AppState;
 use crate::cluster::fanout::Deadline;
-use crate::live::SubscriptionError;
+use crate::cluster::peers::Peers;
+use crate::events::refused_events::RefusedEventService;
 use crate::live::event_feed::EventFeed;
+use crate::live::{SubscriptionError, Subscriptions};
+use crate::query::QueryService;
 use crate::query::sites::list_sites;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::canonical::{self, KeepParams};
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::similar::similar;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{VIEW_CONTINUED, VISIT_CONTINUED};
@@ -40,6 +43,16 @@ pub(crate) struct CheckRequest {
     pub(crate) is_browser_untracked: bool,
 }
 
+/// Parts of the coordinator that a check reads.
+#[derive(Clone)]
+pub(crate) struct CheckSources {
+    pub(crate) queries: Arc<QueryService>,
+    pub(crate) subscriptions: Arc<Subscriptions>,
+    pub(crate) refused: Arc<RefusedEventService>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) schema: Arc<Schema>,
+}
+
 enum Update {
     Events(Result<v1::EventsReply, SubscriptionError>),
     Refusals(Vec<v1::ListRefusedReply>),
@@ -50,33 +63,33 @@ enum Update {
 /// # Errors
 /// If the request is invalid or forbidden, or the coordinator has no room for another subscription.
 pub(crate) async fn reports(
-    app: Arc<AppState>,
+    sources: CheckSources,
     request: CheckRequest,
     caller: Caller,
     connection: Option<&RequestConnection>,
 ) -> Result<(Report, BoxStream<'static, Result<Report, ApiError>>), ApiError> {
     let path = checked_path(&request)?;
-    let checked = app.queries.check_search(&search(&request, path.clone()), &caller)?;
+    let checked = sources.queries.check_search(&search(&request, path.clone()), &caller)?;
     let site = checked.search.site.name().to_owned();
-    let mut feed = app.follow_events(checked, connection)?;
-    let sites = list_sites(&app.peers, &caller, Deadline::after(SITES_TIMEOUT)).await.sites;
+    let mut feed = sources.subscriptions.follow_events(checked, connection)?;
+    let sites = list_sites(&sources.peers, &caller, Deadline::after(SITES_TIMEOUT)).await.sites;
     let other_sites = sites.iter().map(String::as_str).filter(|name| *name != site);
     let subject = Subject {
         similar_sites: similar(&site, other_sites).into_iter().map(str::to_owned).collect(),
         path: path.as_deref().map(|path| without_query(path).to_owned()),
-        schema: Arc::clone(&app.schema),
-        calendar: app.queries.calendar(&site),
+        schema: Arc::clone(&sources.schema),
+        calendar: sources.queries.calendar(&site),
         is_browser_untracked: request.is_browser_untracked,
         sees_posts: caller.may_for_all_sites(Scope::Events).is_ok(),
         site: site.clone(),
     };
-    let started = app.queries.now();
+    let started = sources.queries.now();
     let mut sample = Sample::new(subject, request.since, started);
     let lister =
-        RefusalLister { app: Arc::clone(&app), caller, site, start: sample.start, period: sample.period };
+        RefusalLister { sources: sources.clone(), caller, site, start: sample.start, period: sample.period };
     sample.add_events(&feed.next().await?);
     sample.set_refusals(&lister.list().await);
-    let first = sample.judge(app.queries.now());
+    let first = sample.judge(sources.queries.now());
 
     let events = stream::unfold(feed, |mut feed: EventFeed| async move {
         sleep(EVENTS_PAUSE).await;
@@ -91,7 +104,7 @@ pub(crate) async fn reports(
             Update::Events(reply) => sample.add_events(&reply?),
             Update::Refusals(replies) => sample.set_refusals(&replies),
         }
-        Ok::<Report, ApiError>(sample.judge(app.queries.now()))
+        Ok::<Report, ApiError>(sample.judge(sources.queries.now()))
     });
     Ok((first, later.boxed()))
 }
@@ -127,7 +140,7 @@ fn search(request: &CheckRequest, path: Option<String>) -> v1::EventsRequest {
 }
 
 struct RefusalLister {
-    app: Arc<AppState>,
+    sources: CheckSources,
     caller: Caller,
     site: String,
     start: EventTime,
@@ -137,7 +150,7 @@ struct RefusalLister {
 impl RefusalLister {
     /// Lists the copies of the site, and those without a site. Each has a limit of its own, so that neither pushes out the other.
     async fn list(&self) -> Vec<v1::ListRefusedReply> {
-        let since = self.start.max(self.app.queries.now().minus(self.period));
+        let since = self.start.max(self.sources.queries.now().minus(self.period));
         let mut replies = Vec::new();
         for site in [self.site.as_str(), ""] {
             let request = v1::ListRefusedRequest {
@@ -147,7 +160,7 @@ impl RefusalLister {
                 limit: MAX_REFUSALS,
             };
             // Only a token for all sites may read copies without a site.
-            replies.extend(self.app.refused.list(request, &self.caller).await.ok());
+            replies.extend(self.sources.refused.list(request, &self.caller).await.ok());
         }
         replies
     }

@@ -16,7 +16,7 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use feed::{CheckRequest, reports};
+pub(crate) use feed::{CheckRequest, CheckSources, reports};
 pub use report::{Counts, EventRow, Finding, Outcome, PageRow, Report, Severity, Verdict};
 
 use event::CountedEvent;

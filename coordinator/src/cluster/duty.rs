@@ -19,7 +19,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 /// Returns true unless an older node than `me` has the same duty.
 pub(crate) async fn is_on_duty(peers: &Peers, me: &NodeId, duty: &str) -> bool {
-    let view = Arc::clone(peers.plan().view());
+    let view = Arc::clone(peers.routing().view());
     // A node that is not in its own view is read-only, or has left. It is the last choice.
     let is_older = |node: &Member| {
         view.member(me).is_none_or(|own| (node.incarnation, &node.id) < (own.incarnation, &own.id))

@@ -4,7 +4,6 @@ pub(crate) mod duty;
 pub(crate) mod fanout;
 pub(crate) mod notes;
 pub(crate) mod peers;
-pub(crate) mod plan;
 pub(crate) mod readiness;
 pub(crate) mod regions;
-pub(crate) mod sign_outs;
+pub(crate) mod routing;

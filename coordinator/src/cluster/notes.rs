@@ -7,7 +7,7 @@
 
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
-use crate::cluster::plan::{NO_NODES, Peer};
+use crate::cluster::routing::{NO_NODES, Peer};
 use std::time::Duration;
 use tidemark_model::cluster::member::Member;
 use tidemark_proto::v1;
@@ -33,8 +33,8 @@ pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Sta
     request: Q,
     method: impl Fn(NoteStoreClient<Link>, Request<Q>) -> F,
 ) -> Result<R, ApiError> {
-    let plan = peers.plan();
-    let mut nodes: Vec<&Member> = plan.view().nodes().collect();
+    let routing = peers.routing();
+    let mut nodes: Vec<&Member> = routing.view().nodes().collect();
     nodes.sort_by_key(|node| node.is_suspect);
     let deadline = Deadline::after(TIMEOUT);
     let mut failure = None;

@@ -1,10 +1,10 @@
 //! Current nodes of the cluster, and the connections to them.
 //!
-//! Owns: the read plan for the current view, and closing the connections to members that left.
+//! Owns: the routing for the current view, and closing the connections to members that left.
 //! Does not own: the view (given as a `watch`), the connections themselves (`tidemark_server::net::link`), the requests
 //! (`query`, `event_forwarder`, `sites`, `readiness`).
 
-use crate::cluster::plan::ReadPlan;
+use crate::cluster::routing::ReadRouting;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::cluster::member::View;
@@ -17,13 +17,13 @@ use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_server::net::link::{AddressError, Connect, Link, LinkPool};
 use tokio::sync::watch;
 
-/// Read plan for the current view, and connections to its nodes.
+/// Routing for the current view, and connections to its nodes.
 #[derive(Debug)]
 pub(crate) struct Peers {
     view: watch::Receiver<Arc<View>>,
     shards: ShardCount,
     replication: Replication,
-    plan: Mutex<Arc<ReadPlan>>,
+    routing: Mutex<Arc<ReadRouting>>,
     links: LinkPool,
 }
 
@@ -34,19 +34,19 @@ impl Peers {
         replication: Replication,
         connect: Arc<dyn Connect>,
     ) -> Self {
-        let plan = Mutex::new(Arc::new(ReadPlan::of(&view.borrow(), shards, replication)));
-        Self { view, shards, replication, plan, links: LinkPool::new(connect) }
+        let routing = Mutex::new(Arc::new(ReadRouting::of(&view.borrow(), shards, replication)));
+        Self { view, shards, replication, routing, links: LinkPool::new(connect) }
     }
 
-    pub(crate) fn plan(&self) -> Arc<ReadPlan> {
+    pub(crate) fn routing(&self) -> Arc<ReadRouting> {
         let view = Arc::clone(&self.view.borrow());
-        let mut plan = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
-        if *plan.view() != view {
+        let mut routing = self.routing.lock().unwrap_or_else(PoisonError::into_inner);
+        if *routing.view() != view {
             let addresses: BTreeSet<&str> = view.members().iter().map(|node| node.address.as_str()).collect();
             self.links.keep(&addresses);
-            *plan = Arc::new(ReadPlan::of(&view, self.shards, self.replication));
+            *routing = Arc::new(ReadRouting::of(&view, self.shards, self.replication));
         }
-        Arc::clone(&plan)
+        Arc::clone(&routing)
     }
 
     /// Returns a listener for later changes of the view.
@@ -101,19 +101,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_view_makes_a_new_plan_and_closes_connections_to_members_that_left() {
+    async fn a_new_view_makes_a_new_routing_and_closes_connections_to_members_that_left() {
         let (sender, receiver) = watch::channel(view(&["a:1", "b:1"]));
         let peers = Peers::new(receiver, ShardCount::DEFAULT, Replication::ONE, Arc::new(Dialer::default()));
-        let before = peers.plan();
-        assert!(Arc::ptr_eq(&before, &peers.plan()));
+        let before = peers.routing();
+        assert!(Arc::ptr_eq(&before, &peers.routing()));
         for address in ["a:1", "b:1", "a:1"] {
             peers.link(address).unwrap();
         }
         assert_eq!(peers.links.count(), 2);
 
         sender.send(view(&["b:1"])).unwrap();
-        let plan = peers.plan();
-        assert!(plan.shards().all(|shard| plan.readers(shard)[0].address == "b:1"));
+        let routing = peers.routing();
+        assert!(routing.shards().all(|shard| routing.readers(shard)[0].address == "b:1"));
         assert_eq!(peers.links.count(), 1);
     }
 

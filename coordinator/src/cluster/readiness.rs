@@ -6,8 +6,8 @@
 
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
-use crate::cluster::plan::Peer;
 use crate::cluster::regions::Regions;
+use crate::cluster::routing::Peer;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -84,8 +84,8 @@ impl Readiness {
 
     async fn probe(&self) -> ReadinessReport {
         let peers = &self.regions.own.peers;
-        let plan = peers.plan();
-        let nodes: Vec<Peer> = plan.view().nodes().map(Peer::of).collect();
+        let routing = peers.routing();
+        let nodes: Vec<Peer> = routing.view().nodes().map(Peer::of).collect();
         let probes = nodes.iter().map(|node| probe_node(peers, node));
         let replies = call_all(probes, Deadline::after(PROBE_TIMEOUT), |_| false).await;
         let mut reachable = BTreeSet::new();
@@ -99,11 +99,11 @@ impl Readiness {
             }
         }
         let is_missing =
-            |&shard: &u32| !plan.readers(shard).iter().any(|reader| reachable.contains(&**reader));
+            |&shard: &u32| !routing.readers(shard).iter().any(|reader| reachable.contains(&**reader));
         ReadinessReport {
             nodes: nodes.len(),
             unready,
-            missing_shards: plan.shards().filter(is_missing).count(),
+            missing_shards: routing.shards().filter(is_missing).count(),
             has_other_region: !self.regions.reachable().is_empty(),
         }
     }

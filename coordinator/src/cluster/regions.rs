@@ -2,11 +2,7 @@
 //!
 //! Owns: their nodes as [`Peers`], their order, and the sites that must not involve them.
 //! Does not own: following their nodes (`tidemark_server::regions`), the decision to use them (`query`, `event_forwarder`), comparing
-//! receipts (`differences`).
-
-mod differences;
-
-pub(crate) use differences::compare_receipts;
+//! receipts (`health`).
 
 use crate::cluster::peers::Peers;
 use futures::future::join_all;
@@ -125,5 +121,9 @@ impl Regions {
     /// Returns the receipts that differ from those of other regions.
     pub(crate) fn differences(&self) -> Vec<v1::RegionDifference> {
         self.differences.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_differences(&self, differences: Vec<v1::RegionDifference>) {
+        *self.differences.lock().unwrap_or_else(PoisonError::into_inner) = differences;
     }
 }

@@ -30,9 +30,8 @@ pub(crate) use unacknowledged::{DedupKey, RunningPost};
 
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
-use crate::cluster::plan::{NO_NODES, Peer};
 use crate::cluster::regions::Regions;
-use crate::config::CoordinatorConfig;
+use crate::cluster::routing::{NO_NODES, Peer};
 use crate::events::event_json::EventBody;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -113,7 +112,8 @@ pub(crate) struct EventForwarder {
 
 impl EventForwarder {
     pub(crate) fn new(
-        config: &CoordinatorConfig,
+        timeout: Duration,
+        max_posts: NonZeroUsize,
         regions: Arc<Regions>,
         clock: Arc<dyn Clock>,
         producer: ProducerId,
@@ -125,9 +125,9 @@ impl EventForwarder {
             producer,
             next_seq: AtomicU64::new(1),
             next_node: AtomicUsize::new(0),
-            timeout: config.ingest_timeout,
-            max_posts: config.max_posts,
-            permits: Arc::new(Semaphore::new(config.max_posts.get())),
+            timeout,
+            max_posts,
+            permits: Arc::new(Semaphore::new(max_posts.get())),
         }
     }
 
@@ -225,7 +225,7 @@ impl EventForwarder {
         let mut last = None;
         let mut may_be_counted = false;
         loop {
-            let nodes = nodes_in_order(peers.plan().view(), first);
+            let nodes = nodes_in_order(peers.routing().view(), first);
             let error = match self.send_to_each(peers, &nodes, post, deadline, &mut may_be_counted).await {
                 // Members may agree in the next round, and the view may have changed.
                 Err(PostError::Refused(refusal))

@@ -5,7 +5,7 @@
 
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
-use crate::cluster::plan::Peer;
+use crate::cluster::routing::Peer;
 use crate::events::event_forwarder::{BatchIdentity, EventForwarder};
 use crate::events::event_json::{self, EventBody};
 use futures::StreamExt as _;
@@ -45,7 +45,7 @@ impl RefusedEventService {
 
     /// Passes copies on to nodes until `stop`.
     pub(crate) async fn run(&self, stop: CancellationToken) {
-        let nodes = || self.peers.plan().view().nodes().map(|node| node.address.clone()).collect();
+        let nodes = || self.peers.routing().view().nodes().map(|node| node.address.clone()).collect();
         send_to_nodes(&self.queue, nodes, |address| self.peers.link(address), stop).await;
     }
 
@@ -67,8 +67,8 @@ impl RefusedEventService {
     ) -> Result<v1::ListRefusedReply, Forbidden> {
         limit_sites(&mut request, caller)?;
 
-        let plan = self.peers.plan();
-        let nodes: Vec<Peer> = plan.view().nodes().map(Peer::of).collect();
+        let routing = self.peers.routing();
+        let nodes: Vec<Peer> = routing.view().nodes().map(Peer::of).collect();
         let deadline = Deadline::after(LIST_TIMEOUT);
         let calls = nodes.iter().map(|node| {
             let client = self.client(&node.address);
@@ -81,7 +81,7 @@ impl RefusedEventService {
             .zip(replies)
             .map(|(node, reply)| reply.map_err(|failure| format!("{} {}", node.id, failure.reason)));
         let mut merged = search::merge(&request, replies);
-        merged.missing.extend(plan.view().failed().iter().map(|node| format!("{node} failed")));
+        merged.missing.extend(routing.view().failed().iter().map(|node| format!("{node} failed")));
         Ok(merged)
     }
 
@@ -135,7 +135,7 @@ impl RefusedEventService {
     /// Tells a node which events count now, so that they are no longer listed.
     async fn unlist(&self, counted: Vec<bytes::Bytes>) {
         let request = v1::KeepRefusedRequest { counted, ..v1::KeepRefusedRequest::default() };
-        for node in self.peers.plan().view().nodes() {
+        for node in self.peers.routing().view().nodes() {
             let Ok(mut client) = self.client(&node.address) else { continue };
             let request = Deadline::after(LIST_TIMEOUT / 4).request(request.clone());
             if client.keep(request).await.is_ok() {

@@ -15,8 +15,8 @@ mod tests;
 pub(crate) use json::FlowJson;
 
 use crate::cluster::fanout::{Deadline, call_all};
-use crate::cluster::plan::Peer;
 use crate::cluster::regions::Regions;
+use crate::cluster::routing::Peer;
 use crate::health::{self, SampleWindow};
 use crate::metrics::CoordinatorMetrics;
 use crate::permit::Permit;
@@ -149,7 +149,7 @@ impl FlowPoller {
 
     /// Polls all nodes. `placed` caches the placement of the last view.
     async fn report(&self, placed: &mut Option<(Arc<View>, v1::PlacementReply)>) -> v1::Flow {
-        let view = Arc::clone(self.regions.own.peers.plan().view());
+        let view = Arc::clone(self.regions.own.peers.routing().view());
         let placement = match placed {
             Some((placed_view, placement)) if *placed_view == view => placement.clone(),
             _ => {

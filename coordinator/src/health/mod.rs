@@ -10,14 +10,16 @@ mod conditions;
 mod evidence;
 pub(crate) mod flow;
 pub(crate) mod format;
+pub(crate) mod region_differences;
 mod sample_window;
 mod visit;
 
 pub use conditions::CONDITIONS;
 pub use visit::{Probe, Unanswered, Visit};
 
-pub(crate) use sample_window::{CounterChange, OwnCounters, RecentChanges, SampleWindow};
+pub(crate) use sample_window::{CounterChange, RecentChanges, SampleWindow};
 
+use crate::metrics::OwnCounters;
 use evidence::{Cluster, Node};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -5,6 +5,7 @@
 //!
 //! Counters are compared only within the same incarnation of a node, so a restart does not look like a decrease.
 
+use crate::metrics::OwnCounters;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tidemark_proto::v1;
@@ -32,18 +33,6 @@ struct Sample {
 #[derive(Debug, Default)]
 pub(crate) struct SampleWindow {
     samples: VecDeque<Sample>,
-}
-
-/// Counters of the coordinator itself.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct OwnCounters {
-    pub(crate) posts: u64,
-    pub(crate) posts_unavailable: u64,
-    pub(crate) queries: u64,
-    pub(crate) queries_partial: u64,
-    pub(crate) queries_failed: u64,
-    pub(crate) queries_slow: u64,
-    pub(crate) subscriptions_refused: u64,
 }
 
 /// Changes of all counters over a period.
@@ -172,20 +161,6 @@ impl NodeChanges {
                 .find(|then| then.name == dropped.name)
                 .map_or(0, |then| then.count);
             self.gossip_dropped.entry(dropped.name.clone()).or_default().add(then, dropped.count, seconds);
-        }
-    }
-}
-
-impl OwnCounters {
-    fn since(self, before: Self) -> Self {
-        Self {
-            posts: self.posts - before.posts,
-            posts_unavailable: self.posts_unavailable - before.posts_unavailable,
-            queries: self.queries - before.queries,
-            queries_partial: self.queries_partial - before.queries_partial,
-            queries_failed: self.queries_failed - before.queries_failed,
-            queries_slow: self.queries_slow - before.queries_slow,
-            subscriptions_refused: self.subscriptions_refused - before.subscriptions_refused,
         }
     }
 }

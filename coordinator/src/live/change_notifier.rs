@@ -83,7 +83,7 @@ async fn follow(peers: Arc<Peers>, listeners: Arc<ChangeListeners>) {
     let mut streams: FuturesUnordered<BoxFuture<'static, String>> = FuturesUnordered::new();
     loop {
         let addresses: BTreeSet<String> =
-            peers.plan().view().nodes().map(|node| node.address.clone()).collect();
+            peers.routing().view().nodes().map(|node| node.address.clone()).collect();
         for address in &addresses {
             if followed.insert(address.clone()) {
                 let peers = Arc::clone(&peers);

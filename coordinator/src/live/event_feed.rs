@@ -6,9 +6,10 @@
 //! Each node returns the events that its journal got since the last call, for the shards of which it is the first reader. If a node fails or
 //! another node becomes the first reader, a search finds the events between the two.
 
+use super::Subscriptions;
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
-use crate::cluster::plan::Peer;
+use crate::cluster::routing::Peer;
 use crate::live::{SiteChanges, SubscriptionError};
 use crate::query::{CheckedSearch, QueryService, place_of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use std::time::Duration;
 use tidemark_model::query::StoredUrls;
 use tidemark_model::query::event_search::{EventCursor, MAX_EVENTS, NewestEvents};
 use tidemark_proto::v1;
+use tidemark_server::net::listener::RequestConnection;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 /// Shortest time between two calls.
@@ -53,6 +55,23 @@ pub(crate) struct EventFeed {
     /// End of the last search or call.
     polled: Instant,
     replied: Instant,
+}
+
+impl Subscriptions {
+    /// Opens a feed of the events that match a search.
+    pub(crate) fn follow_events(
+        &self,
+        checked: CheckedSearch,
+        connection: Option<&RequestConnection>,
+    ) -> Result<EventFeed, SubscriptionError> {
+        let changes = self.listen(&checked.search.site, connection)?;
+        Ok(EventFeed::new(
+            Arc::clone(&self.context.queries),
+            Arc::clone(&self.context.peers),
+            changes,
+            checked,
+        ))
+    }
 }
 
 impl EventFeed {
@@ -189,10 +208,10 @@ impl EventFeed {
     }
 
     fn current_readers(&self) -> Readers {
-        let plan = self.peers.plan();
+        let routing = self.peers.routing();
         let mut readers = Readers::new();
-        for shard in plan.shards() {
-            if let Some(reader) = plan.readers(shard).first() {
+        for shard in routing.shards() {
+            if let Some(reader) = routing.readers(shard).first() {
                 readers.entry(Peer::clone(reader)).or_default().push(shard);
             }
         }
@@ -202,7 +221,7 @@ impl EventFeed {
     /// Calls all readers, and keeps the places that they return.
     async fn call(&mut self) -> Vec<(Peer, Result<v1::ArrivalsReply, NodeFailure>)> {
         let deadline = Deadline::after(CALL_TIMEOUT);
-        let shard_count = self.peers.plan().shard_count();
+        let shard_count = self.peers.routing().shard_count();
         let calls = self.readers.iter().map(|(peer, shards)| {
             let client = self.peers.cluster(&peer.address);
             let request = deadline.request(v1::ArrivalsRequest {

@@ -80,7 +80,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// If too many subscriptions are open.
-    pub(crate) fn listen(
+    fn listen(
         &self,
         sites: &SiteSelection,
         connection: Option<&RequestConnection>,

@@ -4,6 +4,7 @@ pub(crate) mod answer_csv;
 pub(crate) mod answer_json;
 pub(crate) mod csv_writer;
 pub(crate) mod file_name;
+pub(crate) mod plan_json;
 pub(crate) mod readable;
 pub(crate) mod record_batches;
 pub(crate) mod stored_event_csv;

@@ -2,7 +2,7 @@
 //!
 //! Owns: the rounds and their time limits, and checking replies.
 //! Does not own: failover between nodes (`scheduler`, `round`), the need for a census and its result (`cardinality`), merging
-//! (`merge`).
+//! (`query`).
 //!
 //! 1. One node per shard is asked for a partial. Nearly always this round is the only one.
 //! 2. If all nodes together may have more values of a dimension than the limit, the nodes whose replies count are asked for the
@@ -27,7 +27,7 @@ use super::round::{FanoutRound, NodeReply, ReplyData, RoundResult};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
 use crate::cluster::fanout::{Deadline, NodeFailure, NodeRefusal};
 use crate::cluster::peers::Peers;
-use crate::cluster::plan::{Peer, ReadPlan};
+use crate::cluster::routing::{Peer, ReadRouting};
 use crate::metrics::CoordinatorMetrics;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -38,6 +38,7 @@ use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Partial, PartialFacts};
 use tidemark_proto::v1;
+use tidemark_server::explain::Step;
 use tidemark_server::work;
 
 pub(super) struct PartialCollector<'a> {
@@ -58,7 +59,7 @@ pub(super) struct PartialCollector<'a> {
 impl PartialCollector<'_> {
     /// Runs all rounds that the query needs.
     pub(super) async fn run(&self) -> Result<CollectedPartials, AnswerError> {
-        let first = self.first_round().await;
+        let first = Step::new("ask the nodes").run(self.first_round()).await;
         if !self.query.is_part() {
             for &latency in &first.latencies {
                 self.latencies.record(latency);
@@ -70,11 +71,14 @@ impl PartialCollector<'_> {
             let mut query = Query::clone(self.query);
             query.has_spread_urls = true;
             let query = Arc::new(query);
-            return Box::pin(PartialCollector { query: &query, cache: None, ..*self }.run()).await;
+            let again = PartialCollector { query: &query, cache: None, ..*self };
+            return Step::new("start again: the site has several spellings").run(Box::pin(again.run())).await;
         }
         if self.shares_totals() && !collected.agree_on_history() {
             let CollectedPartials { replies, missing } =
-                self.last_round(&[], &readers_of(&collected.replies)).await?;
+                Step::new("ask again: nodes disagree about old days")
+                    .run(self.last_round(&[], &readers_of(&collected.replies)))
+                    .await?;
             collected.replies = replies;
             collected.missing.extend(missing);
         }
@@ -87,14 +91,18 @@ impl PartialCollector<'_> {
         let before = participants.len();
         let mut cutoffs = Vec::new();
         for dimensions in contested.chunks(cardinality::dimensions_per_census(self.value_limit)) {
-            let census = self.census_round(dimensions, &participants).await;
+            let census = Step::new("count the values of dimensions")
+                .run(self.census_round(dimensions, &participants))
+                .await;
             participants = readers_of(&census.replies);
             collected.missing.extend(census.missing);
             cutoffs.extend(self.cutoffs(dimensions, census.replies).await);
         }
         // A partial must go as well if one of its shards took no part in the census.
         if !cutoffs.is_empty() || participants.len() < before {
-            let CollectedPartials { replies, missing } = self.last_round(&cutoffs, &participants).await?;
+            let CollectedPartials { replies, missing } = Step::new("ask again with the limit on values")
+                .run(self.last_round(&cutoffs, &participants))
+                .await?;
             collected.replies = replies;
             collected.missing.extend(missing);
         }
@@ -115,7 +123,8 @@ impl PartialCollector<'_> {
     /// Asks for partials of all shards. Waits until the deadline, but only for half of the time if the shards that answered must be
     /// asked again anyway. Otherwise one shard without a reply would use up the time of all others.
     async fn first_round(&self) -> RoundResult<NodePartial> {
-        let scheduler = |plan: &ReadPlan| FanoutScheduler::for_all_shards(plan, self.timing(self.deadline));
+        let scheduler =
+            |routing: &ReadRouting| FanoutScheduler::for_all_shards(routing, self.timing(self.deadline));
         let half = self.deadline.half();
         let send = |request: &ShardRequest| self.request_partial(request, &[], self.shares_totals());
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
@@ -147,7 +156,8 @@ impl PartialCollector<'_> {
     ) -> RoundResult<Vec<BottomKSketch>> {
         // Half of the time is reserved for the last round, even if a shard does not answer.
         let half = self.deadline.half();
-        let scheduler = |plan: &ReadPlan| FanoutScheduler::for_shards(plan, participants, self.timing(half));
+        let scheduler =
+            |routing: &ReadRouting| FanoutScheduler::for_shards(routing, participants, self.timing(half));
         let send = |request: &ShardRequest| self.request_census(request, dimensions, half);
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
         round.run_until(half.at()).await;
@@ -179,7 +189,7 @@ impl PartialCollector<'_> {
         participants: &BTreeMap<u32, Arc<Peer>>,
     ) -> Result<CollectedPartials, AnswerError> {
         let timing = self.timing(self.deadline);
-        let scheduler = |plan: &ReadPlan| FanoutScheduler::for_shards(plan, participants, timing);
+        let scheduler = |routing: &ReadRouting| FanoutScheduler::for_shards(routing, participants, timing);
         let send = |request: &ShardRequest| self.request_partial(request, cutoffs, false);
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
         round.run_until(self.deadline.at()).await;
@@ -210,17 +220,18 @@ impl PartialCollector<'_> {
             live: self.cache.is_some(),
             known_version: cached.as_ref().map_or(0, |cached| cached.reply.version),
             measures: self.measures.to_vec(),
-            nodes: self.peers.plan().settled_nodes().to_vec(),
+            nodes: self.peers.routing().settled_nodes().to_vec(),
             shares_totals,
             stored_urls: self.query.stored_urls.to_wire(),
             derived_order: self.query.derived_order_to_wire(),
             has_spread_urls: self.query.has_spread_urls,
-            explain: false,
+            explain: Step::current().is_recorded(),
         });
         let ShardRequest { peer, shards, .. } = request.clone();
         let query = Arc::clone(self.query);
         async move {
             let mut reply = client?.query_partial(message).await?.into_inner();
+            record_plan(&mut reply);
             reply.answered.sort_unstable();
             // Shards that are included twice, or were not requested, cannot be taken out of the partial.
             let is_unique = reply.answered.is_sorted_by(|a, b| a < b);
@@ -276,6 +287,19 @@ impl PartialCollector<'_> {
         }
         .boxed()
     }
+}
+
+/// Moves the steps of a node into the current step.
+fn record_plan(reply: &mut v1::PartialReply) {
+    let step = Step::current();
+    if !step.is_recorded() {
+        return;
+    }
+    if reply.plan.is_empty() {
+        Step::new("no plan").note("this node is older than 0.4.0; the sums lack its rows and bytes");
+    }
+    step.attach(std::mem::take(&mut reply.plan));
+    step.count("bytes of reply", reply.encoded_len() as u64);
 }
 
 /// Returns the node that answered for each shard.

@@ -9,7 +9,7 @@ use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
 use super::stored_urls::UrlQuestion;
 use super::{AnswerError, QueryService, missing};
 use crate::cluster::fanout::{Deadline, NodeFailure};
-use crate::cluster::plan::ReadPlan;
+use crate::cluster::routing::ReadRouting;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
@@ -44,8 +44,8 @@ impl QueryService {
         let site = request.site.clone();
         let timezone = request.timezone.clone();
         let query = v1::Query { site, timezone, ..v1::Query::default() };
-        let calendar = parse_calendar(&with_site_calendar(&query, &self.calendars))?;
-        let search = EventSearch::parse(request, &self.schema, &calendar, self.clock.now())?;
+        let calendar = parse_calendar(&with_site_calendar(&query, &self.settings.calendars))?;
+        let search = EventSearch::parse(request, &self.settings.schema, &calendar, self.clock.now())?;
         let permitted = match &search.site {
             SiteSelection::One(site) => caller.may(Scope::Events, site),
             SiteSelection::All => caller.may_for_all_sites(Scope::Events),
@@ -70,12 +70,12 @@ impl QueryService {
         caller_timeout: Option<Duration>,
     ) -> Result<v1::EventsReply, AnswerError> {
         let _permits = self.admit_for(checked.search.site.name())?;
-        let timeout = self.timeout.max(TIMEOUT);
+        let timeout = self.settings.timeout.max(TIMEOUT);
         let deadline = Deadline::after(caller_timeout.map_or(timeout, |caller| caller.min(timeout)));
         let (stored_urls, unknown_urls) = self.look_up_urls(&checked.search, deadline).await?;
         // A search can take seconds, so the latencies of queries say nothing about a slow node.
         let timing = FanoutTiming { hedge_delay: deadline.remaining(), until: deadline.at() };
-        let scheduler = |plan: &ReadPlan| FanoutScheduler::for_all_shards(plan, timing);
+        let scheduler = |routing: &ReadRouting| FanoutScheduler::for_all_shards(routing, timing);
         let send =
             |request: &ShardRequest| self.request_events(request, &checked.wire, &stored_urls, deadline);
         let mut round = FanoutRound::new(&self.peers, &self.metrics, scheduler, send);
@@ -84,7 +84,7 @@ impl QueryService {
         match collected.refusal {
             Some(refusal) => Err(refused(refusal)),
             None => {
-                let mut missing = missing::shard_entries(&self.peers.plan(), &collected.missing);
+                let mut missing = missing::shard_entries(&self.peers.routing(), &collected.missing);
                 missing.extend(unknown_urls);
                 let replies = collected.replies.into_iter().map(|reply| reply.content).collect();
                 Ok(self.merge_events(checked, replies, missing))
@@ -117,7 +117,7 @@ impl QueryService {
         mut missing: Vec<v1::Missing>,
     ) -> v1::EventsReply {
         let CheckedSearch { search, timezone, .. } = checked;
-        let plan = self.peers.plan();
+        let routing = self.peers.routing();
         let mut newest = NewestEvents::new(search.limit);
         let mut searched_from_ms = search.from.as_unix_ms();
         let mut gaps = BTreeSet::new();
@@ -132,8 +132,8 @@ impl QueryService {
                 }
             }
         }
-        missing.extend(missing::node_entry(&plan, &failed, search.to, self.clock.now()));
-        missing.extend(gaps.into_iter().map(|reason| plan.missing_entry(String::new(), 0, reason)));
+        missing.extend(missing::node_entry(&routing, &failed, search.to, self.clock.now()));
+        missing.extend(gaps.into_iter().map(|reason| routing.missing_entry(String::new(), 0, reason)));
         // Older events of one node could have newer ones of another node before them.
         newest.remove_before(searched_from_ms);
         let is_full = newest.is_full();
@@ -162,8 +162,8 @@ impl QueryService {
         let message = deadline.request(v1::LocalEventsRequest {
             search: Some(search.clone()),
             shards: request.shards.clone(),
-            shard_count: self.shard_count,
-            nodes: self.peers.plan().settled_nodes().to_vec(),
+            shard_count: self.settings.shard_count,
+            nodes: self.peers.routing().settled_nodes().to_vec(),
             time_ms: allowed.as_millis() as u32,
             stored_urls: stored_urls.to_wire(),
         });

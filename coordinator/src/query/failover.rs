@@ -15,6 +15,7 @@ use tidemark_model::query::SiteSelection;
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
 use tidemark_server::access::Caller;
+use tidemark_server::explain::Step;
 
 /// Returns true if the nodes of another region have answered. They report no changes to this coordinator.
 pub(crate) fn is_from_other_region(answer: &v1::Answer) -> bool {
@@ -32,7 +33,7 @@ fn completeness(answer: &v1::Answer) -> (bool, u32, u64) {
 impl QueryService {
     /// Returns the time to wait for the own region: none, if it has no node and another region can answer.
     pub(super) fn own_timeout(&self, sites: &SiteSelection, timeout: Duration) -> Duration {
-        let has_nodes = self.peers.plan().view().nodes().next().is_some();
+        let has_nodes = self.peers.routing().view().nodes().next().is_some();
         if has_nodes || self.regions.reachable_for(sites).is_empty() { timeout } else { Duration::ZERO }
     }
 
@@ -51,11 +52,18 @@ impl QueryService {
             return best;
         }
         for region in self.regions.reachable_for(sites) {
-            let Ok(mut answer) = answer_from(region.peers).await else { continue };
+            let step = Step::new(format_args!("ask region {}", region.name));
+            let answer = step.run(answer_from(region.peers)).await;
+            let Ok(mut answer) = answer.inspect_err(|error| step.note(format_args!("failed: {error}")))
+            else {
+                continue;
+            };
+            step.note("not used: no more complete");
             if completeness(&answer) > completeness(&best) {
                 let facts = answer.facts.get_or_insert_default();
                 facts.region = region.name;
                 facts.instead_of.clone_from(own_name);
+                step.note("replaces the partial answer above");
                 best = answer;
             }
             if is_complete(&best) {

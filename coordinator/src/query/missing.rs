@@ -1,29 +1,94 @@
 //! Entries for missing data in the facts of an answer.
 //!
-//! Owns: the entries for shards without a reply.
+//! Owns: the entries for shards without a reply, and for nodes that disagree.
 //! Does not own: the set of these shards (`scheduler`), events that a node may lack (the node tells it with its reply).
 
+use super::node_partial::CollectedPartials;
 use super::scheduler::MissingShard;
-use crate::cluster::plan::{NO_NODES, ReadPlan};
+use crate::cluster::routing::{NO_NODES, ReadRouting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::event::DEFAULT_ACCEPT_LATE;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::query::Query;
+use tidemark_model::query::partial::PartialFacts;
 use tidemark_proto::v1;
 
 /// Maximum age of data that is only in memory and journals. It equals the default age up to which late events are accepted.
 /// Older data is committed.
 const MAX_UNCOMMITTED_AGE: Duration = DEFAULT_ACCEPT_LATE;
 
+/// Makes an answer partial if there is a reason.
+pub(super) fn add(answer: &mut v1::Answer, missing: Option<v1::Missing>) {
+    if let Some(missing) = missing {
+        let facts = answer.facts.get_or_insert_default();
+        facts.complete = false;
+        facts.missing.push(missing);
+    }
+}
+
+/// Notes the gaps that no single node can see.
+pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials, query: &Query) {
+    if !collected.agree_on_history() && facts.gaps.is_empty() {
+        facts.note_gap(
+            "an old day is being merged into its month, and nodes disagree about it; ask again".to_owned(),
+        );
+    }
+    if !collected.agree_on_folded_values() {
+        facts.note_gap("a day with too many values is being compacted; ask again".to_owned());
+    }
+    if collected.missing.contains_key(&0) && facts.history_digest != 0 {
+        facts.note_gap(
+            "the first shard is missing, and with it any totals of whole sites for old days".to_owned(),
+        );
+    }
+    if let Some(derived) = query.derived_order {
+        let node_limit = query.to_node_wire().limit as usize;
+        let mut by_sums = collected.replies.iter().filter(|reply| !reply.content.reply.has_derived_order);
+        if let Some(reply) = by_sums.find(|reply| reply.content.partial.has_step_with(node_limit)) {
+            let gap = format!("{} cannot order all rows by {}: upgrade it", reply.peer, derived.name);
+            facts.note_gap(gap);
+        }
+    }
+}
+
+/// Adds the answered shards, and the missing shards and nodes. `to` is the end of the query's range.
+pub(super) fn note_shards(
+    facts: &mut v1::Facts,
+    collected: &CollectedPartials,
+    routing: &ReadRouting,
+    to: EventTime,
+    now: EventTime,
+) {
+    let mut answered = 0;
+    let mut missing_nodes = BTreeSet::new();
+    for reply in &collected.replies {
+        answered += reply.answered.len();
+        missing_nodes.extend(reply.content.reply.missing_nodes.iter().cloned());
+    }
+    let shards = answered + collected.missing.len();
+    assert_eq!(shards, routing.shard_count() as usize, "every shard counts once, or is missing");
+    let mut missing = shard_entries(routing, &collected.missing);
+    missing.extend(node_entry(routing, &missing_nodes, to, now));
+    missing.append(&mut facts.missing);
+    facts.complete = missing.is_empty();
+    facts.shards_asked = routing.shard_count();
+    facts.shards_answered = answered as u32;
+    facts.missing = missing;
+}
+
 /// Returns an entry per node and reason.
-pub(super) fn shard_entries(plan: &ReadPlan, missing: &BTreeMap<u32, MissingShard>) -> Vec<v1::Missing> {
+pub(super) fn shard_entries(
+    routing: &ReadRouting,
+    missing: &BTreeMap<u32, MissingShard>,
+) -> Vec<v1::Missing> {
     let mut counts: BTreeMap<&MissingShard, usize> = BTreeMap::new();
     for shard in missing.values() {
         *counts.entry(shard).or_default() += 1;
     }
     let entry = |(shard, count): (&MissingShard, usize)| {
         let (node, reason) = match shard {
-            MissingShard::NoReader if plan.view().nodes().next().is_none() => {
+            MissingShard::NoReader if routing.view().nodes().next().is_none() => {
                 ("no node".to_owned(), NO_NODES.to_owned())
             }
             MissingShard::NoReader => {
@@ -31,7 +96,7 @@ pub(super) fn shard_entries(plan: &ReadPlan, missing: &BTreeMap<u32, MissingShar
             }
             MissingShard::Failed { peer, reason } => (peer.to_string(), reason.to_string()),
         };
-        plan.missing_entry(node, count, reason)
+        routing.missing_entry(node, count, reason)
     };
     counts.into_iter().map(entry).collect()
 }
@@ -39,16 +104,16 @@ pub(super) fn shard_entries(plan: &ReadPlan, missing: &BTreeMap<u32, MissingShar
 /// Returns an entry for the nodes that members of version 0.1 miss, if there are as many of them as a shard has owners. Then a block may exist
 /// on these nodes only. Returns `None` if the whole range up to `to` is committed.
 pub(super) fn node_entry(
-    plan: &ReadPlan,
+    routing: &ReadRouting,
     missing_nodes: &BTreeSet<String>,
     to: EventTime,
     now: EventTime,
 ) -> Option<v1::Missing> {
     let is_committed = to <= now.minus(MAX_UNCOMMITTED_AGE);
-    if missing_nodes.len() < usize::from(plan.replication().get()) || is_committed {
+    if missing_nodes.len() < usize::from(routing.replication().get()) || is_committed {
         return None;
     }
     let names: Vec<&str> = missing_nodes.iter().map(String::as_str).collect();
     let reason = "failed, or stopped without a handover: some events may be missing until they return";
-    Some(plan.missing_entry(names.join(", "), 0, reason.to_owned()))
+    Some(routing.missing_entry(names.join(", "), 0, reason.to_owned()))
 }

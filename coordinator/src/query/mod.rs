@@ -1,8 +1,8 @@
 //! Answers queries.
 //!
-//! Owns: the limit on concurrent queries, checking a query, and counting its outcome.
+//! Owns: the limit on concurrent queries, checking a query, merging its partials, and counting its outcome.
 //! Does not own: collecting partials (`collector`; one round: `round`; failover: `scheduler`), the limit on dimension values
-//! (`cardinality`), merging (`merge`), the entries for missing data (`missing`), asking other regions (`failover`).
+//! (`cardinality`), repeated queries (`refresh`), the entries for missing data (`missing`), asking other regions (`failover`).
 
 mod cardinality;
 mod collector;
@@ -10,12 +10,13 @@ mod error;
 mod event_search;
 mod failover;
 mod latency;
-mod merge;
 mod missing;
 mod node_partial;
 mod partial_cache;
+mod probe;
 pub mod quotas;
 mod receipts;
+mod refresh;
 mod round;
 mod scheduler;
 pub(crate) mod similar_sites;
@@ -31,14 +32,13 @@ pub use partial_cache::RefreshCache;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::cluster::regions::Regions;
-use crate::config::CoordinatorConfig;
 use crate::metrics::{CoordinatorMetrics, query_outcome};
 use collector::PartialCollector;
 use futures::FutureExt as _;
 use latency::LatencyTracker;
 use node_partial::CollectedPartials;
 use partial_cache::PartialCache;
-use quotas::{QuotaPermit, QuotaTracker};
+use quotas::{QuotaPermit, QuotaTracker, SiteQuotas};
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -46,11 +46,14 @@ use std::time::Duration;
 use tidemark_model::data::calendar::{Calendar, SiteCalendars};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::query::answer::answer;
 use tidemark_model::query::derived::DerivedQuery;
+use tidemark_model::query::partial::Partial;
 use tidemark_model::query::{Query, QueryError, SiteSelection, with_site_calendar};
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller, Forbidden};
+use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
 use tidemark_server::work;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -63,18 +66,24 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Permits for concurrent queries, and of the site's quota.
 type QueryPermits = (OwnedSemaphorePermit, QuotaPermit);
 
+/// The settings of a coordinator that concern queries.
+pub(crate) struct QuerySettings {
+    pub(crate) schema: Arc<Schema>,
+    pub(crate) shard_count: u32,
+    pub(crate) dimension_values: u32,
+    pub(crate) calendars: SiteCalendars,
+    pub(crate) timeout: Duration,
+    pub(crate) max_queries: NonZeroUsize,
+    pub(crate) site_quotas: SiteQuotas,
+}
+
 /// Answers queries. Apart from quotas and the latencies of nodes, it keeps no state between queries.
 pub(crate) struct QueryService {
+    settings: QuerySettings,
     regions: Arc<Regions>,
     /// Nodes of the own region.
     peers: Arc<Peers>,
     clock: Arc<dyn Clock>,
-    schema: Arc<Schema>,
-    shard_count: u32,
-    dimension_values: u32,
-    calendars: SiteCalendars,
-    timeout: Duration,
-    max_queries: NonZeroUsize,
     busy_log: LogThrottle,
     panic_log: LogThrottle,
     permits: Arc<Semaphore>,
@@ -86,7 +95,7 @@ pub(crate) struct QueryService {
 
 impl QueryService {
     pub(crate) fn new(
-        config: &CoordinatorConfig,
+        settings: QuerySettings,
         regions: Arc<Regions>,
         clock: Arc<dyn Clock>,
         metrics: CoordinatorMetrics,
@@ -97,18 +106,13 @@ impl QueryService {
             regions,
             clock,
             access,
-            schema: Arc::clone(&config.schema),
-            shard_count: config.shards.get(),
-            dimension_values: config.dimension_values,
-            calendars: config.calendars.clone(),
-            timeout: config.query_timeout,
-            max_queries: config.max_queries,
             busy_log: LogThrottle::default(),
             panic_log: LogThrottle::default(),
-            permits: Arc::new(Semaphore::new(config.max_queries.get())),
-            quotas: Arc::new(QuotaTracker::new(config.site_quotas.clone())),
+            permits: Arc::new(Semaphore::new(settings.max_queries.get())),
+            quotas: Arc::new(QuotaTracker::new(settings.site_quotas.clone())),
             latencies: LatencyTracker::default(),
             metrics,
+            settings,
         }
     }
 
@@ -120,7 +124,7 @@ impl QueryService {
         caller_timeout: Option<Duration>,
     ) -> Result<v1::Answer, AnswerError> {
         let start = Instant::now();
-        let derived = DerivedQuery::of(query, &self.schema);
+        let derived = DerivedQuery::of(query, &self.settings.schema);
         let answer = match self.try_answer(query, caller, caller_timeout).await {
             Ok(answer) => Ok(finish(derived, answer).await),
             error => error,
@@ -136,6 +140,20 @@ impl QueryService {
         answer
     }
 
+    /// Answers a query, and reports its steps. The route must require a token for all sites: sites share files, so the number and size of
+    /// files, and even the choice of a strategy, show the traffic of other sites.
+    pub(crate) async fn explain(
+        &self,
+        query: &v1::Query,
+        caller: &Caller,
+        caller_timeout: Option<Duration>,
+    ) -> Result<v1::Explanation, AnswerError> {
+        let root = Step::root();
+        let answering = Box::pin(self.answer(query, caller, caller_timeout));
+        let answer = root.run(async { Step::new("query").run(answering).await }).await?;
+        Ok(v1::Explanation { answer: Some(answer), plan: root.to_wire() })
+    }
+
     async fn try_answer(
         &self,
         query: &v1::Query,
@@ -145,7 +163,8 @@ impl QueryService {
         let query = Arc::new(self.parse(query)?);
         self.authorize(&query, caller)?;
         let permits = Arc::new(self.admit_for(query.site.name())?);
-        let timeout = if query.is_part() { self.timeout.max(EXPORT_TIMEOUT) } else { self.timeout };
+        let timeout =
+            if query.is_part() { self.settings.timeout.max(EXPORT_TIMEOUT) } else { self.settings.timeout };
         let timeout = caller_timeout.map_or(timeout, |caller| caller.min(timeout));
         let own = self
             .answer_from(&self.peers, &query, self.own_timeout(&query.site, timeout), Some(&permits))
@@ -173,7 +192,7 @@ impl QueryService {
         let probe = query.versus_probe().map(Arc::new);
         let answering = self.collector(peers, query, &measures, deadline, None);
         let probing = probe.as_ref().map(|probe| self.collector(peers, probe, &measures, deadline, None));
-        let (collected, probed) = collect(answering, probing).await?;
+        let (collected, probed) = probe::collect(answering, probing).await?;
         if permits.is_some() {
             let probed_rows = probed.as_ref().map_or(0, CollectedPartials::rows_scanned);
             self.quotas.charge(
@@ -183,80 +202,13 @@ impl QueryService {
             );
         }
         let mut answer = self.merge(peers, collected, Arc::clone(query), permits.cloned()).await?;
-        merge::add_missing(&mut answer, unknown_urls);
+        missing::add(&mut answer, unknown_urls);
         self.with_probe(peers, answer, query, probe.zip(probed)).await
-    }
-
-    /// Adds the earlier numbers of the open bucket to an answer, if there are any.
-    async fn with_probe(
-        &self,
-        peers: &Peers,
-        mut answer: v1::Answer,
-        query: &Arc<Query>,
-        probed: Option<(Arc<Query>, CollectedPartials)>,
-    ) -> Result<v1::Answer, AnswerError> {
-        let Some((probe, collected)) = probed else { return Ok(answer) };
-        let bytes = collected.bytes();
-        let probed = self.merge(peers, collected, probe, None).await?;
-        let query = Arc::clone(query);
-        let adding = work::run_sized(bytes, move || {
-            merge::add_probe(&mut answer, probed, &query);
-            answer
-        });
-        Ok(adding.await)
-    }
-
-    /// Answers a query that is repeated. Nodes without changes since the partials in `cache` do not send them again. Returns `None` if
-    /// the answer is the same as the last one.
-    pub(crate) async fn refresh(
-        &self,
-        query: &v1::Query,
-        cache: &mut RefreshCache,
-    ) -> Result<Option<v1::Answer>, AnswerError> {
-        let derived = DerivedQuery::of(query, &self.schema);
-        let asked = Arc::new(self.parse(query)?);
-        let deadline = Deadline::after(self.own_timeout(&asked.site, self.timeout));
-        let (query, unknown_urls) =
-            self.with_stored_urls(&self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
-        let probe = query.versus_probe().map(Arc::new);
-        cache.answer.set_query(&query);
-        cache.probe.set_query(probe.as_ref().unwrap_or(&query));
-        let measures = self.measure_definitions(&query);
-        let answering = self.collector(&self.peers, &query, &measures, deadline, Some(&cache.answer));
-        let probing = probe
-            .as_ref()
-            .map(|probe| self.collector(&self.peers, probe, &measures, deadline, Some(&cache.probe)));
-        let (collected, probed) = collect(answering, probing).await?;
-        let can_differ = cache.answer.update(&collected, &self.peers.plan());
-        if let Some(probed) = &probed {
-            cache.probe.update(probed, &self.peers.plan());
-        }
-        if unknown_urls.is_some() {
-            // The next answer may be complete with the same partials.
-            cache.answer = PartialCache::default();
-        }
-        // The earlier numbers of the open bucket grow with time alone.
-        if !can_differ && probed.is_none() && unknown_urls.is_none() {
-            return Ok(None);
-        }
-        let mut own = self.merge(&self.peers, collected, Arc::clone(&query), None).await?;
-        merge::add_missing(&mut own, unknown_urls);
-        let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
-        let elsewhere = |peers: Arc<Peers>| {
-            let query = &asked;
-            async move { self.answer_from(&peers, query, self.timeout, None).await }
-        };
-        let answer = self.most_complete(own, &query.site, elsewhere).await;
-        if is_from_other_region(&answer) {
-            // Unchanged partials of the own nodes say nothing about this answer.
-            *cache = RefreshCache::default();
-        }
-        Ok(Some(finish(derived, answer).await))
     }
 
     /// Returns the definitions of the query's measures, as the schema spells them. `active` is the same in every schema, and left out.
     fn measure_definitions(&self, query: &Query) -> Vec<String> {
-        let measures = query.columns.iter().filter_map(|column| self.schema.measure(&column.name));
+        let measures = query.columns.iter().filter_map(|column| self.settings.schema.measure(&column.name));
         measures.map(ToString::to_string).collect()
     }
 
@@ -272,8 +224,8 @@ impl QueryService {
             peers,
             query,
             measures,
-            shard_count: self.shard_count,
-            value_limit: self.dimension_values,
+            shard_count: self.settings.shard_count,
+            value_limit: self.settings.dimension_values,
             deadline,
             latencies: &self.latencies,
             metrics: &self.metrics,
@@ -281,6 +233,7 @@ impl QueryService {
         }
     }
 
+    /// Merges the partials into an answer.
     async fn merge(
         &self,
         peers: &Peers,
@@ -289,31 +242,41 @@ impl QueryService {
         permits: Option<Arc<QueryPermits>>,
     ) -> Result<v1::Answer, AnswerError> {
         self.metrics.query_shards_missing.add(collected.missing.len() as u64);
-        let plan = peers.plan();
+        let routing = peers.routing();
         let clock = Arc::clone(&self.clock);
         // Rows without events have no size in a partial.
         let bytes = if query.fill { usize::MAX } else { collected.bytes() };
         let merging = work::run_sized(bytes, move || {
             // Held until the work is done, even if the caller has disconnected.
             let _permits = permits;
-            merge::answer(&plan, collected, &query, clock.as_ref())
+            let mut merged = Partial::new(&query);
+            merged.merge_all(collected.replies.iter().map(|reply| reply.content.partial.as_ref()));
+            missing::note_gaps(&mut merged.facts, &collected, &query);
+            // Read after the nodes replied, because their newest event may be younger than the query.
+            let now = clock.now();
+            let mut answer = answer(merged.checked()?, &query, now);
+            missing::note_shards(answer.facts.get_or_insert_default(), &collected, &routing, query.to, now);
+            Ok(answer)
         });
         // A panic must not close the connection, which other queries share.
-        let merged = AssertUnwindSafe(merging).catch_unwind().await.map_err(|_| {
-            if let Some(left_out) = self.panic_log.due() {
-                tracing::error!(left_out, "merging an answer panicked");
-            }
-            AnswerError::Failed
-        });
-        Ok(merged??)
+        let merged = AssertUnwindSafe(Step::new("merge the replies").run(merging))
+            .catch_unwind()
+            .await
+            .map_err(|_| {
+                if let Some(left_out) = self.panic_log.due() {
+                    tracing::error!(left_out, "merging an answer panicked");
+                }
+                AnswerError::Failed
+            });
+        merged?
     }
 
     /// Checks a query against the schema, and resolves its relative times. Derived measures are replaced by their inputs.
     pub(crate) fn parse(&self, query: &v1::Query) -> Result<Query, QueryError> {
-        let query = with_site_calendar(query, &self.calendars);
-        let derived = DerivedQuery::of(&query, &self.schema);
+        let query = with_site_calendar(query, &self.settings.calendars);
+        let derived = DerivedQuery::of(&query, &self.settings.schema);
         let inputs = derived.as_ref().map_or(&query, |derived| &derived.inputs);
-        let mut query = Query::parse(inputs, &self.schema, self.clock.now())?;
+        let mut query = Query::parse(inputs, &self.settings.schema, self.clock.now())?;
         query.derived_order = derived.and_then(|derived| derived.order);
         self.regions.check_site(&query.site)?;
         Ok(query)
@@ -329,7 +292,7 @@ impl QueryService {
     }
 
     pub(crate) fn calendar(&self, site: &str) -> Calendar {
-        self.calendars.of(site)
+        self.settings.calendars.of(site)
     }
 
     pub(crate) fn now(&self) -> EventTime {
@@ -348,17 +311,19 @@ impl QueryService {
         permit.map_err(|_| {
             if let Some(left_out) = self.busy_log.due() {
                 tracing::warn!(
-                    max_queries = self.max_queries,
+                    max_queries = self.settings.max_queries,
                     left_out,
                     "refused a query: max_queries reached"
                 );
             }
-            AnswerError::Busy { max: self.max_queries }
+            AnswerError::Busy { max: self.settings.max_queries }
         })
     }
 
     pub(crate) fn deadline(&self, caller_timeout: Option<Duration>) -> Deadline {
-        Deadline::after(caller_timeout.map_or(self.timeout, |timeout| timeout.min(self.timeout)))
+        Deadline::after(
+            caller_timeout.map_or(self.settings.timeout, |timeout| timeout.min(self.settings.timeout)),
+        )
     }
 }
 
@@ -370,18 +335,4 @@ async fn finish(derived: Option<DerivedQuery>, answer: v1::Answer) -> v1::Answer
         }
         None => answer,
     }
-}
-
-/// Collects the partials of a query and of its probe at the same time.
-async fn collect(
-    answering: PartialCollector<'_>,
-    probing: Option<PartialCollector<'_>>,
-) -> Result<(CollectedPartials, Option<CollectedPartials>), AnswerError> {
-    let probing = async {
-        match &probing {
-            Some(probing) => probing.run().await.map(Some),
-            None => Ok(None),
-        }
-    };
-    tokio::try_join!(answering.run(), probing)
 }

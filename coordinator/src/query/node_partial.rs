@@ -51,7 +51,7 @@ impl CollectedPartials {
         self.replies.iter().map(|reply| reply.content.bytes).sum()
     }
 
-    /// Returns the number of rollup rows that the nodes scanned.
+    /// Returns the number of rows that the nodes scanned.
     pub(super) fn rows_scanned(&self) -> u64 {
         let rows = self.replies.iter().map(|reply| reply.content.partial.facts.rows_scanned);
         rows.fold(0, u64::saturating_add)

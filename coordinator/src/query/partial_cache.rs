@@ -6,7 +6,7 @@
 use super::node_partial::{CollectedPartials, NodePartial};
 use super::round::NodeReply;
 use super::scheduler::ShardRequest;
-use crate::cluster::plan::ReadPlan;
+use crate::cluster::routing::ReadRouting;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidemark_model::cluster::member::View;
@@ -62,7 +62,7 @@ impl PartialCache {
     }
 
     /// Caches the partials of a new answer. Returns `true` if the answer can differ from the last one.
-    pub(super) fn update(&mut self, collected: &CollectedPartials, plan: &ReadPlan) -> bool {
+    pub(super) fn update(&mut self, collected: &CollectedPartials, routing: &ReadRouting) -> bool {
         self.partials.clear();
         let mut versions = Vec::new();
         for NodeReply { peer, requested, content, .. } in &collected.replies {
@@ -80,7 +80,7 @@ impl PartialCache {
         versions.sort_unstable();
         // Version 0 means that the node cannot detect changes.
         let is_known = versions.iter().all(|(.., version, _)| *version != 0) && collected.missing.is_empty();
-        let inputs = is_known.then(|| AnswerInputs { versions, view: Arc::clone(plan.view()) });
+        let inputs = is_known.then(|| AnswerInputs { versions, view: Arc::clone(routing.view()) });
         let can_differ = inputs.is_none() || inputs != self.last_inputs;
         self.last_inputs = inputs;
         can_differ

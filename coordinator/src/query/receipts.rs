@@ -9,7 +9,7 @@ use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
 use super::{AnswerError, QueryService, missing};
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
-use crate::cluster::plan::ReadPlan;
+use crate::cluster::routing::ReadRouting;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -47,7 +47,7 @@ impl QueryService {
         deadline: Deadline,
     ) -> Result<ClusterReceipts, AnswerError> {
         let timing = FanoutTiming { hedge_delay: deadline.remaining() / 2, until: deadline.at() };
-        let scheduler = |plan: &ReadPlan| FanoutScheduler::for_all_shards(plan, timing);
+        let scheduler = |routing: &ReadRouting| FanoutScheduler::for_all_shards(routing, timing);
         let send = |request: &ShardRequest| request_receipts(peers, request, wire, deadline);
         let mut round = FanoutRound::new(peers, &self.metrics, scheduler, send);
         round.run_until(deadline.at()).await;
@@ -55,11 +55,12 @@ impl QueryService {
         if let Some(refusal) = collected.refusal {
             return Err(refused(refusal));
         }
-        let plan = peers.plan();
-        let mut missing = missing::shard_entries(&plan, &collected.missing);
+        let routing = peers.routing();
+        let mut missing = missing::shard_entries(&routing, &collected.missing);
         let mut sums: BTreeMap<(u32, String), v1::Receipt> = BTreeMap::new();
         for NodeReply { peer, content, .. } in collected.replies {
-            missing.extend(content.gaps.into_iter().map(|gap| plan.missing_entry(peer.to_string(), 0, gap)));
+            missing
+                .extend(content.gaps.into_iter().map(|gap| routing.missing_entry(peer.to_string(), 0, gap)));
             for receipt in content.receipts {
                 let key = (receipt.bucket_start_s, receipt.site.clone());
                 sums.entry(key).and_modify(|sum| add(sum, &receipt)).or_insert(receipt);

@@ -6,7 +6,7 @@
 use super::scheduler::{FanoutScheduler, MissingShard, ReplyVerdict, RequestId, RequestReason, ShardRequest};
 use crate::cluster::fanout::{Deadline, NodeFailure, NodeRefusal};
 use crate::cluster::peers::{Peers, ViewChanges};
-use crate::cluster::plan::{Peer, ReadPlan};
+use crate::cluster::routing::{Peer, ReadRouting};
 use crate::metrics::CoordinatorMetrics;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -14,6 +14,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_server::explain::Step;
 use tokio::time::{Instant, sleep_until};
 
 pub(super) struct NodeReply<T> {
@@ -49,6 +50,8 @@ pub(super) struct FanoutRound<'a, T, M> {
     /// Replies that lack data. They count if no other node has it.
     fallbacks: Vec<(RequestId, NodeReply<T>)>,
     hedges: BTreeSet<RequestId>,
+    /// Empty unless the query is explained.
+    steps: BTreeMap<RequestId, Step>,
     latencies: Vec<Duration>,
 }
 
@@ -66,17 +69,17 @@ where
     T: Send + 'static,
     M: Fn(&ShardRequest) -> BoxFuture<'static, Result<NodeReply<T>, NodeFailure>>,
 {
-    /// Creates a round. `scheduler` makes the scheduler for the current plan.
+    /// Creates a round. `scheduler` makes the scheduler for the current routing.
     pub(super) fn new(
         peers: &'a Peers,
         metrics: &'a CoordinatorMetrics,
-        scheduler: impl FnOnce(&ReadPlan) -> FanoutScheduler,
+        scheduler: impl FnOnce(&ReadRouting) -> FanoutScheduler,
         send: M,
     ) -> Self {
-        // Subscribed before the plan is read, so that no change between the two is missed.
+        // Subscribed before the routing is read, so that no change between the two is missed.
         let view_changes = peers.view_changes();
         Self {
-            scheduler: scheduler(&peers.plan()),
+            scheduler: scheduler(&peers.routing()),
             send,
             peers,
             view_changes,
@@ -85,6 +88,7 @@ where
             counted: BTreeMap::new(),
             fallbacks: Vec::new(),
             hedges: BTreeSet::new(),
+            steps: BTreeMap::new(),
             latencies: Vec::new(),
         }
     }
@@ -103,7 +107,7 @@ where
             tokio::select! {
                 biased;
                 Some((id, result)) = self.pending.next() => self.on_result(id, result),
-                () = self.view_changes.next() => self.scheduler.set_plan(&self.peers.plan()),
+                () = self.view_changes.next() => self.scheduler.set_routing(&self.peers.routing()),
                 () = sleep_until(wakeup) => {}
             }
         }
@@ -122,6 +126,9 @@ where
     /// Ends the round. Shards without a reply are missing; `deadline` gives the reason for nodes that did not answer.
     pub(super) fn finish(mut self, deadline: Deadline) -> RoundResult<T> {
         self.count_fallbacks();
+        for (&id, reply) in &self.counted {
+            self.step(id).note(if reply.data == ReplyData::Complete { "" } else { "lacks data" });
+        }
         let timeout_reason: Arc<str> = deadline.timeout_failure().reason.into();
         let missing = self.scheduler.missing_shards(Instant::now(), &timeout_reason);
         RoundResult {
@@ -158,13 +165,25 @@ where
             tracing::debug!(%node, shards, ?reason, "asking another owner");
         }
         let id = request.id;
-        let reply = (self.send)(request);
+        let step = Step::new(format_args!("node {}{}", request.peer.id, request.reason.suffix()));
+        step.count("shards", request.shards.len() as u64);
+        step.note("cancelled before its reply; its costs are unknown");
+        let reply = step.run((self.send)(request));
+        if step.is_recorded() {
+            self.steps.insert(id, step);
+        }
         self.pending.push(async move { (id, reply.await) }.boxed());
     }
 
     fn on_result(&mut self, id: RequestId, result: Result<NodeReply<T>, NodeFailure>) {
         match result {
             Ok(reply) => {
+                let step = self.step(id);
+                step.note("reply not used");
+                step.count(
+                    "unanswered shards",
+                    reply.requested.len().saturating_sub(reply.answered.len()) as u64,
+                );
                 self.latencies.push(self.scheduler.elapsed(id, Instant::now()));
                 if reply.data == ReplyData::Complete {
                     let verdict = self.scheduler.on_reply(id, &reply.answered);
@@ -177,10 +196,16 @@ where
             }
             Err(failure) => {
                 tracing::debug!(reason = %failure.reason, "request to a node failed");
+                self.step(id).note(format_args!("failed: {}", failure.reason));
                 self.scheduler.on_failure(id, failure);
             }
         }
     }
+
+    fn step(&self, id: RequestId) -> Step {
+        self.steps.get(&id).cloned().unwrap_or_default()
+    }
+
     fn apply(&mut self, verdict: ReplyVerdict, id: RequestId, reply: NodeReply<T>) {
         match verdict {
             ReplyVerdict::Counted { replaces } => {

@@ -2,7 +2,7 @@
 //!
 //! Owns: the order in which the readers of each shard are asked (the first one, a hedge to the next one if it is slow, the next one if
 //! it fails or is not ready, and all of them again after a pause), and the choice among replies that overlap.
-//! Does not own: sending, waiting and the replies themselves (`round`), the time (an argument), the readers of a shard (`plan`).
+//! Does not own: sending, waiting and the replies themselves (`round`), the time (an argument), the readers of a shard (`routing`).
 //!
 //! A reply is one merged partial over several shards, and none of them can be taken out. So it counts as a whole or not at all.
 //!
@@ -20,7 +20,7 @@
 mod tests;
 
 use crate::cluster::fanout::{NodeFailure, NodeRefusal};
-use crate::cluster::plan::{Peer, ReadPlan};
+use crate::cluster::routing::{Peer, ReadRouting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +44,17 @@ pub(super) enum RequestReason {
     Failover,
     /// The given request is slow.
     Hedge(RequestId),
+}
+
+impl RequestReason {
+    /// Returns the words after the node's name in a plan.
+    pub(super) fn suffix(self) -> &'static str {
+        match self {
+            Self::First => "",
+            Self::Failover => ", after a failure",
+            Self::Hedge(_) => ", beside a slow node",
+        }
+    }
 }
 
 /// Request for shards, to be sent now.
@@ -126,21 +137,21 @@ pub(super) struct FanoutScheduler {
 }
 
 impl FanoutScheduler {
-    pub(super) fn for_all_shards(plan: &ReadPlan, timing: FanoutTiming) -> Self {
-        Self::new(plan, plan.shards().map(|shard| (shard, None)), timing)
+    pub(super) fn for_all_shards(routing: &ReadRouting, timing: FanoutTiming) -> Self {
+        Self::new(routing, routing.shards().map(|shard| (shard, None)), timing)
     }
 
     /// Schedules requests for these shards, each with the reader to ask first.
     pub(super) fn for_shards(
-        plan: &ReadPlan,
+        routing: &ReadRouting,
         shards: &BTreeMap<u32, Arc<Peer>>,
         timing: FanoutTiming,
     ) -> Self {
-        Self::new(plan, shards.iter().map(|(&shard, peer)| (shard, Some(Arc::clone(peer)))), timing)
+        Self::new(routing, shards.iter().map(|(&shard, peer)| (shard, Some(Arc::clone(peer)))), timing)
     }
 
     fn new(
-        plan: &ReadPlan,
+        routing: &ReadRouting,
         shards: impl Iterator<Item = (u32, Option<Arc<Peer>>)>,
         timing: FanoutTiming,
     ) -> Self {
@@ -155,15 +166,15 @@ impl FanoutScheduler {
             refusals: BTreeMap::new(),
             has_other_outcome: false,
         };
-        scheduler.set_plan(plan);
+        scheduler.set_routing(routing);
         scheduler
     }
 
-    /// Replaces the plan. Requests in flight continue.
-    pub(super) fn set_plan(&mut self, plan: &ReadPlan) {
+    /// Replaces the routing. Requests in flight continue.
+    pub(super) fn set_routing(&mut self, routing: &ReadRouting) {
         for (&number, shard) in &mut self.shards {
             let others =
-                plan.readers(number).iter().filter(|reader| shard.preferred.as_ref() != Some(reader));
+                routing.readers(number).iter().filter(|reader| shard.preferred.as_ref() != Some(reader));
             shard.readers = shard.preferred.iter().chain(others).cloned().collect();
         }
     }

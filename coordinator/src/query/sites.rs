@@ -5,7 +5,7 @@
 
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
-use crate::cluster::plan::{Peer, ReadPlan};
+use crate::cluster::routing::{Peer, ReadRouting};
 use std::collections::BTreeSet;
 use tidemark_model::data::canonical::site_name;
 use tidemark_proto::v1;
@@ -15,8 +15,8 @@ use tidemark_server::access::token::Scope;
 /// Lists the sites whose numbers or events the caller may see, by name, and whether the list is complete. Does not wait for a node if other nodes have
 /// reported all of its shards.
 pub(crate) async fn list_sites(peers: &Peers, caller: &Caller, deadline: Deadline) -> v1::SitesReply {
-    let plan = peers.plan();
-    let nodes: Vec<Peer> = plan.view().nodes().map(Peer::of).collect();
+    let routing = peers.routing();
+    let nodes: Vec<Peer> = routing.view().nodes().map(Peer::of).collect();
     let calls = nodes.iter().map(|node| {
         let client = peers.cluster(&node.address);
         let request = deadline.request(v1::SitesRequest {});
@@ -24,10 +24,10 @@ pub(crate) async fn list_sites(peers: &Peers, caller: &Caller, deadline: Deadlin
     });
     let enough = |replies: &[Option<Result<v1::SitesReply, NodeFailure>>]| {
         let replies = replies.iter().map(|reply| reply.as_ref().and_then(|reply| reply.as_ref().ok()));
-        covers_all_shards(&plan, &nodes, replies)
+        covers_all_shards(&routing, &nodes, replies)
     };
     let replies = call_all(calls, deadline, enough).await;
-    let complete = covers_all_shards(&plan, &nodes, replies.iter().map(|reply| reply.as_ref().ok()));
+    let complete = covers_all_shards(&routing, &nodes, replies.iter().map(|reply| reply.as_ref().ok()));
     let spellings = replies.into_iter().flatten().flat_map(|reply| reply.sites);
     let sites: BTreeSet<String> = spellings.map(|site| site_name(&site).into_owned()).collect();
     let may_see =
@@ -37,12 +37,14 @@ pub(crate) async fn list_sites(peers: &Peers, caller: &Caller, deadline: Deadlin
 
 /// Returns `true` if each shard has a reader with a complete reply.
 fn covers_all_shards<'a>(
-    plan: &ReadPlan,
+    routing: &ReadRouting,
     nodes: &[Peer],
     replies: impl Iterator<Item = Option<&'a v1::SitesReply>>,
 ) -> bool {
     let complete_nodes =
         nodes.iter().zip(replies).filter(|(_, reply)| reply.is_some_and(|reply| reply.complete));
     let complete_nodes: BTreeSet<&Peer> = complete_nodes.map(|(node, _)| node).collect();
-    plan.shards().all(|shard| plan.readers(shard).iter().any(|reader| complete_nodes.contains(&**reader)))
+    routing
+        .shards()
+        .all(|shard| routing.readers(shard).iter().any(|reader| complete_nodes.contains(&**reader)))
 }

@@ -12,6 +12,7 @@ use tidemark_model::data::time::EventTime;
 use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Query, SiteSelection, StoredUrls, UrlLookup};
 use tidemark_proto::v1;
+use tidemark_server::explain::Step;
 use tidemark_server::work;
 
 const UNKNOWN: &str = "cannot tell if a URL of the filters is stored with its parameters; ask again";
@@ -41,8 +42,9 @@ impl QueryService {
         let mut query = Query::clone(query);
         let unknown;
         // Few queries need the lookups, so their state stays out of the future of the others.
-        (query.stored_urls, unknown) =
-            Box::pin(self.find_stored_urls(peers, question, deadline, caches)).await?;
+        (query.stored_urls, unknown) = Step::new("look up URLs with parameters")
+            .run(Box::pin(self.find_stored_urls(peers, question, deadline, caches)))
+            .await?;
         Ok((Arc::new(query), unknown))
     }
 
@@ -83,7 +85,7 @@ impl QueryService {
             }
             is_unknown |= lacks_data && !lookup.is_done();
         }
-        Ok((stored, is_unknown.then(|| peers.plan().missing_entry(String::new(), 0, UNKNOWN.to_owned()))))
+        Ok((stored, is_unknown.then(|| peers.routing().missing_entry(String::new(), 0, UNKNOWN.to_owned()))))
     }
 
     async fn look_up(
@@ -95,7 +97,7 @@ impl QueryService {
         mut cache: Option<&mut PartialCache>,
     ) -> Result<LookupOutcome, AnswerError> {
         let (wire, stored_urls) = lookup.query(range);
-        let mut query = Query::parse(&wire, &self.schema, self.clock.now())?;
+        let mut query = Query::parse(&wire, &self.settings.schema, self.clock.now())?;
         query.stored_urls = stored_urls;
         let query = Arc::new(query);
         if let Some(cache) = &mut cache {
@@ -103,7 +105,7 @@ impl QueryService {
         }
         let collected = self.collector(peers, &query, &[], deadline, cache.as_deref()).run().await?;
         if let Some(cache) = cache {
-            cache.update(&collected, &peers.plan());
+            cache.update(&collected, &peers.routing());
         }
         let replies = || collected.replies.iter().map(|reply| &reply.content);
         if replies().next().is_some() && !replies().any(|content| content.reply.removes_parameters) {

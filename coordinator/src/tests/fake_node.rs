@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId};
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::split::{SplitRules, split_encoded};
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -166,7 +166,7 @@ impl FakeNodeState {
         }
     }
 
-    fn buckets(&self, shard: u32) -> Vec<Arc<Bucket>> {
+    fn buckets(&self, shard: u32) -> Vec<Arc<Frame>> {
         self.shards.lock().unwrap()[shard as usize].buckets().cloned().collect()
     }
 
@@ -186,7 +186,7 @@ impl FakeNodeState {
         let context = ScanContext { cutoffs: folds, share, ..ScanContext::default() };
         let answered: Vec<u32> =
             request.shards.iter().copied().filter(|shard| !lacks.contains(shard)).collect();
-        let buckets: Vec<Vec<Arc<Bucket>>> = answered.iter().map(|&shard| self.buckets(shard)).collect();
+        let buckets: Vec<Vec<Arc<Frame>>> = answered.iter().map(|&shard| self.buckets(shard)).collect();
         let ScanResult { partial, distinct } = scan(buckets.iter().map(Vec::as_slice), &query, &context);
         let bounds = distinct.bounds(answered.len() as u32, share);
         let distinct_values = bounds

@@ -3,6 +3,7 @@
 
 mod event_feed;
 mod events;
+mod explain;
 mod fake_node;
 mod flow;
 mod grpc;

@@ -1,22 +1,21 @@
 //! State of the HTTP handlers.
 
+use crate::check::CheckSources;
 use crate::cluster::peers::Peers;
 use crate::cluster::readiness::Readiness;
 use crate::cluster::regions::Regions;
 use crate::events::event_forwarder::EventForwarder;
 use crate::events::refused_events::RefusedEventService;
 use crate::health::flow::FlowMonitor;
-use crate::live::event_feed::EventFeed;
-use crate::live::{SubscriptionError, Subscriptions};
+use crate::live::Subscriptions;
 use crate::metrics::CoordinatorMetrics;
+use crate::query::QueryService;
 use crate::query::similar_sites::SimilarSites;
-use crate::query::{CheckedSearch, QueryService};
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, Mutex};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::schema::Schema;
 use tidemark_server::access::Access;
-use tidemark_server::net::listener::RequestConnection;
 use tokio::sync::Semaphore;
 
 pub(crate) struct AppState {
@@ -41,13 +40,13 @@ pub(crate) struct AppState {
 }
 
 impl AppState {
-    /// Opens a feed of the events that match a search.
-    pub(crate) fn follow_events(
-        &self,
-        checked: CheckedSearch,
-        connection: Option<&RequestConnection>,
-    ) -> Result<EventFeed, SubscriptionError> {
-        let changes = self.subscriptions.listen(&checked.search.site, connection)?;
-        Ok(EventFeed::new(Arc::clone(&self.queries), Arc::clone(&self.peers), changes, checked))
+    pub(crate) fn check_sources(&self) -> CheckSources {
+        CheckSources {
+            queries: Arc::clone(&self.queries),
+            subscriptions: Arc::clone(&self.subscriptions),
+            refused: Arc::clone(&self.refused),
+            peers: Arc::clone(&self.peers),
+            schema: Arc::clone(&self.schema),
+        }
     }
 }

@@ -45,7 +45,7 @@ pub(super) async fn get(
 ) -> Result<Response, ApiError> {
     let request = parse(Pairs::of(&uri)?, &headers, app.queries.now())?;
     let _permit = admit(permits)?;
-    let (report, _) = reports(app, request, caller, None).await?;
+    let (report, _) = reports(app.check_sources(), request, caller, None).await?;
     Ok(([(CACHE_CONTROL, "no-store")], Json(report)).into_response())
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn follow(
     let request = parse(Pairs::of(&uri)?, &headers, app.queries.now())?;
     let permit = admit(permits)?;
     let connection = connection.map(|Extension(connection)| connection);
-    let (first, later) = reports(app, request, caller, connection.as_ref()).await?;
+    let (first, later) = reports(app.check_sources(), request, caller, connection.as_ref()).await?;
     let later = stream::unfold(Some((later, permit)), |open| async move {
         let (mut later, permit) = open?;
         Some(match later.next().await? {

@@ -49,7 +49,7 @@ pub(super) async fn post(
 }
 
 /// Reads and parses the body. The body is dropped before the permit, so that the permits bound the memory for bodies.
-async fn read_query(app: &AppState, body: RequestBody) -> Result<v1::Query, ApiError> {
+pub(super) async fn read_query(app: &AppState, body: RequestBody) -> Result<v1::Query, ApiError> {
     let deadline = app.queries.deadline(None);
     let _permit =
         timeout_at(deadline.at(), app.body_permits.acquire()).await.map_err(|_| ApiError::slow_body())?;
@@ -144,7 +144,11 @@ async fn answer(
         return Ok((headers, csv).into_response());
     }
     // Runs off the runtime's threads, because an answer can have a million values.
-    match work::run_sized(bytes, move || serde_json::to_vec(&AnswerJson(&answer))).await {
+    work::run_sized(bytes, move || json_response(&AnswerJson(&answer))).await
+}
+
+pub(super) fn json_response(answer: &impl serde::Serialize) -> Result<Response, ApiError> {
+    match serde_json::to_vec(answer) {
         Ok(json) => Ok(([(CONTENT_TYPE, "application/json")], json).into_response()),
         Err(_) => Err(ApiError::of(Code::Internal, "the answer cannot be encoded as JSON", None)),
     }

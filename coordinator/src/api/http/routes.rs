@@ -3,7 +3,9 @@
 mod replies;
 mod requests;
 
-use super::{AppState, check, events, flow, notes, pages, query, receipts, refused, stored_events, watch};
+use super::{
+    AppState, check, events, explain, flow, notes, pages, query, receipts, refused, stored_events, watch,
+};
 use crate::output::typed_file::FileFormat;
 use requests::{BOM, FILTER, FORMAT, FROM, PARTIAL, SITE, TO};
 use std::sync::Arc;
@@ -18,7 +20,7 @@ const STREAM: Content = Content::Media(watch::EVENT_STREAM);
 const HTML: Content = Content::Media("text/html");
 
 pub(super) fn all(app: &Arc<AppState>, extensions: Routes) -> Routes {
-    let api = numbers().merge(single_events()).merge(site_notes()).with_state(Arc::clone(app));
+    let api = numbers().merge(plans()).merge(single_events()).merge(site_notes()).with_state(Arc::clone(app));
     api.merge(checks(app)).merge(extensions).merge(process().with_state(Arc::clone(app)))
 }
 
@@ -78,6 +80,19 @@ fn numbers() -> Routes<Arc<AppState>> {
             .asks_nodes(),
             flow::get,
         )
+}
+
+fn plans() -> Routes<Arc<AppState>> {
+    let requirement = Requirement::AllSites(Scope::Query);
+    let summary = "Answer a query, with its plan and the cost of each step";
+    let [get, post] = [
+        Route::get("/v1/explain", requirement, summary)
+            .parameters(requests::QUERY_PARAMETERS)
+            .parameters(&[FILTER, requests::LIMIT]),
+        Route::post("/v1/explain", requirement, summary).body(&[Json(requests::QUERY)]),
+    ]
+    .map(|route| route.manual("querying.md").reply(200, &[Json(replies::EXPLANATION)]).asks_nodes());
+    Routes::default().route(get, explain::get).route(post, explain::post)
 }
 
 fn single_events() -> Routes<Arc<AppState>> {

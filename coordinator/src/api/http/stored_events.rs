@@ -83,7 +83,7 @@ async fn open(
         return Err(ApiError::invalid_field("format", "a stream has no CSV: leave it out"));
     }
     let checked = app.queries.check_search(&request, caller)?;
-    let feed = app.follow_events(checked, connection)?;
+    let feed = app.subscriptions.follow_events(checked, connection)?;
     let events = stream::unfold(Some(feed), |feed| async move {
         let mut feed: EventFeed = feed?;
         Some(match feed.next().await {

@@ -1,6 +1,7 @@
 //! Tests each condition at its thresholds.
 
-use crate::health::{self, CONDITIONS, CounterChange, OwnCounters, RecentChanges};
+use crate::health::{self, CONDITIONS, CounterChange, RecentChanges};
+use crate::metrics::OwnCounters;
 use tidemark_proto::v1::Condition::{Fine, OnFire, Questionable};
 use tidemark_proto::v1::{self, Severity};
 

@@ -8,19 +8,19 @@ use tonic::{Code, Status};
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Returns a plan over the nodes with these numbers.
-fn plan(nodes: &[usize], shards: u32, replication: u8) -> ReadPlan {
+/// Returns a routing over the nodes with these numbers.
+fn routing(nodes: &[usize], shards: u32, replication: u8) -> ReadRouting {
     let member = |at: &usize| Member::node(NodeId::new(format!("n{at}")).unwrap(), format!("h{at}:1"));
     let view = View::new(nodes.iter().map(member).collect()).unwrap();
-    ReadPlan::of(&Arc::new(view), ShardCount::new(shards).unwrap(), Replication::new(replication).unwrap())
+    ReadRouting::of(&Arc::new(view), ShardCount::new(shards).unwrap(), Replication::new(replication).unwrap())
 }
 
 /// Returns a scheduler that hedges after 100 ms and ends after ten seconds.
-fn scheduler(plan: &ReadPlan) -> (FanoutScheduler, Instant) {
+fn scheduler(routing: &ReadRouting) -> (FanoutScheduler, Instant) {
     let now = Instant::now();
     (
         FanoutScheduler::for_all_shards(
-            plan,
+            routing,
             FanoutTiming { hedge_delay: 100 * MS, until: now + 10_000 * MS },
         ),
         now,
@@ -54,13 +54,13 @@ fn counted_alone() -> ReplyVerdict {
 
 #[test]
 fn the_first_reader_of_each_shard_is_asked_in_one_request_per_node() {
-    let plan = plan(&[0, 1, 2], 64, 2);
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1, 2], 64, 2);
+    let (mut scheduler, now) = scheduler(&routing);
     let requests = scheduler.next_requests(now);
     assert_eq!(requests.len(), 3);
     assert_eq!(shards_of(&requests), (0..64).collect::<Vec<_>>());
     for request in &requests {
-        assert!(request.shards.iter().all(|&shard| plan.readers(shard)[0] == request.peer));
+        assert!(request.shards.iter().all(|&shard| routing.readers(shard)[0] == request.peer));
         assert_eq!(request.reason, RequestReason::First);
         assert_eq!(scheduler.on_reply(request.id, &request.shards), counted_alone());
     }
@@ -69,8 +69,8 @@ fn the_first_reader_of_each_shard_is_asked_in_one_request_per_node() {
 
 #[test]
 fn a_slow_request_is_hedged_after_the_delay_and_not_before() {
-    let plan = plan(&[0, 1, 2], 64, 2);
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1, 2], 64, 2);
+    let (mut scheduler, now) = scheduler(&routing);
     let requests = scheduler.next_requests(now);
     for request in &requests[1..] {
         scheduler.on_reply(request.id, &request.shards);
@@ -81,7 +81,7 @@ fn a_slow_request_is_hedged_after_the_delay_and_not_before() {
     assert_eq!(shards_of(&hedges), requests[0].shards);
     for hedge in &hedges {
         assert_eq!(hedge.reason, RequestReason::Hedge(requests[0].id));
-        assert!(hedge.shards.iter().all(|&shard| plan.readers(shard)[1] == hedge.peer));
+        assert!(hedge.shards.iter().all(|&shard| routing.readers(shard)[1] == hedge.peer));
         assert_eq!(scheduler.on_reply(hedge.id, &hedge.shards), counted_alone());
     }
     assert!(scheduler.is_settled());
@@ -90,11 +90,11 @@ fn a_slow_request_is_hedged_after_the_delay_and_not_before() {
 
 #[test]
 fn the_hedge_delay_is_at_most_half_of_the_remaining_time() {
-    let plan = plan(&[0, 1], 1, 2);
+    let routing = routing(&[0, 1], 1, 2);
     let now = Instant::now();
     for (hedge_delay, left, expected) in [(100, 60, 30), (1, 1000, 20), (1, 10, 5)] {
         let timing = FanoutTiming { hedge_delay: hedge_delay * MS, until: now + left * MS };
-        let mut scheduler = FanoutScheduler::for_all_shards(&plan, timing);
+        let mut scheduler = FanoutScheduler::for_all_shards(&routing, timing);
         scheduler.next_requests(now);
         assert_eq!(scheduler.next_wakeup(now), Some(now + expected * MS));
     }
@@ -102,51 +102,52 @@ fn the_hedge_delay_is_at_most_half_of_the_remaining_time() {
 
 #[test]
 fn shards_that_a_node_fails_or_is_not_ready_for_go_to_the_next_reader_at_once() {
-    let plan = plan(&[0, 1, 2], 64, 3);
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1, 2], 64, 3);
+    let (mut scheduler, now) = scheduler(&routing);
     let requests = scheduler.next_requests(now);
     scheduler.on_failure(requests[0].id, node_failure());
     let next = scheduler.next_requests(now);
     assert_eq!(shards_of(&next), requests[0].shards);
     for request in &next {
         assert_eq!(request.reason, RequestReason::Failover);
-        assert!(request.shards.iter().all(|&shard| plan.readers(shard)[1] == request.peer));
+        assert!(request.shards.iter().all(|&shard| routing.readers(shard)[1] == request.peer));
         // The node is ready for the first shard only.
         scheduler.on_reply(request.id, &request.shards[..1]);
     }
     let last = scheduler.next_requests(now);
     assert_eq!(shards_of(&last).len(), requests[0].shards.len() - next.len());
     assert!(
-        last.iter().all(|request| request.shards.iter().all(|&shard| plan.readers(shard)[2] == request.peer))
+        last.iter()
+            .all(|request| request.shards.iter().all(|&shard| routing.readers(shard)[2] == request.peer))
     );
 }
 
 #[test]
 fn a_reader_whose_schema_lacks_a_measure_is_not_asked_again_and_without_others_the_scheduler_settles() {
-    let plan = plan(&[0, 1], 1, 2);
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1], 1, 2);
+    let (mut scheduler, now) = scheduler(&routing);
     let first = scheduler.next_requests(now);
     scheduler.on_failure(first[0].id, missing_measure());
     let next = scheduler.next_requests(now);
-    assert_eq!((next[0].reason, &next[0].peer), (RequestReason::Failover, &plan.readers(0)[1]));
+    assert_eq!((next[0].reason, &next[0].peer), (RequestReason::Failover, &routing.readers(0)[1]));
     scheduler.on_failure(next[0].id, node_failure());
     assert_eq!(scheduler.next_requests(now), []);
     assert!(!scheduler.is_settled(), "a failed node may recover");
     // Only the failed node is retried.
     let retry = scheduler.next_requests(now + 50 * MS);
-    assert_eq!((retry.len(), &retry[0].peer), (1, &plan.readers(0)[1]));
+    assert_eq!((retry.len(), &retry[0].peer), (1, &routing.readers(0)[1]));
     scheduler.on_failure(retry[0].id, missing_measure());
     assert_eq!(scheduler.next_requests(now + 50 * MS), []);
     assert!(scheduler.is_settled() && scheduler.refusal().is_none());
     let reason = "the schema of node n2 has no measure likes yet".into();
     let missing = missing(&scheduler, now + 50 * MS);
-    assert_eq!(missing[&0], MissingShard::Failed { peer: Arc::clone(&plan.readers(0)[1]), reason });
+    assert_eq!(missing[&0], MissingShard::Failed { peer: Arc::clone(&routing.readers(0)[1]), reason });
 }
 
 #[test]
 fn a_node_that_refuses_a_query_permanently_is_not_asked_again() {
-    let plan = plan(&[0, 1], 1, 2);
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1], 1, 2);
+    let (mut scheduler, now) = scheduler(&routing);
     let first = scheduler.next_requests(now).remove(0);
     scheduler.on_failure(first.id, Status::invalid_argument("limit: is too large").into());
     let next = scheduler.next_requests(now).remove(0);
@@ -161,10 +162,10 @@ fn a_node_that_refuses_a_query_permanently_is_not_asked_again() {
 
 #[test]
 fn readers_that_all_failed_are_retried_after_growing_pauses() {
-    let plan = plan(&[0, 1], 1, 2);
-    let (mut scheduler, mut now) = scheduler(&plan);
+    let routing = routing(&[0, 1], 1, 2);
+    let (mut scheduler, mut now) = scheduler(&routing);
     for pause in [50, 100, 200, 400, 400] {
-        for reader in plan.readers(0) {
+        for reader in routing.readers(0) {
             let requests = scheduler.next_requests(now);
             assert_eq!(&requests[0].peer, reader);
             scheduler.on_failure(requests[0].id, node_failure());
@@ -178,8 +179,8 @@ fn readers_that_all_failed_are_retried_after_growing_pauses() {
 
 #[test]
 fn a_reader_that_was_not_ready_is_retried_although_another_one_hangs() {
-    let plan = plan(&[0, 1], 1, 2);
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1], 1, 2);
+    let (mut scheduler, now) = scheduler(&routing);
     scheduler.next_requests(now);
     let hedge = scheduler.next_requests(now + 100 * MS).remove(0);
     scheduler.on_reply(hedge.id, &[]);
@@ -190,9 +191,9 @@ fn a_reader_that_was_not_ready_is_retried_although_another_one_hangs() {
 
 #[test]
 fn a_reply_that_lacks_data_counts_only_if_no_other_reader_has_it() {
-    let plan = plan(&[0, 1, 2], 64, 2);
+    let routing = routing(&[0, 1, 2], 64, 2);
     for others_have_it in [true, false] {
-        let (mut scheduler, now) = scheduler(&plan);
+        let (mut scheduler, now) = scheduler(&routing);
         let mut requests = scheduler.next_requests(now);
         let lacking = requests.remove(0);
         for request in &requests {
@@ -221,8 +222,8 @@ fn a_reply_that_lacks_data_counts_only_if_no_other_reader_has_it() {
 
 #[test]
 fn an_overlapping_reply_counts_only_if_it_increases_the_number_of_counted_shards() {
-    let plan = plan(&[0, 1, 2], 64, 3);
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1, 2], 64, 3);
+    let (mut scheduler, now) = scheduler(&routing);
     let requests = scheduler.next_requests(now);
     let hedges = scheduler.next_requests(now + 100 * MS);
     let slow = &requests[0];
@@ -239,15 +240,15 @@ fn an_overlapping_reply_counts_only_if_it_increases_the_number_of_counted_shards
 
 #[test]
 fn shards_that_only_a_discarded_reply_covered_are_requested_again() {
-    let plan = plan(&[0, 1], 2, 2);
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1], 2, 2);
+    let (mut scheduler, now) = scheduler(&routing);
     let requests = scheduler.next_requests(now);
     let hedges = scheduler.next_requests(now + 100 * MS);
     assert_eq!((requests.len(), hedges.len()), (2, 2), "a shard each: {:?}", requests);
     // A second scheduler asks one node for both shards, so that its reply overlaps with the hedge.
     let both: BTreeMap<u32, Arc<Peer>> = [0, 1].map(|shard| (shard, Arc::clone(&requests[0].peer))).into();
     let mut scheduler = FanoutScheduler::for_shards(
-        &plan,
+        &routing,
         &both,
         FanoutTiming { hedge_delay: 100 * MS, until: now + 10_000 * MS },
     );
@@ -264,30 +265,30 @@ fn shards_that_only_a_discarded_reply_covered_are_requested_again() {
 
 #[test]
 fn a_new_reader_is_asked_at_once() {
-    let before = plan(&[0], 4, 1);
-    let after = plan(&[1], 4, 1);
+    let before = routing(&[0], 4, 1);
+    let after = routing(&[1], 4, 1);
     let (mut scheduler, now) = scheduler(&before);
     let requests = scheduler.next_requests(now);
     scheduler.on_failure(requests[0].id, node_failure());
     assert_eq!(scheduler.next_requests(now), []);
-    scheduler.set_plan(&after);
+    scheduler.set_routing(&after);
     let next = scheduler.next_requests(now);
     assert_eq!((shards_of(&next), &next[0].peer.id), (vec![0, 1, 2, 3], &after.readers(0)[0].id));
 }
 
 #[test]
 fn shards_without_a_reader_wait_for_one() {
-    let (mut scheduler, now) = scheduler(&plan(&[], 4, 2));
+    let (mut scheduler, now) = scheduler(&routing(&[], 4, 2));
     assert_eq!((scheduler.next_requests(now), scheduler.next_wakeup(now)), (Vec::new(), None));
     assert_eq!(missing(&scheduler, now)[&3], MissingShard::NoReader);
-    scheduler.set_plan(&plan(&[7], 4, 2));
+    scheduler.set_routing(&routing(&[7], 4, 2));
     assert_eq!(shards_of(&scheduler.next_requests(now)), [0, 1, 2, 3]);
 }
 
 #[test]
 fn a_query_is_refused_if_all_nodes_refuse_it_or_one_has_too_many_rows() {
     let refusal = |text: &str| NodeFailure::from(Status::new(Code::FailedPrecondition, text));
-    let plan = plan(&[0, 1], 2, 2);
+    let routing = routing(&[0, 1], 2, 2);
     // The first request fails with `first`, all others with a refusal.
     let refuse_all = |scheduler: &mut FanoutScheduler, now: Instant, first: NodeFailure| {
         let mut pending = scheduler.next_requests(now);
@@ -298,15 +299,15 @@ fn a_query_is_refused_if_all_nodes_refuse_it_or_one_has_too_many_rows() {
             pending.extend(scheduler.next_requests(now));
         }
     };
-    let (mut refused, now) = scheduler(&plan);
+    let (mut refused, now) = scheduler(&routing);
     refuse_all(&mut refused, now, refusal("no"));
     assert_eq!(refused.refusal().map(|refusal| &refusal.message[..]), Some("no"));
 
-    let (mut mixed, now) = scheduler(&plan);
+    let (mut mixed, now) = scheduler(&routing);
     refuse_all(&mut mixed, now, node_failure());
     assert_eq!(mixed.refusal(), None);
 
-    let (mut large, now) = scheduler(&plan);
+    let (mut large, now) = scheduler(&routing);
     let requests = large.next_requests(now);
     let too_many = tidemark_model::query::partial::TooManyRows.to_string();
     large.on_failure(requests[0].id, NodeFailure::from(Status::invalid_argument(too_many)));
@@ -315,10 +316,10 @@ fn a_query_is_refused_if_all_nodes_refuse_it_or_one_has_too_many_rows() {
 
 #[test]
 fn a_missing_shard_has_the_reason_of_the_last_failure() {
-    let plan = plan(&[0, 1], 1, 2);
-    let first = &plan.readers(0)[0];
-    let second = &plan.readers(0)[1];
-    let (mut scheduler, now) = scheduler(&plan);
+    let routing = routing(&[0, 1], 1, 2);
+    let first = &routing.readers(0)[0];
+    let second = &routing.readers(0)[1];
+    let (mut scheduler, now) = scheduler(&routing);
     let request = scheduler.next_requests(now).remove(0);
     let failed = |peer: &Arc<Peer>, reason: &str| MissingShard::Failed {
         peer: Arc::clone(peer),
@@ -368,7 +369,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 
 struct Model {
     scheduler: FanoutScheduler,
-    plan: ReadPlan,
+    routing: ReadRouting,
     now: Instant,
     pending: Vec<ShardRequest>,
     counting: BTreeMap<RequestId, Vec<u32>>,
@@ -382,12 +383,12 @@ impl Model {
     }
 
     fn new(mask: u8, shards: u32, replication: u8) -> Self {
-        let plan = plan(&Self::nodes(mask), shards, replication);
-        let (scheduler, now) = scheduler(&plan);
+        let routing = routing(&Self::nodes(mask), shards, replication);
+        let (scheduler, now) = scheduler(&routing);
         let pending = Vec::new();
         let counting = BTreeMap::new();
         let excluded = BTreeSet::new();
-        Self { scheduler, plan, now, pending, counting, excluded }
+        Self { scheduler, routing, now, pending, counting, excluded }
     }
 
     fn counted(&self) -> BTreeSet<u32> {
@@ -400,7 +401,7 @@ impl Model {
             for shard in &request.shards {
                 assert!(!self.counted().contains(shard), "requests a counted shard");
                 assert!(
-                    self.plan.readers(*shard).contains(&request.peer),
+                    self.routing.readers(*shard).contains(&request.peer),
                     "asks a node that is not a reader"
                 );
                 let is_excluded = self.excluded.contains(&(Arc::clone(&request.peer), *shard));
@@ -417,9 +418,9 @@ impl Model {
         let missing: BTreeSet<u32> = missing(&self.scheduler, self.now).into_keys().collect();
         let counted = self.counted();
         assert!(missing.is_disjoint(&counted));
-        assert_eq!(missing.len() + counted.len(), self.plan.shards().count());
+        assert_eq!(missing.len() + counted.len(), self.routing.shards().count());
         let hopeless = |shard: &u32| {
-            let readers = self.plan.readers(*shard);
+            let readers = self.routing.readers(*shard);
             let fits = |reader: &Arc<Peer>| !self.excluded.contains(&(Arc::clone(reader), *shard));
             let asked = !self.scheduler.shards[shard].in_flight.is_empty();
             !readers.is_empty() && !readers.iter().any(fits) && !asked
@@ -447,8 +448,9 @@ impl Model {
         match event {
             Event::Pass(ms) => self.now += ms as u32 * MS,
             Event::View(mask) => {
-                self.plan = plan(&Self::nodes(mask), self.plan.shard_count(), self.plan.replication().get());
-                self.scheduler.set_plan(&self.plan);
+                self.routing =
+                    routing(&Self::nodes(mask), self.routing.shard_count(), self.routing.replication().get());
+                self.scheduler.set_routing(&self.routing);
             }
             _ if self.pending.is_empty() => {}
             Event::Reply(at, mask) => self.reply(at.index(self.pending.len()), mask),

@@ -59,6 +59,27 @@ const MISSING: Shape = Object(
 const OTHER_DAYS: Shape =
     Object("OtherDays", &[Field::required("timezone", Text), Field::required("until", Text)]);
 
+pub(super) const EXPLANATION: Shape = Object(
+    "Explanation",
+    &[
+        Field::required("answer", ANSWER),
+        Field::required("plan", List(&PLAN_STEP)).about("Each step is followed by its parts."),
+    ],
+);
+
+const PLAN_STEP: Shape = Object(
+    "PlanStep",
+    &[
+        Field::required("depth", Integer).about("Number of steps that this one is a part of."),
+        Field::required("name", Text).about("For people; it may change in any release."),
+        Field::required("note", Text),
+        Field::required("rows", Integer).about("Rows that the step and its parts have scanned."),
+        Field::required("bytes", Integer).about("Bytes that they have read from files."),
+        Field::required("timeUs", Either(&[Integer, Null])).about("Null if the step did not run."),
+        Field::required("counts", Map(&Integer)),
+    ],
+);
+
 pub(super) const DESCRIPTION: Shape = Object(
     "Description",
     &[

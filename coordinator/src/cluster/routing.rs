@@ -34,9 +34,9 @@ impl fmt::Display for Peer {
     }
 }
 
-/// Readers of each shard. Immutable: each view has a plan of its own.
+/// Readers of each shard. Immutable: each view has a routing of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ReadPlan {
+pub(crate) struct ReadRouting {
     view: Arc<View>,
     shards: ShardCount,
     replication: Replication,
@@ -45,7 +45,7 @@ pub(crate) struct ReadPlan {
     settled_nodes: Vec<v1::SeenNode>,
 }
 
-impl ReadPlan {
+impl ReadRouting {
     pub(crate) fn of(view: &Arc<View>, shards: ShardCount, replication: Replication) -> Self {
         let placement = Placement::of(view, shards, replication);
         let peers: Vec<Arc<Peer>> = placement.nodes().iter().map(|node| Arc::new(Peer::of(node))).collect();
@@ -103,16 +103,16 @@ mod tests {
         Member::node(NodeId::new(format!("n{at}")).unwrap(), format!("h{at}:1"))
     }
 
-    fn plan(members: Vec<Member>) -> ReadPlan {
+    fn routing(members: Vec<Member>) -> ReadRouting {
         let view = Arc::new(View::new(members).unwrap());
-        ReadPlan::of(&view, ShardCount::DEFAULT, Replication::DEFAULT)
+        ReadRouting::of(&view, ShardCount::DEFAULT, Replication::DEFAULT)
     }
 
     #[test]
     fn every_shard_has_as_many_readers_as_there_are_owners() {
         for (members, readers) in [(1, 1), (2, 2), (5, 2)] {
-            let plan = plan((0..members).map(member).collect());
-            assert!(plan.shards().all(|shard| plan.readers(shard).len() == readers));
+            let routing = routing((0..members).map(member).collect());
+            assert!(routing.shards().all(|shard| routing.readers(shard).len() == readers));
         }
     }
 
@@ -120,9 +120,9 @@ mod tests {
     fn a_joining_node_is_no_reader_and_a_suspect_one_is_the_last_reader() {
         let joining = Member { state: MemberState::Joining, ..member(0) };
         let suspect = Member { is_suspect: true, ..member(1) };
-        let plan = plan(vec![joining, suspect, member(2)]);
-        for shard in plan.shards() {
-            let names: Vec<&str> = plan.readers(shard).iter().map(|peer| peer.id.as_str()).collect();
+        let routing = routing(vec![joining, suspect, member(2)]);
+        for shard in routing.shards() {
+            let names: Vec<&str> = routing.readers(shard).iter().map(|peer| peer.id.as_str()).collect();
             assert_eq!(names, ["n2", "n1"]);
         }
     }
@@ -134,12 +134,12 @@ mod tests {
         let leaving = Member { state: MemberState::Leaving, incarnation: Incarnation(7), ..member(2) };
         let expected = [(2, 7), (3, member(3).incarnation.0)]
             .map(|(at, incarnation)| v1::SeenNode { key: member(at).id.key(), incarnation });
-        assert_eq!(plan(vec![joining, suspect, leaving, member(3)]).settled_nodes(), expected);
+        assert_eq!(routing(vec![joining, suspect, leaving, member(3)]).settled_nodes(), expected);
     }
 
     #[test]
     fn without_members_no_shard_has_a_reader() {
-        let plan = plan(Vec::new());
-        assert!(plan.shards().all(|shard| plan.readers(shard).is_empty()));
+        let routing = routing(Vec::new());
+        assert!(routing.shards().all(|shard| routing.readers(shard).is_empty()));
     }
 }

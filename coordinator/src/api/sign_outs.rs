@@ -6,7 +6,7 @@
 //! Each round compares digests, and then copies in both directions. So a sign-out survives while one member or the store has it, and
 //! no request of a person waits for a node.
 
-use crate::CoordinatorApi;
+use super::extension::CoordinatorApi;
 use crate::cluster::notes;
 use crate::cluster::peers::Peers;
 use futures::future::{BoxFuture, join_all};

@@ -5,12 +5,11 @@
 //!
 //! The exchange compares identities of blocks. Receipts are an independent check: they count the events in these blocks.
 
-use super::{RegionPeers, Regions};
 use crate::cluster::fanout::Deadline;
+use crate::cluster::regions::{RegionPeers, Regions};
 use crate::query::QueryService;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::time::Duration;
 use tidemark_model::data::event::GRACE;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -100,13 +99,13 @@ pub(crate) async fn compare_receipts(regions: &Regions, queries: &QueryService, 
             ledgers.values().flat_map(Ledger::remaining).cloned().collect();
         remaining.sort_by_key(|difference| Reverse(difference.bucket_start_s));
         remaining.truncate(MAX_PER_HOUR);
-        let mut reported = regions.differences.lock().unwrap_or_else(PoisonError::into_inner);
+        let reported = regions.differences();
         for new in remaining.iter().filter(|difference| !reported.contains(difference)) {
             let v1::RegionDifference { region, site, counted_here, counted_there, .. } = new;
             let bucket = EventTime::from_unix_ms(i64::from(new.bucket_start_s) * 1000);
             tracing::warn!(region, site, %bucket, counted_here, counted_there, "receipts of two regions differ");
         }
-        *reported = remaining;
+        regions.set_differences(remaining);
     }
 }
 

@@ -1,0 +1,39 @@
+//! `/v1/explain`: the answer of `/v1/query`, with its plan.
+
+use super::app_state::AppState;
+use super::params::{self, Pairs};
+use super::query::{json_response, read_query};
+use crate::output::plan_json::ExplanationJson;
+use axum::Extension;
+use axum::extract::State;
+use axum::http::Uri;
+use axum::response::Response;
+use prost::Message as _;
+use std::sync::Arc;
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+use tidemark_server::http_error::ApiError;
+use tidemark_server::request_body::RequestBody;
+use tidemark_server::work;
+
+pub(super) async fn get(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    explain(&app, &params::parse_query(Pairs::of(&uri)?)?, &caller).await
+}
+
+pub(super) async fn post(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    body: RequestBody,
+) -> Result<Response, ApiError> {
+    explain(&app, &read_query(&app, body).await?, &caller).await
+}
+
+async fn explain(app: &AppState, query: &v1::Query, caller: &Caller) -> Result<Response, ApiError> {
+    let explanation = app.queries.explain(query, caller, None).await?;
+    work::run_sized(explanation.encoded_len(), move || json_response(&ExplanationJson::new(&explanation)))
+        .await
+}

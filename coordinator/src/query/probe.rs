@@ -1,0 +1,61 @@
+//! The probe of a comparison: a second query, for the bucket that the open one is compared with.
+//!
+//! Owns: asking for it beside the query, and the facts if it is partial.
+//! Does not own: its range and its share in the numbers (`tidemark_model::query::versus`).
+
+use super::collector::PartialCollector;
+use super::node_partial::CollectedPartials;
+use super::{AnswerError, QueryService};
+use crate::cluster::peers::Peers;
+use std::sync::Arc;
+use tidemark_model::query::Query;
+use tidemark_model::query::versus::add_open_bucket;
+use tidemark_proto::v1;
+use tidemark_server::explain::Step;
+use tidemark_server::work;
+
+/// Collects the partials of a query and of its probe at the same time.
+pub(super) async fn collect(
+    answering: PartialCollector<'_>,
+    probing: Option<PartialCollector<'_>>,
+) -> Result<(CollectedPartials, Option<CollectedPartials>), AnswerError> {
+    let probing = async {
+        match &probing {
+            Some(probing) => Step::new("compare the open bucket").run(probing.run()).await.map(Some),
+            None => Ok(None),
+        }
+    };
+    tokio::try_join!(answering.run(), probing)
+}
+
+impl QueryService {
+    /// Adds the earlier numbers of the open bucket to an answer, if there are any.
+    pub(super) async fn with_probe(
+        &self,
+        peers: &Peers,
+        mut answer: v1::Answer,
+        query: &Arc<Query>,
+        probed: Option<(Arc<Query>, CollectedPartials)>,
+    ) -> Result<v1::Answer, AnswerError> {
+        let Some((probe, collected)) = probed else { return Ok(answer) };
+        let bytes = collected.bytes();
+        let probed = self.merge(peers, collected, probe, None).await?;
+        let query = Arc::clone(query);
+        let adding = work::run_sized(bytes, move || {
+            add_probe(&mut answer, probed, &query);
+            answer
+        });
+        Ok(adding.await)
+    }
+}
+
+/// Adds the elapsed part of the open bucket to the earlier numbers of an answer. `probed` is the answer to the probe of `query`.
+fn add_probe(answer: &mut v1::Answer, probed: v1::Answer, query: &Query) {
+    add_open_bucket(answer, &probed, query);
+    let (Some(facts), Some(probed)) = (&mut answer.facts, probed.facts) else { return };
+    if facts.complete && !probed.complete {
+        facts.complete = false;
+        facts.shards_answered = probed.shards_answered;
+        facts.missing = probed.missing;
+    }
+}
