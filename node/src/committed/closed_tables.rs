@@ -1,15 +1,15 @@
 //! Committed buckets in memory.
 //!
 //! Owns: the tables of each bucket with their blocks, the shards for which they answer, and the choice of tables to merge.
-//! Does not own: moving buckets out of shards (`hand_over`), merging (`tidemark_model::data::bucket`), the time of both (`upkeep`).
+//! Does not own: moving buckets out of shards (`hand_over`), merging (`tidemark_model::data::frame`), the time of both (`upkeep`).
 //!
 //! Invariant: commits cover every block of a table, and no block is in two tables.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::reader::ShardSet;
-use tidemark_model::data::bucket::{Bucket, ClosedTable};
 use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::frame::{ClosedTable, Frame};
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
 
@@ -63,7 +63,7 @@ impl ClosedTables {
     }
 
     /// Adds a bucket that has left its shard. It answers after [`update_complete`](Self::update_complete).
-    pub(crate) fn add(&mut self, shard: ShardId, bucket: Arc<Bucket>) {
+    pub(crate) fn add(&mut self, shard: ShardId, bucket: Arc<Frame>) {
         let of_bucket = Arc::make_mut(self.0.entry(bucket.start()).or_default());
         let blocks = of_bucket.blocks.entry(shard).or_default();
         assert!(blocks.is_disjoint(bucket.coverage()), "a block is handed over once");
@@ -112,7 +112,7 @@ impl BucketTables {
         wanted: &ShardSet,
         site: Option<&str>,
         shards: ShardCount,
-    ) -> Vec<Arc<Bucket>> {
+    ) -> Vec<Arc<Frame>> {
         let rows_of = |sized: &Arc<SizedTable>| {
             if wanted.is_superset(&sized.shards) {
                 Arc::clone(sized.table.rows())

@@ -5,7 +5,7 @@
 
 use super::QueryRefused;
 use crate::query::query_context::QueryContext;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_model::data::time::EventTime;
@@ -47,17 +47,16 @@ pub(super) struct DayMerger {
 }
 
 impl DayMerger {
-    pub(super) fn new(
-        ctx: &Arc<QueryContext>,
-        pieces: impl Iterator<Item = DayStart>,
-        uncut_from: Option<DayStart>,
-    ) -> Self {
-        let mut days: BTreeMap<DayStart, (usize, ScanResult)> = BTreeMap::new();
-        for day in pieces {
-            days.entry(day).or_insert_with(|| (0, ScanResult::new(&ctx.query))).0 += 1;
-        }
+    pub(super) fn new(ctx: &Arc<QueryContext>, uncut_from: Option<DayStart>) -> Self {
         let all = ScanResult::new(&ctx.query);
-        Self { ctx: Arc::clone(ctx), days, uncut_from, all, committed: Default::default() }
+        Self { ctx: Arc::clone(ctx), days: BTreeMap::new(), uncut_from, all, committed: Default::default() }
+    }
+
+    /// Announces a piece for each of these days. All pieces must be announced before the first one is added.
+    pub(super) fn expect_pieces(&mut self, days: &[DayStart]) {
+        for &day in days {
+            self.days.entry(day).or_insert_with(|| (0, ScanResult::new(&self.ctx.query))).0 += 1;
+        }
     }
 
     pub(super) async fn add(mut self, pieces: Vec<(DayStart, ScannedPiece)>) -> Self {
@@ -104,12 +103,9 @@ impl DayMerger {
         }
     }
 
-    pub(super) fn finish(mut self, gaps: BTreeSet<String>) -> ScanResult {
+    pub(super) fn finish(mut self) -> ScanResult {
         self.committed.drop_within(self.ctx.scan_context.share);
         self.all.distinct.merge(&self.committed);
-        for gap in gaps {
-            self.all.partial.facts.note_gap(gap);
-        }
         self.all
     }
 }

@@ -1,21 +1,20 @@
 //! Answers repeated queries, for live views.
 //!
 //! Owns: updating a cached partial with the changes since the last time, or reading everything again.
-//! Does not own: the cache (`partial_cache`), reading everything (`read`), events after a position (`tidemark_model::data::bucket`).
+//! Does not own: the cache (`partial_cache`), reading everything (`read`), events after a position (`tidemark_model::data::frame`).
 //!
 //! The cache has the node's part of the answer without truncation: all rows of closed buckets and history, and of open buckets up to a
 //! position. While the same buckets are closed and there are no new commits, the cached rows and the events after the positions are the current
 //! part. Otherwise everything is read and cached again. Visitors of the last five minutes
 //! change with time, so they are read each time.
 
+use super::memory::ShardViews;
 use super::partial_cache::{CacheBasis, CacheEntry, CacheKey, CachedPartial, merge_active};
-use super::read::ShardViews;
-
+use super::read::{ReadResult, ReadScope};
 use super::{NodePartial, QueryExecutor, QueryRefused};
+use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
-use crate::query::read_pass::ReadPass;
 use crate::shard::ShardHandle;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::data::sharding::ShardId;
@@ -64,7 +63,7 @@ impl QueryExecutor {
             entry.is_too_large.store(true, Ordering::Relaxed);
         }
         let ctx = Arc::new(self.query_context(&query, &scan_context, now));
-        let part = self.part(&shards, ctx).await?;
+        let part = self.plan_and_run(&shards, &ctx).await?;
         self.metrics.partial_queries.inc();
         Ok(LivePartial { part, version: 0, is_unchanged: false })
     }
@@ -163,16 +162,10 @@ impl QueryExecutor {
         shards: &[ShardHandle],
         ctx: Arc<QueryContext>,
     ) -> Result<FullRead, QueryRefused> {
-        let output = self.read(shards, Arc::clone(&ctx), ReadPass::Live(Arc::default())).await?;
-        let mut bases = BTreeMap::new();
-        bases.extend(output.bases);
-        let result = output.scanned;
-        let committed = output.committed;
-        if bases.len() != shards.len() || !result.partial.facts.gaps.is_empty() {
-            let partial = result.partial;
-            let distinct = result.distinct;
-            let mut part = NodePartial { partial, distinct, answered: output.answered };
-            if let Some(active) = output.active {
+        let ReadResult { mut part, committed, bases, active, .. } =
+            self.read(ReadScope::new(shards, &ctx), ReadPass::Live(Arc::default())).await?;
+        if bases.len() != shards.len() || !part.partial.facts.gaps.is_empty() {
+            if let Some(active) = active {
                 part.partial.merge(&active.partial);
             }
             if ctx.query.has_shard_local_groups() {
@@ -181,9 +174,10 @@ impl QueryExecutor {
             part.partial = part.partial.checked()?;
             return Ok(FullRead::Incomplete(part));
         }
-        let basis = CacheBasis { shards: bases, committed };
+        let basis = CacheBasis { shards: bases.into_iter().collect(), committed };
+        let result = ScanResult { partial: part.partial, distinct: part.distinct };
         let cached = CachedPartial { version: self.partial_cache.next_version(), basis, result };
-        Ok(FullRead::Complete(Box::new(cached), output.active))
+        Ok(FullRead::Complete(Box::new(cached), active))
     }
 }
 

@@ -1,20 +1,21 @@
 //! Answers this node's part of a query.
 //!
-//! Owns: reading the shards on all cores, and merging the results.
-//! Does not own: the meaning of a query (`tidemark_model`), other nodes (`tidemark-coordinator`), reading segments (`tidemark-history`).
+//! Owns: admitting a query, and running its plan.
+//! Does not own: the meaning of a query (`tidemark_model`), other nodes (`tidemark-coordinator`), decoding files (`tidemark-history`).
 //!
-//! Open buckets are scanned within their shards, between two blocks. Closed and committed ones no longer change, so they are scanned afterwards, together
-//! with the segments of their days (`read`).
+//! ```text
+//! answer --> snapshot --> plan --> run: each attempt until one succeeds --> one or two passes over the sources
+//!                         plan.rs                                           read.rs
+//! ```
 
 pub(crate) mod change_notifier;
-mod cold;
 mod day_merger;
 pub(crate) mod live_queries;
+mod memory;
 mod partial_cache;
-mod passes;
+pub(crate) mod plan;
 pub(crate) mod query_context;
 mod read;
-pub(crate) mod read_pass;
 mod receipts;
 pub(crate) mod segment_selection;
 pub(crate) mod stored_events;
@@ -22,12 +23,15 @@ mod value_counts;
 
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
-use crate::shard::{ShardError, ShardHandle, ShardResources, ShardView};
-use futures::future::join_all;
+use crate::shard::{ShardHandle, ShardResources};
+use futures::future::{BoxFuture, join_all};
 use partial_cache::PartialCache;
+use plan::{
+    Attempt, LARGE_SEGMENT_ROWS, MANY_ROWS, Ranking, ReadPass, ShardScope, Snapshot, Strategy, can_rank, plan,
+};
 use query_context::QueryContext;
-use read_pass::ReadPass;
-use segment_selection::whole_days;
+use read::{ReadResult, ReadScope};
+use segment_selection::{SelectedSegments, whole_days};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,13 +39,14 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Partial, TooManyRows};
-use tidemark_model::query::scan::{DistinctCounts, ScanContext, ScanResult, TooManyUrls};
+use tidemark_model::query::scan::{
+    DistinctCounts, OtherUrls, RankedUrls, ScanContext, TooManyUrls, order_query,
+};
+use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
-use tidemark_server::telemetry::trace::{SPAN_TARGET, span_if_sampled};
 use tokio::sync::Semaphore;
-use tracing::{Instrument as _, debug_span};
 
-/// Attempts for a query. Each change of the commits during a read requires another one.
+/// Tries of a pass. Each change of the commits during a read requires another one.
 const TRIES: usize = 5;
 
 /// This node's part of an answer.
@@ -63,6 +68,23 @@ pub(crate) enum QueryRefused {
     /// Narrow the query.
     #[error(transparent)]
     TooManyUrls(#[from] TooManyUrls),
+}
+
+/// Reason to continue with the next attempt of a plan.
+#[derive(Debug, thiserror::Error)]
+enum AttemptFailed {
+    #[error("a dropped URL may be among the first")]
+    BoundTooWide,
+    #[error("a shard does not respond")]
+    SilentShard,
+    #[error(transparent)]
+    OverLimit(#[from] QueryRefused),
+}
+
+impl From<TooManyRows> for AttemptFailed {
+    fn from(error: TooManyRows) -> Self {
+        Self::OverLimit(error.into())
+    }
 }
 
 /// Answers queries from the shards and the history of this node.
@@ -129,9 +151,170 @@ impl QueryExecutor {
     ) -> Result<NodePartial, QueryRefused> {
         let _admitted = self.admitted.try_acquire().map_err(|_| self.busy())?;
         let ctx = Arc::new(self.query_context(&query, &scan_context, now));
-        let part = self.part(&shards, ctx).await?;
+        let part = self.plan_and_run(&shards, &ctx).await?;
         self.metrics.partial_queries.inc();
         Ok(part)
+    }
+
+    async fn plan_and_run(
+        &self,
+        shards: &[ShardHandle],
+        ctx: &Arc<QueryContext>,
+    ) -> Result<NodePartial, QueryRefused> {
+        let snapshot = Step::new("select files").run(self.snapshot(shards, ctx)).await;
+        let plan = plan(&ctx.query, snapshot);
+        let scope = ReadScope { planned: Some(&plan.files), ..ReadScope::new(shards, ctx) };
+        run(&plan.attempts, |strategy| self.attempt(strategy, scope)).await
+    }
+
+    async fn snapshot(&self, shards: &[ShardHandle], ctx: &QueryContext) -> Snapshot {
+        let filter = ctx.shard_filter(shards.iter().map(|shard| (shard.id(), &[][..])));
+        let files = self.select_files(ctx, &filter);
+        Step::current().count("files", (files.segments.len() + files.cold.len()) as u64);
+        let shards = ShardScope { asked: shards.len(), all: self.resources.rules.shards.get() as usize };
+        let stored_rows =
+            if can_rank(&ctx.query, shards) { self.stored_rows(&files, &ctx.query).await } else { 0 };
+        Snapshot { shards, files, stored_rows }
+    }
+
+    /// Returns an upper bound on the rows of the queried sites in large files.
+    async fn stored_rows(&self, files: &SelectedSegments, query: &Query) -> u64 {
+        let mut segments: Vec<_> = files.segments.iter().map(|file| &file.segment).collect();
+        let mut cold: Vec<_> = files.cold.iter().map(|file| &file.segment).collect();
+        segments.retain(|file| file.rows >= LARGE_SEGMENT_ROWS);
+        cold.retain(|file| file.rows >= LARGE_SEGMENT_ROWS);
+        let rows_of_all_sites = segments.iter().chain(&cold).map(|file| file.rows).sum();
+        if rows_of_all_sites < MANY_ROWS {
+            return rows_of_all_sites;
+        }
+        // Other sites may have most of these rows. The footers tell.
+        let site = query.site.only();
+        let reader = &self.history.reader;
+        let rows = join_all(segments.iter().map(|file| reader.count_rows(file, site)));
+        let footers = join_all(cold.iter().map(|file| reader.cold_footer(file)));
+        let (rows, footers) = tokio::join!(rows, footers);
+        rows.into_iter().chain(footers.iter().flatten().map(|footer| footer.count_events(site))).sum()
+    }
+
+    async fn attempt(&self, strategy: Strategy, scope: ReadScope<'_>) -> Result<NodePartial, AttemptFailed> {
+        let part = match strategy {
+            Strategy::OnePass => self.read_all_groups(scope).await?,
+            Strategy::Ranked { by, is_large } => {
+                // One large read at a time: each may use hundreds of megabytes. The semaphore is never closed.
+                let _turn = if is_large { self.ordering.acquire().await.ok() } else { None };
+                self.rank_and_read(by, ReadScope { narrows_segments: is_large, ..scope }).await?
+            }
+            Strategy::Halves => self.answer_in_halves(scope).await?,
+        };
+        Ok(NodePartial { partial: part.partial.checked()?, ..part })
+    }
+
+    async fn read_all_groups(&self, scope: ReadScope<'_>) -> Result<NodePartial, QueryRefused> {
+        let mut part =
+            Step::new("pass: all measures").run(self.read(scope, ReadPass::Everything)).await?.part;
+        if scope.ctx.query.has_shard_local_groups() {
+            part.partial.truncate_to_limit(&scope.ctx.query);
+        }
+        Ok(part)
+    }
+
+    async fn rank_and_read(
+        &self,
+        ranking: Ranking,
+        scope: ReadScope<'_>,
+    ) -> Result<NodePartial, AttemptFailed> {
+        let query = &scope.ctx.query;
+        // `dropped` is a bound on the other URLs. It is not set if the ranking is exact.
+        let (mut ranked, dropped) = Step::new("pass: ranking").run(self.rank(ranking, scope)).await?;
+        check_shards(&ranked, scope)?;
+        if query.needs_only_order_measure() && dropped.is_none() {
+            return Ok(ranked);
+        }
+
+        let facts = std::mem::take(&mut ranked.partial.facts);
+        let mut shards = scope.shards.to_vec();
+        shards.retain(|shard| ranked.answered.contains(&shard.id()));
+        let planned = scope.planned.filter(|_| shards.len() == scope.shards.len());
+        let step = Step::new("pass: measures of the first");
+        step.count("groups", ranked.partial.len() as u64);
+        // Open buckets may have grown since. The rows show current numbers, in the order of the first pass.
+        let pass = ReadPass::Winners(Arc::new(ranked.partial));
+        let mut part = step.run(self.read(ReadScope { shards: &shards, planned, ..scope }, pass)).await?.part;
+        check_shards(&part, scope)?;
+        if let Some(dropped) = dropped {
+            if !dropped.are_below(&part.partial, query) {
+                return Err(AttemptFailed::BoundTooWide);
+            }
+            part.partial.truncate_to_limit(query);
+        }
+
+        let last_facts = std::mem::replace(&mut part.partial.facts, facts);
+        // The numbers are those of the last pass, and only that one has read all measures.
+        part.partial.facts.history_digest = last_facts.history_digest;
+        part.partial.facts.merge_gaps(last_facts);
+        Ok(NodePartial { distinct: ranked.distinct, ..part })
+    }
+
+    /// Returns the first rows with the measure that orders them.
+    async fn rank(
+        &self,
+        ranking: Ranking,
+        scope: ReadScope<'_>,
+    ) -> Result<(NodePartial, Option<OtherUrls>), QueryRefused> {
+        match ranking {
+            Ranking::FirstPages(pages) => {
+                self.rank_urls(ReadScope { first_pages: Some(pages), ..scope }).await
+            }
+            Ranking::UrlSums => self.rank_urls(scope).await,
+            Ranking::Rows => Ok((self.rank_rows(scope).await?, None)),
+        }
+    }
+
+    async fn rank_urls(
+        &self,
+        scope: ReadScope<'_>,
+    ) -> Result<(NodePartial, Option<OtherUrls>), QueryRefused> {
+        let ReadResult { pass, part, .. } = self.read(scope, ReadPass::UrlSums(Arc::default())).await?;
+        let ReadPass::UrlSums(sums) = pass else {
+            unreachable!("a read ends with the pass that it began with")
+        };
+        let ctx = Arc::clone(scope.ctx);
+        let RankedUrls { mut rows, others, is_exact } =
+            self.compute(move || sums.winners(&ctx.query)).await?;
+        rows.facts = part.partial.facts;
+        Ok((NodePartial { partial: rows.checked()?, ..part }, (!is_exact).then_some(others)))
+    }
+
+    async fn rank_rows(&self, scope: ReadScope<'_>) -> Result<NodePartial, QueryRefused> {
+        let ctx =
+            Arc::new(QueryContext { query: order_query(&scope.ctx.query), ..QueryContext::clone(scope.ctx) });
+        // The planned files would be read with all measures.
+        let part =
+            self.read(ReadScope { ctx: &ctx, planned: None, ..scope }, ReadPass::Everything).await?.part;
+        let all = part.partial.checked()?;
+        Ok(NodePartial { partial: self.compute(move || all.truncated(&ctx.query)).await, ..part })
+    }
+
+    /// The future is boxed, because each half has a plan of its own.
+    fn answer_in_halves<'a>(
+        &'a self,
+        ReadScope { shards, ctx, .. }: ReadScope<'a>,
+    ) -> BoxFuture<'a, Result<NodePartial, QueryRefused>> {
+        Box::pin(async move {
+            let (first, second) = shards.split_at(shards.len() / 2);
+            let mut all = Step::new("first half").run(self.plan_and_run(first, ctx)).await?;
+            let second = Step::new("second half").run(self.plan_and_run(second, ctx)).await?;
+            let first_digest = all.partial.facts.history_digest;
+            all.partial.merge(&second.partial);
+            // Both halves have read the same history. Other nodes report its digest once.
+            if second.partial.facts.history_digest == first_digest {
+                all.partial.facts.history_digest = first_digest;
+            }
+            all.partial.truncate_to_limit(&ctx.query);
+            all.distinct.merge(&second.distinct);
+            all.answered.extend(second.answered);
+            Ok(all)
+        })
     }
 
     fn query_context(&self, query: &Query, scan_context: &ScanContext, now: EventTime) -> QueryContext {
@@ -144,58 +327,13 @@ impl QueryExecutor {
             committed,
             days,
             unreadable_days: BTreeMap::new(),
-            narrows_segments: false,
-            first_pages: None,
             is_outdated: Arc::default(),
         }
     }
 
     /// Returns the context with the current commits.
     fn renewed(&self, ctx: &QueryContext) -> QueryContext {
-        let current = self.query_context(&ctx.query, &ctx.scan_context, ctx.now);
-        QueryContext { narrows_segments: ctx.narrows_segments, first_pages: ctx.first_pages, ..current }
-    }
-
-    /// Returns the shards that respond, with their views.
-    async fn views_of(
-        &self,
-        shards: &[ShardHandle],
-        ctx: &Arc<QueryContext>,
-        pass: &ReadPass,
-    ) -> (Vec<ShardId>, Vec<ShardView>) {
-        let span = span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read shards", shards = shards.len()));
-        let views = async {
-            let shown = self.views_now(shards, ctx, pass).await;
-            let asked = shards.iter().zip(shown).map(|(shard, shown)| async {
-                match shown {
-                    Some(view) => Ok(view),
-                    None => shard.view(Arc::clone(ctx), pass.clone(), self.timeout).await,
-                }
-            });
-            join_all(asked).await
-        };
-        self.answers(shards, views.instrument(span).await)
-    }
-
-    /// Reads the shards on all cores, without their actors; `None` for a shard whose actor must do work first.
-    async fn views_now(
-        &self,
-        shards: &[ShardHandle],
-        ctx: &Arc<QueryContext>,
-        pass: &ReadPass,
-    ) -> Vec<Option<ShardView>> {
-        let parts = shards.chunks(shards.len().div_ceil(self.cores).max(1)).map(|part| {
-            let part = part.to_vec();
-            let ctx = Arc::clone(ctx);
-            let pass = pass.clone();
-            self.compute(move || {
-                let mut views: Vec<Option<ShardView>> =
-                    part.iter().map(|shard| shard.try_view(&ctx, &pass)).collect();
-                merge_neighbours(&mut views);
-                views
-            })
-        });
-        join_all(parts).await.into_iter().flatten().collect()
+        self.query_context(&ctx.query, &ctx.scan_context, ctx.now)
     }
 
     /// Runs long computations outside of the threads that serve connections.
@@ -203,40 +341,6 @@ impl QueryExecutor {
         // The semaphore is never closed.
         let _scanning = self.scanning.acquire().await;
         tidemark_server::work::run(work).await
-    }
-}
-
-/// Merges the scans of some shards into one of their views, so that each core merges its own.
-fn merge_neighbours(views: &mut [Option<ShardView>]) {
-    let mut scans = views.iter_mut().flatten().map(|view| &mut view.open).filter(|open| open.is_some());
-    if let Some(Some(first)) = scans.next() {
-        first.merge_all(&scans.filter_map(Option::take).collect::<Vec<ScanResult>>());
-    }
-}
-
-impl QueryExecutor {
-    /// Separates the results of shards from the errors.
-    fn answers<T>(
-        &self,
-        shards: &[ShardHandle],
-        results: Vec<Result<T, ShardError>>,
-    ) -> (Vec<ShardId>, Vec<T>) {
-        let mut answered = Vec::new();
-        let mut parts = Vec::new();
-        for (shard, result) in shards.iter().zip(results) {
-            match result {
-                Ok(part) => {
-                    answered.push(shard.id());
-                    parts.push(part);
-                }
-                Err(error) => {
-                    if let Some(left_out) = self.log_throttles.silent_shard.due() {
-                        tracing::warn!(shard = %shard.id(), %error, left_out, "a shard does not answer a query");
-                    }
-                }
-            }
-        }
-        (answered, parts)
     }
 
     fn busy(&self) -> QueryRefused {
@@ -248,5 +352,42 @@ impl QueryExecutor {
             );
         }
         QueryRefused::Busy(self.max_queries)
+    }
+}
+
+/// Runs the attempts of a plan until one succeeds.
+async fn run<T, F>(attempts: &[Attempt], start: impl Fn(Strategy) -> F) -> Result<T, QueryRefused>
+where
+    F: Future<Output = Result<T, AttemptFailed>>,
+{
+    // Each plan has the one pass, which fails for no other reason.
+    let mut refusal = QueryRefused::from(TooManyRows);
+    for (index, attempt) in attempts.iter().enumerate() {
+        let step = Step::new(attempt.strategy);
+        let failure = match step.run(start(attempt.strategy)).await {
+            Ok(part) => {
+                for unused in &attempts[index + 1..] {
+                    Step::new(unused.strategy).note("fallback, not needed");
+                }
+                return Ok(part);
+            }
+            Err(failure) => failure,
+        };
+        step.note(format_args!("failed: {failure}"));
+        match failure {
+            AttemptFailed::OverLimit(refused) if attempt.is_leanest => return Err(refused),
+            AttemptFailed::OverLimit(refused) => refusal = refused,
+            AttemptFailed::BoundTooWide | AttemptFailed::SilentShard => {}
+        }
+    }
+    Err(refusal)
+}
+
+/// Fails if another node will answer for a silent shard, and its rows would be added to groups that this node has dropped.
+fn check_shards(part: &NodePartial, scope: ReadScope<'_>) -> Result<(), AttemptFailed> {
+    if part.answered.len() == scope.shards.len() || scope.ctx.query.has_shard_local_groups() {
+        Ok(())
+    } else {
+        Err(AttemptFailed::SilentShard)
     }
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tidemark_history::catalog::History;
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
@@ -103,7 +103,7 @@ impl CacheBasis {
 /// Buckets of one shard, and how far they were read.
 pub(super) struct ShardBasis {
     /// A bucket that still has the same address is unchanged.
-    closed: Vec<Weak<Bucket>>,
+    closed: Vec<Weak<Frame>>,
     complete: Vec<BucketStart>,
     journal_only: Vec<BucketStart>,
     pub(super) positions: Arc<OpenPositions>,
@@ -120,7 +120,7 @@ impl ShardBasis {
     }
 
     fn is_basis_of(&self, view: &ShardView) -> bool {
-        let same = |(then, now): (&Weak<Bucket>, &Arc<Bucket>)| std::ptr::eq(then.as_ptr(), Arc::as_ptr(now));
+        let same = |(then, now): (&Weak<Frame>, &Arc<Frame>)| std::ptr::eq(then.as_ptr(), Arc::as_ptr(now));
         self.closed.len() == view.closed.len()
             && self.closed.iter().zip(&view.closed).all(same)
             && (&self.complete, &self.journal_only) == (&view.complete, &view.journal_only)

@@ -1,7 +1,7 @@
 //! Inputs of a query that a node hands to each shard.
 //!
 //! Owns: the query with the commits and days that its answer is based on.
-//! Does not own: scanning (`read_pass`), merging the results (`query`).
+//! Does not own: the passes (`plan`), scanning and merging (`read`).
 
 use crate::committed::closed_tables::BucketTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ShardFilter, ShardSet};
-use tidemark_model::data::bucket::BucketPosition;
+use tidemark_model::data::frame::FramePosition;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
@@ -31,10 +31,6 @@ pub struct QueryContext {
     pub days: BTreeSet<DayStart>,
     /// Days whose coverage cannot be read, with the error. Answers leave out what memory has of them.
     pub unreadable_days: BTreeMap<DayStart, String>,
-    /// Each pass loads only the columns and URLs of segments that it needs.
-    pub narrows_segments: bool,
-    /// Pages that each cold table adds to a ranking, if not all.
-    pub(crate) first_pages: Option<usize>,
     /// Set by a shard that has changed under newer commits than `committed`: the node must repeat the query.
     pub is_outdated: Arc<AtomicBool>,
 }
@@ -81,4 +77,4 @@ impl QueryContext {
 }
 
 /// Position up to which each open bucket of a shard was read.
-pub(crate) type OpenPositions = BTreeMap<BucketStart, BucketPosition>;
+pub(crate) type OpenPositions = BTreeMap<BucketStart, FramePosition>;

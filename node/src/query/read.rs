@@ -1,384 +1,64 @@
-//! Reads memory, journal and history.
+//! One pass over the sources of a query.
 //!
-//! Owns: dividing the data between them, so that each block counts once; and restarting when commits change.
-//! Does not own: selecting segments (`crate::query::segment_selection`), reading them (`tidemark-history`), merging pieces (`day_merger`), the
-//! scan of each piece (`crate::query::read_pass`), the number of passes (`passes`).
+//! Owns: the list of sources, in which each block occurs once; scanning them; and starting again if commits change meanwhile.
+//! Does not own: the choice of passes (`plan`) and files (`segment_selection`), views of shards (`memory`), decoding files
+//! (`tidemark-history`), merging (`day_merger`).
 
 use super::day_merger::{DayMerger, ScannedPiece};
+use super::memory::{ShardViews, refs};
 use super::partial_cache::{ShardBasis, merge_active};
-use super::{QueryExecutor, QueryRefused, TRIES};
+use super::plan::ReadPass;
+use super::query_context::QueryContext;
+use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments, select_segments};
+use super::value_counts::late_buckets;
+use super::{NodePartial, QueryExecutor, QueryRefused, TRIES};
 use crate::committed::history::HistoryError;
-use crate::query::query_context::QueryContext;
-use crate::query::read_pass::ReadPass;
-use crate::query::segment_selection::{SelectedSegment, SelectedSegments, select_segments};
-use crate::shard::rebuild::{UncommittedBlocks, build_rollup, uncommitted_blocks};
-use crate::shard::{ShardHandle, ShardView};
-use futures::StreamExt as _;
-use futures::future::{BoxFuture, FutureExt as _};
+use crate::shard::ShardHandle;
+use futures::{FutureExt as _, StreamExt as _};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tidemark_history::catalog::History;
 use tidemark_history::day::DayStart;
-use tidemark_history::reader::{ReadError, ShardFilter};
-use tidemark_model::data::bucket::Bucket;
+use tidemark_history::format::cold::{ColdRequest, ColdRows, Purpose};
+use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-
-use tidemark_model::query::scan::{ScanResult, scan_active};
+use tidemark_model::query::Query;
+use tidemark_model::query::scan::ScanResult;
+use tidemark_proto::v1;
+use tidemark_server::explain::Step;
 use tidemark_server::telemetry::trace::{SPAN_TARGET, span_if_sampled};
-use tracing::{Instrument as _, debug_span};
+use tracing::{Instrument as _, Span, debug_span};
 
-/// Concurrent reads of one query.
-const PARTS: usize = 32;
-/// Maximum number of buckets of memory in one scan.
-const MOST_BUCKETS_AT_A_TIME: usize = 256;
+const CONCURRENT_SOURCES: usize = 32;
+const MAX_BUCKETS_PER_SCAN: usize = 256;
+const OPEN_BUCKETS: &str = "memory: open buckets";
 
-/// Attempts to read the shards. Each further one knows newer commits, or the coverage of further days.
-const VIEWS: usize = 20;
-
-/// Views of the shards that responded.
-pub(super) struct ShardViews {
-    pub(super) answered: Vec<ShardId>,
-    pub(super) views: Vec<ShardView>,
-}
-
-impl ShardViews {
-    /// Returns the shards and buckets that have to be read from segments.
-    pub(super) fn shard_filter(&self, ctx: &QueryContext) -> ShardFilter {
-        let complete = self.views.iter().map(|view| view.complete.as_slice());
-        ctx.shard_filter(self.answered.iter().copied().zip(complete))
-    }
-}
-
-pub(super) enum ReadStopped {
-    /// A piece cannot be read because commits have changed.
-    Outdated,
-    Refused(QueryRefused),
-}
-
-impl QueryExecutor {
-    /// Reads these shards.
-    ///
-    /// # Errors
-    /// If the result exceeds the limit of a node.
-    pub(super) async fn read(
-        &self,
-        shards: &[ShardHandle],
-        mut ctx: Arc<QueryContext>,
-        pass: ReadPass,
-    ) -> Result<ReadResult, QueryRefused> {
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            let pass = pass.without_results();
-            let views = self.views(shards, &mut ctx, &pass).await;
-            let keep = Arc::new(views.shard_filter(&ctx));
-            let schema = &self.resources.rules.schema;
-            let history = ctx.committed.history();
-            let mut selected = match history {
-                Some(history) => select_segments(&ctx.query, schema, history, &ctx.days, &keep),
-                None => SelectedSegments::default(),
-            };
-            if ctx.narrows_segments {
-                selected.narrow(|want| pass.narrow(want, &ctx.query));
-            }
-            let not_loaded = history.is_none().then(|| HistoryError::NotLoaded.to_string());
-            let unreadable: Vec<String> = ctx.unreadable_days.values().cloned().chain(not_loaded).collect();
-            let reading = ReadAttempt { ctx: &ctx, pass: &pass, is_last_try: tries == TRIES };
-            match self.merge(reading, views, selected, keep).await {
-                Ok(mut output) => {
-                    for gap in unreadable {
-                        output.scanned.partial.facts.note_unreadable(gap);
-                    }
-                    return Ok(output);
-                }
-                Err(ReadStopped::Refused(refused)) => return Err(refused),
-                Err(ReadStopped::Outdated) => ctx = self.with_new_commits(&ctx).await,
-            }
-        }
-    }
-
-    /// Returns the views of the shards, after loading the coverage that they need.
-    async fn views(
-        &self,
-        shards: &[ShardHandle],
-        ctx: &mut Arc<QueryContext>,
-        pass: &ReadPass,
-    ) -> ShardViews {
-        let mut unreadable_days = BTreeMap::new();
-        for attempt in 0..VIEWS {
-            // The first attempt delays no commit. The others cannot be overtaken by one.
-            let pause = if attempt == 0 { None } else { Some(self.history.hand_over.pause().await) };
-            if pause.is_some() {
-                *ctx =
-                    Arc::new(QueryContext { unreadable_days: unreadable_days.clone(), ..self.renewed(ctx) });
-            }
-            let (answered, views) = self.views_of(shards, ctx, pass).await;
-            drop(pause);
-            let unknown: BTreeSet<DayStart> =
-                views.iter().flat_map(|view| view.unloaded_days.iter().copied()).collect();
-            if unknown.is_empty() && !ctx.is_outdated.load(Ordering::Relaxed) {
-                return ShardViews { answered, views };
-            }
-
-            for day in unknown {
-                let loaded = tokio::time::timeout(self.timeout / 2, self.history.load_day(day)).await;
-                let error = match loaded {
-                    Ok(Ok(_)) => continue,
-                    Ok(Err(error)) => error.to_string(),
-                    Err(_) => "the store does not answer".to_owned(),
-                };
-                if let Some(left_out) = self.log_throttles.unloaded_day.due() {
-                    tracing::warn!(error, %day, left_out, "cannot load the coverage of a day");
-                }
-                unreadable_days.insert(day, format!("events of {day} in memory: {error}"));
-            }
-        }
-        ShardViews { answered: Vec::new(), views: Vec::new() }
-    }
-
-    async fn with_new_commits(&self, ctx: &QueryContext) -> Arc<QueryContext> {
-        // If this fails, the next attempt finds the same commits, and the last one reports the gap.
-        self.history.refresh_all().await;
-        Arc::new(self.renewed(ctx))
-    }
-
-    async fn merge(
-        &self,
-        reading: ReadAttempt<'_>,
-        views: ShardViews,
-        selected: SelectedSegments,
-        keep: Arc<ShardFilter>,
-    ) -> Result<ReadResult, ReadStopped> {
-        let ReadAttempt { ctx, pass, .. } = reading;
-        let ShardViews { answered, mut views } = views;
-        let mut bases = Vec::new();
-        let mut active = None;
-        for (&shard, view) in answered.iter().zip(&mut views) {
-            bases.extend(view.live.as_ref().map(|live| (shard, ShardBasis::of(view, live))));
-            merge_active(&mut active, view.active.take());
-        }
-        if pass.goes_on() {
-            merge_active(&mut active, self.active_in_tables(ctx, &keep).await);
-        }
-        // From the day of the first open bucket on, no day is complete before everything is read.
-        let first_open = views.iter().filter_map(|view| view.first_open).min().map(DayStart::of);
-        let unit = |day: DayStart| first_open.map_or(day, |open| day.min(open));
-        let mut pieces: Vec<PendingPieces<'_>> = Vec::new();
-        let mut closed: BTreeMap<DayStart, Vec<Arc<Bucket>>> = BTreeMap::new();
-
-        let mut open = Vec::new();
-        let mut uncommitted = BTreeSet::new();
-        for (&shard, view) in answered.iter().zip(views) {
-            open.extend(view.open);
-            uncommitted.extend(
-                view.closed.iter().map(|bucket| bucket.start()).chain(view.journal_only.iter().copied()),
-            );
-            for bucket in view.closed {
-                closed.entry(unit(DayStart::of(bucket.start()))).or_default().push(bucket);
-            }
-            for bucket in view.journal_only {
-                let day = unit(DayStart::of(bucket));
-                pieces.push(at(day, self.scan_journal(reading, shard, bucket)));
-            }
-        }
-        if let Some(day) = first_open.filter(|_| !open.is_empty()) {
-            let scan = self.scan(reading, move |ctx, pass| pass.merge_open(&open, ctx));
-            pieces.push(at(day, async { Ok(ScannedPiece::memory(scan.await)) }));
-        }
-        for (day, buckets) in closed {
-            for part in buckets.chunks(self.buckets_at_a_time(buckets.len())) {
-                let part = part.to_vec();
-                let scan = self.scan(reading, move |ctx, pass| pass.scan(&refs(&part), ctx));
-                pieces.push(at(day, async { Ok(ScannedPiece::memory(scan.await)) }));
-            }
-        }
-        let in_tables: Vec<BucketStart> = keep.in_memory.keys().copied().collect();
-        for of_day in in_tables.chunk_by(|a, b| unit(DayStart::of(*a)) == unit(DayStart::of(*b))) {
-            let day = unit(DayStart::of(of_day[0]));
-            for starts in of_day.chunks(self.buckets_at_a_time(of_day.len())) {
-                let tables = self.tables(starts.to_vec(), &keep);
-                let scan = self.scan(reading, move |ctx, pass| pass.scan(&refs(&tables(ctx)), ctx));
-                pieces.push(at(day, async { Ok(ScannedPiece::committed(scan.await)) }));
-            }
-        }
-        for source in selected.segments {
-            let day = unit(source.day);
-            pieces.push(at(day, self.scan_segment(reading, source, Arc::clone(&keep))));
-        }
-        for source in selected.cold {
-            pieces.push(self.cold_pieces(reading, source, &keep.shards, &uncommitted, unit));
-        }
-        pieces.sort_by_key(|pending| pending.days.first().copied());
-
-        let uncut_from = first_open.filter(|_| pass.goes_on());
-        let mut merging =
-            DayMerger::new(ctx, pieces.iter().flat_map(|pending| pending.days.iter().copied()), uncut_from);
-        let reads: Vec<_> = pieces.into_iter().map(|pending| pending.read).collect();
-        let mut results = futures::stream::iter(reads).buffer_unordered(PARTS);
-        while let Some(pieces) = results.next().await {
-            merging = merging.add(pieces?).await;
-            merging.check().map_err(ReadStopped::Refused)?;
-            pass.check().map_err(|refused| ReadStopped::Refused(refused.into()))?;
-        }
-        let mut scanned = merging.finish(selected.gaps);
-        for (timezone, end_s) in &selected.other_days {
-            scanned.partial.facts.note_other_day(timezone, *end_s);
-        }
-        let committed = ctx.committed.history().cloned();
-        Ok(ReadResult { pass: pass.clone(), scanned, answered, committed, bases, active })
-    }
-
-    /// Returns a function that selects the events of these buckets from their tables. It may copy events, so it runs within a scan.
-    fn tables(
-        &self,
-        starts: Vec<BucketStart>,
-        filter: &Arc<ShardFilter>,
-    ) -> impl FnOnce(&QueryContext) -> Vec<Arc<Bucket>> + Send + use<> {
-        let filter = Arc::clone(filter);
-        let shards = self.resources.rules.shards;
-        move |ctx| {
-            let rows_of = |start: &BucketStart| {
-                Some(ctx.tables_of(*start)?.rows_of(
-                    filter.in_memory.get(start)?,
-                    ctx.query.site.only(),
-                    shards,
-                ))
-            };
-            starts.iter().filter_map(rows_of).flatten().collect()
-        }
-    }
-
-    /// Reads `active` from the tables, for a query that is repeated.
-    pub(super) async fn active_in_tables(
-        &self,
-        ctx: &Arc<QueryContext>,
-        filter: &Arc<ShardFilter>,
-    ) -> Option<ScanResult> {
-        let starts: Vec<BucketStart> =
-            filter.in_memory.range(ctx.query.active_from()?..).map(|(&start, _)| start).collect();
-        if starts.is_empty() {
-            return None;
-        }
-        let tables = self.tables(starts, filter);
-        let ctx = Arc::clone(ctx);
-        Some(self.compute(move || scan_active(&refs(&tables(&ctx)), &ctx.query, &ctx.scan_context)).await)
-    }
-
-    /// Returns the number of buckets in one scan, so that each core has some.
-    fn buckets_at_a_time(&self, buckets: usize) -> usize {
-        buckets.div_ceil(self.cores).clamp(1, MOST_BUCKETS_AT_A_TIME)
-    }
-
-    /// Runs a scan outside of the threads that serve connections.
-    pub(super) async fn scan<T: Send + 'static>(
-        &self,
-        ReadAttempt { ctx, pass, .. }: ReadAttempt<'_>,
-        scan: impl FnOnce(&QueryContext, &ReadPass) -> T + Send + 'static,
-    ) -> T {
-        let ctx = Arc::clone(ctx);
-        let pass = pass.clone();
-        self.compute(move || scan(&ctx, &pass)).await
-    }
-
-    /// Reads an evicted, uncommitted bucket from the journal.
-    async fn scan_journal(
-        &self,
-        reading: ReadAttempt<'_>,
-        shard: ShardId,
-        bucket: BucketStart,
-    ) -> Result<ScannedPiece, ReadStopped> {
-        let parts = Arc::clone(&self.resources);
-        let history = Arc::clone(&self.history);
-        let scan = move |ctx: &QueryContext, pass: &ReadPass| {
-            let Ok(covered) = ctx.committed.coverage(bucket, shard) else {
-                return Err(ReadStopped::Outdated);
-            };
-            let UncommittedBlocks { blocks, unreadable } =
-                uncommitted_blocks(&parts, shard, bucket, &covered);
-            // Blocks that were committed since may have left the journal.
-            if history.committed().coverage(bucket, shard) != Ok(covered) {
-                return Err(ReadStopped::Outdated);
-            }
-            let rollup = build_rollup(&parts, shard, bucket, &blocks);
-            let rollups: Vec<&Bucket> = rollup.iter().map(Arc::as_ref).collect();
-            let mut scanned = pass.scan(&rollups, ctx);
-            if !unreadable.is_empty() {
-                let gap = format!("{} blocks of the journal cannot be read", unreadable.len());
-                scanned.partial.facts.note_unreadable(gap);
-            }
-            Ok(ScannedPiece::memory(scanned))
-        };
-        match self.scan(reading, scan).await {
-            Err(ReadStopped::Outdated) if reading.is_last_try => {
-                let gap = format!("{} was committed while it was read; ask again", bucket.time());
-                Ok(ScannedPiece::gap(gap, &reading.ctx.query))
-            }
-            other => other,
-        }
-    }
-
-    async fn scan_segment(
-        &self,
-        reading: ReadAttempt<'_>,
-        source: SelectedSegment,
-        keep: Arc<ShardFilter>,
-    ) -> Result<ScannedPiece, ReadStopped> {
-        let path = source.segment.path.as_str();
-        let span = span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read segment", path));
-        // Only the first pass of the first round reports numbers of values.
-        let reports_counts =
-            !matches!(reading.pass, ReadPass::Winners(_)) && reading.ctx.scan_context.cutoffs.is_empty();
-        let read = async {
-            let rollups = self.history.reader.rollups(&source.segment, &source.request, &keep).await?;
-            let counts = if reports_counts { self.count_values_beside_urls(&source).await? } else { None };
-            Ok((source.place(rollups), counts))
-        };
-        let (rollups, counts) = match read.instrument(span).await {
-            Ok(read) => read,
-            Err(error) => return self.unreadable(reading, &error),
-        };
-        let scan = move |ctx: &QueryContext, pass: &ReadPass| pass.scan(&refs(&rollups), ctx);
-        let ScanResult { partial, distinct } = self.scan(reading, scan).await;
-        Ok(ScannedPiece::committed(ScanResult { partial, distinct: counts.unwrap_or(distinct) }))
-    }
-
-    /// Returns the gap for a segment that cannot be read, unless newer commits may have another one.
-    pub(super) fn unreadable(
-        &self,
-        reading: ReadAttempt<'_>,
-        error: &ReadError,
-    ) -> Result<ScannedPiece, ReadStopped> {
-        if matches!(error, ReadError::Gone { .. }) && !reading.is_last_try {
-            return Err(ReadStopped::Outdated);
-        }
-        self.metrics.store_failures.inc();
-        if let Some(left_out) = self.log_throttles.missing_history.due() {
-            tracing::error!(%error, left_out, "an answer lacks a part of history");
-        }
-        Ok(ScannedPiece::gap(error.to_string(), &reading.ctx.query))
-    }
-}
-
-pub(super) fn refs(buckets: &[Arc<Bucket>]) -> Vec<&Bucket> {
-    buckets.iter().map(Arc::as_ref).collect()
-}
-
-/// One attempt to read everything.
+/// Data that a pass reads.
 #[derive(Clone, Copy)]
-pub(super) struct ReadAttempt<'a> {
+pub(super) struct ReadScope<'a> {
+    pub(super) shards: &'a [ShardHandle],
     pub(super) ctx: &'a Arc<QueryContext>,
-    pub(super) pass: &'a ReadPass,
-    /// Missing data becomes a gap instead of causing another attempt.
-    is_last_try: bool,
+    /// Files that were selected for these shards and this context.
+    pub(super) planned: Option<&'a SelectedSegments>,
+    /// The pass loads only the columns and URLs of segments that it needs.
+    pub(super) narrows_segments: bool,
+    /// Pages that each cold table adds to a ranking, if not all.
+    pub(super) first_pages: Option<usize>,
+}
+
+impl<'a> ReadScope<'a> {
+    pub(super) fn new(shards: &'a [ShardHandle], ctx: &'a Arc<QueryContext>) -> Self {
+        Self { shards, ctx, planned: None, narrows_segments: false, first_pages: None }
+    }
 }
 
 pub(super) struct ReadResult {
     /// The pass, with its results.
     pub(super) pass: ReadPass,
-    pub(super) scanned: ScanResult,
-    pub(super) answered: Vec<ShardId>,
+    pub(super) part: NodePartial,
     /// Commits that the read used.
     pub(super) committed: Option<Arc<History>>,
     /// State of the shards, if the query is repeated.
@@ -387,16 +67,414 @@ pub(super) struct ReadResult {
     pub(super) active: Option<ScanResult>,
 }
 
-/// Read of one or more pieces.
-pub(super) struct PendingPieces<'a> {
-    /// Days that the pieces complete, ascending.
-    pub(super) days: Vec<DayStart>,
-    pub(super) read: BoxFuture<'a, Result<Vec<(DayStart, ScannedPiece)>, ReadStopped>>,
+/// Events that one scan reads.
+enum Source<'a> {
+    /// Open buckets, which their shards have scanned already.
+    Open(Vec<ScanResult>),
+    /// Closed buckets that wait for their commit.
+    Uncommitted(Vec<Arc<Frame>>),
+    /// An uncommitted bucket that was evicted from memory.
+    Journal(ShardId, BucketStart),
+    /// Committed buckets in memory.
+    ClosedTables(Vec<BucketStart>),
+    Segment(&'a SelectedSegment),
+    Cold(&'a SelectedCold),
 }
 
-fn at<'a>(
-    day: DayStart,
-    piece: impl Future<Output = Result<ScannedPiece, ReadStopped>> + Send + 'a,
-) -> PendingPieces<'a> {
-    PendingPieces { days: vec![day], read: async move { Ok(vec![(day, piece.await?)]) }.boxed() }
+impl Source<'_> {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Open(_) => OPEN_BUCKETS,
+            Self::Uncommitted(_) => "memory: uncommitted buckets",
+            Self::Journal(..) => "journal",
+            Self::ClosedTables(_) => "memory: committed buckets",
+            Self::Segment(_) => "store: segments",
+            Self::Cold(_) => "store: cold tables",
+        }
+    }
+}
+
+enum ReadStopped {
+    /// A source cannot be read because commits have changed.
+    Outdated,
+    Refused(QueryRefused),
+}
+
+impl QueryExecutor {
+    /// Runs a pass.
+    ///
+    /// # Errors
+    /// If the result exceeds the limit of a node.
+    pub(super) async fn read(
+        &self,
+        scope: ReadScope<'_>,
+        pass: ReadPass,
+    ) -> Result<ReadResult, QueryRefused> {
+        let mut ctx = Arc::clone(scope.ctx);
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            let pass = pass.without_results();
+            let open_step = Step::new(OPEN_BUCKETS);
+            let views = open_step.run(self.views(scope.shards, &mut ctx, &pass)).await;
+            let reading = Reading {
+                executor: self,
+                scope,
+                filter: Arc::new(views.shard_filter(&ctx)),
+                first_open: views.views.iter().filter_map(|view| view.first_open).min().map(DayStart::of),
+                uncommitted: views.uncommitted_buckets(),
+                ctx: &ctx,
+                pass,
+                open_step,
+                is_last_try: tries == TRIES,
+            };
+            match reading.run(views).await {
+                Ok(result) => return Ok(result),
+                Err(ReadStopped::Refused(refused)) => return Err(refused),
+                Err(ReadStopped::Outdated) => {
+                    // If this fails, the next try finds the same commits, and the last one reports the gap.
+                    Step::new("start again with new commits").run(self.history.refresh_all()).await;
+                    ctx = Arc::new(self.renewed(&ctx));
+                }
+            }
+        }
+    }
+
+    pub(super) fn select_files(&self, ctx: &QueryContext, filter: &ShardFilter) -> SelectedSegments {
+        let Some(history) = ctx.committed.history() else { return SelectedSegments::default() };
+        select_segments(&ctx.query, &self.resources.rules.schema, history, &ctx.days, filter)
+    }
+}
+
+/// One try of a pass.
+struct Reading<'a> {
+    executor: &'a QueryExecutor,
+    scope: ReadScope<'a>,
+    /// Its commits may be newer than those of the scope.
+    ctx: &'a Arc<QueryContext>,
+    pass: ReadPass,
+    filter: Arc<ShardFilter>,
+    first_open: Option<DayStart>,
+    uncommitted: BTreeSet<BucketStart>,
+    open_step: Step,
+    /// Missing data becomes a gap instead of causing another try.
+    is_last_try: bool,
+}
+
+impl Reading<'_> {
+    async fn run(self, mut views: ShardViews) -> Result<ReadResult, ReadStopped> {
+        let mut bases = Vec::new();
+        let mut active = None;
+        for (&shard, view) in views.answered.iter().zip(&mut views.views) {
+            bases.extend(view.live.as_ref().map(|live| (shard, ShardBasis::of(view, live))));
+            merge_active(&mut active, view.active.take());
+        }
+        if self.pass.goes_on() {
+            merge_active(&mut active, self.executor.active_in_tables(self.ctx, &self.filter).await);
+        }
+
+        let files = self.files(&views);
+        let ScanResult { mut partial, distinct } = self.merge(self.sources(&mut views, &files)).await?;
+
+        for gap in &files.gaps {
+            partial.facts.note_gap(gap.clone());
+        }
+        for (timezone, end_s) in &files.other_days {
+            partial.facts.note_other_day(timezone, *end_s);
+        }
+        let committed = self.ctx.committed.history().cloned();
+        let not_loaded = committed.is_none().then(|| HistoryError::NotLoaded.to_string());
+        for gap in self.ctx.unreadable_days.values().cloned().chain(not_loaded) {
+            partial.facts.note_unreadable(gap);
+        }
+        let part = NodePartial { partial, distinct, answered: views.answered };
+        Ok(ReadResult { pass: self.pass.clone(), part, committed, bases, active })
+    }
+
+    /// Returns the files of the plan, unless there are new commits, or a shard is silent or answers for committed blocks itself.
+    fn files(&self, views: &ShardViews) -> Cow<'_, SelectedSegments> {
+        let is_as_planned = Arc::ptr_eq(self.ctx, self.scope.ctx)
+            && views.answered.len() == self.scope.shards.len()
+            && views.views.iter().all(|view| view.complete.is_empty());
+        let mut files = match self.scope.planned {
+            Some(planned) if is_as_planned => Cow::Borrowed(planned),
+            _ => Cow::Owned(self.executor.select_files(self.ctx, &self.filter)),
+        };
+        if self.scope.narrows_segments {
+            files.to_mut().narrow(|request| self.narrow(request));
+        }
+        files
+    }
+
+    /// Lists the sources by kind. Buckets in memory are divided so that each core has some of each day.
+    fn sources<'f>(&self, views: &mut ShardViews, files: &'f SelectedSegments) -> Vec<Source<'f>> {
+        let mut sources = Vec::new();
+        let open: Vec<ScanResult> = views.views.iter_mut().filter_map(|view| view.open.take()).collect();
+        if !open.is_empty() {
+            sources.push(Source::Open(open));
+        }
+        let closed = views.views.iter_mut().flat_map(|view| view.closed.drain(..));
+        sources.extend(self.divide(closed, |frame| frame.start()).into_iter().map(Source::Uncommitted));
+        for (&shard, view) in views.answered.iter().zip(&views.views) {
+            sources.extend(view.journal_only.iter().map(|&bucket| Source::Journal(shard, bucket)));
+        }
+        let in_tables = self.filter.in_memory.keys().copied();
+        sources.extend(self.divide(in_tables, |&start| start).into_iter().map(Source::ClosedTables));
+        sources.extend(files.segments.iter().map(Source::Segment));
+        sources.extend(files.cold.iter().map(Source::Cold));
+        sources
+    }
+
+    fn divide<T: Clone>(
+        &self,
+        buckets: impl Iterator<Item = T>,
+        start: fn(&T) -> BucketStart,
+    ) -> Vec<Vec<T>> {
+        let mut by_day: BTreeMap<DayStart, Vec<T>> = BTreeMap::new();
+        for bucket in buckets {
+            by_day.entry(self.merged_day(DayStart::of(start(&bucket)))).or_default().push(bucket);
+        }
+        let mut scans = Vec::new();
+        for buckets in by_day.values() {
+            let per_scan = buckets.len().div_ceil(self.executor.cores).min(MAX_BUCKETS_PER_SCAN);
+            scans.extend(buckets.chunks(per_scan).map(<[T]>::to_vec));
+        }
+        scans
+    }
+
+    /// From the day of the first open bucket on, no day is complete before everything is read. So these days are merged as one.
+    fn merged_day(&self, day: DayStart) -> DayStart {
+        self.first_open.map_or(day, |open| day.min(open))
+    }
+
+    /// Returns the days for which a source has a piece, ascending.
+    fn days(&self, source: &Source<'_>) -> Vec<DayStart> {
+        let days: &[DayStart] = match source {
+            Source::Open(_) => self.first_open.as_slice(),
+            Source::Uncommitted(frames) => &[DayStart::of(frames[0].start())],
+            Source::Journal(_, bucket) => &[DayStart::of(*bucket)],
+            Source::ClosedTables(buckets) => &[DayStart::of(buckets[0])],
+            Source::Segment(file) => &[file.day],
+            // An independent day is cut to the limit when all its pieces are there. Otherwise the table is one piece, of its first day.
+            Source::Cold(file) if self.ctx.query.has_independent_days() => &file.days,
+            Source::Cold(file) => &file.days[..1],
+        };
+        let mut days: Vec<DayStart> = days.iter().map(|&day| self.merged_day(day)).collect();
+        days.dedup();
+        days
+    }
+
+    /// Scans the sources, the oldest first, and merges their pieces.
+    async fn merge(&self, sources: Vec<Source<'_>>) -> Result<ScanResult, ReadStopped> {
+        let mut merger = DayMerger::new(self.ctx, self.first_open.filter(|_| self.pass.goes_on()));
+        let mut scans = Vec::new();
+        // Sources of one kind share a step.
+        let mut kind = OPEN_BUCKETS;
+        let mut step = self.open_step.clone();
+        for source in sources {
+            if source.name() != kind {
+                kind = source.name();
+                step = Step::new(kind);
+            }
+            let days = self.days(&source);
+            merger.expect_pieces(&days);
+            let step = step.clone();
+            scans.push((
+                days.first().copied(),
+                async move { step.run(self.read_source(source, days)).await }.boxed(),
+            ));
+        }
+        scans.sort_by_key(|(first_day, _)| *first_day);
+        let scans: Vec<_> = scans.into_iter().map(|(_, scan)| scan).collect();
+
+        let merging = Step::new("merge");
+        let mut results = futures::stream::iter(scans).buffer_unordered(CONCURRENT_SOURCES);
+        while let Some(pieces) = results.next().await {
+            merger = merging.run(merger.add(pieces?)).await;
+            merger.check().map_err(ReadStopped::Refused)?;
+            self.pass.check().map_err(|refused| ReadStopped::Refused(refused.into()))?;
+        }
+        Ok(merger.finish())
+    }
+
+    /// Returns a piece for each of the source's days.
+    async fn read_source(
+        &self,
+        source: Source<'_>,
+        days: Vec<DayStart>,
+    ) -> Result<Vec<(DayStart, ScannedPiece)>, ReadStopped> {
+        // Reads of files are boxed: their futures are large, and a query may have thousands of sources that wait.
+        let mut pieces = match source {
+            Source::Open(scans) => {
+                vec![ScannedPiece::memory(self.scan(move |ctx, pass| pass.merge_open(&scans, ctx)).await)]
+            }
+            Source::Uncommitted(frames) => vec![ScannedPiece::memory(self.scan_frames(|_| frames).await)],
+            Source::Journal(shard, bucket) => vec![self.read_journal(shard, bucket).await?],
+            Source::ClosedTables(buckets) => vec![ScannedPiece::committed(
+                self.scan_frames(self.executor.tables(buckets, &self.filter)).await,
+            )],
+            Source::Segment(file) => {
+                self.or_gap(Box::pin(self.read_segment(file)).instrument(note_file(&file.segment)).await)?
+            }
+            Source::Cold(file) => {
+                self.or_gap(Box::pin(self.read_cold(file, &days)).instrument(note_file(&file.segment)).await)?
+            }
+        };
+        pieces.resize_with(days.len(), || ScannedPiece::committed(ScanResult::new(&self.ctx.query)));
+        Ok(days.into_iter().zip(pieces).collect())
+    }
+
+    async fn scan_frames(
+        &self,
+        frames: impl FnOnce(&QueryContext) -> Vec<Arc<Frame>> + Send + 'static,
+    ) -> ScanResult {
+        self.scan(move |ctx, pass| pass.scan(&refs(&frames(ctx)), ctx)).await
+    }
+
+    async fn scan(
+        &self,
+        scan: impl FnOnce(&QueryContext, &ReadPass) -> ScanResult + Send + 'static,
+    ) -> ScanResult {
+        let ctx = Arc::clone(self.ctx);
+        let pass = self.pass.clone();
+        count_rows(self.executor.compute(move || scan(&ctx, &pass)).await)
+    }
+
+    async fn read_journal(&self, shard: ShardId, bucket: BucketStart) -> Result<ScannedPiece, ReadStopped> {
+        match self.executor.scan_journal(Arc::clone(self.ctx), self.pass.clone(), shard, bucket).await {
+            Some(scanned) => Ok(ScannedPiece::memory(count_rows(scanned))),
+            None if self.is_last_try => {
+                let gap = format!("{} was committed while it was read; ask again", bucket.time());
+                Ok(ScannedPiece::gap(gap, &self.ctx.query))
+            }
+            None => Err(ReadStopped::Outdated),
+        }
+    }
+
+    async fn read_segment(&self, file: &SelectedSegment) -> Result<Vec<ScannedPiece>, ReadError> {
+        let frames = file
+            .place(self.executor.history.reader.rollups(&file.segment, &file.request, &self.filter).await?);
+        // Only the first pass of the first round reports numbers of values.
+        let reports_counts =
+            !matches!(self.pass, ReadPass::Winners(_)) && self.ctx.scan_context.cutoffs.is_empty();
+        let counts = if reports_counts { self.executor.count_values_beside_urls(file).await? } else { None };
+        let ScanResult { partial, distinct } = self.scan_frames(|_| frames).await;
+        Ok(vec![ScannedPiece::committed(ScanResult { partial, distinct: counts.unwrap_or(distinct) })])
+    }
+
+    /// Restricts a read of segments to the data that the pass needs.
+    fn narrow(&self, request: &mut ScanRequest) {
+        let query = &self.ctx.query;
+        match &self.pass {
+            ReadPass::Everything | ReadPass::Live(_) => {}
+            ReadPass::UrlSums(_) => request.measures.retain(|measure| measure.name == order_measure(query)),
+            ReadPass::Winners(winners) => {
+                request.urls = winners.page_names(query).or(request.urls.take());
+                request.facts = false;
+            }
+        }
+    }
+
+    async fn read_cold(
+        &self,
+        file: &SelectedCold,
+        days: &[DayStart],
+    ) -> Result<Vec<ScannedPiece>, ReadError> {
+        let executor = self.executor;
+        let mut request = self.cold_request(file);
+        let late = late_buckets(self.ctx, &file.days, &self.uncommitted, &request);
+        let cut_request = executor.split_off_cut_buckets(&mut request, self.ctx);
+        let mut rows = executor.history.reader.cold_rows(&file.segment, request).await?;
+        if let Some(request) = cut_request {
+            rows = executor.with_cut_buckets(&rows, &file.segment, request).await?;
+        }
+        let counts = executor.count_cold_values(&file.segment, self.ctx, &late).await?;
+        if let ReadPass::UrlSums(sums) = &self.pass {
+            sums.note_salted_urls(&rows.salted_urls);
+            for (start, &most) in &rows.left_out {
+                sums.note_left_out(self.ctx.query.step_of(start.time()), most);
+            }
+        }
+
+        let ctx = Arc::clone(self.ctx);
+        let pass = self.pass.clone();
+        let days = days.to_vec();
+        let (scans, rows) = executor.compute(move || (scan_by_day(&rows, &days, &ctx, &pass), rows)).await;
+        let mut scans: Vec<ScanResult> = scans.into_iter().map(count_rows).collect();
+        if let Some(last) = scans.last_mut() {
+            last.partial.facts.merge(&rows.facts);
+            last.distinct.merge(&counts);
+        }
+        let step = Step::current();
+        for section in rows.facts.from_tables.iter().filter(|_| step.is_recorded()) {
+            step.count(&format!("from {section}"), 1);
+        }
+        Ok(scans.into_iter().map(ScannedPiece::committed).collect())
+    }
+
+    /// Returns the request for the part of a cold table that the pass needs.
+    fn cold_request(&self, file: &SelectedCold) -> ColdRequest {
+        let query = &self.ctx.query;
+        let rules = &self.executor.resources.rules;
+        let mut request = ColdRequest::of_query(query, &rules.schema, &file.days);
+        if self.filter.shards.len() < rules.shards.get() as usize {
+            request.shards = Some(self.filter.shards.clone());
+            request.shares_totals = self.ctx.scan_context.shares_totals;
+        }
+        match &self.pass {
+            ReadPass::Everything | ReadPass::Live(_) => {}
+            ReadPass::UrlSums(_) => {
+                request.purpose = Purpose::Rank;
+                request.first_pages = self.scope.first_pages;
+                request.measures.retain(|measure| measure.name == order_measure(query));
+            }
+            ReadPass::Winners(winners) => request.pages = winners.page_names(query),
+        }
+        request
+    }
+
+    /// Turns an unreadable file into a gap, unless newer commits may name another file.
+    fn or_gap(&self, read: Result<Vec<ScannedPiece>, ReadError>) -> Result<Vec<ScannedPiece>, ReadStopped> {
+        let error = match read {
+            Ok(pieces) => return Ok(pieces),
+            Err(ReadError::Gone { .. }) if !self.is_last_try => return Err(ReadStopped::Outdated),
+            Err(error) => error,
+        };
+        Step::current().count("unreadable", 1);
+        self.executor.metrics.store_failures.inc();
+        if let Some(left_out) = self.executor.log_throttles.missing_history.due() {
+            tracing::error!(%error, left_out, "an answer lacks a part of history");
+        }
+        Ok(vec![ScannedPiece::gap(error.to_string(), &self.ctx.query)])
+    }
+}
+
+/// Returns a scan for each of these days, with the rows from that day up to the next one.
+fn scan_by_day(rows: &ColdRows, days: &[DayStart], ctx: &QueryContext, pass: &ReadPass) -> Vec<ScanResult> {
+    let mut rest = rows.rollups.as_slice();
+    let mut scans = Vec::new();
+    for next in days.iter().skip(1).map(Some).chain([None]) {
+        let count = rest.partition_point(|frame| next.is_none_or(|&next| DayStart::of(frame.start()) < next));
+        let (frames, later) = rest.split_at(count);
+        rest = later;
+        let mut scanned = pass.scan(&refs(frames), ctx);
+        scanned.partial.note_salted_urls(&rows.salted_urls, &ctx.query);
+        scans.push(scanned);
+    }
+    scans
+}
+
+fn order_measure(query: &Query) -> &str {
+    &query.columns[query.measures[query.order_by].column].name
+}
+
+fn count_rows(scanned: ScanResult) -> ScanResult {
+    Step::current().add_rows(scanned.partial.facts.rows_scanned);
+    scanned
+}
+
+/// Counts a file in the current step. Returns the span for its read.
+fn note_file(segment: &v1::Segment) -> Span {
+    Step::current().count("files", 1);
+    span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read segment", path = segment.path))
 }

@@ -5,20 +5,51 @@
 //!
 //! The limit applies to all events of a site and bucket, whatever a query selects. The numbers are those of all shards, so that no URL
 //! must be read. They are upper bounds: a census decides.
+//!
+//! A cold table has the limit on values applied. Late events beside it can exceed the limit again, so the node reports the number of values in
+//! their buckets. If the coordinator then agrees on a cutoff, these buckets are read one by one, and the cutoff applies to them.
 
 use super::QueryExecutor;
 use crate::query::query_context::QueryContext;
 use crate::query::segment_selection::SelectedSegment;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::format::cold::ColdRequest;
+use tidemark_history::day::DayStart;
+use tidemark_history::format::cold::{ColdRequest, ColdRows};
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::{DimensionOfBucket, DistinctCounts};
 use tidemark_proto::v1;
 
 impl QueryExecutor {
+    /// Moves the buckets that have a cutoff into a request of their own.
+    pub(super) fn split_off_cut_buckets(
+        &self,
+        request: &mut ColdRequest,
+        ctx: &QueryContext,
+    ) -> Option<ColdRequest> {
+        let cut: BTreeSet<BucketStart> =
+            ctx.scan_context.cutoffs.iter().map(|(dimension, _)| dimension.bucket).collect();
+        request.split_off(&cut, self.resources.rules.dimension_values)
+    }
+
+    /// Reads the buckets that have a cutoff. Returns them with the other rows.
+    pub(super) async fn with_cut_buckets(
+        &self,
+        rows: &ColdRows,
+        segment: &v1::Segment,
+        cut_request: ColdRequest,
+    ) -> Result<Arc<ColdRows>, ReadError> {
+        let cut = self.history.reader.cold_rows(segment, cut_request).await?;
+        let mut rollups = [rows.rollups.as_slice(), &cut.rollups].concat();
+        rollups.sort_by_key(|rollup| rollup.start());
+        let mut facts = rows.facts.clone();
+        facts.merge(&cut.facts);
+        let salted_urls = &rows.salted_urls | &cut.salted_urls;
+        Ok(Arc::new(ColdRows { rollups, facts, left_out: rows.left_out.clone(), salted_urls }))
+    }
+
     /// Counts the values of the query's dimensions in these buckets of a cold table.
     pub(super) async fn count_cold_values(
         &self,
@@ -73,7 +104,22 @@ impl QueryExecutor {
     }
 }
 
-fn add_counts(counts: &mut DistinctCounts, rollups: &[Arc<Bucket>], dimension: &str) {
+/// Returns the requested buckets of these days that have events beside their cold tables.
+pub(super) fn late_buckets(
+    ctx: &QueryContext,
+    days: &[DayStart],
+    uncommitted: &BTreeSet<BucketStart>,
+    request: &ColdRequest,
+) -> BTreeSet<BucketStart> {
+    let Some(history) = ctx.committed.history() else { return BTreeSet::new() };
+    let committed = days.iter().filter_map(|&day| history.day(day)).flat_map(|day| day.open_buckets());
+    committed
+        .chain(uncommitted.iter().copied())
+        .filter(|&bucket| history.bucket(bucket).through > 0 && request.includes(bucket))
+        .collect()
+}
+
+fn add_counts(counts: &mut DistinctCounts, rollups: &[Arc<Frame>], dimension: &str) {
     for rollup in rollups {
         for site in rollup.sites() {
             let key = DimensionOfBucket {

@@ -19,8 +19,8 @@ use super::state::commits::CommitChange;
 use super::state::view::ViewError;
 use crate::committed::closed_tables::ClosedTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
-use crate::query::read_pass::ReadPass;
 use crate::shard::rebuild::{
     RebuiltShard, UncommittedBlocks, rebuild_shard, uncommitted_blocks, wait_for_journal,
 };

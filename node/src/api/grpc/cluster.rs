@@ -22,6 +22,7 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1;
+use tidemark_server::explain::Step;
 use tidemark_server::work;
 use tonic::{Request, Response, Status};
 
@@ -105,13 +106,14 @@ impl Inner {
         let lacks_blocks = self.resources.unreadable.has_any();
         let is_kept = request.live && context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
         let before = query.dimensions().into_iter().next().map(|_| self.newest_replacement(&ranges));
+        let steps = if request.explain { Step::root() } else { Step::default() };
         let (mut part, version, unchanged) = if is_kept {
             let known_version = request.known_version;
             let live = self.queries.answer_live(shards, query, context, now, known_version);
             let LivePartial { part, version, is_unchanged } = live.await.map_err(refused)?;
             (part, version, is_unchanged)
         } else {
-            (self.queries.answer(shards, query, context, now).await.map_err(refused)?, 0, false)
+            (steps.run(self.queries.answer(shards, query, context, now)).await.map_err(refused)?, 0, false)
         };
         let unreadable = self.resources.unreadable.gap(&part.answered, &ranges, &self.history.committed());
         for gap in gaps.into_iter().chain(unreadable) {
@@ -132,6 +134,7 @@ impl Inner {
             unchanged,
             removes_parameters,
             has_derived_order,
+            plan: steps.to_wire(),
             replaced_days: before
                 .map(|before| v1::ReplacedDays { before, after: self.newest_replacement(&ranges) }),
             ..v1::PartialReply::default()

@@ -5,8 +5,8 @@
 
 use super::ShardState;
 use super::commits::PartlyCommitted;
+use crate::query::plan::ReadPass;
 use crate::query::query_context::{OpenPositions, QueryContext};
-use crate::query::read_pass::ReadPass;
 use crate::shard::message::{LiveView, ShardView};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -4,8 +4,8 @@ use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
 use crate::ingest::admission::Admission;
 
 use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
-use crate::query::read_pass::ReadPass;
 use crate::shard::{AckCollector, ShardHandle};
 use futures::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,8 +47,6 @@ async fn views(shard: &ShardHandle) -> u64 {
         committed: Arc::new((0..version).fold(CommitSnapshot::default(), |committed, _| committed.loaded())),
         days: BTreeSet::new(),
         unreadable_days: BTreeMap::new(),
-        narrows_segments: false,
-        first_pages: None,
         is_outdated: Arc::default(),
     };
     let query = context(0).query;

@@ -1,0 +1,250 @@
+//! Plan of a query on one node: its sources, its passes, and the fallbacks. Pure.
+//!
+//! Owns: the choice and the order of strategies, and the scan that each pass stands for.
+//! Does not own: selecting files (`segment_selection`), running a plan (`query`), scanning (`tidemark_model::query::scan`).
+//!
+//! All strategies give the same answer. The cheap ones drop rows early, and fail if they cannot prove that no dropped row is among the first.
+//! So a plan lists several, and the first one that succeeds answers.
+
+#[cfg(test)]
+mod tests;
+
+use super::query_context::{OpenPositions, QueryContext};
+use super::segment_selection::SelectedSegments;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use tidemark_model::data::frame::Frame;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::query::Query;
+use tidemark_model::query::partial::Partial;
+use tidemark_model::query::scan::{
+    DistinctCounts, ScanResult, TooManyUrls, UrlSums, ranks_urls_by_bounds, ranks_urls_by_sums, scan_all,
+    scan_order_untruncated, scan_winners, scan_without_active,
+};
+
+/// Stored rows from which a pass loads only the columns and URLs that it needs. With fewer, both passes share what the first one has loaded.
+pub(super) const MANY_ROWS: u64 = 250_000;
+/// Smaller segments are not counted for that: each adds few URLs.
+pub(super) const LARGE_SEGMENT_ROWS: u64 = 16_384;
+/// Segments up to which a query takes two passes even if they have few rows. Many small ones are faster to read once.
+const FEW_SEGMENTS: usize = 16;
+
+/// Pages of each cold table that rank the URLs at first: at least this many, and this many for each row of the answer. Most pages of a long range have a
+/// few views, and adding them all up takes about twice as long.
+const FIRST_PAGES: usize = 4_096;
+const FIRST_PAGES_PER_ROW: usize = 16;
+
+/// Data of a query, as the node has it when the query begins.
+pub(super) struct Snapshot {
+    pub(super) shards: ShardScope,
+    /// Files with the events that memory lacks.
+    pub(super) files: SelectedSegments,
+    /// Upper bound on the rows of the queried sites in large files. It matters only if the query [`can_rank`].
+    pub(super) stored_rows: u64,
+}
+
+/// Number of shards that a node answers for, and of the cluster.
+#[derive(Clone, Copy)]
+pub(super) struct ShardScope {
+    pub(super) asked: usize,
+    pub(super) all: usize,
+}
+
+pub(super) struct Plan {
+    /// Sources of each pass, beside memory and the journal.
+    pub(super) files: SelectedSegments,
+    /// Each attempt is the fallback of the one before.
+    pub(super) attempts: Vec<Attempt>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Attempt {
+    pub(super) strategy: Strategy,
+    /// No other strategy needs less memory. If this one exceeds a limit, the query is refused.
+    pub(super) is_leanest: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Strategy {
+    /// Reads all rows with all measures.
+    OnePass,
+    /// Ranks the rows by one measure. A second pass reads the first rows, unless the ranking has all their numbers. Large reads run one at a
+    /// time, and each of their passes loads only the columns and URLs that it needs.
+    Ranked { by: Ranking, is_large: bool },
+    /// Plans for half of the shards at a time, so that fewer rows are in memory.
+    Halves,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ranking {
+    /// Like `UrlSums`, with only this many of the largest pages of each cold table, and a bound on the others.
+    FirstPages(usize),
+    /// Adds up a number for each page, which takes less memory and time than a row.
+    UrlSums,
+    /// Reads all rows, with the measure that orders them.
+    Rows,
+}
+
+/// Plans a query.
+pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snapshot) -> Plan {
+    let is_large = stored_rows >= MANY_ROWS;
+    let has_few_segments = files.segments.len() <= FEW_SEGMENTS;
+    let has_cold_tables = !files.cold.is_empty();
+    let ranks_urls = can_rank_urls(query, shards);
+    // Sums of visitors are only bounds, because one visitor can be in many rows.
+    let has_exact_sums = ranks_urls && !ranks_urls_by_bounds(query);
+
+    let mut strategies = Vec::new();
+    if ranks_urls && (has_few_segments || is_large) {
+        if has_cold_tables && can_omit_small_pages(query) {
+            let pages = FIRST_PAGES.max(query.limit.saturating_mul(FIRST_PAGES_PER_ROW));
+            strategies.push(Strategy::Ranked { by: Ranking::FirstPages(pages), is_large });
+        }
+        strategies.push(Strategy::Ranked { by: Ranking::UrlSums, is_large });
+    }
+    // A second pass over a cold table reads less only if it can leave out URLs.
+    if can_rank_rows(query, shards)
+        && has_few_segments
+        && (!has_cold_tables || query.has_shard_local_groups())
+    {
+        strategies.push(Strategy::Ranked { by: Ranking::Rows, is_large });
+    }
+    strategies.push(Strategy::OnePass);
+    // One pass fails only if it has too many rows.
+    if has_exact_sums {
+        strategies.push(Strategy::Ranked { by: Ranking::UrlSums, is_large: true });
+    } else if query.has_shard_local_groups() && shards.asked > 1 {
+        strategies.push(Strategy::Halves);
+    }
+
+    let attempts = strategies.into_iter().map(|strategy| Attempt {
+        strategy,
+        is_leanest: has_exact_sums && matches!(strategy, Strategy::Ranked { by: Ranking::UrlSums, .. }),
+    });
+    Plan { files, attempts: attempts.collect() }
+}
+
+/// Returns true if the node may drop rows before it has read all their measures: no other node has rows of the same groups.
+pub(super) fn can_rank(query: &Query, shards: ShardScope) -> bool {
+    can_rank_urls(query, shards) || can_rank_rows(query, shards)
+}
+
+fn can_rank_urls(query: &Query, shards: ShardScope) -> bool {
+    ranks_urls_by_sums(query) && (shards.asked == shards.all || !query.has_spread_urls)
+}
+
+fn can_rank_rows(query: &Query, shards: ShardScope) -> bool {
+    let has_all_rows =
+        query.has_shard_local_groups() || shards.asked == shards.all && query.benefits_from_two_passes();
+    has_all_rows && !query.needs_only_order_measure()
+}
+
+/// With filters, the second pass would read all events again. The bound on omitted pages holds for one spelling of a site.
+fn can_omit_small_pages(query: &Query) -> bool {
+    query.filters.is_empty() && query.versus.is_none() && !query.has_spread_urls
+}
+
+impl fmt::Display for Strategy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OnePass => f.write_str("read all groups"),
+            Self::Ranked { by, is_large: false } => write!(f, "rank {by}"),
+            Self::Ranked { by, is_large: true } => write!(f, "rank {by}, saving memory"),
+            Self::Halves => f.write_str("split the shards in halves"),
+        }
+    }
+}
+
+impl fmt::Display for Ranking {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::FirstPages(pages) => write!(f, "{pages} URLs per cold table"),
+            Self::UrlSums => f.write_str("all URLs"),
+            Self::Rows => f.write_str("all groups"),
+        }
+    }
+}
+
+/// Pass over memory, journal and history.
+#[derive(Clone, Debug)]
+pub enum ReadPass {
+    /// All rows with all measures.
+    Everything,
+    /// Sums that rank URLs.
+    UrlSums(Arc<UrlSums>),
+    /// All measures of these rows.
+    Winners(Arc<Partial>),
+    /// Everything but `active`, for a query that is repeated while open buckets grow. Shards with a position return only the events of open buckets
+    /// after it, and the visitors of the last five minutes apart.
+    Live(Arc<BTreeMap<ShardId, Arc<OpenPositions>>>),
+}
+
+impl ReadPass {
+    pub(crate) fn without_results(&self) -> Self {
+        match self {
+            Self::UrlSums(_) => Self::UrlSums(Arc::default()),
+            Self::Everything | Self::Live(_) | Self::Winners(_) => self.clone(),
+        }
+    }
+
+    /// Returns whether the query is repeated while open buckets grow.
+    pub(crate) fn goes_on(&self) -> bool {
+        matches!(self, Self::Live(_))
+    }
+
+    /// Scans frames that no longer change.
+    pub(crate) fn scan(&self, frames: &[&Frame], ctx: &QueryContext) -> ScanResult {
+        match self {
+            Self::UrlSums(sums) => sums.add(frames, &ctx.query, &ctx.scan_context),
+            Self::Everything | Self::Winners(_) | Self::Live(_) => self.scan_open(frames, ctx),
+        }
+    }
+
+    /// Scans open buckets. The view of a shard may be repeated, so the result contains everything that was found.
+    pub(crate) fn scan_open(
+        &self,
+        frames: &[&Frame],
+        QueryContext { query, scan_context, .. }: &QueryContext,
+    ) -> ScanResult {
+        match self {
+            Self::Everything => scan_all(frames, query, scan_context),
+            Self::UrlSums(_) => scan_order_untruncated(frames, query, scan_context),
+            Self::Winners(winners) => ScanResult {
+                partial: scan_winners(frames, winners, query, scan_context),
+                distinct: DistinctCounts::default(),
+            },
+            // Repeated queries read active visitors apart.
+            Self::Live(_) => scan_without_active(frames, query, scan_context),
+        }
+    }
+
+    /// Merges the scans of open buckets.
+    pub(crate) fn merge_open(
+        &self,
+        open: &[ScanResult],
+        QueryContext { query, .. }: &QueryContext,
+    ) -> ScanResult {
+        let mut all = ScanResult::new(query);
+        match self {
+            Self::UrlSums(sums) => {
+                for scanned in open {
+                    all.merge(&sums.add_scanned(scanned, query));
+                }
+            }
+            Self::Everything | Self::Live(_) | Self::Winners(_) => all.merge_all(open),
+        }
+        all
+    }
+
+    /// Checks whether the read can still succeed.
+    ///
+    /// # Errors
+    /// If the rows already exceed the limit of a node.
+    pub(crate) fn check(&self) -> Result<(), TooManyUrls> {
+        match self {
+            Self::UrlSums(sums) => sums.check(),
+            Self::Everything | Self::Live(_) | Self::Winners(_) => Ok(()),
+        }
+    }
+}
