@@ -8,6 +8,7 @@ use std::time::Duration;
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
+use tidemark_proto::v1::plans_client::PlansClient;
 use tidemark_server::net::link::{Dialer, Link};
 use tonic::transport::Endpoint;
 
@@ -16,6 +17,7 @@ use tonic::transport::Endpoint;
 pub struct QueryClient {
     address: String,
     client: AnalyticsClient<Link>,
+    plans: PlansClient<Link>,
 }
 
 impl QueryClient {
@@ -33,8 +35,9 @@ impl QueryClient {
     /// As [`connect`](Self::connect), and if the coordinator's certificate is not trusted.
     pub async fn connect_with(address: &str, dial: &Dialer) -> Result<Self, ClientError> {
         let link = open(address, dial).await?;
+        let plans = PlansClient::new(link.clone()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
         let client = AnalyticsClient::new(link).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
-        Ok(Self { address: address.to_owned(), client })
+        Ok(Self { address: address.to_owned(), client, plans })
     }
 
     /// Runs a query.
@@ -43,6 +46,15 @@ impl QueryClient {
     /// If the query is invalid, or the coordinator cannot answer. A partial answer is no error: check its facts.
     pub async fn query(&self, query: v1::Query) -> Result<v1::Answer, ClientError> {
         let reply = self.client.clone().query(query).await;
+        reply.map(tonic::Response::into_inner).map_err(|status| ClientError::of(&self.address, &status))
+    }
+
+    /// Runs a query. Returns its answer, and its plan with the cost of each step. Needs a token for all sites.
+    ///
+    /// # Errors
+    /// As [`query`](Self::query), and if the coordinator is older than 0.4.0.
+    pub async fn explain(&self, query: v1::Query) -> Result<v1::Explanation, ClientError> {
+        let reply = self.plans.clone().explain(query).await;
         reply.map(tonic::Response::into_inner).map_err(|status| ClientError::of(&self.address, &status))
     }
 

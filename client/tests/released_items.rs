@@ -3,11 +3,13 @@
 
 use tidemark_client::{Backoff, Damage, Dialer, ProducerConfig, SyncPolicy};
 use tidemark_proto::v1;
+use tidemark_rollup::bucket::{Bucket, BucketPosition, ClosedTable};
 use tidemark_rollup::canonical::KeepParams;
 use tidemark_rollup::coverage::Coverage;
 use tidemark_rollup::enrich::{Source, source};
 use tidemark_rollup::query::Query;
 use tidemark_rollup::query::condition::parse_filter;
+use tidemark_rollup::rows::RollupPart;
 use tidemark_rollup::scan::{ScanContext, ScanResult, scan_order};
 use tidemark_rollup::schema::Schema;
 use tidemark_rollup::shard::{CommitOverlap, Shard};
@@ -35,6 +37,10 @@ const _: fn(ProducerConfig) = |config| {
     } = config;
 };
 
+const _: fn(tidemark_rollup::rows::builder::RollupBuilder<'_>) -> Vec<Bucket> = |builder| builder.finish();
+const _: fn(RollupPart<'_>) -> BucketPosition =
+    |RollupPart { shard: _, bucket, start: _ }| bucket.position(None);
+const _: fn(&ClosedTable) -> Option<&tidemark_rollup::table::SiteFacts> = |table| table.rows().facts("");
 const _: fn(&Shard, BucketStart, &Coverage) -> CommitOverlap = Shard::commit_overlap;
 const _: fn(&Query, &ScanContext) =
     |query, context| ScanResult::new_order(query).merge(&scan_order(&[], query, context));

@@ -146,6 +146,21 @@ async fn a_url_that_is_small_on_each_day_can_be_the_first_of_all_days() {
     restart(&mut cluster, 1, |_| {}).await;
 
     let top = |measure: &str| json!({"site": DAILY, "from": first.to_string(), "to": first.plus(2 * DAY).to_string(), "groupBy": ["url"], "measures": [measure], "limit": 1});
+    // The plan shows the fallback, and that only the first query reads files.
+    for is_cached in [false, true] {
+        let (_, reply) = cluster.http.post("/v1/explain", top("engaged_ms").to_string()).await;
+        let step =
+            |name: &str| reply["plan"].as_array().unwrap().iter().find(|step| step["name"] == name).unwrap();
+        assert_eq!(reply["answer"]["rows"], json!([["/steady", 18]]));
+        assert_eq!(
+            step("rank 4096 URLs per cold table")["note"],
+            "failed: a dropped URL may be among the first"
+        );
+        assert_eq!(step("rank all URLs")["rows"], 2 * 4_202, "{reply}");
+        assert_eq!(step("read all groups")["timeUs"], Value::Null);
+        assert_eq!(step("query")["bytes"] == 0, is_cached, "{reply}");
+        assert_eq!(step("store: cold tables")["counts"]["cache hits"] == 2, is_cached, "{reply}");
+    }
     let (rows, tables) = ask_all(&cluster.http, &[top("views"), top("engaged_ms")]).await;
     assert_eq!(rows, [json!([["/popular", 100]]), json!([["/steady", 18]])]);
     assert_eq!(Vec::from_iter(tables), ["events"]);

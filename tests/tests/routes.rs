@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
+use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
 use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, free_port, run};
@@ -179,6 +180,26 @@ async fn no_http_route_shows_or_changes_another_site() {
     for name in ["GET /v1/query", "POST /v1/query", "GET /v1/events", "GET /v1/notes", "GET /v1/alerts"] {
         assert!(revealing.iter().any(|other| other == name), "{name} is not in {revealing:?}");
     }
+}
+
+/// Sites share files, so even the plan for the own site shows the traffic of others.
+#[tokio::test]
+async fn a_token_for_one_site_gets_no_plan() {
+    let tenants = Tenants::start().await;
+    for method in [Method::GET, Method::POST] {
+        let asked = request(
+            &tenants.coordinator,
+            method,
+            &format!("/v1/explain?site={OURS}"),
+            Some(&tenants.our_token),
+        );
+        assert_eq!(asked.send().await.unwrap().status(), 403);
+    }
+    let mut plans =
+        v1::plans_client::PlansClient::connect(format!("http://{}", tenants.coordinator)).await.unwrap();
+    let mut call = tonic::Request::new(v1::Query { site: OURS.to_owned(), ..v1::Query::default() });
+    call.metadata_mut().insert("authorization", format!("Bearer {}", tenants.our_token).parse().unwrap());
+    assert_eq!(plans.explain(call).await.unwrap_err().code(), tonic::Code::PermissionDenied);
 }
 
 #[tokio::test]

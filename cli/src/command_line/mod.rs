@@ -29,7 +29,7 @@ use crate::commands::manual::shell::{CompletionsOptions, ManOptions};
 use crate::commands::manual::{self, DocsOptions};
 use crate::commands::mcp::McpOptions;
 use crate::commands::members::MembersOptions;
-use crate::commands::query::QueryOptions;
+use crate::commands::query::QueryCommand;
 use crate::commands::secrets::SecretsOptions;
 use crate::commands::status::StatusOptions;
 use crate::commands::token::TokenCommand;
@@ -126,7 +126,7 @@ pub(crate) enum Command {
     /// Create the certificates, tokens and gossip key of a cluster
     MakeSecrets(SecretsOptions),
     /// Print views, visitors and other numbers of a site
-    Query(QueryOptions),
+    Query(QueryCommand),
     /// Explain how the numbers differ from another product or cluster
     Compare(Box<CompareOptions>),
     /// List or follow single events, or see which were refused

@@ -10,11 +10,11 @@ use crate::failure::{UsageError, check_complete};
 use crate::output;
 use crate::settings::values;
 use crate::show::answer::{self, QueryShape};
-use crate::show::facts;
+use crate::show::{facts, plan};
 use clap::Args;
 use std::time::Duration;
 use tidemark_client::{ClientError, QueryClient};
-use tidemark_coordinator::{answer_to_csv, answer_to_json, rows_to_csv};
+use tidemark_coordinator::{answer_to_csv, answer_to_json, explanation_to_json, rows_to_csv};
 use tidemark_model::data::time::{Clock as _, EventTime, Granularity};
 use tidemark_model::query::export::{PageOutcome, Pages};
 use tidemark_model::query::partial::ASK_FOR_LESS;
@@ -36,6 +36,19 @@ Examples:
   tidemark query --site example.com --by country --where device=mobile,tablet --versus 7d
   tidemark query --site example.com --granularity 1h --where 'url^=/news/' --since yesterday
   tidemark query --site example.com --by url --since 7d --csv --all > pages.csv")]
+pub(crate) struct QueryCommand {
+    #[command(flatten)]
+    options: QueryOptions,
+
+    /// Also print the plan, with the rows, bytes and time of each step
+    ///
+    /// The query runs as usual, with the caches as they are. Needs a token for all sites, because sites share files.
+    #[arg(long, conflicts_with_all = ["csv", "all"])]
+    explain: bool,
+}
+
+/// Options that `tidemark query` and `tidemark watch` share.
+#[derive(Clone, Debug, Args)]
 pub(crate) struct QueryOptions {
     /// Site to query; * for all sites
     #[arg(long, value_name = "SITE")]
@@ -94,7 +107,7 @@ pub(crate) struct QueryOptions {
 
     /// Time zone of days, weeks and months, like America/New_York or UTC [default: the site's time zone]
     ///
-    /// Another zone than the site's is exact as long as five-minute rows last.
+    /// The answer names old days that are stored only as days of another zone.
     #[arg(long, value_name = "ZONE", value_parser = values::timezone)]
     timezone: Option<String>,
 
@@ -108,7 +121,7 @@ pub(crate) struct QueryOptions {
     #[arg(long)]
     pub(crate) json: bool,
 
-    /// Print the answer as CSV, and its facts to standard error
+    /// Print the answer as CSV, and its completeness to standard error
     #[arg(long, conflicts_with = "json")]
     pub(crate) csv: bool,
 }
@@ -127,7 +140,10 @@ fn versus(text: &str) -> Result<String, String> {
 }
 
 /// Runs the query and prints the answer.
-pub(crate) async fn run(options: &QueryOptions) -> anyhow::Result<()> {
+pub(crate) async fn run(QueryCommand { options, explain }: &QueryCommand) -> anyhow::Result<()> {
+    if *explain {
+        return print_explanation(options).await;
+    }
     if options.all {
         return print_all(options).await;
     }
@@ -141,6 +157,28 @@ pub(crate) async fn run(options: &QueryOptions) -> anyhow::Result<()> {
         print_csv(&answer)?;
     } else {
         output::print(&as_table(&answer, &options.shape()))?;
+    }
+    check_complete(answer.facts.is_some_and(|facts| facts.complete))
+}
+
+async fn print_explanation(options: &QueryOptions) -> anyhow::Result<()> {
+    let (client, at) = connect(options).await?;
+    let explanation = client.explain(options.query()).await.map_err(|error| {
+        if is_unknown_call(&error) {
+            anyhow::anyhow!("{at} cannot explain queries: give a coordinator of 0.4.0 or later with --at")
+        } else {
+            name_remedy(error, at)
+        }
+    })?;
+    let answer = explanation.answer.clone().unwrap_or_default();
+    if options.json {
+        output::print_json(&format!("{}\n", explanation_to_json(&explanation)))?;
+    } else {
+        output::print(&format!(
+            "{}\n{}",
+            as_table(&answer, &options.shape()),
+            plan::table(&explanation.plan)
+        ))?;
     }
     check_complete(answer.facts.is_some_and(|facts| facts.complete))
 }
@@ -251,11 +289,15 @@ pub(crate) fn name_remedy(error: ClientError, at: &str) -> anyhow::Error {
             "no coordinator answers at {at} ({message}): start one with `tidemark demo` or `tidemark node --single`, \
              or give its address with --at"
         ),
-        ClientError::Other { code, .. } if format!("{code:?}") == "Unimplemented" => anyhow::anyhow!(
+        error if is_unknown_call(&error) => anyhow::anyhow!(
             "{at} is not the port of a coordinator: give one with --at, like {DEFAULT_COORDINATOR}"
         ),
         error => error.into(),
     }
+}
+
+fn is_unknown_call(error: &ClientError) -> bool {
+    matches!(error, ClientError::Other { code, .. } if format!("{code:?}") == "Unimplemented")
 }
 
 /// Names the flag instead of the field: `measures[1]: ...` becomes `--measure: ...`.
@@ -316,7 +358,7 @@ mod tests {
     fn options(line: &str) -> Result<QueryOptions, clap::Error> {
         let words = ["tidemark", "query"].into_iter().chain(line.split(' '));
         match CommandLine::try_parse_from(words)?.command {
-            Command::Query(options) => Ok(options),
+            Command::Query(command) => Ok(command.options),
             other => panic!("{other:?} is not a query"),
         }
     }
