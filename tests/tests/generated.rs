@@ -92,11 +92,11 @@ fn the_page_of_metrics_has_the_rows_of_the_tables() {
 }
 
 #[test]
-fn the_runbook_lists_all_conditions() {
+fn the_manual_lists_all_conditions() {
     let mut rows = String::new();
     for condition in CONDITIONS {
         let alert = match condition.alert {
-            Some(Alert { name, .. }) => format!("[{name}](#{})", name.to_lowercase()),
+            Some(Alert { name, .. }) => format!("[{name}](runbook.md#{})", name.to_lowercase()),
             None if condition.needs_visit() => "`doctor` only".to_owned(),
             None => String::new(),
         };
@@ -106,7 +106,7 @@ fn the_runbook_lists_all_conditions() {
             condition.name, condition.meaning, condition.stage
         );
     }
-    check("docs/runbook.md", |page| with_rows(page, "Conditions", &rows));
+    check("docs/conditions.md", |page| with_rows(page, "Conditions", &rows));
 }
 
 /// Returns each alert with the conditions that it reports.

@@ -1,4 +1,4 @@
-//! Benchmarks for the figures in `docs/comparison.md`, on one thread.
+//! Benchmarks of counting, queries and memory, on one thread.
 //!
 //! Run with `cargo bench -p tidemark-model --bench figures`. The data is one hour of generated traffic: 50 sites, 200,000 URLs (Zipf 1.1), 1,000,000
 //! visitors, and the default schema with five dimensions, a visitor and two values set.

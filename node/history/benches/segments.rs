@@ -1,7 +1,7 @@
 //! Measures segments on one thread.
 //!
-//! `cargo bench -p tidemark-history` prints the figures; `docs/comparison.md` explains them and lists results with their
-//! machines. The input is one bucket of synthetic traffic: 1,000,000 rows of 50 sites with 200 URLs each (Zipf 1.1), the
+//! `cargo bench -p tidemark-history` prints the figures.
+//! The input is one bucket of synthetic traffic: 1,000,000 rows of 50 sites with 200 URLs each (Zipf 1.1), the
 //! default schema with all nine dimensions, one to three visitors per row, a load time for four events of five.
 #![allow(missing_docs, clippy::unwrap_used)]
 

@@ -25,7 +25,7 @@ All calls and messages for clients in the gRPC package `tidemark.v1`. Nodes serv
 files](../proto/proto/tidemark/v1) also describe the calls between members and the records in the store.
 
 * Sending events, and the remedy for each refusal: [events.md](events.md), [examples](../deploy/examples/README.md).
-* Subscriptions: [live answers](querying.md#live-answers). Making blocks: [blocks](events.md#blocks).
+* Subscriptions: [live answers](live.md). Making blocks: [blocks](blocks.md).
 * Ignore unknown calls, fields and values: new ones may be added.
 ";
 
