@@ -24,10 +24,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
 
 /// Commands with too many options for two screens, and the flags that their `-h` shows, in this order.
 const COMMON_FLAGS: [(&str, &str); 14] = [
-    (
-        "node",
-        "single http listen data store memory-budget site-timezone id seeds advertise cluster-key tls tokens config",
-    ),
+    ("node", "single http listen data store site-timezone id seeds advertise cluster-key tls tokens config"),
     ("coordinator", "seeds http advertise cluster-key tls tokens query-timeout config"),
     ("edge", "sites to listen spool trusted-proxies geo visitor tls tokens ca token-file config"),
     ("query", "site by measure since from to granularity where top all versus json csv at token-file"),
