@@ -1,9 +1,30 @@
-//! Checks the dependencies between the folders of the repository.
+//! Checks the folders of the repository: their names, their sizes, and the dependencies between them.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+const FOLDERS: [&str; 12] = [
+    "cli",
+    "client",
+    "common",
+    "coordinator",
+    "deploy",
+    "docs",
+    "edge",
+    "extensions",
+    "loadgen",
+    "node",
+    "proto",
+    "tests",
+];
+
+/// Limit for the files and folders directly in a `src`, without `lib.rs` and `main.rs`.
+const MAX_ENTRIES: usize = 13;
 
 /// Member of the workspace. Folders are relative to the repository.
 pub(crate) struct Package {
@@ -48,4 +69,108 @@ fn only_the_program_and_tests_depend_on_extensions() {
     dependents.retain(|package| package.dependencies.iter().any(|other| other.starts_with("extensions")));
     dependents.retain(|package| !package.folder.starts_with("tests"));
     assert_eq!(dependents.iter().map(|package| &package.folder).collect::<Vec<_>>(), [Path::new("cli")]);
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+/// Returns the files that git tracks. A checkout has others too, like the data of a node that ran in it.
+fn tracked_files() -> Option<Vec<String>> {
+    let output = Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output();
+    let listing = String::from_utf8(output.map(|output| output.stdout).unwrap_or_default()).unwrap();
+    if listing.is_empty() {
+        let _ = writeln!(std::io::stderr().lock(), "SKIPPED: the layout of folders: git lists no files");
+        return None;
+    }
+    Some(listing.split_terminator('\0').map(str::to_owned).collect())
+}
+
+#[test]
+fn the_top_level_has_twelve_folders() {
+    let Some(files) = tracked_files() else { return };
+    let folders = files.iter().filter_map(|file| Some(file.split_once('/')?.0));
+    let visible: BTreeSet<&str> = folders.filter(|folder| !folder.starts_with('.')).collect();
+    assert_eq!(visible, BTreeSet::from(FOLDERS));
+}
+
+#[test]
+fn each_top_folder_opens_with_its_purpose() {
+    for folder in FOLDERS {
+        let readme = fs::read_to_string(root().join(folder).join("README.md"));
+        let library = fs::read_to_string(root().join(folder).join("src/lib.rs")).unwrap_or_default();
+        let opening = match &readme {
+            // The title and an empty line come first.
+            Ok(readme) => readme.lines().nth(2),
+            Err(_) => library.lines().next().and_then(|line| line.strip_prefix("//! ")),
+        };
+        assert!(
+            opening.is_some_and(|line| line.starts_with(char::is_uppercase) && line.split(' ').count() >= 4),
+            "{folder}: open README.md or src/lib.rs with a sentence about its purpose"
+        );
+    }
+}
+
+/// Returns each `src` that has too many entries.
+fn crowded_sources(files: &[String]) -> Vec<String> {
+    let mut entries = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for (package, path) in files.iter().filter_map(|file| file.split_once("/src/")) {
+        if !matches!(path, "lib.rs" | "main.rs") {
+            entries.entry(package).or_default().extend(path.split('/').next());
+        }
+    }
+    entries.retain(|_, names| names.len() > MAX_ENTRIES);
+    entries.keys().map(|package| format!("{package}/src")).collect()
+}
+
+#[test]
+fn no_src_has_more_than_about_a_dozen_entries() {
+    let Some(files) = tracked_files() else { return };
+    let crowded = crowded_sources(&files);
+    assert!(crowded.is_empty(), "gather related modules of {crowded:?} in folders");
+}
+
+#[test]
+fn one_entry_past_the_limit_is_found() {
+    let mut files: Vec<String> = (0..MAX_ENTRIES).map(|module| format!("a/src/{module}/mod.rs")).collect();
+    files.extend(["a/src/lib.rs", "a/src/0/inner.rs"].map(str::to_owned));
+    assert!(crowded_sources(&files).is_empty());
+    files.push("a/src/more.rs".to_owned());
+    assert_eq!(crowded_sources(&files), ["a/src"]);
+}
+
+#[test]
+fn every_serial_test_waits_for_its_turn() {
+    let Some(files) = tracked_files() else { return };
+    for file in files.iter().filter(|file| file.starts_with("tests/tests/serial/")) {
+        let code = fs::read_to_string(root().join(file)).unwrap();
+        let tests = code.matches("#[test]").count() + code.matches("#[tokio::test").count();
+        assert_eq!(code.matches("{\n    let _turn = crate::TURN.").count(), tests, "{file}");
+    }
+}
+
+#[test]
+fn a_module_of_the_coordinator_uses_only_those_below_it() {
+    const TOP_DOWN: [&str; 11] = [
+        "config", "api", "check", "live", "health", "events", "query", "cluster", "output", "metrics",
+        "permit",
+    ];
+    let Some(files) = tracked_files() else { return };
+    for file in files.iter().filter(|file| file.ends_with(".rs") && !file.contains("tests")) {
+        let Some(path) = file.strip_prefix("coordinator/src/").filter(|&path| path != "lib.rs") else {
+            continue;
+        };
+        let level = TOP_DOWN.iter().position(|&module| module == first_word(path));
+        assert!(level.is_some(), "add the module of {file} to the list");
+        let code = fs::read_to_string(root().join(file)).unwrap();
+        for line in code.lines().filter(|line| !line.trim_start().starts_with("//")) {
+            for used in line.split("crate::").skip(1).map(first_word) {
+                assert!(TOP_DOWN[level.unwrap()..].contains(&used), "{file} reaches upwards: {line}");
+            }
+        }
+    }
+}
+
+fn first_word(text: &str) -> &str {
+    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().unwrap()
 }
