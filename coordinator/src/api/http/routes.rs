@@ -91,7 +91,9 @@ fn plans() -> Routes<Arc<AppState>> {
             .parameters(&[FILTER, requests::LIMIT]),
         Route::post("/v1/explain", requirement, summary).body(&[Json(requests::QUERY)]),
     ]
-    .map(|route| route.manual("querying.md").reply(200, &[Json(replies::EXPLANATION)]).asks_nodes());
+    .map(|route| {
+        route.manual("querying.md#explain-a-query").reply(200, &[Json(replies::EXPLANATION)]).asks_nodes()
+    });
     Routes::default().route(get, explain::get).route(post, explain::post)
 }
 
