@@ -261,7 +261,7 @@ async fn start(folder: &Path, load: &mut Load) -> Cluster {
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn kills_pauses_restarts_joins_and_a_drain_under_load_lose_and_double_nothing_and_queries_are_answered()
 {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let folder = tempfile::tempdir().unwrap();
     let mut load = Load::new();
     let mut cluster = start(folder.path(), &mut load).await;

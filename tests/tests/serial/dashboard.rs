@@ -19,7 +19,7 @@ const PLAYWRIGHT: &str = "node_modules/@playwright/test/cli.js";
 #[test]
 #[ignore = "takes minutes: `tests/long` runs it"]
 fn the_browser_tests_of_the_dashboard_pass() {
-    let _turn = crate::TURN.blocking_lock();
+    let _turn = crate::TURN.blocking_write();
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("coordinator/dashboard/e2e");
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let chromium = match tidemark_dashboard::MISSING_REASON {

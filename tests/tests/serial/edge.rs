@@ -112,7 +112,7 @@ fn install_tls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn browsers_need_no_token_at_an_edge_with_tls_and_tokens() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let secured = Secured::with_certificates(&["localhost"]).with_token();
     let world = TestWorld::new();
     let _node = world.start_node().await;
@@ -176,7 +176,7 @@ async fn browsers_need_no_token_at_an_edge_with_tls_and_tokens() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepted_events_count_once_although_the_cluster_is_down_and_the_edge_is_killed() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     install_tls();
     let world = TestWorld::new();
     let next = Arc::new(AtomicU64::new(0));
@@ -221,7 +221,7 @@ async fn accepted_events_count_once_although_the_cluster_is_down_and_the_edge_is
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_edge_responds_quickly_with_and_without_its_cluster_and_loses_nothing_when_it_stops() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     const EVENTS: u64 = 1_500;
     install_tls();
     let world = TestWorld::new();

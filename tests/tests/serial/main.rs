@@ -12,4 +12,5 @@ mod slow;
 mod subscriptions;
 
 /// Each test locks this in its first line, so it holds the lock until its clusters are dropped. `tree.rs` checks that.
-static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+/// The tests of subscriptions mostly wait, so they share one turn as readers.
+static TURN: tokio::sync::RwLock<()> = tokio::sync::RwLock::const_new(());

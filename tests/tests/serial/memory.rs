@@ -47,7 +47,7 @@ async fn flood(mut sender: Sender) -> (u64, u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_flooded_refuses_before_its_process_has_more_memory_than_its_budget() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let single = SingleNode::start(&["--memory-budget", "256MiB", "--in-flight-bytes", "8MiB"]).await;
     let sites = ["a.example", "b.example", "c.example", "d.example"];
     let mut floods = Vec::new();
@@ -81,7 +81,7 @@ fn threads(process: u32) -> usize {
 // The allocator keeps memory per thread. If each burst started new threads, a process under load would keep growing.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_concurrent_queries_for_history_do_not_exceed_the_limit_of_threads() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let settings = ["--keep", "0s", "--settle", "1s", "--cache-memory", "1MiB", "--max-queries", "256"];
     let single = SingleNode::start(&settings).await;
     let to = single.node();

@@ -135,7 +135,7 @@ fn assert_none_wrong(probes: &Probes, lag: Duration) {
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn a_network_in_two_takes_events_on_both_sides_never_looks_complete_and_counts_each_once_when_it_heals()
 {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     if is_skipped("a partition of 2 | 3") {
         return;
     }
@@ -221,7 +221,7 @@ async fn a_network_in_two_takes_events_on_both_sides_never_looks_complete_and_co
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn on_lossy_links_every_event_counts_once_even_if_a_node_is_killed() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     if is_skipped("5 % loss and 50 ms delay") {
         return;
     }

@@ -28,7 +28,7 @@ fn accepted(told: &[(v1::BatchAck, Duration)]) -> u64 {
 /// short stalls of the machine, but show a sender that has to wait behind refused batches. No batch waits for an fsync.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_site_that_sends_twenty_times_its_quota_does_not_affect_another_one() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     const QUOTA: u64 = 1_000;
     const TURNS: usize = 12;
     let turn = (50, Duration::from_millis(10));
@@ -92,7 +92,7 @@ async fn a_site_that_sends_twenty_times_its_quota_does_not_affect_another_one() 
 
 #[tokio::test]
 async fn a_site_with_too_many_urls_must_wait_for_the_next_bucket_and_posts_get_retry_after() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let single = SingleNode::start(&["--site-urls", "500", "--site-times", "large.example=1000"]).await;
     let mut many = Sender::open(single.node(), "many.example", 1).await.with_distinct_urls();
     let mut large = Sender::open(single.node(), "large.example", 2).await.with_distinct_urls();
@@ -125,7 +125,7 @@ async fn a_site_with_too_many_urls_must_wait_for_the_next_bucket_and_posts_get_r
 
 #[tokio::test]
 async fn expensive_queries_for_a_site_are_refused_and_others_are_answered() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let single = SingleNode::start(&["--site-scan", "10"]).await;
     let mut sender = Sender::open(single.node(), "wide.example", 1).await.with_distinct_urls();
     sender.bring(1_000).await;
@@ -158,7 +158,7 @@ async fn until_refused(single: &SingleNode, site: &'static str) -> (v1::Limit, D
 
 #[tokio::test]
 async fn a_site_that_sends_too_many_bytes_is_refused() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let single = SingleNode::start(&["--site-bytes", "5000B"]).await;
     let (limit, retry_after) = until_refused(&single, "wordy.example").await;
     assert_eq!((limit.setting.as_str(), limit.limit), ("site_bytes", 5_000));
@@ -169,7 +169,7 @@ async fn a_site_that_sends_too_many_bytes_is_refused() {
 
 #[tokio::test]
 async fn a_site_with_too_many_rows_must_wait_for_the_next_bucket() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let single = SingleNode::start(&["--site-rows", "500"]).await;
     let (limit, retry_after) = until_refused(&single, "many.example").await;
     assert_eq!((limit.setting.as_str(), limit.limit), ("site_rows", 500));
@@ -178,7 +178,7 @@ async fn a_site_with_too_many_rows_must_wait_for_the_next_bucket() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn too_many_concurrent_queries_for_a_site_are_refused_in_part() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let single = SingleNode::start(&["--site-queries", "1"]).await;
     let mut sender = Sender::open(single.node(), "asked.example", 1).await.with_distinct_urls();
     sender.bring(5_000).await;

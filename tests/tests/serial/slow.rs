@@ -102,7 +102,7 @@ async fn open_connections(secured: &Secured, process: &Process, server: &str) ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn slow_clients_are_disconnected_and_others_are_served() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let secured = Secured::with_certificates(&["127.0.0.1", "localhost"]).with_token();
     let data = secured.folder().join("data").to_str().unwrap().to_owned();
     let mut arguments =
@@ -159,7 +159,7 @@ async fn slow_clients_are_disconnected_and_others_are_served() {
 
 #[tokio::test]
 async fn idle_connections_do_not_block_events_queries_or_health_checks() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     let single = SingleNode::start(&["--max-connections", "6"]).await;
     let node = single.process.address(READY_NODE);
     let http = single.process.address(READY_COORDINATOR);

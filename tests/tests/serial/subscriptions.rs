@@ -156,7 +156,7 @@ async fn post(cluster: &Cluster, path: &str, lines: String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscribers_always_converge_to_a_new_answer() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.read().await;
     let questions = questions();
     for seed in seeds("subscriptions").into_iter().take(2) {
         let clock = noon();
@@ -283,12 +283,12 @@ async fn assert_within(every_ms: u32, probes: usize, limit: Duration) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_events_appear_within_a_second() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.read().await;
     assert_within(0, 300, Duration::from_secs(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_events_appear_within_a_quarter_second_if_requested() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.read().await;
     assert_within(100, 300, Duration::from_millis(250)).await;
 }

@@ -217,7 +217,7 @@ async fn fail_and_recover(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes: `tests/long` runs it"]
 async fn every_event_counts_once_in_two_regions_that_fail_in_turn() {
-    let _turn = crate::TURN.lock().await;
+    let _turn = crate::TURN.write().await;
     if is_skipped("two regions") {
         return;
     }
