@@ -5,7 +5,7 @@ use super::history::{clock, relax_timeouts};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
-use tidemark_history::export::raw_segments;
+use tidemark_history::export::stored_flushes;
 use tidemark_history::format::table::read_raw;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::block::DecodedBlock;
@@ -21,7 +21,7 @@ async fn properties(cluster: &Cluster) -> BTreeSet<String> {
     let store = Store::attach(&StoreLocation::Folder(cluster.folder.path().join("history"))).unwrap();
     let catalog = Catalog::load(store.clone(), CatalogSettings::new(1)).await.unwrap();
     let mut found = BTreeSet::new();
-    for raw in raw_segments(&catalog.current()) {
+    for raw in stored_flushes(&catalog.current()) {
         let bytes = store.get(&raw.segment.path).await.unwrap();
         for block in read_raw(&raw.segment, &bytes).unwrap() {
             let mut decoded = DecodedBlock::default();

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig, SpoolConfig, Subscription};
-use tidemark_history::export::raw_segments;
+use tidemark_history::export::stored_flushes;
 use tidemark_history::format::table::read_raw;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_history::store::{Store, StoreLocation};
@@ -133,7 +133,7 @@ fn store_of(cluster: &Cluster) -> Store {
 async fn stored_events(cluster: &Cluster) -> BTreeMap<String, u64> {
     let store = store_of(cluster);
     let mut sites = BTreeMap::new();
-    for raw in raw_segments(&catalog(&store).await.current()) {
+    for raw in stored_flushes(&catalog(&store).await.current()) {
         for block in read_raw(&raw.segment, &store.get(&raw.segment.path).await.unwrap()).unwrap() {
             let mut decoded = DecodedBlock::default();
             decoded.read(&block, ShardCount::new(SHARDS).unwrap()).unwrap();

@@ -46,7 +46,7 @@ tidemark_server::settings! {
     /// Retention of history.
     #[derive(Clone, Debug)]
     pub(crate) struct RetentionSettings {
-        /// Retention of five-minute rows, which only version 0.1.0 and rebuilds write
+        /// Retention of five-minute rows, which only stores of earlier versions have
         ///
         /// Such days have only daily rows from then until --keep-raw. All other days have steps of five minutes for --keep-days.
         pub(crate) keep_five_minutes: Duration = Retention::default().five_minutes => Flag::duration().under("Storage"),

@@ -29,7 +29,7 @@ use tidemark_model::data::event::{DEFAULT_ACCEPT_LATE, TimeRules};
 use tidemark_node::NodeConfig;
 use tidemark_node::ingest::quotas::SiteQuotas as IngestQuotas;
 use tidemark_server::settings::{Flag, Flatten};
-use tidemark_tables::{TableName, Tables};
+use tidemark_tables::{DeltaTable, Tables};
 
 tidemark_server::settings! {
     /// Settings of a node.
@@ -97,7 +97,7 @@ tidemark_server::settings! {
         ///
         /// raw is the folder raw of the store, and takes no further space. The others are in the folder tables, and take about as much
         /// space as the history that they contain. Set it on all nodes.
-        tables: Vec<TableName> => Flag::new("TABLE", str::parse::<TableName>).list().example("rows,receipts,raw").under("Storage"),
+        tables: Vec<DeltaTable> => Flag::new("TABLE", str::parse::<DeltaTable>).list().example("rows,receipts,raw").under("Storage"),
 
         /// Services that get committed events, as NAME={kind="file", address="/folder"}
         ///

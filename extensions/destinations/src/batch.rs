@@ -11,7 +11,7 @@ use crate::filter::EventFilter;
 use crate::segment_events::SegmentEvents;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use tidemark_history::export::RawSegment;
+use tidemark_history::export::StoredFlush;
 use tidemark_model::data::block::BlockError;
 use tidemark_model::data::time::EventTime;
 
@@ -38,7 +38,7 @@ pub(crate) struct Record {
 /// Events for one call.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Batch {
-    pub(crate) segment: RawSegment,
+    pub(crate) segment: StoredFlush,
     /// Position of the first event that was considered.
     pub(crate) from: u64,
     /// Position after the last one.
@@ -55,7 +55,7 @@ impl Batch {
     /// # Errors
     /// If the segment is damaged.
     pub(crate) fn collect(
-        segment: &RawSegment,
+        segment: &StoredFlush,
         events: &mut SegmentEvents,
         filter: &EventFilter,
         destination: &dyn Destination,
@@ -85,7 +85,7 @@ impl Batch {
 
     /// Counts all further events of the segment. A part of them would give another number for the same bucket.
     fn count(
-        segment: &RawSegment,
+        segment: &StoredFlush,
         events: &mut SegmentEvents,
         filter: &EventFilter,
         destination: &dyn Destination,

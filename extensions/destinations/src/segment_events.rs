@@ -7,7 +7,7 @@
 
 use crate::event::{ArchivedEvent, EventId, text};
 use std::collections::BTreeSet;
-use tidemark_history::export::RawSegment;
+use tidemark_history::export::StoredFlush;
 use tidemark_history::format::SegmentError;
 use tidemark_history::format::table::ArchivedBlocks;
 use tidemark_history::reader::archive::ArchiveReader;
@@ -54,7 +54,7 @@ impl SegmentEvents {
     pub(crate) async fn read(
         store: &Store,
         archive: &ArchiveReader,
-        raw: &RawSegment,
+        raw: &StoredFlush,
         shards: ShardCount,
     ) -> Result<Self, ReadError> {
         let fetch = async { Ok::<_, ReadError>(store.get(&raw.segment.path).await?) };

@@ -5,7 +5,7 @@
 //!
 //! A row is one action: the protocol, the metadata, a file, or a removed file. Each is a group of columns, and the other groups are NULL.
 
-use crate::log::{TableState, schema_string};
+use crate::log::{DeltaState, schema_string};
 use bytes::Bytes;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DataType, Int32Type, Int64Type};
@@ -53,7 +53,7 @@ const SCHEMA: &str = "message checkpoint {
 }";
 
 /// Encodes the state of a table.
-pub(crate) fn write(state: &TableState) -> Result<Bytes, ParquetError> {
+pub(crate) fn write(state: &DeltaState) -> Result<Bytes, ParquetError> {
     let properties = WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
     let schema = Arc::new(parse_message_type(SCHEMA)?);
     let mut file = SerializedFileWriter::new(Vec::new(), schema, Arc::new(properties.build()))?;
@@ -63,7 +63,7 @@ pub(crate) fn write(state: &TableState) -> Result<Bytes, ParquetError> {
 }
 
 fn write_actions(
-    state: &TableState,
+    state: &DeltaState,
     group: SerializedRowGroupWriter<'_, Vec<u8>>,
 ) -> Result<(), ParquetError> {
     let files = 2..2 + state.files.len();
@@ -160,22 +160,22 @@ fn to_json(row: &Row) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::super::log::TableEntry;
+    use super::super::log::DeltaEntry;
     use super::*;
-    use crate::file::{ColumnType, TableColumn};
+    use crate::file::{ColumnType, DeltaColumn};
 
     #[test]
     fn a_checkpoint_has_the_whole_state() {
         let file =
-            |size_bytes| TableEntry { size_bytes, modified_ms: 7, stats: r#"{"numRecords":3}"#.to_owned() };
-        let state = TableState {
+            |size_bytes| DeltaEntry { size_bytes, modified_ms: 7, stats: r#"{"numRecords":3}"#.to_owned() };
+        let state = DeltaState {
             id: "an id".to_owned(),
-            columns: vec![TableColumn { name: "time".to_owned(), column_type: ColumnType::Time }],
+            columns: vec![DeltaColumn { name: "time".to_owned(), column_type: ColumnType::Time }],
             files: [("a/1.parquet".to_owned(), file(100)), ("b/2.parquet".to_owned(), file(200))].into(),
             removed: [("c/3.parquet".to_owned(), 9)].into(),
-            ..TableState::default()
+            ..DeltaState::default()
         };
-        let mut read_again = TableState::default();
+        let mut read_again = DeltaState::default();
         for action in &read(write(&state).unwrap()).unwrap() {
             read_again.apply(action);
         }

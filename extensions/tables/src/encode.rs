@@ -3,25 +3,24 @@
 //! Owns: merging the rows of hot URLs, and the receipts of a source.
 //! Does not own: the columns (`file`), choosing and reading segments (`tidemark_history::jobs::publish`).
 
-use crate::file::{TableFile, write_events, write_receipts, write_rows};
+use crate::file::{DeltaFile, write_events, write_receipts, write_rows};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::format::WriteError;
 use tidemark_history::jobs::compact::CompactError;
-use tidemark_history::jobs::publish::{FlatFiles, RowBatch, RowSource};
-use tidemark_model::data::bucket::Bucket;
+use tidemark_history::jobs::publish::{HistoryAccess, RowBatch, RowSource};
+use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::hot_keys::{unsalted_url, url_of};
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId, page_hash};
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
 /// Returns the events of a table or raw segment, without forgotten ones.
-pub(crate) async fn events(files: &FlatFiles, segment: &v1::Segment) -> Result<TableFile, CompactError> {
+pub(crate) async fn events(files: &HistoryAccess, segment: &v1::Segment) -> Result<DeltaFile, CompactError> {
     let blocks = files.blocks(segment).await?;
     let schema = Arc::clone(files.schema());
     let shards = files.shards();
@@ -30,9 +29,9 @@ pub(crate) async fn events(files: &FlatFiles, segment: &v1::Segment) -> Result<T
 
 /// Returns the files of rows, and that of receipts.
 pub(crate) async fn rows(
-    files: &FlatFiles,
+    files: &HistoryAccess,
     source: &RowSource,
-) -> Result<(Vec<TableFile>, TableFile), CompactError> {
+) -> Result<(Vec<DeltaFile>, DeltaFile), CompactError> {
     let period = if source.is_by_day() { "1d" } else { "5m" };
     let mut encoder = RowsEncoder { schema: Arc::clone(files.schema()), period, ..RowsEncoder::default() };
     let mut batches = files.open(source).await?;
@@ -49,10 +48,10 @@ pub(crate) async fn rows(
 struct RowsEncoder {
     schema: Arc<Schema>,
     period: &'static str,
-    files: Vec<TableFile>,
+    files: Vec<DeltaFile>,
     /// Shards of hot URLs, out of the largest number of shards. The few other URLs in them wait as well.
     hot: BTreeSet<ShardId>,
-    waiting: Vec<Bucket>,
+    waiting: Vec<Frame>,
     facts: BTreeMap<(String, BucketStart), SiteFacts>,
 }
 
@@ -67,7 +66,7 @@ impl RowsEncoder {
         for ((site, bucket, _), facts) in &batch.facts {
             self.facts.entry((site.clone(), *bucket)).or_default().merge(facts);
         }
-        let parts: Vec<RollupPart<'_>> = batch.rollups.iter().map(|rollup| part(rollup)).collect();
+        let parts: Vec<FramePart<'_>> = batch.frames.iter().map(|frame| part(frame)).collect();
         let mut rows = SegmentRows::of(&self.schema, &parts, &CardinalityCutoffs::default());
         rows.facts.clear();
         if !rows.urls.iter().any(|url| unsalted_url(url).is_some()) {
@@ -89,8 +88,8 @@ impl RowsEncoder {
         self.write_buckets(&others)
     }
 
-    fn write_buckets(&mut self, buckets: &[Bucket]) -> Result<(), WriteError> {
-        let parts: Vec<RollupPart<'_>> = buckets.iter().map(part).collect();
+    fn write_buckets(&mut self, buckets: &[Frame]) -> Result<(), WriteError> {
+        let parts: Vec<FramePart<'_>> = buckets.iter().map(part).collect();
         let mut rows = SegmentRows::of(&self.schema, &parts, &CardinalityCutoffs::default());
         rows.facts.clear();
         self.write(&rows)
@@ -104,7 +103,7 @@ impl RowsEncoder {
     }
 
     /// Returns the files of rows, and that of the receipts.
-    fn finish(mut self) -> Result<(Vec<TableFile>, TableFile), WriteError> {
+    fn finish(mut self) -> Result<(Vec<DeltaFile>, DeltaFile), WriteError> {
         let waiting = std::mem::take(&mut self.waiting);
         self.write_buckets(&waiting)?;
         if self.files.is_empty() {
@@ -115,12 +114,12 @@ impl RowsEncoder {
     }
 }
 
-fn part(bucket: &Bucket) -> RollupPart<'_> {
+fn part(bucket: &Frame) -> FramePart<'_> {
     let shard = ShardCount::DEFAULT.shard_of(0);
-    RollupPart { shard, bucket, start: bucket.start() }
+    FramePart { shard, bucket, start: bucket.start() }
 }
 
 /// Returns the rows of some shards, with equal keys merged.
-fn of_shards(rows: &SegmentRows, keep: &dyn Fn(BucketStart, ShardId) -> bool) -> Vec<Bucket> {
+fn of_shards(rows: &SegmentRows, keep: &dyn Fn(BucketStart, ShardId) -> bool) -> Vec<Frame> {
     rows.to_buckets(fine_shards(), None, Some(keep))
 }

@@ -18,13 +18,13 @@ use tidemark_history::format::parquet::chunk_writer::{ChunkIndex, ChunkWriter, C
 use tidemark_history::format::parquet::file::base_properties;
 use tidemark_history::format::rows::layout::{ColumnKind, Layout};
 use tidemark_history::format::rows::{RowGroupEncoder, format_reasons, slices};
-use tidemark_history::format::table::columns::{EventIds, RawColumn, columns_of as raw_columns, values_of};
+use tidemark_history::format::table::columns::{EventIds, TableColumn, columns_of as raw_columns, values_of};
 use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::schema::{Aggregate, Schema};
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
@@ -47,14 +47,14 @@ pub enum ColumnType {
 
 /// Column of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TableColumn {
+pub struct DeltaColumn {
     /// Name.
     pub name: String,
     /// Type.
     pub column_type: ColumnType,
 }
 
-impl TableColumn {
+impl DeltaColumn {
     fn new(name: &str, column_type: ColumnType) -> Self {
         Self { name: name.to_owned(), column_type }
     }
@@ -77,7 +77,7 @@ impl TableColumn {
 
 /// Written file.
 #[derive(Clone, Debug)]
-pub(crate) struct TableFile {
+pub(crate) struct DeltaFile {
     /// Content.
     pub(crate) bytes: Bytes,
     /// Number of rows.
@@ -95,8 +95,8 @@ struct FileWriter {
 }
 
 impl FileWriter {
-    fn new<'a>(columns: impl IntoIterator<Item = &'a TableColumn>) -> Result<Self, WriteError> {
-        let fields = columns.into_iter().map(TableColumn::to_parquet).collect::<Result<Vec<_>, _>>()?;
+    fn new<'a>(columns: impl IntoIterator<Item = &'a DeltaColumn>) -> Result<Self, WriteError> {
+        let fields = columns.into_iter().map(DeltaColumn::to_parquet).collect::<Result<Vec<_>, _>>()?;
         let schema = Type::group_type_builder("table").with_fields(fields).build()?;
         let file =
             SerializedFileWriter::new(Vec::new(), Arc::new(schema), Arc::new(base_properties().build()))?;
@@ -130,10 +130,10 @@ impl FileWriter {
         Ok(())
     }
 
-    fn finish(mut self) -> Result<TableFile, WriteError> {
+    fn finish(mut self) -> Result<DeltaFile, WriteError> {
         self.file.finish()?;
         let bytes = std::mem::take(self.file.inner_mut()).into();
-        Ok(TableFile { bytes, rows: self.rows, times: self.times })
+        Ok(DeltaFile { bytes, rows: self.rows, times: self.times })
     }
 }
 
@@ -154,11 +154,11 @@ enum RowsColumn {
 }
 
 /// Returns the columns of the table `rows`.
-pub(crate) fn columns_of_rows(schema: &Schema) -> Vec<TableColumn> {
+pub(crate) fn columns_of_rows(schema: &Schema) -> Vec<DeltaColumn> {
     rows_columns(schema).into_iter().map(|(column, _)| column).collect()
 }
 
-fn rows_columns(schema: &Schema) -> Vec<(TableColumn, RowsColumn)> {
+fn rows_columns(schema: &Schema) -> Vec<(DeltaColumn, RowsColumn)> {
     let layout = Layout::of(schema);
     let mut taken: HashSet<String> = layout.columns().iter().map(|column| column.name.clone()).collect();
     let mut free = |mut name: String| {
@@ -176,23 +176,23 @@ fn rows_columns(schema: &Schema) -> Vec<(TableColumn, RowsColumn)> {
             ColumnKind::Sketches(at) => {
                 if matches!(schema.measures()[at].aggregate, Aggregate::Unique | Aggregate::Active) {
                     let name = free(format!("{}_hll", column.name));
-                    columns.push((TableColumn::new(&name, ColumnType::Bytes), RowsColumn::Hll(at)));
+                    columns.push((DeltaColumn::new(&name, ColumnType::Bytes), RowsColumn::Hll(at)));
                 }
                 continue;
             }
             ColumnKind::Fact(_) => continue,
         };
-        columns.push((TableColumn::new(&column.name, column_type), RowsColumn::OfSegment(column.kind)));
+        columns.push((DeltaColumn::new(&column.name, column_type), RowsColumn::OfSegment(column.kind)));
         if column.kind == ColumnKind::Time {
             let name = free("period".to_owned());
-            columns.push((TableColumn::new(&name, ColumnType::Text), RowsColumn::Period));
+            columns.push((DeltaColumn::new(&name, ColumnType::Text), RowsColumn::Period));
         }
     }
     columns
 }
 
 /// Writes rows without facts. `period` is the length of a row.
-pub(crate) fn write_rows(rows: &SegmentRows, period: &str) -> Result<TableFile, WriteError> {
+pub(crate) fn write_rows(rows: &SegmentRows, period: &str) -> Result<DeltaFile, WriteError> {
     let columns = rows_columns(&rows.schema);
     let mut file = FileWriter::new(columns.iter().map(|(column, _)| column))?;
     let period = [period.to_owned()];
@@ -223,7 +223,7 @@ pub(crate) fn write_rows(rows: &SegmentRows, period: &str) -> Result<TableFile, 
 }
 
 /// Returns the columns of the table `receipts`.
-pub(crate) fn columns_of_receipts() -> Vec<TableColumn> {
+pub(crate) fn columns_of_receipts() -> Vec<DeltaColumn> {
     use ColumnType::{Long, Text, Time};
     [
         ("time", Time),
@@ -236,7 +236,7 @@ pub(crate) fn columns_of_receipts() -> Vec<TableColumn> {
         ("newest_event", Time),
         ("rejected", Text),
     ]
-    .map(|(name, column_type)| TableColumn::new(name, column_type))
+    .map(|(name, column_type)| DeltaColumn::new(name, column_type))
     .into()
 }
 
@@ -244,7 +244,7 @@ pub(crate) fn columns_of_receipts() -> Vec<TableColumn> {
 pub(crate) fn write_receipts(
     facts: &BTreeMap<(String, BucketStart), SiteFacts>,
     period: &str,
-) -> Result<TableFile, WriteError> {
+) -> Result<DeltaFile, WriteError> {
     let mut file = FileWriter::new(&columns_of_receipts())?;
     if facts.is_empty() {
         return file.finish();
@@ -292,34 +292,34 @@ pub(crate) fn write_receipts(
 }
 
 /// Returns the columns of the table `events`.
-pub(crate) fn columns_of_events(schema: &Schema) -> Vec<TableColumn> {
+pub(crate) fn columns_of_events(schema: &Schema) -> Vec<DeltaColumn> {
     events_columns(schema).into_iter().map(|(column, _)| column).collect()
 }
 
 /// Returns the columns of the table `raw`: those of `events`, with visitors as numbers.
-pub fn columns_of_raw(schema: &Schema) -> Vec<TableColumn> {
-    let as_stored = |(column, content): (TableColumn, RawColumn)| match content {
-        RawColumn::Visitor => TableColumn { column_type: ColumnType::Unsigned, ..column },
+pub fn columns_of_raw(schema: &Schema) -> Vec<DeltaColumn> {
+    let as_stored = |(column, content): (DeltaColumn, TableColumn)| match content {
+        TableColumn::Visitor => DeltaColumn { column_type: ColumnType::Unsigned, ..column },
         _ => column,
     };
     events_columns(schema).into_iter().map(as_stored).collect()
 }
 
-fn events_columns(schema: &Schema) -> Vec<(TableColumn, RawColumn)> {
+fn events_columns(schema: &Schema) -> Vec<(DeltaColumn, TableColumn)> {
     let columns = raw_columns(schema, true).into_iter().filter_map(|(name, column)| {
         let column_type = match column {
-            RawColumn::Time => ColumnType::Time,
-            RawColumn::Value(_) => ColumnType::Long,
-            RawColumn::Salt
-            | RawColumn::Producer
-            | RawColumn::Shard
-            | RawColumn::Seq
-            | RawColumn::SealedAt => {
+            TableColumn::Time => ColumnType::Time,
+            TableColumn::Value(_) => ColumnType::Long,
+            TableColumn::Salt
+            | TableColumn::Producer
+            | TableColumn::Shard
+            | TableColumn::Seq
+            | TableColumn::SealedAt => {
                 return None;
             }
             _ => ColumnType::Text,
         };
-        Some((TableColumn::new(&name, column_type), column))
+        Some((DeltaColumn::new(&name, column_type), column))
     });
     columns.collect()
 }
@@ -329,7 +329,7 @@ pub(crate) fn write_events(
     blocks: &[v1::Block],
     schema: &Arc<Schema>,
     shards: ShardCount,
-) -> Result<TableFile, WriteError> {
+) -> Result<DeltaFile, WriteError> {
     let columns = events_columns(schema);
     let mut file = FileWriter::new(columns.iter().map(|(column, _)| column))?;
     let mut events = EventTableBuilder::new(Arc::clone(schema));
@@ -350,7 +350,7 @@ pub(crate) fn write_events(
 fn push_events(
     file: &mut FileWriter,
     table: &EventTable,
-    columns: &[(TableColumn, RawColumn)],
+    columns: &[(DeltaColumn, TableColumn)],
 ) -> Result<(), WriteError> {
     if table.site.is_empty() {
         return Ok(());
@@ -358,7 +358,7 @@ fn push_events(
     let ids = EventIds::default();
     let rows: Vec<u32> = (0..table.site.len() as u32).collect();
     file.push(columns.iter().map(|&(_, column)| {
-        if column != RawColumn::Visitor {
+        if column != TableColumn::Visitor {
             return Ok(values_of(table, column, &ids, &rows));
         }
         // As text, like everywhere else: a hash does not fit into a signed integer.

@@ -21,19 +21,19 @@ mod file;
 mod hll;
 mod log;
 
-pub use file::{ColumnType, TableColumn, columns_of_raw};
+pub use file::{ColumnType, DeltaColumn, columns_of_raw};
 
-use file::{TableFile, columns_of_events, columns_of_receipts, columns_of_rows};
-use log::{TableChange, TableEntry, TableLog, TableState, put};
+use file::{DeltaFile, columns_of_events, columns_of_receipts, columns_of_rows};
+use log::{DeltaChange, DeltaEntry, DeltaLog, DeltaState, put};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::day::DayStart;
-use tidemark_history::export::raw_segments_of;
+use tidemark_history::export::day_flushes;
 use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::compact::CompactError;
-use tidemark_history::jobs::publish::{FlatFiles, Publisher, RowSource, name_of, row_sources};
+use tidemark_history::jobs::publish::{HistoryAccess, Publisher, RowSource, name_of, row_sources};
 use tidemark_history::store::StoreError;
 use tidemark_history::store::retry::RetryError;
 use tidemark_model::data::schema::Schema;
@@ -49,7 +49,7 @@ const MAX_ATTEMPTS: u32 = 8;
 
 /// Table for other engines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum TableName {
+pub enum DeltaTable {
     /// Counts and sketches: five-minute rows, and rows of days when those have expired.
     Rows,
     /// Numbers of counted, late, duplicate and rejected events.
@@ -60,7 +60,7 @@ pub enum TableName {
     Raw,
 }
 
-impl TableName {
+impl DeltaTable {
     /// All tables.
     pub const ALL: [Self; 4] = [Self::Rows, Self::Receipts, Self::Events, Self::Raw];
 
@@ -78,7 +78,7 @@ impl TableName {
         }
     }
 
-    fn columns(self, schema: &Schema) -> Vec<TableColumn> {
+    fn columns(self, schema: &Schema) -> Vec<DeltaColumn> {
         match self {
             Self::Rows => columns_of_rows(schema),
             Self::Receipts => columns_of_receipts(),
@@ -88,13 +88,13 @@ impl TableName {
     }
 }
 
-impl fmt::Display for TableName {
+impl fmt::Display for DeltaTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
 }
 
-impl FromStr for TableName {
+impl FromStr for DeltaTable {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -105,7 +105,7 @@ impl FromStr for TableName {
 
 /// Table that could not be updated. Its last version stays readable.
 #[derive(Debug, thiserror::Error)]
-pub enum TableError {
+pub enum DeltaError {
     /// See [`CompactError`].
     #[error(transparent)]
     Read(#[from] CompactError),
@@ -119,18 +119,18 @@ pub enum TableError {
     )]
     ColumnType {
         /// The table.
-        table: TableName,
+        table: DeltaTable,
         /// The column.
         column: String,
     },
     /// Try again later.
     #[error("other writers change the table {0} all the time")]
-    Busy(TableName),
+    Busy(DeltaTable),
 }
 
 /// Changes of a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TableReport {
+pub struct DeltaReport {
     /// Current version.
     pub version: u64,
     /// Number of files that the update has added.
@@ -146,20 +146,20 @@ enum Unit {
 }
 
 /// Returns the units of a day by their names. A name is the folder of the unit's files within the table, or the stem of its only file.
-fn units(day: &DayHistory, table: TableName) -> BTreeMap<String, Unit> {
-    if matches!(table, TableName::Rows | TableName::Receipts) {
+fn units(day: &DayHistory, table: DeltaTable) -> BTreeMap<String, Unit> {
+    if matches!(table, DeltaTable::Rows | DeltaTable::Receipts) {
         return row_sources(day)
             .into_iter()
             .map(|source| (source.name.clone(), Unit::Rows(Box::new(source))))
             .collect();
     }
     // The flushes of a compacted day share tables.
-    raw_segments_of(day).into_iter().map(|raw| (name_of(&raw.segment), Unit::Events(raw.segment))).collect()
+    day_flushes(day).into_iter().map(|raw| (name_of(&raw.segment), Unit::Events(raw.segment))).collect()
 }
 
 /// Returns the unit of a file, and its day.
-fn unit_of(table: TableName, path: &str) -> (&str, &str) {
-    let unit = if table == TableName::Raw {
+fn unit_of(table: DeltaTable, path: &str) -> (&str, &str) {
+    let unit = if table == DeltaTable::Raw {
         path.trim_start_matches(CONVERTED).trim_end_matches(".parquet")
     } else {
         path.rsplit_once('/').map_or("", |(folder, _)| folder)
@@ -169,11 +169,11 @@ fn unit_of(table: TableName, path: &str) -> (&str, &str) {
 
 /// Tables to keep up to date.
 #[derive(Clone, Debug)]
-pub struct Tables(pub BTreeSet<TableName>);
+pub struct Tables(pub BTreeSet<DeltaTable>);
 
 #[async_trait::async_trait]
 impl Publisher for Tables {
-    async fn publish(&self, files: &FlatFiles) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    async fn publish(&self, files: &HistoryAccess) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         self.update(files).await?;
         Ok(())
     }
@@ -183,9 +183,12 @@ impl Tables {
     /// Brings the tables to the current state of history.
     ///
     /// # Errors
-    /// See [`TableError`]. A day that cannot be read stays as it was, and its error is returned after the other days are done.
-    pub async fn update(&self, files: &FlatFiles) -> Result<BTreeMap<TableName, TableReport>, TableError> {
-        let mut update = TableUpdate { files, written: BTreeMap::new() };
+    /// See [`DeltaError`]. A day that cannot be read stays as it was, and its error is returned after the other days are done.
+    pub async fn update(
+        &self,
+        files: &HistoryAccess,
+    ) -> Result<BTreeMap<DeltaTable, DeltaReport>, DeltaError> {
+        let mut update = DeltaUpdate { files, written: BTreeMap::new() };
         let mut reports = BTreeMap::new();
         for &table in &self.0 {
             reports.insert(table, update.run(table).await?);
@@ -194,16 +197,16 @@ impl Tables {
     }
 }
 
-struct TableUpdate<'a> {
-    files: &'a FlatFiles,
+struct DeltaUpdate<'a> {
+    files: &'a HistoryAccess,
     /// Files that were written so far, by table and unit. A further attempt uses them again.
-    written: BTreeMap<(TableName, String), BTreeMap<String, TableEntry>>,
+    written: BTreeMap<(DeltaTable, String), BTreeMap<String, DeltaEntry>>,
 }
 
-impl TableUpdate<'_> {
-    async fn run(&mut self, table: TableName) -> Result<TableReport, TableError> {
-        let own_files = if table == TableName::Raw { CONVERTED } else { "" };
-        let log = TableLog { files: self.files, folder: table.folder(), own_files };
+impl DeltaUpdate<'_> {
+    async fn run(&mut self, table: DeltaTable) -> Result<DeltaReport, DeltaError> {
+        let own_files = if table == DeltaTable::Raw { CONVERTED } else { "" };
+        let log = DeltaLog { files: self.files, folder: table.folder(), own_files };
         for _ in 0..MAX_ATTEMPTS {
             let mut before = log.read().await?;
             if before.id.is_empty() {
@@ -212,7 +215,7 @@ impl TableUpdate<'_> {
             let history = self.files.history().await?;
             let (mut change, failed) = self.change_of(table, &history, &before).await;
             change.columns = new_columns(table, &before, table.columns(self.files.schema()))?;
-            let mut report = TableReport {
+            let mut report = DeltaReport {
                 version: before.version.unwrap_or_default(),
                 added: change.added.len(),
                 removed: change.removed.len(),
@@ -223,7 +226,7 @@ impl TableUpdate<'_> {
             }
             return failed.map_or(Ok(report), Err);
         }
-        Err(TableError::Busy(table))
+        Err(DeltaError::Busy(table))
     }
 
     fn random_uuid(&self) -> String {
@@ -234,16 +237,16 @@ impl TableUpdate<'_> {
     /// Writes the files that a table lacks. Returns the difference to history, and the first error.
     async fn change_of(
         &mut self,
-        table: TableName,
+        table: DeltaTable,
         history: &History,
-        before: &TableState,
-    ) -> (TableChange, Option<TableError>) {
+        before: &DeltaState,
+    ) -> (DeltaChange, Option<DeltaError>) {
         let mut present: BTreeMap<&str, BTreeMap<&str, Vec<&String>>> = BTreeMap::new();
         for path in before.files.keys() {
             let (unit, day) = unit_of(table, path);
             present.entry(day).or_default().entry(unit).or_default().push(path);
         }
-        let mut change = TableChange::default();
+        let mut change = DeltaChange::default();
         let mut failed = None;
         for day in history.all_days() {
             let mut obsolete = present.remove(&*day.start().to_string()).unwrap_or_default();
@@ -265,10 +268,10 @@ impl TableUpdate<'_> {
     /// Returns the files of these units, and writes those that do not exist yet.
     async fn files_of(
         &mut self,
-        table: TableName,
+        table: DeltaTable,
         day: DayStart,
         units: BTreeMap<String, Unit>,
-    ) -> Result<BTreeMap<String, TableEntry>, TableError> {
+    ) -> Result<BTreeMap<String, DeltaEntry>, DeltaError> {
         let mut entries = BTreeMap::new();
         for (name, unit) in units {
             let key = (table, name.clone());
@@ -277,10 +280,10 @@ impl TableUpdate<'_> {
                 Unit::Rows(source) => {
                     // Reading the segments takes longer than writing both tables.
                     let (rows, receipts) = encode::rows(self.files, &source).await?;
-                    self.write(TableName::Rows, &name, rows).await?;
-                    self.write(TableName::Receipts, &name, vec![receipts]).await?;
+                    self.write(DeltaTable::Rows, &name, rows).await?;
+                    self.write(DeltaTable::Receipts, &name, vec![receipts]).await?;
                 }
-                Unit::Events(segment) if table == TableName::Raw => {
+                Unit::Events(segment) if table == DeltaTable::Raw => {
                     let file = self.raw_file(day, &name, &segment).await?;
                     self.written.insert(key.clone(), [file].into());
                 }
@@ -299,26 +302,31 @@ impl TableUpdate<'_> {
         day: DayStart,
         name: &str,
         segment: &v1::Segment,
-    ) -> Result<(String, TableEntry), TableError> {
+    ) -> Result<(String, DeltaEntry), DeltaError> {
         let (path, size_bytes, events) = if is_table(segment) {
             (format!("{name}.parquet"), segment.size_bytes, Some(segment.rows))
         } else {
             let path = format!("{CONVERTED}{name}.parquet");
             let bytes = self.files.converted(segment).await?;
-            put(self.files, &format!("{}/{path}", TableName::Raw.folder()), bytes.clone()).await?;
+            put(self.files, &format!("{}/{path}", DeltaTable::Raw.folder()), bytes.clone()).await?;
             (path, bytes.len() as u64, None)
         };
         let mut stats = stats_of(events, Some((day.time().as_unix_ms(), day.end().as_unix_ms())));
         stats["tightBounds"] = false.into();
-        Ok((path, TableEntry::new(size_bytes, &stats, self.files.now())))
+        Ok((path, DeltaEntry::new(size_bytes, &stats, self.files.now())))
     }
 
-    async fn write(&mut self, table: TableName, unit: &str, files: Vec<TableFile>) -> Result<(), TableError> {
+    async fn write(
+        &mut self,
+        table: DeltaTable,
+        unit: &str,
+        files: Vec<DeltaFile>,
+    ) -> Result<(), DeltaError> {
         let mut entries = BTreeMap::new();
         for (at, file) in files.into_iter().enumerate() {
             let path = format!("{unit}/{at}.parquet");
             let stats = stats_of(Some(file.rows), file.times);
-            entries.insert(path.clone(), TableEntry::new(file.bytes.len() as u64, &stats, self.files.now()));
+            entries.insert(path.clone(), DeltaEntry::new(file.bytes.len() as u64, &stats, self.files.now()));
             put(self.files, &format!("{}/{path}", table.folder()), file.bytes).await?;
         }
         self.written.insert((table, unit.to_owned()), entries);
@@ -328,16 +336,16 @@ impl TableUpdate<'_> {
 
 /// Returns the columns of a table's next version; `None` if they are the same.
 fn new_columns(
-    table: TableName,
-    before: &TableState,
-    wanted: Vec<TableColumn>,
-) -> Result<Option<Vec<TableColumn>>, TableError> {
+    table: DeltaTable,
+    before: &DeltaState,
+    wanted: Vec<DeltaColumn>,
+) -> Result<Option<Vec<DeltaColumn>>, DeltaError> {
     // Old files keep columns that the schema has lost.
     let mut columns = before.columns.clone();
     for column in wanted {
         match columns.iter().find(|existing| existing.name == column.name) {
             Some(existing) if existing.column_type != column.column_type => {
-                return Err(TableError::ColumnType { table, column: column.name });
+                return Err(DeltaError::ColumnType { table, column: column.name });
             }
             Some(_) => {}
             None => columns.push(column),

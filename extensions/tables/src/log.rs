@@ -10,13 +10,13 @@
 //! * A damaged log is continued by a version with a checkpoint that has the whole table. Readers then need no earlier version.
 
 use crate::checkpoint;
-use crate::file::{ColumnType, TableColumn};
+use crate::file::{ColumnType, DeltaColumn};
 use bytes::Bytes;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::time::Duration;
-use tidemark_history::jobs::publish::FlatFiles;
+use tidemark_history::jobs::publish::HistoryAccess;
 use tidemark_history::store::retry::{RetryError, retry};
 use tidemark_history::store::{CreateOutcome, ObjectInfo, StoreError};
 use tidemark_model::data::time::EventTime;
@@ -27,14 +27,14 @@ const CHECKPOINT_EVERY: u64 = 10;
 pub(crate) const READABLE_FOR: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TableEntry {
+pub(crate) struct DeltaEntry {
     pub(crate) size_bytes: u64,
     pub(crate) modified_ms: i64,
     /// Number of rows, and bounds of columns, as JSON.
     pub(crate) stats: String,
 }
 
-impl TableEntry {
+impl DeltaEntry {
     pub(crate) fn new(size_bytes: u64, stats: &Value, now: EventTime) -> Self {
         Self { size_bytes, modified_ms: now.as_unix_ms(), stats: stats.to_string() }
     }
@@ -42,13 +42,13 @@ impl TableEntry {
 
 /// State of a table at a version.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TableState {
+pub(crate) struct DeltaState {
     /// Number of the version; `None` if there is none yet.
     pub(crate) version: Option<u64>,
     pub(crate) id: String,
-    pub(crate) columns: Vec<TableColumn>,
+    pub(crate) columns: Vec<DeltaColumn>,
     /// By path within the table.
-    pub(crate) files: BTreeMap<String, TableEntry>,
+    pub(crate) files: BTreeMap<String, DeltaEntry>,
     /// Files of earlier versions, each with the time of its removal.
     pub(crate) removed: BTreeMap<String, i64>,
     /// The log cannot be read. The state has no files, and the next version has to have all.
@@ -57,15 +57,15 @@ pub(crate) struct TableState {
 
 /// Difference between a version and the one before.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TableChange {
+pub(crate) struct DeltaChange {
     /// All columns, if they have changed.
-    pub(crate) columns: Option<Vec<TableColumn>>,
-    pub(crate) added: BTreeMap<String, TableEntry>,
+    pub(crate) columns: Option<Vec<DeltaColumn>>,
+    pub(crate) added: BTreeMap<String, DeltaEntry>,
     pub(crate) removed: Vec<String>,
 }
 
-pub(crate) struct TableLog<'a> {
-    pub(crate) files: &'a FlatFiles,
+pub(crate) struct DeltaLog<'a> {
+    pub(crate) files: &'a HistoryAccess,
     pub(crate) folder: String,
     /// Start of the paths within the folder that the log may delete.
     pub(crate) own_files: &'static str,
@@ -89,7 +89,7 @@ impl LogObject {
     }
 }
 
-impl TableLog<'_> {
+impl DeltaLog<'_> {
     fn path(&self, name: &str) -> String {
         format!("{}/_delta_log/{name}", self.folder)
     }
@@ -105,7 +105,7 @@ impl TableLog<'_> {
     }
 
     /// Reads the newest version.
-    pub(crate) async fn read(&self) -> Result<TableState, RetryError<StoreError>> {
+    pub(crate) async fn read(&self) -> Result<DeltaState, RetryError<StoreError>> {
         let mut versions = Vec::new();
         let mut checkpoints = Vec::new();
         for object in self.objects().await? {
@@ -117,12 +117,12 @@ impl TableLog<'_> {
         }
         versions.sort_unstable();
         let checkpoint = checkpoints.iter().copied().max();
-        let Some(newest) = versions.last().copied().max(checkpoint) else { return Ok(TableState::default()) };
+        let Some(newest) = versions.last().copied().max(checkpoint) else { return Ok(DeltaState::default()) };
         let damaged = |what: String| {
             tracing::warn!(table = self.folder, what, "log of a table is damaged: writing it again");
-            TableState { version: Some(newest), is_damaged: true, ..TableState::default() }
+            DeltaState { version: Some(newest), is_damaged: true, ..DeltaState::default() }
         };
-        let mut state = TableState { version: checkpoint, ..TableState::default() };
+        let mut state = DeltaState { version: checkpoint, ..DeltaState::default() };
         if let Some(number) = checkpoint {
             let actions = match self.get(&checkpoint_name(number)).await {
                 Ok(bytes) => checkpoint::read(bytes).map_err(|error| error.to_string()),
@@ -168,10 +168,10 @@ impl TableLog<'_> {
     /// Adds the next version. Returns its state; `None` if another writer has taken the number.
     pub(crate) async fn commit(
         &self,
-        before: &TableState,
-        change: TableChange,
+        before: &DeltaState,
+        change: DeltaChange,
         now: EventTime,
-    ) -> Result<Option<TableState>, RetryError<StoreError>> {
+    ) -> Result<Option<DeltaState>, RetryError<StoreError>> {
         let now_ms = now.as_unix_ms();
         let number = before.version.map_or(0, |version| version + 1);
         let info = json!({ "timestamp": now_ms, "operation": "WRITE", "engineInfo": "Tidemark" });
@@ -204,7 +204,7 @@ impl TableLog<'_> {
     /// Writes a checkpoint, and deletes files and versions that no reader needs.
     async fn write_checkpoint(
         &self,
-        state: &mut TableState,
+        state: &mut DeltaState,
         now: EventTime,
     ) -> Result<(), RetryError<StoreError>> {
         let Some(number) = state.version else { return Ok(()) };
@@ -251,7 +251,11 @@ impl TableLog<'_> {
     }
 }
 
-pub(crate) async fn put(files: &FlatFiles, path: &str, bytes: Bytes) -> Result<(), RetryError<StoreError>> {
+pub(crate) async fn put(
+    files: &HistoryAccess,
+    path: &str,
+    bytes: Bytes,
+) -> Result<(), RetryError<StoreError>> {
     retry(&files.retry(path), pending(), || files.store().put(path, bytes.clone())).await
 }
 
@@ -263,7 +267,7 @@ fn checkpoint_name(number: u64) -> String {
     format!("{number:020}.checkpoint.parquet")
 }
 
-impl TableState {
+impl DeltaState {
     /// Applies an action of a version or checkpoint. Unknown ones have no effect on the files.
     pub(crate) fn apply(&mut self, action: &Value) {
         let text = |object: &Value, name: &str| object[name].as_str().unwrap_or_default().to_owned();
@@ -272,7 +276,7 @@ impl TableState {
             self.columns = columns_from(&text(metadata, "schemaString"));
         }
         if let Some(add) = action.get("add").filter(|value| !value.is_null()) {
-            let file = TableEntry {
+            let file = DeltaEntry {
                 size_bytes: add["size"].as_u64().unwrap_or_default(),
                 modified_ms: add["modificationTime"].as_i64().unwrap_or_default(),
                 stats: text(add, "stats"),
@@ -298,8 +302,8 @@ const TYPES: [(ColumnType, &str); 5] = [
 ];
 
 /// Returns the columns as the text of a schema.
-pub(crate) fn schema_string(columns: &[TableColumn]) -> String {
-    let field = |column: &TableColumn| {
+pub(crate) fn schema_string(columns: &[DeltaColumn]) -> String {
+    let field = |column: &DeltaColumn| {
         let name_of = TYPES.iter().find(|(column_type, _)| *column_type == column.column_type);
         let type_name = name_of.map_or("string", |(_, name)| name);
         json!({ "name": column.name, "type": type_name, "nullable": true, "metadata": {} })
@@ -307,18 +311,18 @@ pub(crate) fn schema_string(columns: &[TableColumn]) -> String {
     json!({ "type": "struct", "fields": columns.iter().map(field).collect::<Vec<Value>>() }).to_string()
 }
 
-fn columns_from(schema: &str) -> Vec<TableColumn> {
+fn columns_from(schema: &str) -> Vec<DeltaColumn> {
     let schema: Value = serde_json::from_str(schema).unwrap_or_default();
     let fields = schema["fields"].as_array().into_iter().flatten();
     let column = |field: &Value| {
         let type_name = field["type"].as_str()?;
         let &(column_type, _) = TYPES.iter().find(|(_, name)| *name == type_name)?;
-        Some(TableColumn { name: field["name"].as_str()?.to_owned(), column_type })
+        Some(DeltaColumn { name: field["name"].as_str()?.to_owned(), column_type })
     };
     fields.filter_map(column).collect()
 }
 
-fn metadata(id: &str, columns: &[TableColumn], now_ms: i64) -> Value {
+fn metadata(id: &str, columns: &[DeltaColumn], now_ms: i64) -> Value {
     json!({ "metaData": {
         "id": id,
         "format": { "provider": "parquet", "options": {} },
@@ -329,7 +333,7 @@ fn metadata(id: &str, columns: &[TableColumn], now_ms: i64) -> Value {
     } })
 }
 
-fn addition(path: &str, file: &TableEntry) -> Value {
+fn addition(path: &str, file: &DeltaEntry) -> Value {
     json!({ "add": {
         "path": path,
         "partitionValues": {},

@@ -15,27 +15,27 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tidemark_history::jobs::publish::FlatFiles;
+use tidemark_history::jobs::publish::HistoryAccess;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
 use tidemark_model::data::hot_keys::salted_page;
-use tidemark_tables::{TableError, TableName, TableReport, Tables};
+use tidemark_tables::{DeltaError, DeltaReport, DeltaTable, Tables};
 
-const ALL: [TableName; 4] = TableName::ALL;
+const ALL: [DeltaTable; 4] = DeltaTable::ALL;
 
 async fn update(
     world: &World,
     writer: u64,
-    tables: &[TableName],
-) -> Result<BTreeMap<TableName, TableReport>, TableError> {
+    tables: &[DeltaTable],
+) -> Result<BTreeMap<DeltaTable, DeltaReport>, DeltaError> {
     Tables(tables.iter().copied().collect())
-        .update(&FlatFiles::new(world.compactor(writer), old_schema()))
+        .update(&HistoryAccess::new(world.compactor(writer), old_schema()))
         .await
 }
 
 /// Reads the newest version of a table as any reader does, from its first one on.
-async fn rows_of(world: &World, table: TableName) -> Vec<BTreeMap<String, Field>> {
+async fn rows_of(world: &World, table: DeltaTable) -> Vec<BTreeMap<String, Field>> {
     let log = world.store.list(&format!("{}/_delta_log", table.folder())).await.unwrap();
     let mut files = BTreeSet::new();
     for version in log.iter().filter(|object| object.path.ends_with(".json")) {
@@ -75,13 +75,13 @@ async fn check(world: &World, periods: &[&str]) {
     update(world, 1, &ALL).await.unwrap();
     let views = world.events.iter().filter(|event| event.kind == "view").count() as i64;
     let bytes: u64 = world.events.iter().filter_map(|event| event.values.get("bytes")).sum();
-    let rows = rows_of(world, TableName::Rows).await;
+    let rows = rows_of(world, DeltaTable::Rows).await;
     assert_eq!((sum(&rows, "views"), sum(&rows, "bytes")), (views, bytes as i64));
     let found: BTreeSet<String> = rows.iter().map(|row| row["period"].to_string().replace('"', "")).collect();
     assert_eq!(found.iter().map(String::as_str).collect::<Vec<_>>(), periods);
-    let receipts = rows_of(world, TableName::Receipts).await;
+    let receipts = rows_of(world, DeltaTable::Receipts).await;
     assert_eq!(sum(&receipts, "events_counted"), world.events.len() as i64);
-    let raw = rows_of(world, TableName::Raw).await;
+    let raw = rows_of(world, DeltaTable::Raw).await;
     assert_eq!((raw.len(), sum(&raw, "bytes")), (world.events.len(), bytes as i64));
 }
 
@@ -94,12 +94,12 @@ async fn tables_follow_commits_compaction_rebuild_and_retention() {
 async fn follow_changes(mut world: World) {
     world.commit(&events(1, 300, day(), &[0, 7, 100])).await;
     check(&world, &["5m"]).await;
-    assert_eq!(rows_of(&world, TableName::Events).await.len(), 300);
+    assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 300);
     world.commit(&events(2, 200, day(), &[7, 8])).await;
     world.compactor(1).compact(day()).await.unwrap().unwrap();
     world.commit(&events(3, 100, day(), &[8])).await;
     check(&world, &["5m"]).await;
-    assert_eq!(rows_of(&world, TableName::Events).await.len(), 600);
+    assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 600);
     let rebuilt = world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &old_schema()).await;
     rebuilt.unwrap().unwrap();
     check(&world, &["5m"]).await;
@@ -126,7 +126,7 @@ async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
         let before = world.paths().await;
         // The checkpoint of version 10 deletes files that no version has had for a day.
         world.clock.set(day().end().plus(Duration::from_secs(seed * 86_400)));
-        update(&world, 1, &[TableName::Raw]).await.unwrap();
+        update(&world, 1, &[DeltaTable::Raw]).await.unwrap();
         let outside_log = |path: &&String| !path.starts_with("raw/_delta_log/");
         assert!(world.paths().await.iter().filter(outside_log).eq(before.iter().filter(outside_log)));
     }
@@ -146,7 +146,7 @@ async fn a_hot_url_is_one_url_with_one_row_per_key() {
     world.commit(&events(2, 50, day(), &[3])).await;
     world.compactor(1).compact(day()).await.unwrap().unwrap();
     check(&world, &["5m"]).await;
-    let rows = rows_of(&world, TableName::Rows).await;
+    let rows = rows_of(&world, DeltaTable::Rows).await;
     let hot: Vec<_> = rows.iter().filter(|row| row["site"].to_string().contains("hot.example")).collect();
     let urls: BTreeSet<String> = hot.iter().map(|row| row["url"].to_string()).collect();
     assert_eq!((hot.len(), urls), (2, ["\"/a\"".to_owned()].into()), "{hot:?}");
@@ -163,7 +163,7 @@ async fn a_lost_or_damaged_log_is_written_again() {
     assert!(log.iter().any(|object| object.path.ends_with("00020.checkpoint.parquet")), "{log:?}");
     world.store.put("tables/rows/_delta_log/00000000000000000024.json", "{".into()).await.unwrap();
     let report = update(&world, 1, &ALL).await.unwrap();
-    assert_eq!((report[&TableName::Rows].version, report[&TableName::Rows].added), (25, 25));
+    assert_eq!((report[&DeltaTable::Rows].version, report[&DeltaTable::Rows].added), (25, 25));
     let logs = world.store.list("raw/_delta_log").await.unwrap();
     for object in world.store.list("tables").await.unwrap().into_iter().chain(logs) {
         world.store.delete(&object.path).await.unwrap();

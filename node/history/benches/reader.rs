@@ -36,7 +36,7 @@ fn main() {
                 let started = Instant::now();
                 let cpu = cpu();
                 for made in &segments {
-                    assert!(!reader.rollups(&made.segment, asked, &keep).await.unwrap().is_empty());
+                    assert!(!reader.frames(&made.segment, asked, &keep).await.unwrap().is_empty());
                 }
                 let took = started.elapsed() / 1000;
                 let cpu = (self::cpu() - cpu) / 1000;

@@ -13,14 +13,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_history::format::EncodedSegment;
-use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::format::table::read_raw;
 use tidemark_history::legacy::raw_v2::write_raw;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::frame::Frame;
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
@@ -36,7 +36,7 @@ const START_MS: i64 = 1_700_000_400_000;
 fn main() {
     let rows = std::env::args().skip(1).find_map(|argument| argument.parse().ok()).unwrap_or(1_000_000);
     let (bucket, blocks) = traffic(rows);
-    let part = RollupPart {
+    let part = FramePart {
         shard: ShardCount::new(1).unwrap().shard(0).unwrap(),
         bucket: &bucket,
         start: bucket.start(),
@@ -45,7 +45,7 @@ fn main() {
         best(|| SegmentRows::of(&Arc::new(Schema::default()), &[part], &CardinalityCutoffs::default()));
     let shards = ShardCount::new(1).unwrap();
     let group = RowGroup { shards: &[part.shard], rows: &laid_out };
-    let (write, written) = best(|| write_rollup(&[group], 300, shards).unwrap());
+    let (write, written) = best(|| write_row_groups(&[group], 300, shards).unwrap());
     let size = written.bytes.len();
     println!("{} rows of {} URLs", laid_out.len(), laid_out.urls.len());
     println!("lay out rows         {of:>8.2?}");
@@ -60,7 +60,7 @@ fn main() {
 }
 
 /// Creates a bucket with about this many rows, and its blocks.
-fn traffic(rows: usize) -> (Arc<Bucket>, Vec<v1::Block>) {
+fn traffic(rows: usize) -> (Arc<Frame>, Vec<v1::Block>) {
     let shards = ShardCount::new(1).unwrap();
     let rules = ShardRules {
         schema: Arc::new(Schema::default()),

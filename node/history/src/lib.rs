@@ -1,8 +1,18 @@
-//! History: closed rollups and raw events in object storage.
+//! History: committed events in object storage.
 //!
-//! Owns: segments (Parquet), cold tables, commits and their combined effect, cached reads, compaction, retention, deletion of
-//! visitors, rebuild, verify, backups, moves, receipts, plain files for other engines, the cursors of destinations, and the
-//! stored data that regions exchange.
+//! A flush commits a *table* of five minutes. Compaction merges the tables of a day, and makes its *cold tables*. Retention drops the tables, and
+//! merges the cold tables into months. [`catalog::DayForm`] names these forms.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | [`store`] | objects in a folder or in a cloud |
+//! | [`mod@format`] | their bytes |
+//! | [`catalog`] | commits and replacements, which say what counts |
+//! | [`reader`] | cached reads for queries |
+//! | [`jobs`] | compaction, retention, rebuild, forget, verify, backup |
+//! | [`legacy`] | all that only the stores of earlier releases need |
+//!
+//! Also owns the small state beside the events: cursors of destinations, rules, notes, sign-outs, and what regions exchange.
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 

@@ -17,6 +17,7 @@ mod identity;
 mod local_days;
 mod reader;
 mod rebuild;
+mod rebuilt_tables;
 mod repair;
 mod retention;
 mod s3;

@@ -473,7 +473,7 @@ async fn a_changed_byte_is_named_and_a_forged_one_causes_no_panic() {
         changed[checksum_at..checksum_at + 8].copy_from_slice(&checksum);
         let forged = v1::Segment { footer_checksum: xxh3_64(&changed[body..]), ..table.clone() };
         let rows = read(&cold.world, &forged, &changed.into(), request());
-        assert!(rows.map_or(true, |rows| rows.rollups.len() <= 1));
+        assert!(rows.map_or(true, |rows| rows.frames.len() <= 1));
     }
 }
 

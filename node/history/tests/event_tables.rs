@@ -8,7 +8,7 @@ use crate::world::{
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::catalog::receipts::receipts;
-use tidemark_history::export::raw_segments;
+use tidemark_history::export::stored_flushes;
 use tidemark_history::format::SegmentError;
 use tidemark_history::format::scan::{Footer, ReadPlan, Selection};
 use tidemark_history::format::table::{ArchivedBlocks, is_table, read_table};
@@ -18,7 +18,7 @@ use tidemark_history::jobs::retention::Retention;
 use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::event::visitor_hash;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
@@ -33,10 +33,10 @@ async fn assert_compacted(world: &World) {
 }
 
 /// Returns the blocks of each flush, by its name.
-async fn archive(world: &World) -> BTreeMap<u64, ArchivedBlocks> {
+pub(crate) async fn archive(world: &World) -> BTreeMap<u64, ArchivedBlocks> {
     let mut flushes = BTreeMap::new();
     let reader = ArchiveReader::default();
-    for raw in raw_segments(&world.fresh().await.current()) {
+    for raw in stored_flushes(&world.fresh().await.current()) {
         let fetch = async { Ok::<_, SegmentError>(world.store.get(&raw.segment.path).await.unwrap()) };
         flushes.insert(raw.name.attempt, reader.read(&raw.segment, fetch).await.unwrap());
     }
@@ -58,13 +58,13 @@ async fn count_files(world: &World, folder: &str) -> usize {
 
 /// Returns the tables that queries read of the compacted day.
 fn day_tables(world: &World) -> Vec<v1::Segment> {
-    world.catalog.current().day(day()).unwrap().replacement().unwrap().day.five_minutes.clone()
+    world.catalog.current().day(day()).unwrap().form().five_minutes().to_vec()
 }
 
 /// Commits one table. Returns it with its bytes.
 async fn one_table(world: &mut World, count: usize) -> (v1::Segment, Bytes) {
     world.commit(&events(1, count, day(), &[3])).await;
-    let table = raw_segments(&world.catalog.current()).next().unwrap().segment;
+    let table = stored_flushes(&world.catalog.current()).next().unwrap().segment;
     let bytes = world.store.get(&table.path).await.unwrap();
     (table, bytes)
 }
@@ -241,7 +241,7 @@ async fn the_totals_of_a_large_site_are_those_of_its_events() {
         (event.site, event.visitor) = ("large.com".to_owned(), Some(at as u32 % 5_000));
     }
     world.commit(&all).await;
-    let table = raw_segments(&world.catalog.current()).next().unwrap().segment;
+    let table = stored_flushes(&world.catalog.current()).next().unwrap().segment;
     let bytes = world.store.get(&table.path).await.unwrap();
     let footer = footer_of(&table, &bytes).unwrap();
     let whole_site = Selection {
@@ -251,7 +251,7 @@ async fn the_totals_of_a_large_site_are_those_of_its_events() {
         ..Selection::everything(footer.schema())
     };
     let plan = footer.plan(&whole_site).with_totals(None);
-    let [bucket] = &plan.read_rollups(fetch(&plan, &bytes), None, None).unwrap()[..] else {
+    let [bucket] = &plan.read_frames(fetch(&plan, &bytes), None, None).unwrap()[..] else {
         panic!("one bucket")
     };
     assert_eq!(bucket.row_count(), 1);
@@ -259,7 +259,7 @@ async fn the_totals_of_a_large_site_are_those_of_its_events() {
         event.url.clear();
     }
     let schema = schema(&[], &MEASURES);
-    let part = RollupPart { shard: world.shards.shard(0).unwrap(), bucket, start: bucket.start() };
+    let part = FramePart { shard: world.shards.shard(0).unwrap(), bucket, start: bucket.start() };
     let totals = SegmentRows::of(&schema, &[part], &CardinalityCutoffs::default());
     assert_same(&text_of(&totals), &naive(&all[100..], &schema, 10_000, false));
 }

@@ -3,7 +3,7 @@
 
 use crate::world::{World, after, assert_same, bucket, day, events, naive};
 use std::sync::Arc;
-use tidemark_history::export::{exported, mark, raw_segments};
+use tidemark_history::export::{exported, mark, stored_flushes};
 use tidemark_history::format::table::read_raw;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
 use tidemark_history::store::Operation;
@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 async fn archive(world: &World) -> (Vec<v1::Event>, usize) {
     let mut events = Vec::new();
     let mut blocks = 0;
-    for raw in raw_segments(&world.fresh().await.current()) {
+    for raw in stored_flushes(&world.fresh().await.current()) {
         let bytes = world.store.get(&raw.segment.path).await.unwrap();
         for block in read_raw(&raw.segment, &bytes).unwrap() {
             let mut decoded = DecodedBlock::default();
@@ -94,7 +94,7 @@ async fn destinations_do_not_get_the_other_events_again() {
     let mut world = World::new(2, 10_000).await;
     world.commit(&events(1, 800, day(), &[0, 1])).await;
     let crm = "crm".parse().unwrap();
-    let old = raw_segments(&world.catalog.current()).collect::<Vec<_>>();
+    let old = stored_flushes(&world.catalog.current()).collect::<Vec<_>>();
     mark(&world.store, &crm, &old[0].name, None).await.unwrap();
     mark(&world.store, &crm, &old[1].name, Some(90)).await.unwrap();
     let request = ForgetRequest {
@@ -104,7 +104,7 @@ async fn destinations_do_not_get_the_other_events_again() {
         dry_run: false,
     };
     assert_eq!(world.compactor(1).forget(&request).await.unwrap().segments, 2);
-    let new: Vec<_> = raw_segments(&world.catalog.current()).collect();
+    let new: Vec<_> = stored_flushes(&world.catalog.current()).collect();
     assert!(new.iter().all(|new| old.iter().all(|old| old.name != new.name)));
     let marked = exported(&world.store, &crm, day()).await.unwrap();
     let complete = new.iter().find(|new| marked.complete.contains(&new.name)).unwrap();

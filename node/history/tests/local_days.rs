@@ -5,7 +5,7 @@ use crate::world::{World, after, bucket, day, days, events};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
-use tidemark_history::catalog::{DayRows, RefreshScope};
+use tidemark_history::catalog::RefreshScope;
 use tidemark_history::day::DayStart;
 use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
 use tidemark_history::jobs::retention::Retention;
@@ -34,9 +34,8 @@ async fn counts(world: &World) -> (Views, Views) {
     let mut stored = Views::new();
     let mut counted = Views::new();
     for day in history.all_days() {
-        let replacement = day.replacement().expect("all days are compacted");
-        let rows = DayRows::of_record(day.start(), &replacement.day);
-        for segment in &replacement.day.days {
+        let rows = day.division();
+        for segment in &world.compactor(1).rows_of_day(day).await.unwrap() {
             let read = world.read(segment).await;
             let MeasureColumn::Integers(views) = &read.measures[0] else { panic!("views are integers") };
             for (row, (&site, &start)) in read.site.iter().zip(&read.bucket).enumerate() {
@@ -125,10 +124,11 @@ async fn rows_end_at_local_midnight_and_keep_their_division_without_five_minute_
     assert_eq!(stored, counted);
     assert_eq!(starts(&stored, "site0.com"), [bucket(day(), 0), bucket(day(), 60)]);
     // A site without rows of this day gets those of its present zone. Bucket 70 is before midnight in Tokyo.
-    let rows = world.fresh().await.current().day(day()).unwrap().replacement().unwrap().day.clone();
-    let of_new = DayRows::of_record(day(), &rows).of_site("new.com").clone();
+    let history = world.fresh().await.current();
+    let stored_day = history.day(day()).unwrap();
+    let of_new = stored_day.division().of_site("new.com").clone();
     assert_eq!((of_new.timezone.as_str(), of_new.spans[1].0), ("Asia/Tokyo", bucket(day(), 180)));
-    assert!(rows.sites.contains(&"new.com".to_owned()), "{:?}", rows.sites);
+    assert!(history.sites().named.contains("new.com"));
 
     // Raw events are still kept, so a rebuild makes days of the new zone.
     let schema = world.schema.clone();

@@ -1,4 +1,4 @@
-//! Rebuild: recounts the past with the current schema.
+//! Rebuild of an old store, whose days have rows.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use crate::world::{
@@ -32,7 +32,7 @@ fn expected(world: &World, is_new: impl Fn(&TestEvent) -> bool, of_days: bool) -
     naive(&events, &new_schema(), world.limit, of_days)
 }
 
-async fn assert_rows(world: &World, is_new: impl Fn(&TestEvent) -> bool + Copy) {
+pub(crate) async fn assert_rows(world: &World, is_new: impl Fn(&TestEvent) -> bool + Copy) {
     let schema = new_schema();
     assert_same(&world.five_minutes(&schema).await, &expected(world, is_new, false));
     assert_same(&world.day_rows(&schema).await, &expected(world, is_new, true));
@@ -43,7 +43,7 @@ async fn of_others(world: &World, schema: &Arc<Schema>) -> (Vec<String>, Vec<Str
     (others(world.five_minutes(schema).await), others(world.day_rows(schema).await))
 }
 
-async fn rebuild(
+pub(crate) async fn rebuild(
     world: &World,
     site: Option<&str>,
     from: BucketStart,
@@ -52,7 +52,7 @@ async fn rebuild(
     world.compactor(world.paths().await.len() as u64).rebuild(site, from, to, &new_schema()).await
 }
 
-fn is_mine(event: &TestEvent) -> bool {
+pub(crate) fn is_mine(event: &TestEvent) -> bool {
     event.site == "site1.com"
 }
 

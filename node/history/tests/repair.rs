@@ -5,9 +5,10 @@ use crate::world::{Format, TestEvent, World, after, bucket, day, days, events, s
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::catalog::DayStage;
+use tidemark_history::catalog::DayForm;
 use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::catalog::replacement::replace;
+use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::OldEvents;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::retention::Retention;
@@ -26,11 +27,11 @@ async fn compacted() -> World {
 }
 
 fn record(world: &World) -> v1::ReplacedDay {
-    world.catalog.current().day(day()).unwrap().replacement().unwrap().day.clone()
+    world.catalog.current().day(day()).unwrap().record().unwrap().encode()
 }
 
-fn stage(world: &World) -> DayStage {
-    world.catalog.current().day(day()).unwrap().stage()
+fn form(world: &World, day: DayStart) -> DayForm {
+    world.catalog.current().day(day).unwrap().form().clone()
 }
 
 fn expired_buckets(world: &World) -> Vec<BucketStart> {
@@ -73,7 +74,8 @@ async fn late_events_do_not_make_an_expired_bucket_complete() {
         assert_eq!(expired_buckets(&world), []);
         expire_after(&world, 730).await;
         let expired = [bucket(day(), 0), bucket(day(), 3)];
-        assert_eq!((stage(&world), expired_buckets(&world)), (DayStage::Expired, expired.to_vec()));
+        assert!(matches!(form(&world, day()), DayForm::Expired));
+        assert_eq!(expired_buckets(&world), expired.to_vec());
 
         // The retention is set back.
         world.clock.set(day().end());
@@ -82,11 +84,13 @@ async fn late_events_do_not_make_an_expired_bucket_complete() {
         if is_of_earlier_version {
             replace_as_earlier_version(&world, record(&world)).await;
         }
-        assert_eq!((stage(&world), expired_buckets(&world)), (DayStage::Compacted, expired.to_vec()));
+        assert!(matches!(form(&world, day()), DayForm::Compacted { .. }));
+        assert_eq!(expired_buckets(&world), expired.to_vec());
         expire_after(&world, 30).await;
         world.commit(&events(3, 10, day(), &[0, 5])).await;
         world.compactor(1).compact(day()).await.unwrap().unwrap();
-        assert_eq!((stage(&world), expired_buckets(&world)), (DayStage::Summarized, expired.to_vec()));
+        assert!(matches!(form(&world, day()), DayForm::Cold { .. }));
+        assert_eq!(expired_buckets(&world), expired.to_vec());
         assert_eq!(counted(&world).await, 20);
     }
 }
@@ -98,7 +102,8 @@ async fn a_damaged_cold_table_is_made_again_before_its_raw_events_expire() {
     assert_eq!(world.verify(day()).await.different_days, [day()].into());
     expire_after(&world, 30).await;
     let report = world.verify(day()).await;
-    assert_eq!((stage(&world), report.different, report.cold_events), (DayStage::Summarized, 0, 60));
+    assert!(matches!(form(&world, day()), DayForm::Cold { .. }));
+    assert_eq!((report.different, report.cold_events), (0, 60));
 }
 
 #[tokio::test]
@@ -122,7 +127,10 @@ async fn a_day_that_cannot_be_repaired_keeps_its_data_and_delays_no_other() {
         }
         expire_after(&world, 31).await;
         assert_eq!(record(&world), before, "{format:?}");
-        assert_eq!(world.catalog.current().day(next).unwrap().stage(), DayStage::Summarized);
+        assert!(matches!(
+            (format, form(&world, next)),
+            (Format::Table, DayForm::Cold { .. }) | (Format::RowsAndRaw, DayForm::DayRows { .. })
+        ));
     }
 }
 
@@ -151,7 +159,7 @@ async fn a_replacement_names_no_file_that_cannot_be_read_back() {
     });
     tokio::time::pause();
     assert!(world.compactor(1).compact(day()).await.is_err());
-    assert_eq!(stage(&world), DayStage::Committed);
+    assert_eq!(form(&world, day()), DayForm::Commits);
 }
 
 #[tokio::test]
@@ -170,7 +178,7 @@ async fn a_damaged_file_keeps_no_visitor_in_other_days() {
         schema: Arc::clone(&world.schema),
         dry_run: false,
     };
-    let of_next = || world.catalog.current().day(next).unwrap().replacement().unwrap().day.clone();
+    let of_next = || world.catalog.current().day(next).unwrap().record().unwrap().encode();
     let before = of_next();
     for segment in [&record(&world).cold[0], &record(&world).five_minutes[0]] {
         flip_a_bit(&world, &segment.path).await;
@@ -260,7 +268,9 @@ async fn the_homepage_keeps_its_name_in_day_rows_and_cold_tables() {
         world.commit(&(0..20).rev().map(click).collect::<Vec<_>>()).await;
         world.compactor(1).compact(day()).await.unwrap().unwrap();
         let mut names = Vec::new();
-        for segment in world.compactor(1).rows_of_day(day(), &record(&world)).await.unwrap() {
+        for segment in
+            world.compactor(1).rows_of_day(world.catalog.current().day(day()).unwrap()).await.unwrap()
+        {
             let rows = world.read(&segment).await;
             names.extend(rows.dimensions[0].iter().map(|&id| rows.values[0][id as usize].clone()));
         }
@@ -330,5 +340,5 @@ async fn a_damaged_coverage_delays_the_expiry_of_no_other_day() {
     // A new catalog has no coverage in its cache.
     world.catalog = Arc::new(world.fresh().await);
     expire_after(&world, 40).await;
-    assert!(world.catalog.current().day(later).unwrap().is_summarized());
+    assert!(matches!(form(&world, later), DayForm::Cold { .. }));
 }

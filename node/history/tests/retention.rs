@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_history::day::DayStart;
-use tidemark_history::export::{mark, raw_segments};
+use tidemark_history::export::{mark, stored_flushes};
 use tidemark_history::jobs::retention::{Expiry, GarbageError, Retention, plan};
 use tidemark_model::data::time::EventTime;
 
@@ -295,12 +295,12 @@ async fn markers_of_destinations_go_with_their_raw_segments() {
     let mut world = World::new(2, 100).await;
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     let crm = "crm".parse().unwrap();
-    for raw in raw_segments(&world.catalog.current()) {
+    for raw in stored_flushes(&world.catalog.current()) {
         mark(&world.store, &crm, &raw.name, Some(5)).await.unwrap();
         mark(&world.store, &crm, &raw.name, None).await.unwrap();
     }
     world.compactor(1).compact(day()).await.unwrap().unwrap();
-    let kept: Vec<u64> = raw_segments(&world.catalog.current()).map(|raw| raw.commit).collect();
+    let kept: Vec<u64> = stored_flushes(&world.catalog.current()).map(|raw| raw.commit).collect();
     assert_eq!(kept, [1, 1], "segments stay under the numbers of their commits");
     for (age, markers) in [(20, 4), (31, 0)] {
         world.clock.set(day().end().plus(days(age)));

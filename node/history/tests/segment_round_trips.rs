@@ -9,14 +9,14 @@ use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::format::WriteError;
-use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::format::table::read_raw;
 use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::split::{SplitRules, split};
@@ -299,13 +299,13 @@ fn rows_that_break_their_contract_are_refused() {
     for (at, damage) in breaks.iter().enumerate() {
         let mut rows = good.clone();
         damage(&mut rows);
-        let written = write_rollup(&[RowGroup { shards: &[], rows: &rows }], 300, shards());
+        let written = write_row_groups(&[RowGroup { shards: &[], rows: &rows }], 300, shards());
         assert!(matches!(written, Err(WriteError::Rows(_))), "{at}");
     }
     let other = SegmentRows::new(Arc::new(Schema::default()));
     let groups = [RowGroup { shards: &[], rows: &good }, RowGroup { shards: &[], rows: &other }];
-    assert!(matches!(write_rollup(&groups, 300, shards()), Err(WriteError::Schema)));
-    assert!(matches!(write_rollup(&[], 300, shards()), Err(WriteError::Schema)));
+    assert!(matches!(write_row_groups(&groups, 300, shards()), Err(WriteError::Schema)));
+    assert!(matches!(write_row_groups(&[], 300, shards()), Err(WriteError::Schema)));
     let block = v1::Block { producer: vec![1; 15].into(), ..v1::Block::default() };
     assert!(matches!(write_raw(&[block], shards()), Err(WriteError::Block { at: 0, .. })));
 }
@@ -340,7 +340,7 @@ fn rollups_that_went_through_a_segment_are_the_same_rollups() {
         .chunks(4)
         .map(|some| {
             let parts = some.iter().flat_map(|shard| {
-                shard.buckets().map(|bucket| RollupPart { shard: shard.id(), bucket, start: bucket.start() })
+                shard.buckets().map(|bucket| FramePart { shard: shard.id(), bucket, start: bucket.start() })
             });
             SegmentRows::of(&rules.schema, &parts.collect::<Vec<_>>(), &CardinalityCutoffs::default())
         })
@@ -355,7 +355,7 @@ fn rollups_that_went_through_a_segment_are_the_same_rollups() {
             buckets.extend(of_shard.into_iter().map(|bucket| (id, bucket)));
         }
         let parts =
-            buckets.iter().map(|(shard, bucket)| RollupPart { shard: *shard, bucket, start: bucket.start() });
+            buckets.iter().map(|(shard, bucket)| FramePart { shard: *shard, bucket, start: bucket.start() });
         let again =
             SegmentRows::of(&rules.schema, &parts.collect::<Vec<_>>(), &CardinalityCutoffs::default());
         assert_eq!(dump(&again), dump(group));

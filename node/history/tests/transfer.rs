@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tidemark_history::catalog::Catalog;
 use tidemark_history::catalog::usage::StoreUsage;
-use tidemark_history::export::{exported, mark, raw_segments};
+use tidemark_history::export::{exported, mark, stored_flushes};
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::transfer::RetryingStore;
 use tidemark_history::jobs::transfer::backup::Backups;
@@ -89,7 +89,7 @@ async fn a_backup_is_complete_while_compaction_and_garbage_collection_run() {
 async fn each_backup_restores_its_day_until_it_expires() {
     let mut world = world().await;
     let destination = "archive".parse().unwrap();
-    let flush = raw_segments(&world.catalog.current()).next().unwrap().name;
+    let flush = stored_flushes(&world.catalog.current()).next().unwrap().name;
     mark(&world.store, &destination, &flush, None).await.unwrap();
     world.store.put("notes/site0.com/1", "launch".into()).await.unwrap();
     let (_, location) = empty();

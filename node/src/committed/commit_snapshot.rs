@@ -159,7 +159,8 @@ impl CommitSnapshot {
 
     /// Returns the number of the day's replacement if its coverage must be loaded.
     pub(crate) fn unloaded_replacement(&self, day: DayStart) -> Option<u64> {
-        let replacement = self.replacement(day).filter(|replacement| replacement.day.coverage.is_some())?;
+        self.history.as_ref()?.coverage_segment(day)?;
+        let replacement = self.replacement(day)?;
         (!self.days.contains_key(&day)).then_some(replacement.number)
     }
 

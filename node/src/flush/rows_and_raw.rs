@@ -8,12 +8,12 @@ use crate::shard::ShardResources;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::format::EncodedSegment;
-use tidemark_history::format::rows::{RollupWriter, RowGroup};
+use tidemark_history::format::rows::{RowGroup, RowsWriter};
 use tidemark_history::legacy::raw_v2::RawWriter;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::bucket::Bucket;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::frame::Frame;
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::slice::BlockPart;
@@ -32,7 +32,7 @@ pub(super) fn write_rows_and_raw(
     let rules = &resources.rules;
     let mut raw = RawWriter::new(&rules.schema, rules.shards)?;
     let mut coverage = Vec::new();
-    let mut rollups: Vec<(ShardId, Arc<Bucket>, BTreeMap<String, u64>)> = Vec::new();
+    let mut rollups: Vec<(ShardId, Arc<Frame>, BTreeMap<String, u64>)> = Vec::new();
     for part in uncommitted {
         let blocks = part.entries.iter().map(|entry| Ok((entry.id, reader.read(resources, entry)?)));
         let blocks = blocks.collect::<Result<Vec<_>, FlushError>>()?;
@@ -45,7 +45,7 @@ pub(super) fn write_rows_and_raw(
     }
     let raw = raw.finish()?;
     let (rollup, sites) = write_rollups(resources, &rollups)?;
-    let rollup_path = ObjectPath::BucketRollup(name.clone()).to_string();
+    let rollup_path = ObjectPath::BucketRows(name.clone()).to_string();
     let raw_path = ObjectPath::Raw(name).to_string();
     Ok(WrittenBucket {
         rollup: rollup.to_segment(&rollup_path),
@@ -62,7 +62,7 @@ fn count_blocks(
     shard: ShardId,
     bucket: BucketStart,
     blocks: &[(BlockId, Arc<DecodedBlock>)],
-) -> Option<Arc<Bucket>> {
+) -> Option<Arc<Frame>> {
     let mut counted = Shard::new(shard, resources.rules.clone());
     for (id, block) in blocks {
         counted.restore_decoded(*id, block, &|start| start == bucket);
@@ -71,7 +71,7 @@ fn count_blocks(
 }
 
 /// Shards with their rollups, and duplicates by site.
-type Rollups = [(ShardId, Arc<Bucket>, BTreeMap<String, u64>)];
+type Rollups = [(ShardId, Arc<Frame>, BTreeMap<String, u64>)];
 
 /// Writes the segment of these rollups. Returns it with its sites. Only one row group at a time is in memory.
 fn write_rollups(
@@ -80,13 +80,13 @@ fn write_rollups(
 ) -> Result<(EncodedSegment, BTreeSet<String>), FlushError> {
     let groups = row_groups(rollups);
     let schema = &resources.rules.schema;
-    let mut writer = RollupWriter::new(schema, BUCKET_SECONDS, resources.rules.shards)?;
+    let mut writer = RowsWriter::new(schema, BUCKET_SECONDS, resources.rules.shards)?;
     let mut sites = BTreeSet::new();
     for group in groups {
         let shards: Vec<ShardId> = group.iter().map(|(shard, ..)| *shard).collect();
-        let laid_out: Vec<RollupPart<'_>> = group
+        let laid_out: Vec<FramePart<'_>> = group
             .iter()
-            .map(|(_, bucket, _)| RollupPart { shard: shards[0], bucket, start: bucket.start() })
+            .map(|(_, bucket, _)| FramePart { shard: shards[0], bucket, start: bucket.start() })
             .collect();
         let mut rows = SegmentRows::of(schema, &laid_out, &CardinalityCutoffs::default());
         for (_, _, duplicates) in group {

@@ -7,8 +7,8 @@ use futures::StreamExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_journal::Entry;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
@@ -22,7 +22,7 @@ pub(super) struct UncommittedShard {
     /// The blocks of `entries`.
     pub(super) coverage: Coverage,
     /// The shard's bucket, if it has exactly these blocks.
-    pub(super) bucket: Option<Arc<Bucket>>,
+    pub(super) bucket: Option<Arc<Frame>>,
     /// Repeated events by site.
     pub(super) duplicates: BTreeMap<String, u64>,
 }

@@ -219,14 +219,9 @@ fn committed_buckets(committed: &CommitSnapshot, now: EventTime) -> (u64, u32) {
     let mut newest = None;
     let has_begun = |bucket: &BucketStart| bucket.time() <= now;
     for day in history.all_days() {
-        let replaced = day.replacement();
-        buckets += replaced.map_or(0, |replacement| replacement.day.buckets.len());
-        let is_new =
-            |&bucket: &BucketStart| replaced.is_none_or(|replacement| replacement.bucket(bucket).is_none());
-        buckets += day.open_buckets().filter(is_new).count();
-        let replaced = replaced.iter().flat_map(|replacement| replacement.day.buckets.iter().rev());
-        let mut replaced =
-            replaced.filter_map(|bucket| BucketStart::from_unix_seconds(bucket.bucket_start_s));
+        buckets += day.record().map_or(0, |record| record.buckets().len());
+        buckets += day.open_buckets().filter(|&bucket| day.bucket(bucket).replaced_by.is_none()).count();
+        let mut replaced = day.record().into_iter().flat_map(|record| record.buckets().rev());
         newest = newest.max(replaced.find(has_begun)).max(day.open_buckets().take_while(has_begun).last());
     }
     (buckets as u64, newest.map_or(0, |bucket| seconds(bucket.end())))

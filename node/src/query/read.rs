@@ -353,7 +353,7 @@ impl Reading<'_> {
 
     async fn read_segment(&self, file: &SelectedSegment) -> Result<Vec<ScannedPiece>, ReadError> {
         let frames = file
-            .place(self.executor.history.reader.rollups(&file.segment, &file.request, &self.filter).await?);
+            .place(self.executor.history.reader.frames(&file.segment, &file.request, &self.filter).await?);
         // Only the first pass of the first round reports numbers of values.
         let reports_counts =
             !matches!(self.pass, ReadPass::Winners(_)) && self.ctx.scan_context.cutoffs.is_empty();
@@ -451,7 +451,7 @@ impl Reading<'_> {
 
 /// Returns a scan for each of these days, with the rows from that day up to the next one.
 fn scan_by_day(rows: &ColdRows, days: &[DayStart], ctx: &QueryContext, pass: &ReadPass) -> Vec<ScanResult> {
-    let mut rest = rows.rollups.as_slice();
+    let mut rest = rows.frames.as_slice();
     let mut scans = Vec::new();
     for next in days.iter().skip(1).map(Some).chain([None]) {
         let count = rest.partition_point(|frame| next.is_none_or(|&next| DayStart::of(frame.start()) < next));

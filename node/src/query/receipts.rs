@@ -9,15 +9,14 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tidemark_history::catalog::DayForm;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::ColdRequest;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::{is_same_site, site_name};
 use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::schema::Schema;
-
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::scan::{DimensionOfBucket, take_census};
@@ -71,8 +70,8 @@ impl QueryExecutor {
                         };
                         match self.history.reader.cold_rows(segment, request).await {
                             Ok(rows) => {
-                                for rollup in &rows.rollups {
-                                    add(&mut receipts, rollup, from, to);
+                                for frame in &rows.frames {
+                                    add(&mut receipts, frame, from, to);
                                 }
                             }
                             Err(error) => _ = gaps.insert(error.to_string()),
@@ -81,14 +80,14 @@ impl QueryExecutor {
                     let reads = selected.segments.into_iter().map(|source| {
                         let want = ScanRequest { rows: false, facts: true, ..(*source.request).clone() };
                         let keep = &keep;
-                        async move { self.history.reader.rollups(&source.segment, &want, keep).await }
+                        async move { self.history.reader.frames(&source.segment, &want, keep).await }
                     });
                     let mut reads = futures::stream::iter(reads).buffer_unordered(READS);
                     while let Some(outcome) = reads.next().await {
                         match outcome {
-                            Ok(rollups) => {
-                                for rollup in &rollups {
-                                    add(&mut receipts, rollup, from, to);
+                            Ok(frames) => {
+                                for frame in &frames {
+                                    add(&mut receipts, frame, from, to);
                                 }
                             }
                             Err(error) => _ = gaps.insert(error.to_string()),
@@ -162,7 +161,7 @@ impl QueryExecutor {
             else {
                 continue;
             };
-            if let Some(holds) = day.replacement().filter(|holds| holds.day.five_minutes.is_empty()) {
+            if let DayForm::Cold { cold } = day.form() {
                 let limit = self.resources.rules.dimension_values;
                 let values = ColdRequest::for_values(
                     Some(site),
@@ -171,29 +170,29 @@ impl QueryExecutor {
                     limit,
                 );
                 let request = ColdRequest { shards: Some(keep.shards.clone()), ..values };
-                cold_reads.extend(holds.day.cold.iter().map(|segment| (segment.clone(), request.clone())));
+                cold_reads.extend(cold.iter().map(|segment| (segment.clone(), request.clone())));
             }
             let dimensions = dimensions.into_iter().map(str::to_owned).collect();
             let want =
                 Arc::new(ScanRequest::for_values(Some(site.to_owned()), dimensions, first..last.next()));
-            let compacted = day.replacement().into_iter().flat_map(|holds| &holds.day.five_minutes);
+            let compacted = day.form().five_minutes().iter();
             let commits = buckets.iter().flat_map(|&bucket| day.bucket(bucket).commits);
-            let flushed = commits.filter_map(|commit| commit.message().rollup.as_ref());
+            let flushed = commits.filter_map(|commit| commit.queried());
             reads.extend(compacted.chain(flushed).map(|segment| (segment.clone(), Arc::clone(&want))));
         }
         let keep = &keep;
         let reads = futures::stream::iter(reads)
-            .map(|(segment, want)| async move { self.history.reader.rollups(&segment, &want, keep).await })
+            .map(|(segment, want)| async move { self.history.reader.frames(&segment, &want, keep).await })
             .buffer_unordered(READS);
         let cold_reads = futures::stream::iter(cold_reads).then(|(segment, request)| async move {
-            Ok(self.history.reader.cold_rows(&segment, request).await?.rollups.clone())
+            Ok(self.history.reader.cold_rows(&segment, request).await?.frames.clone())
         });
         let mut reads = std::pin::pin!(reads.chain(cold_reads));
         let mut all = vec![BottomKSketch::default(); keys.len()];
-        while let Some(rollups) = reads.next().await {
-            let rollups = rollups?;
+        while let Some(frames) = reads.next().await {
+            let frames = frames?;
             let keys = Arc::clone(keys);
-            let censuses = self.compute(move || take_census(&rollups, &keys)).await;
+            let censuses = self.compute(move || take_census(&frames, &keys)).await;
             for (mine, theirs) in all.iter_mut().zip(&censuses) {
                 mine.merge(theirs, self.resources.rules.dimension_values);
             }
@@ -207,13 +206,13 @@ fn all_of(shards: &[ShardHandle]) -> ShardFilter {
     ShardFilter { shards: shards.iter().map(ShardHandle::id).collect(), ..ShardFilter::default() }
 }
 
-fn add(receipts: &mut Receipts, rollup: &Bucket, from: BucketStart, to: BucketStart) {
-    if !(from..to).contains(&rollup.start()) {
+fn add(receipts: &mut Receipts, frame: &Frame, from: BucketStart, to: BucketStart) {
+    if !(from..to).contains(&frame.start()) {
         return;
     }
-    for site in rollup.sites() {
-        if let Some(facts) = rollup.facts(site) {
-            receipts.entry((rollup.start(), site_name(site).into_owned())).or_default().merge(facts);
+    for site in frame.sites() {
+        if let Some(facts) = frame.facts(site) {
+            receipts.entry((frame.start(), site_name(site).into_owned())).or_default().merge(facts);
         }
     }
 }

@@ -9,11 +9,11 @@ use day_fit::{DayFit, OtherDays, day_fit};
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::catalog::{DayHistory, DayRows, History};
+use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ScanRequest, ShardFilter};
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::has_site;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::hot_keys::pages_of;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardId;
@@ -39,10 +39,10 @@ pub(crate) struct SelectedSegment {
 
 impl SelectedSegment {
     /// Moves rows of another time zone's days to the steps of their dates.
-    pub(crate) fn place(&self, rollups: Vec<Arc<Bucket>>) -> Vec<Arc<Bucket>> {
-        let Some(days) = &self.other_days else { return rollups };
-        let place = |rollup: Arc<Bucket>| rollup.with_starts(|site| days.start_of(site, rollup.start()));
-        rollups.into_iter().flat_map(place).map(Arc::new).collect()
+    pub(crate) fn place(&self, frames: Vec<Arc<Frame>>) -> Vec<Arc<Frame>> {
+        let Some(days) = &self.other_days else { return frames };
+        let place = |frame: Arc<Frame>| frame.with_starts(|site| days.start_of(site, frame.start()));
+        frames.into_iter().flat_map(place).map(Arc::new).collect()
     }
 }
 
@@ -68,24 +68,23 @@ pub(crate) struct SelectedSegments {
 /// are gone, rows of another time zone's days have to do.
 pub(crate) fn whole_days(query: &Query, history: &History) -> BTreeSet<DayStart> {
     let days = ranges_of(query).flat_map(|range| days_of(history, range));
-    let is_readable = |day: &&Arc<DayHistory>| {
-        if let Some(holds) = day.replacement().filter(|holds| !holds.day.cold.is_empty()) {
-            // Memory may still have the tables of a day that the query divides.
-            return is_without_five_minutes(day)
-                || day_fit(query, &DayRows::of_record(day.start(), &holds.day)) == DayFit::Exact;
-        }
-        let Some(rows) = day_rows(day) else { return false };
-        // Late values share the limit with those of their bucket, which only five-minute rows still show.
-        let has_late_values = day.open_buckets().next().is_some() && !query.dimensions().is_empty();
-        match day_fit(query, &rows) {
-            DayFit::Exact if has_late_values => is_without_five_minutes(day),
-            DayFit::Exact => true,
-            DayFit::OtherZone => is_without_five_minutes(day),
-            DayFit::None => false,
-        }
-    };
-    let whole = days.filter(is_readable).map(|day| day.start());
+    let whole = days.filter(|day| is_read_whole(query, day)).map(|day| day.start());
     whole.chain(days_beside(query, history)).collect()
+}
+
+fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
+    match day.form() {
+        DayForm::Commits | DayForm::Expired => false,
+        // Memory may still have the tables of a day that the query divides.
+        DayForm::Compacted { .. } => day_fit(query, &day.division()) == DayFit::Exact,
+        DayForm::Cold { .. } => true,
+        DayForm::Rows { days, .. } => {
+            // Late values share the limit with those of their bucket, which only five-minute rows still show.
+            let has_late_values = day.open_buckets().next().is_some() && !query.dimensions().is_empty();
+            !days.is_empty() && !has_late_values && day_fit(query, &day.division()) == DayFit::Exact
+        }
+        DayForm::DayRows { .. } => day_fit(query, &day.division()) != DayFit::None,
+    }
 }
 
 /// Returns the days before and after the ranges of a query that have rows for its dates. A day of another time zone can be in two UTC days.
@@ -99,9 +98,7 @@ fn days_beside(query: &Query, history: &History) -> Vec<DayStart> {
     let is_outside =
         |day: &DayStart| ranges_of(query).all(|(from, to)| day.end() <= from || to <= day.time());
     let has_rows = |day: &DayStart| {
-        let Some(day) = history.day(*day).filter(|day| is_without_five_minutes(day)) else { return false };
-        let other = day_rows(day).and_then(|rows| OtherDays::of(query, rows));
-        other.is_some_and(|other| {
+        history.day(*day).and_then(|day| other_days(query, day)).is_some_and(|other| {
             other
                 .noons()
                 .into_iter()
@@ -114,14 +111,10 @@ fn days_beside(query: &Query, history: &History) -> Vec<DayStart> {
     }
 }
 
-/// Returns the division of a day's rows; `None` if the day has none.
-fn day_rows(day: &DayHistory) -> Option<DayRows> {
-    let holds = day.replacement().filter(|holds| !holds.day.days.is_empty())?;
-    Some(DayRows::of_record(day.start(), &holds.day))
-}
-
-fn is_without_five_minutes(day: &DayHistory) -> bool {
-    day.replacement().is_some_and(|holds| holds.day.five_minutes.is_empty())
+/// Returns the dates of a day that has only day rows, if these follow another time zone than the query.
+fn other_days(query: &Query, day: &DayHistory) -> Option<OtherDays> {
+    let DayForm::DayRows { .. } = day.form() else { return None };
+    OtherDays::of(query, day.division())
 }
 
 fn days_of(history: &History, (from, to): (EventTime, EventTime)) -> impl Iterator<Item = &Arc<DayHistory>> {
@@ -158,9 +151,12 @@ pub(crate) fn select_segments(
             selected.gaps.insert(format!("{} is no longer kept", day.start()));
         }
         let as_day = as_days.contains(&day.start());
-        let cold = day.replacement().map_or(&[][..], |holds| &holds.day.cold);
-        let is_cold = !cold.is_empty() && (as_day || is_without_five_minutes(day));
-        if is_cold {
+        let cold = match day.form() {
+            DayForm::Compacted { cold, .. } if as_day => Some(cold),
+            DayForm::Cold { cold } => Some(cold),
+            _ => None,
+        };
+        if let Some(cold) = cold {
             selected.add_cold(day.start(), cold);
             if day.open_buckets().next().is_none() {
                 continue;
@@ -174,7 +170,7 @@ pub(crate) fn select_segments(
         // The pages of a long list of URLs take time, and often memory answers for the whole day.
         let request = LazyCell::new(|| Arc::new(scan_request(query, schema, first, end)));
         let request = || Arc::clone(&request);
-        if !is_cold {
+        if cold.is_none() {
             selected.add_replacement(query, day, &needed, &request, as_day, filter);
         }
         selected.add_commits(query, day, &needed, &request, filter);
@@ -209,6 +205,7 @@ impl SelectedSegments {
         }
     }
 
+    /// Adds the tables or rows that have replaced commits.
     fn add_replacement(
         &mut self,
         query: &Query,
@@ -219,8 +216,24 @@ impl SelectedSegments {
         filter: &ShardFilter,
     ) {
         let start = day.start();
-        let stored = day_rows(day).filter(|_| as_day && is_without_five_minutes(day));
-        let other_days = stored.and_then(|rows| OtherDays::of(query, rows)).map(Arc::new);
+        let mut replaced = needed.iter().filter(|&&bucket| day.bucket(bucket).replaced_by.is_some());
+        let segments = match day.form() {
+            DayForm::Commits | DayForm::Cold { .. } | DayForm::Expired => return,
+            DayForm::Rows { days, .. } | DayForm::DayRows { days } if as_day => days,
+            DayForm::Compacted { tables: segments, .. } | DayForm::Rows { five_minutes: segments, .. } => {
+                if replaced.all(|&bucket| is_in_memory(bucket, None, filter)) {
+                    return;
+                }
+                segments
+            }
+            DayForm::DayRows { .. } => {
+                if replaced.next().is_some() {
+                    self.gaps.insert(format!("{start} is kept in days only: {}", remedy(query, start)));
+                }
+                return;
+            }
+        };
+        let other_days = other_days(query, day).map(Arc::new);
         if let Some(other) = &other_days {
             let end_s = u32::try_from(start.end().as_unix_ms() / 1000).unwrap_or(u32::MAX);
             self.other_days.extend(other.timezones().map(|timezone| (timezone.clone(), end_s)));
@@ -232,20 +245,7 @@ impl SelectedSegments {
             is_of_days: as_day,
             other_days: other_days.clone(),
         };
-        if let Some(holds) = day.replacement() {
-            let replaced = |bucket: &&BucketStart| holds.through(**bucket) > 0;
-            let (segments, other) = if as_day {
-                (&holds.day.days, &holds.day.five_minutes)
-            } else {
-                (&holds.day.five_minutes, &holds.day.days)
-            };
-            let mut asked = needed.iter().filter(replaced).peekable();
-            if asked.peek().is_some() && segments.is_empty() && !other.is_empty() {
-                self.gaps.insert(format!("{start} is kept in days only: {}", remedy(query, start)));
-            } else if as_day || !asked.all(|&bucket| is_in_memory(bucket, None, filter)) {
-                self.segments.extend(segments.iter().map(selected));
-            }
-        }
+        self.segments.extend(segments.iter().map(selected));
     }
 
     fn add_commits(
@@ -272,7 +272,7 @@ impl SelectedSegments {
                     && !shards.is_empty()
                     && !is_in_memory(bucket, Some(&shards), filter)
                 {
-                    self.segments.extend(message.rollup.iter().map(selected));
+                    self.segments.extend(commit.queried().map(selected));
                 }
             }
         }
@@ -357,7 +357,7 @@ mod tests {
                 .then(|| segment(ObjectPath::DayFiveMinutes(name.clone())))
                 .into_iter()
                 .collect(),
-            days: vec![segment(ObjectPath::DayRollup(name))],
+            days: vec![segment(ObjectPath::DayRows(name))],
             coverage: Some(segment(ObjectPath::Coverage { day: start, attempt: 1 })),
             ..v1::ReplacedDay::default()
         }
@@ -446,10 +446,7 @@ mod tests {
         assert!(selected.gaps.is_empty());
         let counted = |site: &str| -> Vec<String> {
             let rows = selected.segments.iter().flat_map(|source| {
-                let rows = DayRows::of_record(
-                    source.day,
-                    &history.day(source.day).unwrap().replacement().unwrap().day,
-                );
+                let rows = history.day(source.day).unwrap().division();
                 let starts: Vec<BucketStart> =
                     rows.of_site(site).spans.iter().map(|(start, _)| *start).collect();
                 starts

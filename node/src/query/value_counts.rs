@@ -42,12 +42,12 @@ impl QueryExecutor {
         cut_request: ColdRequest,
     ) -> Result<Arc<ColdRows>, ReadError> {
         let cut = self.history.reader.cold_rows(segment, cut_request).await?;
-        let mut rollups = [rows.rollups.as_slice(), &cut.rollups].concat();
-        rollups.sort_by_key(|rollup| rollup.start());
+        let mut frames = [rows.frames.as_slice(), &cut.frames].concat();
+        frames.sort_by_key(|frame| frame.start());
         let mut facts = rows.facts.clone();
         facts.merge(&cut.facts);
         let salted_urls = &rows.salted_urls | &cut.salted_urls;
-        Ok(Arc::new(ColdRows { rollups, facts, left_out: rows.left_out.clone(), salted_urls }))
+        Ok(Arc::new(ColdRows { frames, facts, left_out: rows.left_out.clone(), salted_urls }))
     }
 
     /// Counts the values of the query's dimensions in these buckets of a cold table.
@@ -68,7 +68,7 @@ impl QueryExecutor {
                 ColdRequest::for_values(query.site.only(), dimensions, buckets.iter().copied(), limit);
             add_counts(
                 &mut counts,
-                &self.history.reader.cold_rows(segment, request).await?.rollups,
+                &self.history.reader.cold_rows(segment, request).await?.frames,
                 dimension,
             );
         }
@@ -96,7 +96,7 @@ impl QueryExecutor {
             );
             add_counts(
                 &mut counts,
-                &self.history.reader.rollups(&source.segment, &values, &all).await?,
+                &self.history.reader.frames(&source.segment, &values, &all).await?,
                 dimension,
             );
         }
@@ -119,15 +119,15 @@ pub(super) fn late_buckets(
         .collect()
 }
 
-fn add_counts(counts: &mut DistinctCounts, rollups: &[Arc<Frame>], dimension: &str) {
-    for rollup in rollups {
-        for site in rollup.sites() {
+fn add_counts(counts: &mut DistinctCounts, frames: &[Arc<Frame>], dimension: &str) {
+    for frame in frames {
+        for site in frame.sites() {
             let key = DimensionOfBucket {
                 site: site.to_owned(),
-                bucket: rollup.start(),
+                bucket: frame.start(),
                 dimension: dimension.to_owned(),
             };
-            counts.add(key, rollup.value_count(site, dimension), false);
+            counts.add(key, frame.value_count(site, dimension), false);
         }
     }
 }

@@ -9,8 +9,9 @@ use crate::committed::history::HistoryError;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tidemark_history::catalog::DayRecord;
 use tidemark_history::day::DayStart;
-use tidemark_history::regions::old_days::{CopiedSegments, adoptable, segments_of};
+use tidemark_history::regions::old_days::{CopiedSegments, adoptable};
 use tidemark_proto::v1;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -66,7 +67,7 @@ impl Exchange {
             return Ok(());
         }
         let mut renewed_at: Option<Instant> = None;
-        let segments: Vec<&v1::Segment> = days.iter().flat_map(segments_of).collect();
+        let segments: Vec<&v1::Segment> = days.iter().flat_map(DayRecord::segments).collect();
         for segment in segments {
             if renewed_at.is_none_or(|at| at.elapsed() >= RENEW_EVERY) {
                 compactor.renew_copies(&days, &mut state.copied).await?;

@@ -16,7 +16,7 @@ use futures::stream::BoxStream;
 use prost::Message;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::catalog::DayHistory;
+use tidemark_history::catalog::{DayHistory, DayRecord};
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts};
@@ -206,8 +206,8 @@ impl Exchange {
             tag,
             is_old: old_days::is_old(day, &self.node.retention, now),
             coverage_checksum: day
-                .replacement()
-                .and_then(|replacement| replacement.day.coverage.as_ref())
+                .record()
+                .and_then(DayRecord::coverage)
                 .map_or(0, |segment| segment.checksum),
             replaced: day.start().buckets().map(|bucket| day.bucket(bucket).through).collect(),
             newest: day.start().buckets().map(|bucket| day.next_number(bucket) - 1).collect(),

@@ -11,9 +11,10 @@ use rules::RulesKeeper;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::catalog::DayForm;
 use tidemark_history::day::DayStart;
 use tidemark_history::jobs::compact::{self, Compactor};
-use tidemark_history::jobs::publish::{FlatFiles, Publisher};
+use tidemark_history::jobs::publish::{HistoryAccess, Publisher};
 use tidemark_history::jobs::retention::{GARBAGE_AFTER, Retention};
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::{MemberState, View};
@@ -99,7 +100,11 @@ impl DayMaintainer {
             Ok(agreed) => self.compactors.with_rules(&agreed),
             Err(_) => {
                 // Days that keep their raw events need not wait for rules that cannot be read.
-                due.retain(|&day| history.day(day).is_some_and(|day| !day.is_summarized()));
+                due.retain(|&day| {
+                    history.day(day).is_some_and(|day| {
+                        !matches!(day.form(), DayForm::Cold { .. } | DayForm::DayRows { .. })
+                    })
+                });
                 self.compactors.get()
             }
         };
@@ -222,7 +227,7 @@ impl PublisherTask {
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
             let maintains = self.routing.borrow().is_maintainer();
             if let Some(compactor) = self.compactors.get().filter(|_| maintains && !is_done) {
-                let files = FlatFiles::new(compactor, Arc::clone(&self.schema));
+                let files = HistoryAccess::new(compactor, Arc::clone(&self.schema));
                 tokio::select! {
                     biased;
                     published = self.publisher.publish(&files) => match published {

@@ -11,7 +11,7 @@ use crate::shard::ShardResources;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::reader::ShardSet;
-use tidemark_model::data::bucket::ClosedTable;
+use tidemark_model::data::frame::ClosedTable;
 use tidemark_model::data::time::{BucketStart, Clock};
 use tokio_util::sync::CancellationToken;
 

@@ -17,7 +17,7 @@ use tidemark_fuzz::pages::Page;
 use tidemark_history::format::EncodedSegment;
 use tidemark_history::format::cold::fuzzing::sample_tables;
 use tidemark_history::format::parquet::fuzzing::{ColumnContent, UnpackedPage, pages, read_column};
-use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::Footer;
 use tidemark_history::format::table::{TableWriter, read_table};
 use tidemark_history::legacy::raw_v2::write_raw;
@@ -254,7 +254,7 @@ fn rollup(blocks: &[v1::Block]) -> EncodedSegment {
     let id = [shards(1).shard(0).expect("a shard")];
     let rows = [of(first), of(second)];
     let groups: Vec<_> = rows.iter().map(|rows| RowGroup { shards: &id, rows }).collect();
-    write_rollup(&groups, 300, shards(1)).expect("rows that can be written")
+    write_row_groups(&groups, 300, shards(1)).expect("rows that can be written")
 }
 
 fn segments(blocks: &[v1::Block]) -> io::Result<()> {

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::commit::{CommitOutcome, commit};
-use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::store::Store;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::cluster::member::NodeId;
@@ -119,7 +119,7 @@ impl ManyUrls {
             let start = self.bucket(at);
             let written = written.await.unwrap();
             let name = BucketSegment { bucket: start, writer: NodeId::new("writer").unwrap(), attempt: 1 };
-            let path = ObjectPath::BucketRollup(name).to_string();
+            let path = ObjectPath::BucketRows(name).to_string();
             store.put(&path, written.bytes.clone()).await.unwrap();
             let mut coverage = Coverage::default();
             coverage.insert(ProducerId::from_u128(1), u64::from(at) + 1);
@@ -166,7 +166,7 @@ impl ManyUrls {
             .map(|(group_shards, urls)| (group_shards.clone(), self.rows(at, group_shards[0], urls)))
             .collect();
         let groups: Vec<RowGroup<'_>> = rows.iter().map(|(shards, rows)| RowGroup { shards, rows }).collect();
-        write_rollup(&groups, BUCKET_SECONDS, shards).unwrap()
+        write_row_groups(&groups, BUCKET_SECONDS, shards).unwrap()
     }
 
     fn rows(&self, at: u32, shard: ShardId, mut urls: Vec<(String, u32)>) -> SegmentRows {

@@ -12,7 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::{CoordinatorConfig, RunningCoordinator};
-use tidemark_history::jobs::retention::Retention;
 use tidemark_membership::{ClusterConfig, ClusterKey, MembershipConfig, Timing};
 use tidemark_model::cluster::member::{MemberState, NodeId, Role, View};
 use tidemark_model::data::schema::Schema;
@@ -76,8 +75,6 @@ impl DemoCluster {
                 drain_timeout: Duration::ZERO,
                 max_connections: of_node,
                 schema: Arc::clone(schema),
-                // Ranges of weeks have five-minute rows as well.
-                retention: Retention { five_minutes: Retention::default().days, ..Retention::default() },
                 ..NodeConfig::new(NodeId::new(name)?, address, folder.join(name))
             };
             let membership = MembershipConfig {

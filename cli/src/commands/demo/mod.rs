@@ -73,7 +73,7 @@ pub(crate) struct DemoSettings {
 
     /// Days of history
     ///
-    /// Fewer days start sooner. A day is compared with the usual from three earlier weeks on.
+    /// Fewer days start sooner. The dashboard needs three weeks to show what is usual for a weekday.
     #[arg(
         long,
         value_name = "COUNT",

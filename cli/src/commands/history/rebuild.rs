@@ -10,7 +10,7 @@ use clap::Args;
 pub(crate) struct RebuildOptions {
     /// Site, or * for all sites
     ///
-    /// With * and whole days it also repairs damaged segments of these days, except raw events.
+    /// With * and whole days it also replaces the damaged files of these days, if their raw events are intact.
     #[arg(long, value_name = "SITE", value_parser = values::site_or_all)]
     site: String,
 

@@ -13,7 +13,7 @@ use clap::{Args, ValueEnum};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::catalog::History;
+use tidemark_history::catalog::{DayForm, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
@@ -97,10 +97,12 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
     stored.retain(|(_, segment)| stored_paths.insert(&segment.path));
     let days =
         history.all_days().filter(|day| from.time() < day.start().end() && day.start().time() < to.time());
-    let compacted: Vec<_> = days.filter_map(|day| Some((day.start(), &day.replacement()?.day))).collect();
+    let days: Vec<_> = days.collect();
     let computes_rows = match options.kind {
         SegmentKind::FiveMinutes => stored.iter().any(|(_, segment)| is_table(segment)),
-        SegmentKind::Days => compacted.iter().any(|(_, record)| !record.cold.is_empty()),
+        SegmentKind::Days => {
+            days.iter().any(|day| matches!(day.form(), DayForm::Compacted { .. } | DayForm::Cold { .. }))
+        }
         SegmentKind::Raw => false,
     };
     let mut computed_root = root.clone();
@@ -116,7 +118,7 @@ pub(crate) async fn run(options: &SegmentsOptions) -> anyhow::Result<()> {
             stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
         }
         SegmentKind::Days => {
-            let rows = compacted.into_iter().map(|(day, record)| compactor.rows_of_day(day, record));
+            let rows = days.into_iter().map(|day| compactor.rows_of_day(day));
             stream::iter(rows).buffered(CONVERSIONS).try_collect().await?
         }
         SegmentKind::Raw => vec![stored.into_iter().map(|(_, segment)| segment.clone()).collect()],
@@ -143,23 +145,17 @@ fn segments(
         if start.end() <= from.time() || to.time() <= start.time() {
             continue;
         }
-        if let Some(holds) = day.replacement() {
-            let asked = |bucket: &&v1::ReplacedBucket| {
-                (from.as_unix_seconds()..to.as_unix_seconds()).contains(&bucket.bucket_start_s)
-            };
-            match kind {
-                SegmentKind::FiveMinutes => segments.extend(&holds.day.five_minutes),
-                SegmentKind::Days => segments.extend(&holds.day.days),
-                SegmentKind::Raw => {
-                    segments.extend(holds.day.buckets.iter().filter(asked).flat_map(|bucket| &bucket.raw))
-                }
+        let commits = day.commits().filter(|commit| (from..to).contains(&commit.bucket()));
+        match kind {
+            SegmentKind::FiveMinutes => {
+                segments.extend(day.form().five_minutes());
+                segments.extend(commits.filter_map(|commit| commit.queried()));
             }
-        }
-        for commit in day.commits().filter(|commit| (from..to).contains(&commit.bucket())) {
-            match kind {
-                SegmentKind::FiveMinutes => segments.extend(&commit.message().rollup),
-                SegmentKind::Days => {}
-                SegmentKind::Raw => segments.extend(&commit.message().raw),
+            SegmentKind::Days => segments.extend(day.form().day_rows()),
+            SegmentKind::Raw => {
+                let buckets = start.buckets().filter(|bucket| (from..to).contains(bucket));
+                segments.extend(buckets.filter_map(|bucket| day.record()?.raw_events(bucket)).flatten());
+                segments.extend(commits.filter_map(|commit| commit.raw()));
             }
         }
         all.extend(segments.into_iter().map(|segment| (start, segment)));

@@ -4,8 +4,8 @@ use super::MaintenanceOptions;
 use crate::output;
 use clap::Args;
 use std::collections::BTreeMap;
-use tidemark_history::jobs::publish::FlatFiles;
-use tidemark_tables::{TableName, TableReport, Tables};
+use tidemark_history::jobs::publish::HistoryAccess;
+use tidemark_tables::{DeltaReport, DeltaTable, Tables};
 
 /// Options of `tidemark tables`.
 #[derive(Clone, Debug, Args)]
@@ -17,7 +17,7 @@ Nodes with the setting `tables` keep the same tables up to date.")]
 pub(crate) struct TablesOptions {
     /// Tables to write, separated by commas: rows, receipts, raw and events
     #[arg(long, value_name = "TABLE", value_delimiter = ',', default_value = "rows,receipts,events")]
-    tables: Vec<TableName>,
+    tables: Vec<DeltaTable>,
 
     #[command(flatten)]
     pub(crate) tool: MaintenanceOptions,
@@ -27,13 +27,13 @@ pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
     let compactor = maintenance.compactor("tables")?;
     let tables = Tables(options.tables.iter().copied().collect());
-    let reports = tables.update(&FlatFiles::new(compactor, maintenance.rules.schema)).await?;
+    let reports = tables.update(&HistoryAccess::new(compactor, maintenance.rules.schema)).await?;
     Ok(output::print(&to_text(&reports))?)
 }
 
-fn to_text(reports: &BTreeMap<TableName, TableReport>) -> String {
-    let line = |(table, report): (&TableName, &TableReport)| {
-        let TableReport { version, added, removed } = report;
+fn to_text(reports: &BTreeMap<DeltaTable, DeltaReport>) -> String {
+    let line = |(table, report): (&DeltaTable, &DeltaReport)| {
+        let DeltaReport { version, added, removed } = report;
         format!("{}: version {version}, files added: {added}, removed: {removed}\n", table.folder())
     };
     reports.iter().map(line).collect()

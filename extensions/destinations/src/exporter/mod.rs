@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::day::DayStart;
-use tidemark_history::export::{Exporter, ExporterParts, RawSegment, Step, exported, mark, raw_segments};
+use tidemark_history::export::{Exporter, ExporterParts, Step, StoredFlush, exported, mark, stored_flushes};
 use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_history::store::StoreError;
 use tidemark_history::store::paths::BucketSegment;
@@ -46,7 +46,7 @@ pub(crate) struct SegmentExporter {
     /// Segments that are exported completely.
     complete: BTreeSet<BucketSegment>,
     /// Segments of this node that wait, the oldest bucket first.
-    backlog: Vec<RawSegment>,
+    backlog: Vec<StoredFlush>,
     /// Damaged segments, which do not hold up the others.
     damaged: BTreeSet<BucketSegment>,
     current: Option<Current>,
@@ -120,8 +120,8 @@ impl SegmentExporter {
     /// Finds the segments that wait. `is_mine` selects those of this node.
     fn find_backlog(&mut self, history: &History, is_mine: &dyn Fn(&BucketSegment) -> bool) {
         let since = self.config.since.map(BucketStart::containing);
-        let is_due = |raw: &RawSegment| since.is_none_or(|since| raw.name.bucket >= since);
-        let all: Vec<RawSegment> = raw_segments(history).filter(is_due).collect();
+        let is_due = |raw: &StoredFlush| since.is_none_or(|since| raw.name.bucket >= since);
+        let all: Vec<StoredFlush> = stored_flushes(history).filter(is_due).collect();
         let names: BTreeSet<&BucketSegment> = all.iter().map(|raw| &raw.name).collect();
         let expired = self.backlog.iter().filter(|raw| !names.contains(&raw.name)).count();
         if expired > 0 {
@@ -162,7 +162,7 @@ impl SegmentExporter {
         }
     }
 
-    fn failed(&mut self, raw: &RawSegment, error: &ExportError) -> Step {
+    fn failed(&mut self, raw: &StoredFlush, error: &ExportError) -> Step {
         let destination = &self.config.name;
         self.parts.observer.failed(&error.to_string());
         if error.is_damage() {
@@ -193,7 +193,7 @@ impl SegmentExporter {
         Step::Wait(delay)
     }
 
-    async fn exporter(&mut self, raw: &RawSegment) -> Result<(), ExportError> {
+    async fn exporter(&mut self, raw: &StoredFlush) -> Result<(), ExportError> {
         let mut current = match self.current.take().filter(|current| current.name == raw.name) {
             Some(current) => current,
             None => match self.begin(raw).await? {
@@ -209,7 +209,7 @@ impl SegmentExporter {
     }
 
     /// Reads the cursor. Returns `None` if another node has exported the segment.
-    async fn begin(&mut self, raw: &RawSegment) -> Result<Option<Current>, StoreError> {
+    async fn begin(&mut self, raw: &StoredFlush) -> Result<Option<Current>, StoreError> {
         let day = DayStart::of(raw.name.bucket);
         let mut marked = exported(&self.parts.store, &self.config.name, day).await?;
         self.complete.append(&mut marked.complete);
@@ -226,7 +226,7 @@ impl SegmentExporter {
         }))
     }
 
-    async fn send_all(&mut self, raw: &RawSegment, current: &mut Current) -> Result<(), ExportError> {
+    async fn send_all(&mut self, raw: &StoredFlush, current: &mut Current) -> Result<(), ExportError> {
         let store = self.parts.store.clone();
         let name = self.config.name.clone();
         loop {
@@ -276,7 +276,7 @@ impl SegmentExporter {
     }
 
     /// Collects the next batch on a thread of its own.
-    async fn collect(&self, raw: &RawSegment, current: &mut Current) -> Result<Batch, ExportError> {
+    async fn collect(&self, raw: &StoredFlush, current: &mut Current) -> Result<Batch, ExportError> {
         let mut events = match current.events.take() {
             Some(events) => events,
             None => {

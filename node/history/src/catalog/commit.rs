@@ -98,6 +98,21 @@ impl CommitRecord {
         &self.message
     }
 
+    /// Returns the segment that queries read: the table, or five-minute rows in an old store.
+    pub const fn queried(&self) -> Option<&v1::Segment> {
+        self.message.rollup.as_ref()
+    }
+
+    /// Returns the segment with the raw events: the same table, or a raw segment in an old store.
+    pub const fn raw(&self) -> Option<&v1::Segment> {
+        self.message.raw.as_ref()
+    }
+
+    /// Returns both segments.
+    pub(crate) fn segments(&self) -> impl Iterator<Item = &v1::Segment> {
+        self.queried().into_iter().chain(self.raw())
+    }
+
     /// Returns the number of events of its table, or of rows.
     pub fn rows(&self) -> u64 {
         self.message.rollup.as_ref().map_or(0, |segment| segment.rows)
@@ -109,8 +124,8 @@ impl CommitRecord {
     }
 
     /// Names other segments, in a copy that is never stored.
-    pub(crate) fn set_segments(&mut self, rollup: Option<v1::Segment>, raw: Option<v1::Segment>) {
-        self.message.rollup = rollup;
+    pub(crate) fn set_segments(&mut self, queried: Option<v1::Segment>, raw: Option<v1::Segment>) {
+        self.message.rollup = queried;
         self.message.raw = raw;
     }
 

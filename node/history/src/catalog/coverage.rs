@@ -60,10 +60,14 @@ impl CoverageCache {
         history: &History,
         day: DayStart,
     ) -> Result<Option<Arc<DayCoverage>>, CoverageError> {
-        let Some(replacement) = history.day(day).and_then(|day| day.replacement()) else { return Ok(None) };
-        let Some(segment) = &replacement.day.coverage else {
+        let Some((replacement, record)) =
+            history.day(day).and_then(|day| day.replacement().zip(day.record()))
+        else {
+            return Ok(None);
+        };
+        let Some(segment) = record.coverage() else {
             let fault = RecordFault::Invalid(format!("it names no coverage of {day}"));
-            return if replacement.day.buckets.is_empty() {
+            return if record.buckets().next().is_none() {
                 Ok(None)
             } else {
                 Err(fault.at(replacement.path()).into())

@@ -8,6 +8,7 @@
 //! * A commit with a number up to the highest replaced one of its bucket does not count.
 //! * The state is a function of the set of records, in any order.
 
+use super::DayForm;
 use super::damage::{Damage, DamageScope, HistoryFault};
 use super::day::{BucketHistory, DayHistory, DayReplacement};
 use crate::catalog::commit::CommitRecord;
@@ -29,7 +30,7 @@ use tidemark_proto::v1;
 /// # Memory
 /// A commit that is not replaced takes about 1 kB, 30 bytes per shard and producer that it covers, and the names of its
 /// sites. A replaced commit takes nothing. A day's replacement takes about 150 bytes per segment that it names, that is 150
-/// bytes per bucket and node as long as raw events are kept, and 30 bytes per bucket.
+/// bytes per bucket and node as long as raw events are kept, and 50 bytes per bucket.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
     days: Arc<BTreeMap<DayStart, Arc<DayHistory>>>,
@@ -194,7 +195,7 @@ impl History {
 
     /// Returns the object with the coverage of a day's replaced commits.
     pub fn coverage_segment(&self, day: DayStart) -> Option<&v1::Segment> {
-        self.day(day)?.replacement()?.day.coverage.as_ref()
+        self.day(day)?.record()?.coverage()
     }
 
     /// Returns the path of every object that history needs: records, and all objects that they name. Any other object may
@@ -203,13 +204,10 @@ impl History {
     pub fn referenced_paths(&self) -> BTreeSet<String> {
         let mut paths = BTreeSet::from([ObjectPath::Cluster.to_string()]);
         for day in self.days.values() {
-            paths.extend(day.replacement().iter().flat_map(|replacement| replacement.paths()));
+            paths.extend(day.replacement().map(|replacement| replacement.path().to_string()));
+            paths.extend(day.commits().map(|commit| commit.path().to_string()));
             paths.extend(day.faulty_paths());
-            for commit in day.commits() {
-                let segments = [&commit.message().rollup, &commit.message().raw];
-                paths.extend(segments.into_iter().flatten().map(|segment| segment.path.clone()));
-                paths.insert(commit.path().to_string());
-            }
+            paths.extend(day.segments().map(|segment| segment.path.clone()));
         }
         // The highest replacement determines the number of the next one.
         let numbers = self.replacements.faults.keys().chain(self.replacements.known.last());
@@ -219,13 +217,9 @@ impl History {
 
     /// Returns whether a commit or replacement names a table or a cold table.
     pub fn has_tables(&self) -> bool {
-        let names_table = |record: &v1::ReplacedDay| {
-            let raw = record.buckets.iter().flat_map(|bucket| &bucket.raw);
-            !record.cold.is_empty() || record.five_minutes.iter().chain(raw).any(is_table)
-        };
         self.days.values().rev().any(|day| {
-            day.commits().flat_map(|commit| &commit.message().rollup).any(is_table)
-                || day.replacement().is_some_and(|replacement| names_table(&replacement.day))
+            matches!(day.form(), DayForm::Compacted { .. } | DayForm::Cold { .. })
+                || day.segments().any(is_table)
         })
     }
 
@@ -248,15 +242,11 @@ impl History {
             }
         };
         for day in self.days.values() {
-            if let Some(replacement) = day.replacement() {
-                add(
-                    &replacement.day.sites,
-                    !replacement.day.days.is_empty() || !replacement.day.cold.is_empty(),
-                );
+            if let Some(record) = day.record() {
+                add(record.sites().unwrap_or_default(), record.form != DayForm::Expired);
             }
             for commit in day.commits() {
-                let message = commit.message();
-                add(&message.sites, message.rollup.as_ref().is_some_and(|rollup| rollup.rows > 0));
+                add(&commit.message().sites, commit.rows() > 0);
             }
         }
         sites

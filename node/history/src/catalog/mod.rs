@@ -22,8 +22,7 @@ pub mod usage;
 
 pub use coverage::{CoverageError, DAY_COVERAGES};
 pub use damage::{Damage, DamageScope, HistoryFault};
-pub(crate) use day::named_segments;
-pub use day::{BucketHistory, DayHistory, DayReplacement, DayRows, DayStage, ZoneRows};
+pub use day::{BucketHistory, DayDivision, DayForm, DayHistory, DayRecord, DayReplacement, ZoneDivision};
 pub use error::CatalogError;
 pub use history::{History, KnownSites};
 pub use settings::{CatalogSettings, RefreshScope};

@@ -3,6 +3,7 @@
 //! Owns: reading them from facts of segments, for tests that run without a node.
 //! Does not own: facts of open buckets (`tidemark_model::data::shard`).
 
+use super::DayForm;
 use crate::catalog::{Catalog, DayHistory, History};
 use crate::day::DayStart;
 use crate::format::cold::ColdRequest;
@@ -14,9 +15,9 @@ use crate::store::Store;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
@@ -76,13 +77,9 @@ pub async fn receipts(
             continue;
         }
         let footer = segment_store.cold_footer(segment).await?;
-        for rollup in segment_store.cold_rows(&footer, request).await?.rollups {
-            for (site, facts) in rollup.sites().filter_map(|site| Some((site, rollup.facts(site)?))) {
-                receipts
-                    .entry((rollup.start(), site_name(site).into_owned()))
-                    .or_default()
-                    .facts
-                    .merge(facts);
+        for frame in segment_store.cold_rows(&footer, request).await?.frames {
+            for (site, facts) in frame.sites().filter_map(|site| Some((site, frame.facts(site)?))) {
+                receipts.entry((frame.start(), site_name(site).into_owned())).or_default().facts.merge(facts);
             }
         }
     }
@@ -92,8 +89,9 @@ pub async fn receipts(
 /// Returns the cold tables of days without other segments, each with these days.
 fn cold_tables(history: &History) -> impl Iterator<Item = (&v1::Segment, Vec<DayStart>)> {
     let mut tables: BTreeMap<&str, (&v1::Segment, Vec<DayStart>)> = BTreeMap::new();
-    for day in history.all_days().filter(|day| day.is_summarized()) {
-        for segment in day.replacement().into_iter().flat_map(|replacement| &replacement.day.cold) {
+    for day in history.all_days() {
+        let DayForm::Cold { cold } = day.form() else { continue };
+        for segment in cold {
             tables.entry(&segment.path).or_insert((segment, Vec::new())).1.push(day.start());
         }
     }
@@ -102,13 +100,10 @@ fn cold_tables(history: &History) -> impl Iterator<Item = (&v1::Segment, Vec<Day
 
 /// Returns the segments with facts of these buckets, and whether the facts are those of whole days.
 fn segments(day: &DayHistory, from: BucketStart, to: BucketStart) -> Vec<(v1::Segment, bool)> {
-    let of_day = day.is_summarized();
-    let replacement = day.replacement();
-    let replaced = replacement
-        .map(|replacement| if of_day { &replacement.day.days } else { &replacement.day.five_minutes });
-    let replaced = replaced.into_iter().flatten().map(|segment| (segment.clone(), of_day));
+    let of_day = matches!(day.form(), DayForm::DayRows { .. });
+    let replaced = day.form().finest_segments().iter().map(|segment| (segment.clone(), of_day));
     let commits = day.commits().filter(|commit| from <= commit.bucket() && commit.bucket() < to);
-    let open = commits.filter_map(|commit| Some((commit.message().rollup.clone()?, false)));
+    let open = commits.filter_map(|commit| Some((commit.queried()?.clone(), false)));
     replaced.chain(open).collect()
 }
 

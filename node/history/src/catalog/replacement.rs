@@ -5,7 +5,6 @@
 //!
 //! Invariant: a number identifies one replacement for ever, and all members read the same.
 
-use crate::catalog::named_segments;
 use crate::day::DayStart;
 use crate::format::packed::PackedCoverage;
 use crate::format::record::{self, RecordError, RecordFault, RecordKind};
@@ -112,6 +111,11 @@ fn check_day(start: DayStart, day: &mut v1::ReplacedDay) -> Result<(), String> {
     Ok(())
 }
 
+fn named_segments(day: &v1::ReplacedDay) -> impl Iterator<Item = &v1::Segment> {
+    let raw = day.buckets.iter().flat_map(|bucket| &bucket.raw);
+    raw.chain(&day.five_minutes).chain(&day.days).chain(&day.cold).chain(&day.coverage)
+}
+
 /// Outcome of a replacement.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReplaceOutcome {
@@ -156,8 +160,7 @@ pub async fn replace(
     let ours = ReplacementRecord::new(number, message.clone())
         .map_err(|fault| fault.at(format_args!("replacement {number}")))?;
     let path = ours.path().to_string();
-    let raw = message.days.iter().flat_map(|day| &day.buckets).flat_map(|bucket| &bucket.raw);
-    let segments = message.days.iter().flat_map(|day| day.five_minutes.iter().chain(&day.cold)).chain(raw);
+    let segments = message.days.iter().flat_map(named_segments);
     match store.create(&path, record::encode_with(RecordKind::Replacement, message, segments)).await? {
         CreateOutcome::Created => Ok(ReplaceOutcome::Committed(Arc::new(ours))),
         CreateOutcome::Taken(bytes) => {

@@ -3,6 +3,7 @@
 //! Owns: adding up the segments that records name, and the forecast. Pure.
 //! Does not own: replaced objects that wait for garbage collection, tables for other engines.
 
+use super::DayForm;
 use crate::catalog::{DayHistory, History};
 use crate::day::{DAY_SECONDS, DayStart};
 use crate::format::table::is_table;
@@ -112,11 +113,9 @@ pub(crate) fn sizes_by_day(history: &History) -> BTreeMap<DayStart, StoredSize> 
             *bytes = bytes.saturating_add(share(segment, segment.size_bytes));
         }
         // The tables and the cold tables of a compacted day have the same events.
-        let compacted = day.replacement().map_or(0, |replacement| {
-            let cold = replacement.day.cold.iter().map(|segment| share(segment, segment.rows));
-            events_in(replacement.day.five_minutes.iter()).max(cold.fold(0, u64::saturating_add))
-        });
-        let committed = events_in(day.commits().filter_map(|commit| commit.message().rollup.as_ref()));
+        let cold = day.form().cold_tables().iter().map(|segment| share(segment, segment.rows));
+        let compacted = events_in(day.form().five_minutes().iter()).max(cold.fold(0, u64::saturating_add));
+        let committed = events_in(day.commits().filter_map(|commit| commit.queried()));
         size.events = compacted.saturating_add(committed);
         sizes.insert(day.start(), size);
     }
@@ -134,7 +133,7 @@ fn events_in<'a>(segments: impl Iterator<Item = &'a v1::Segment>) -> u64 {
 fn daily(history: &History, sizes: &BTreeMap<DayStart, StoredSize>, now: EventTime) -> Option<StoredSize> {
     let yesterday = DayStart::containing(now).previous()?;
     // A day has its lasting segments only after its compaction.
-    let is_open = history.day(yesterday).is_some_and(|day| day.replacement().is_none());
+    let is_open = history.day(yesterday).is_some_and(|day| *day.form() == DayForm::Commits);
     let last = if is_open { yesterday.previous()? } else { yesterday };
     let recent = std::iter::successors(Some(last), |day| day.previous()).take(AVERAGED_DAYS + 1);
     let recent: Vec<StoredSize> = recent.map(|day| sizes.get(&day).copied().unwrap_or_default()).collect();

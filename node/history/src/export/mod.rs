@@ -65,7 +65,7 @@ impl fmt::Display for DestinationName {
 
 /// Events of one flush that history references.
 #[derive(Clone, Debug, PartialEq)]
-pub struct RawSegment {
+pub struct StoredFlush {
     /// Name that the flush gave them.
     pub name: BucketSegment,
     /// Object that has them. The table of a day has other flushes as well.
@@ -75,25 +75,27 @@ pub struct RawSegment {
 }
 
 /// Returns all raw segments with blocks, by bucket.
-pub fn raw_segments(history: &History) -> impl Iterator<Item = RawSegment> + '_ {
-    history.all_days().flat_map(|day| raw_segments_of(day))
+pub fn stored_flushes(history: &History) -> impl Iterator<Item = StoredFlush> + '_ {
+    history.all_days().flat_map(|day| day_flushes(day))
 }
 
 /// Returns the raw segments of a day with blocks, by bucket.
-pub fn raw_segments_of(day: &DayHistory) -> Vec<RawSegment> {
-    let replaced = day.replacement().into_iter().flat_map(|replacement| &replacement.day.buckets);
+pub fn day_flushes(day: &DayHistory) -> Vec<StoredFlush> {
+    let replaced = day
+        .record()
+        .into_iter()
+        .flat_map(|record| record.buckets().filter_map(|bucket| record.raw_events(bucket)));
     // Replacements keep the segments of all replaced commits, in the order of their numbers.
-    let replaced = replaced.flat_map(|bucket| (1..).zip(&bucket.raw));
-    let committed =
-        day.commits().filter_map(|commit| Some((commit.number(), commit.message().raw.as_ref()?)));
+    let replaced = replaced.flat_map(|raw| (1..).zip(raw));
+    let committed = day.commits().filter_map(|commit| Some((commit.number(), commit.raw()?)));
     let segments = replaced.chain(committed).filter(|(_, segment)| segment.rows > 0);
-    let mut raw_segments: Vec<RawSegment> = segments
+    let mut stored_flushes: Vec<StoredFlush> = segments
         .filter_map(|(commit, segment)| {
-            Some(RawSegment { name: flush_name(segment)?, segment: segment.clone(), commit })
+            Some(StoredFlush { name: flush_name(segment)?, segment: segment.clone(), commit })
         })
         .collect();
-    raw_segments.sort_by(|a, b| a.name.cmp(&b.name));
-    raw_segments
+    stored_flushes.sort_by(|a, b| a.name.cmp(&b.name));
+    stored_flushes
 }
 
 /// Progress of a destination in the segments of a day.

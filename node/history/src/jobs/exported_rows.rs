@@ -3,14 +3,14 @@
 //! Owns: making these rows.
 //! Does not own: listing segments (`tidemark segments`), retention periods (`retention`).
 
-use super::files::inputs::RollupInput;
-use crate::catalog::DayRows;
+use super::files::inputs::{SegmentInput, by_schema};
+use crate::catalog::{DayForm, DayHistory};
 use crate::day::DayStart;
 use crate::format::table::is_table;
-use crate::jobs::compact::day::by_schema;
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::store::Store;
 use crate::store::paths::{DaySegment, ObjectPath};
+use futures::future::BoxFuture;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_proto::v1;
 
@@ -26,16 +26,20 @@ impl Compactor {
     ///
     /// # Errors
     /// See [`CompactError`].
-    pub async fn rows_of_day(
-        &self,
-        day: DayStart,
-        record: &v1::ReplacedDay,
-    ) -> Result<Vec<v1::Segment>, CompactError> {
-        if record.cold.is_empty() {
-            return Ok(record.days.clone());
-        }
-        let groups = self.loader.cold_groups(day, record).await?;
-        Ok(self.make(&DayRows::of_record(day, record), &groups, false).await?.days)
+    pub fn rows_of_day<'a>(
+        &'a self,
+        day: &'a DayHistory,
+    ) -> BoxFuture<'a, Result<Vec<v1::Segment>, CompactError>> {
+        Box::pin(async move {
+            match day.form() {
+                DayForm::Commits | DayForm::Expired => Ok(Vec::new()),
+                DayForm::Compacted { .. } | DayForm::Cold { .. } => {
+                    let groups = self.loader.cold_groups(day).await?;
+                    Ok(self.make_rows(&day.division(), &groups, false).await?.days)
+                }
+                DayForm::Rows { days, .. } | DayForm::DayRows { days } => Ok(days.clone()),
+            }
+        })
     }
 
     /// Returns segments with the five-minute rows of a day's segment. For a table it writes them. Unless a replacement names them, garbage collection deletes
@@ -43,26 +47,28 @@ impl Compactor {
     ///
     /// # Errors
     /// See [`CompactError`]. Retries are idempotent.
-    pub async fn five_minute_rows(
-        &self,
+    pub fn five_minute_rows<'a>(
+        &'a self,
         day: DayStart,
-        segment: &v1::Segment,
-    ) -> Result<Vec<v1::Segment>, CompactError> {
-        if !is_table(segment) {
-            return Ok(vec![segment.clone()]);
-        }
-        let footer = self.loader.segment_store.footer(segment).await?;
-        let groups = by_schema(vec![RollupInput::whole(footer, segment, false)]);
-        // The rows are a function of the table and the name, so repeated calls write the same objects.
-        let writer: &NodeId = &self.settings.writer;
-        let path = |n| {
-            ObjectPath::DayFiveMinutes(DaySegment {
-                day,
-                writer: writer.clone(),
-                attempt: segment.checksum,
-                n,
-            })
-        };
-        self.make_five_minutes(&groups, path).await
+        segment: &'a v1::Segment,
+    ) -> BoxFuture<'a, Result<Vec<v1::Segment>, CompactError>> {
+        Box::pin(async move {
+            if !is_table(segment) {
+                return Ok(vec![segment.clone()]);
+            }
+            let footer = self.loader.segment_store.footer(segment).await?;
+            let groups = by_schema(vec![SegmentInput::whole(footer, segment)]);
+            // The rows are a function of the table and the name, so repeated calls write the same objects.
+            let writer: &NodeId = &self.settings.writer;
+            let path = |n| {
+                ObjectPath::DayFiveMinutes(DaySegment {
+                    day,
+                    writer: writer.clone(),
+                    attempt: segment.checksum,
+                    n,
+                })
+            };
+            self.make_five_minutes(&groups, path).await
+        })
     }
 }

@@ -1,4 +1,6 @@
 //! Work on whole days and stores. Nodes run it in the background, and commands on demand.
+//!
+//! The jobs on days return boxed futures. An `async fn` would be compiled again in each crate that polls it.
 
 pub mod compact;
 pub(crate) mod exported_rows;

@@ -4,10 +4,8 @@
 //! Does not own: the published files ([`Publisher`]).
 
 use super::files::batches::{ShardBatch, divide_into_batches};
-use super::files::inputs::{InputGroup, InputLoader, RollupInput};
-use crate::catalog::{DayHistory, History, RefreshScope};
-use crate::day::DayStart;
-use crate::jobs::compact::day::by_schema;
+use super::files::inputs::{InputGroup, InputLoader, by_schema};
+use crate::catalog::{DayForm, DayHistory, History, RefreshScope};
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::legacy::raw_v2::RawWriter;
 use crate::store::Store;
@@ -16,10 +14,9 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -31,7 +28,7 @@ const ROWS_AT_ONCE: u64 = 1_000_000;
 #[async_trait::async_trait]
 pub trait Publisher: fmt::Debug + Send + Sync {
     /// Follows the current state of history. After an error the node calls it again.
-    async fn publish(&self, files: &FlatFiles) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
+    async fn publish(&self, files: &HistoryAccess) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
 }
 
 /// Segments whose rows are added and removed together.
@@ -39,40 +36,48 @@ pub trait Publisher: fmt::Debug + Send + Sync {
 pub struct RowSource {
     /// Path that is unique for this content. It begins with the day.
     pub name: String,
-    segments: Vec<v1::Segment>,
-    /// True if a row covers a day.
-    of_days: bool,
-    /// Day that has cold tables in place of segments.
-    cold: Option<(DayStart, v1::ReplacedDay)>,
+    content: SourceContent,
+}
+
+#[derive(Clone, Debug)]
+enum SourceContent {
+    /// Tables or five-minute rows.
+    FiveMinutes(Vec<v1::Segment>),
+    DayRows(Vec<v1::Segment>),
+    /// The cold tables of this day.
+    Cold(DayHistory),
 }
 
 impl RowSource {
     /// Returns true if a row covers a day, and false if it covers five minutes.
     pub const fn is_by_day(&self) -> bool {
-        self.of_days
+        !matches!(self.content, SourceContent::FiveMinutes(_))
     }
 }
 
 /// Returns the sources that together have each row of a day once.
 pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
+    let replaced = match day.form() {
+        DayForm::Commits | DayForm::Expired => None,
+        DayForm::Compacted { tables: segments, .. } | DayForm::Rows { five_minutes: segments, .. } => {
+            Some(SourceContent::FiveMinutes(segments.clone()))
+        }
+        DayForm::Cold { .. } => Some(SourceContent::Cold(day.clone())),
+        DayForm::DayRows { days } => Some(SourceContent::DayRows(days.clone())),
+    };
     let mut sources = Vec::new();
-    if let Some(replacement) = day.replacement() {
-        let of_days = day.is_summarized();
-        let segments = if of_days { &replacement.day.days } else { &replacement.day.five_minutes };
-        let name = format!("{}/replacement-{:08}", day.start(), replacement.number);
-        let cold =
-            (of_days && !replacement.day.cold.is_empty()).then(|| (day.start(), replacement.day.clone()));
-        sources.push(RowSource { name, segments: segments.clone(), of_days, cold });
-    }
-    for segment in day.commits().filter_map(|commit| commit.message().rollup.as_ref()) {
+    if let Some((replacement, content)) = day.replacement().zip(replaced) {
         sources.push(RowSource {
-            name: name_of(segment),
-            segments: vec![segment.clone()],
-            of_days: false,
-            cold: None,
+            name: format!("{}/replacement-{:08}", day.start(), replacement.number),
+            content,
         });
     }
-    sources.retain(|source| !source.segments.is_empty() || source.cold.is_some());
+    for segment in day.commits().filter_map(|commit| commit.queried()) {
+        sources.push(RowSource {
+            name: name_of(segment),
+            content: SourceContent::FiveMinutes(vec![segment.clone()]),
+        });
+    }
     sources
 }
 
@@ -87,12 +92,12 @@ pub fn name_of(segment: &v1::Segment) -> String {
 }
 
 /// Access of a publisher to history and its store.
-pub struct FlatFiles {
+pub struct HistoryAccess {
     compactor: Compactor,
     schema: Arc<Schema>,
 }
 
-impl FlatFiles {
+impl HistoryAccess {
     /// Reads the history of a compactor.
     pub const fn new(compactor: Compactor, schema: Arc<Schema>) -> Self {
         Self { compactor, schema }
@@ -168,14 +173,11 @@ impl FlatFiles {
     /// If a segment cannot be read.
     pub async fn open(&self, source: &RowSource) -> Result<RowBatches<'_>, CompactError> {
         let loader = &self.compactor.loader;
-        let mut inputs = Vec::new();
-        for segment in &source.segments {
-            let footer = loader.segment_store.footer(segment).await?;
-            inputs.push(RollupInput::whole(footer, segment, source.of_days));
-        }
-        let groups = match &source.cold {
-            Some((day, record)) => loader.cold_groups(*day, record).await?,
-            None => by_schema(inputs),
+        let groups = match &source.content {
+            SourceContent::FiveMinutes(segments) | SourceContent::DayRows(segments) => {
+                by_schema(loader.open(segments).await?)
+            }
+            SourceContent::Cold(day) => loader.cold_groups(day).await?,
         };
         let batches = divide_into_batches(&groups, ROWS_AT_ONCE, self.shards()).into_iter();
         Ok(RowBatches { loader, groups, batches })
@@ -185,7 +187,7 @@ impl FlatFiles {
 /// Rows of a source in a range of shards.
 pub struct RowBatch {
     /// The rows. Equal keys are not merged yet.
-    pub rollups: Vec<Arc<Bucket>>,
+    pub frames: Vec<Arc<Frame>>,
     /// Facts by site, start and shard.
     pub facts: BTreeMap<(String, BucketStart, ShardId), SiteFacts>,
 }
@@ -208,6 +210,6 @@ impl RowBatches<'_> {
         // A source has five minutes or days, never both.
         loaded.buckets.append(&mut loaded.days);
         loaded.facts.append(&mut loaded.day_facts);
-        Ok(Some(RowBatch { rollups: loaded.buckets, facts: loaded.facts }))
+        Ok(Some(RowBatch { frames: loaded.buckets, facts: loaded.facts }))
     }
 }

@@ -1,4 +1,13 @@
-//! Code that only the stores of earlier releases need.
+//! Code that only old stores need: those that version 0.3.0 or an earlier one has written to. It changes nothing in a new store.
+//!
+//! | part | needed for | can go when |
+//! | --- | --- | --- |
+//! | [`commit_format`] | flushes that 0.1.0 can read | 0.1.0 may no longer be a member, and `--keep-rollback` has no effect |
+//! | `raw_v1`, [`raw_v2`], `forget` | raw segments of such flushes | after that, `--keep-raw` has passed in every store and backup |
+//! | `rows` | [days of rows](crate::catalog::DayForm::Rows): of such flushes, and of rebuilds up to 0.3.0 | after that, `--keep-days` has passed, or a converter exists |
+//! | `faults`, `repeated_blocks` | faults of 0.3.0 | 0.3.0 may no longer be a member, and `--keep-raw` has passed |
+//!
+//! `flush/rows_and_raw.rs` of the node goes with the first part. The [writer of rows](crate::format::rows) stays: `tidemark segments` exports them.
 
 pub mod commit_format;
 mod faults;

@@ -6,7 +6,7 @@ use crate::format::parquet::chunk_writer::{ChunkIndex, ChunkWriter, ColumnValues
 use crate::format::parquet::file::{base_properties, value_of};
 use crate::format::scan::index::{self, IndexHead};
 use crate::format::table::columns::{
-    EventIds, RawColumn, columns_of, decode_rejected, encode_rejected, parquet_schema, read_columns,
+    EventIds, TableColumn, columns_of, decode_rejected, encode_rejected, parquet_schema, read_columns,
     values_of,
 };
 use crate::format::table::flat_events::FlatEvents;
@@ -50,7 +50,7 @@ pub struct RawWriter {
     schema: Arc<Schema>,
     shards: ShardCount,
     /// All columns that a segment can have.
-    columns: Vec<(RawColumn, ColumnDescPtr)>,
+    columns: Vec<(TableColumn, ColumnDescPtr)>,
     groups: Vec<WrittenGroup>,
     chunks: ChunkWriter,
     events: EventTableBuilder,
@@ -172,7 +172,7 @@ impl RawWriter {
         let rows: Vec<u32> = (0..table.site.len() as u32).collect();
         let has_properties = table.properties.iter().any(|&text| text != 0);
         let chunks = self.columns.iter().map(|&(column, ref descriptor)| {
-            let is_written = has_properties || column != RawColumn::Properties;
+            let is_written = has_properties || column != TableColumn::Properties;
             let values = is_written.then(|| values_of(&table, column, &ids, &rows));
             values.map(|values| self.chunks.write(values, descriptor, ChunkIndex::None)).transpose()
         });

@@ -10,13 +10,13 @@ use crate::catalog::replacement::DayCoverage;
 use crate::day::DayStart;
 use crate::format::table::{FlushId, TableWriter, is_table};
 use crate::jobs::compact::day::CoverageByBucket;
+use crate::jobs::compact::merge_tables::moved_flush;
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::jobs::files::ObjectError;
-use crate::reader::archive::flush_name;
+use crate::reader::archive::flush_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -51,9 +51,8 @@ impl Compactor {
         };
         let raw = |segment: &v1::Segment| {
             let Some(remainder) = remainders.get(&segment.path) else { return Some(segment.clone()) };
-            flush_name(segment).filter(|name| remainder.flushes.contains(&(name.bucket, name.attempt)))?;
-            let flushed_as = if segment.flushed_as.is_empty() { &segment.path } else { &segment.flushed_as };
-            Some(v1::Segment { flushed_as: flushed_as.clone(), ..remainder.table.clone()? })
+            flush_id(segment).filter(|flush| remainder.flushes.contains(flush))?;
+            Some(moved_flush(segment, remainder.table.as_ref()?))
         };
         Ok(day.with_segments(queried, raw))
     }
@@ -92,12 +91,11 @@ impl Compactor {
                 if repeated == 0 {
                     continue;
                 }
-                let message = commit.message();
                 if repeated == blocks {
-                    for segment in message.rollup.iter().chain(&message.raw) {
+                    for segment in commit.segments() {
                         remainders.insert(segment.path.clone(), Remainder::default());
                     }
-                } else if let Some(table) = message.raw.as_ref().filter(|raw| is_table(raw)) {
+                } else if let Some(table) = commit.raw().filter(|raw| is_table(raw)) {
                     self.drop_seen(day.start(), table, before, remainders).await?;
                 }
             }
@@ -137,12 +135,13 @@ impl Compactor {
 fn overfull_tables<'a>(day: &'a DayHistory, covered: &DayCoverage) -> Vec<&'a v1::Segment> {
     let mut tables: Vec<&v1::Segment> = Vec::new();
     let mut blocks = 0;
-    for bucket in day.replacement().iter().flat_map(|&replacement| &replacement.day.buckets) {
-        let Some(start) = BucketStart::from_unix_seconds(bucket.bucket_start_s) else { continue };
-        if bucket.raw.iter().any(is_table) {
-            blocks += covered.shards_of(start).values().map(Coverage::len).sum::<u64>();
+    let Some(record) = day.record() else { return tables };
+    for bucket in record.buckets() {
+        let raw = record.raw_events(bucket).unwrap_or_default();
+        if raw.iter().any(is_table) {
+            blocks += covered.shards_of(bucket).values().map(Coverage::len).sum::<u64>();
         }
-        for table in bucket.raw.iter().filter(|raw| is_table(raw)) {
+        for table in raw.iter().filter(|raw| is_table(raw)) {
             if tables.iter().all(|listed| listed.path != table.path) {
                 tables.push(table);
             }

@@ -21,6 +21,11 @@ pub fn flush_name(raw: &v1::Segment) -> Option<BucketSegment> {
     }
 }
 
+/// Returns the identity that the flush has within its table.
+pub(crate) fn flush_id(raw: &v1::Segment) -> Option<FlushId> {
+    flush_name(raw).map(|name| (name.bucket, name.attempt))
+}
+
 /// Reader of archived blocks. It keeps the unread flushes of the last table, so a day is decoded once if it is read in order.
 #[derive(Debug, Default)]
 pub struct ArchiveReader {
@@ -48,7 +53,7 @@ impl ArchiveReader {
             path: raw.path.clone(),
             what: "it lacks a flush of its commit".to_owned(),
         };
-        let flush = flush_name(raw).map(|name| (name.bucket, name.attempt)).ok_or_else(lacks_flush)?;
+        let flush = flush_id(raw).ok_or_else(lacks_flush)?;
         let mut unread = self.unread.lock().await;
         if unread.0 != raw.path || !unread.1.contains_key(&flush) {
             // The previous table leaves memory before the next one is read.

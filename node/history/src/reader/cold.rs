@@ -11,6 +11,7 @@ use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_proto::v1;
+use tidemark_server::explain::Step;
 
 impl Reader {
     /// Reads rows of a cold table.
@@ -25,7 +26,7 @@ impl Reader {
         let inner = &self.0;
         let key = ColdKey { segment: SegmentKey::of(segment), request: Arc::new(request) };
         if let Some(rows) = inner.memory.cold_rows(&key) {
-            inner.hits.fetch_add(1, Ordering::Relaxed);
+            inner.count_hit();
             return Ok(rows);
         }
         inner.misses.fetch_add(1, Ordering::Relaxed);
@@ -98,6 +99,7 @@ impl Inner {
         let parts = ranges.into_iter().map(|range| range.start).zip(std::mem::take(&mut fetched.parts));
         let rows = self.work(move || plan.read(parts)).await?;
         self.fetcher.cache(&mut fetched);
+        Step::current().count("events decoded", rows.facts.rows_scanned);
         Ok(Arc::new(rows))
     }
 }

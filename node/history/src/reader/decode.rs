@@ -1,6 +1,6 @@
-//! Decodes bytes of segments into rollups. This is CPU work without I/O.
+//! Decodes bytes of segments into frames. This is CPU work without I/O.
 //!
-//! Owns: the parsed footer of a segment, and making rollups of its rows.
+//! Owns: the parsed footer of a segment, and making frames of its rows.
 //! Does not own: reading bytes (`fetch`), caching results (`memory_cache`).
 
 use super::scan_request::ScanRequest;
@@ -13,14 +13,14 @@ use crate::store::paths::ObjectPath;
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Decoded rollups, by bucket.
-pub(super) type LoadedRollups = Arc<[Arc<Bucket>]>;
+/// Decoded frames, by bucket.
+pub(super) type LoadedFrames = Arc<[Arc<Frame>]>;
 
 #[derive(Debug)]
 pub(super) struct OpenSegment {
@@ -54,10 +54,6 @@ impl OpenSegment {
         Ok(Self { shards: footer.shards().collect(), span: span_of(&footer), footer })
     }
 
-    fn is_of_days(&self) -> bool {
-        self.footer.row_seconds() == DAY_SECONDS
-    }
-
     /// Returns the requested time range, limited to the range of the segment; `None` if both are disjoint. A request for
     /// more than the segment has equals one for the whole segment. So its cache key stays the same while the range of a
     /// query moves.
@@ -67,7 +63,7 @@ impl OpenSegment {
         if from >= to {
             return None;
         }
-        if self.is_of_days() {
+        if self.footer.has_day_rows() {
             (from, to) = (day_of(from), end_of_days(to));
         }
         if let Some((first, end)) = self.span {
@@ -82,7 +78,7 @@ impl OpenSegment {
         shard_filter: &'a ShardFilter,
         times: (BucketStart, BucketStart),
     ) -> Option<SegmentFilter<'a>> {
-        if self.is_of_days() {
+        if self.footer.has_day_rows() {
             SegmentFilter::of_days(&self.shards, shard_filter, times)
         } else {
             SegmentFilter::of(&self.shards, shard_filter, times)
@@ -118,7 +114,7 @@ impl OpenSegment {
 }
 
 #[derive(Debug)]
-pub(super) struct RollupDecoder {
+pub(super) struct FrameDecoder {
     pub(super) opened: Arc<OpenSegment>,
     pub(super) plan: ReadPlan,
     pub(super) filter: Option<RowShardFilter>,
@@ -126,22 +122,22 @@ pub(super) struct RollupDecoder {
     pub(super) limit: u32,
 }
 
-impl RollupDecoder {
-    /// Decodes the rollups from the planned bytes.
-    pub(super) fn read(&self, parts: Vec<Bytes>) -> Result<LoadedRollups, SegmentError> {
+impl FrameDecoder {
+    /// Decodes the frames from the planned bytes.
+    pub(super) fn read(&self, parts: Vec<Bytes>) -> Result<LoadedFrames, SegmentError> {
         // Rows of days have their cutoffs applied already.
-        let limit = (!self.opened.is_of_days()).then_some(self.limit);
+        let limit = (!self.opened.footer.has_day_rows()).then_some(self.limit);
         let buckets = match &self.filter {
-            None => self.plan.read_rollups(parts, limit, None)?,
+            None => self.plan.read_frames(parts, limit, None)?,
             Some(filter) => {
-                self.plan.read_rollups(parts, limit, Some(&|bucket, shard| filter.includes(bucket, shard)))?
+                self.plan.read_frames(parts, limit, Some(&|bucket, shard| filter.includes(bucket, shard)))?
             }
         };
         Ok(buckets.into_iter().map(Arc::new).collect())
     }
 
-    /// Decodes the rollups from all bytes of the segment, which must be verified.
-    pub(super) fn read_whole(&self, bytes: &Bytes) -> Result<LoadedRollups, SegmentError> {
+    /// Decodes the frames from all bytes of the segment, which must be verified.
+    pub(super) fn read_whole(&self, bytes: &Bytes) -> Result<LoadedFrames, SegmentError> {
         let slice = |range: &Range<u64>| {
             let from = usize::try_from(range.start).ok()?;
             let to = usize::try_from(range.end).ok()?;
@@ -169,10 +165,10 @@ fn span_of(footer: &Footer) -> Option<(BucketStart, BucketStart)> {
         BucketStart::from_unix_seconds(start.as_unix_seconds().checked_add(seconds)?)
     };
     let (first, seconds) = match footer.path().parse().ok()? {
-        ObjectPath::BucketRollup(segment) | ObjectPath::Raw(segment) => (segment.bucket, BUCKET_SECONDS),
+        ObjectPath::BucketRows(segment) | ObjectPath::Raw(segment) => (segment.bucket, BUCKET_SECONDS),
         ObjectPath::DayTable(segment)
         | ObjectPath::DayFiveMinutes(segment)
-        | ObjectPath::DayRollup(segment) => {
+        | ObjectPath::DayRows(segment) => {
             (BucketStart::from_unix_seconds(segment.day.as_unix_seconds())?, DAY_SECONDS)
         }
         _ => return None,

@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidemark_proto::v1;
+use tidemark_server::explain::Step;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -91,6 +92,10 @@ impl Fetcher {
             }
             (None, _) => vec![None; ranges.len()],
         };
+        let step = Step::current();
+        let cached_bytes = parts.iter().flatten().map(|part| part.len() as u64).sum();
+        step.add_bytes(cached_bytes);
+        step.count("bytes from the disk cache", cached_bytes);
         let missing: Vec<Range<u64>> = ranges
             .iter()
             .zip(&parts)
@@ -136,6 +141,7 @@ impl Fetcher {
             .map_err(|error| ReadError::of(path, error))?;
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         self.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Step::current().add_bytes(bytes);
         Ok(parts)
     }
 }

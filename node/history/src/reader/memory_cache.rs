@@ -1,9 +1,9 @@
-//! Memory cache of footers and decoded rollups.
+//! Memory cache of footers and decoded frames.
 //!
 //! Owns: the cache keys, the size of each entry, and the limit on their total.
 //! Does not own: decoding (`decode`).
 
-use super::decode::{LoadedRollups, OpenSegment};
+use super::decode::{LoadedFrames, OpenSegment};
 use super::lru::Lru;
 use super::scan_request::ScanRequest;
 use super::shard_filter::RowShardFilter;
@@ -23,7 +23,7 @@ pub(super) struct SegmentKey {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct RollupsKey {
+pub(super) struct FramesKey {
     segment: SegmentKey,
     /// The request, with its time range limited to that of the segment.
     request: ScanRequest,
@@ -36,9 +36,9 @@ pub(super) struct ColdKey {
     pub(super) request: Arc<ColdRequest>,
 }
 
-/// Borrowed form of [`RollupsKey`]. Most lookups are hits, and need no owned key.
+/// Borrowed form of [`FramesKey`]. Most lookups are hits, and need no owned key.
 #[derive(Debug)]
-pub(super) struct RollupsKeyRef<'a> {
+pub(super) struct FramesKeyRef<'a> {
     pub(super) segment: &'a v1::Segment,
     pub(super) request: &'a ScanRequest,
     /// Time range that replaces the one in `request`.
@@ -56,16 +56,16 @@ impl SegmentKey {
     }
 }
 
-impl RollupsKeyRef<'_> {
-    pub(super) fn to_key(&self) -> RollupsKey {
-        RollupsKey {
+impl FramesKeyRef<'_> {
+    pub(super) fn to_key(&self) -> FramesKey {
+        FramesKey {
             segment: SegmentKey::of(self.segment),
             request: self.request.at(self.times),
             filter: self.filter.cloned(),
         }
     }
 
-    fn is(&self, key: &RollupsKey) -> bool {
+    fn is(&self, key: &FramesKey) -> bool {
         key.segment.is(self.segment)
             && (key.request.from, key.request.to) == self.times
             && key.filter.as_ref() == self.filter
@@ -73,21 +73,21 @@ impl RollupsKeyRef<'_> {
     }
 }
 
-impl Hash for RollupsKeyRef<'_> {
+impl Hash for FramesKeyRef<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.segment.path, self.segment.checksum, self.times, self.filter).hash(state);
         self.request.hash_likeness(state);
     }
 }
 
-impl RollupsKey {
+impl FramesKey {
     fn heap_bytes(&self) -> usize {
         let filter = self.filter.as_ref().map_or(0, RowShardFilter::heap_bytes);
         size_of::<Self>() + self.segment.path.len() + self.request.heap_bytes() + filter
     }
 }
 
-/// Footers and decoded rollups, by the hash of their keys. If two keys collide, which is very rare, the cache keeps one.
+/// Footers and decoded frames, by the hash of their keys. If two keys collide, which is very rare, the cache keeps one.
 #[derive(Debug)]
 pub(super) struct MemoryCache {
     held: Mutex<Lru<u64, CacheEntry>>,
@@ -97,7 +97,7 @@ pub(super) struct MemoryCache {
 #[derive(Debug)]
 enum CacheEntry {
     Segment(SegmentKey, Arc<OpenSegment>),
-    Rollups(RollupsKey, LoadedRollups),
+    Frames(FramesKey, LoadedFrames),
     ColdFooter(SegmentKey, ColdFooter),
     ColdRows(ColdKey, Arc<ColdRows>),
 }
@@ -124,22 +124,18 @@ impl MemoryCache {
         self.hold(self.hash_of(segment), held, bytes);
     }
 
-    pub(super) fn rollups(&self, lookup: &RollupsKeyRef<'_>) -> Option<LoadedRollups> {
+    pub(super) fn frames(&self, lookup: &FramesKeyRef<'_>) -> Option<LoadedFrames> {
         match self.held().get(&self.hasher.hash_one(lookup))? {
-            CacheEntry::Rollups(key, rollups) if lookup.is(key) => Some(LoadedRollups::clone(rollups)),
+            CacheEntry::Frames(key, frames) if lookup.is(key) => Some(LoadedFrames::clone(frames)),
             _ => None,
         }
     }
 
-    pub(super) fn insert_rollups(&self, lookup: &RollupsKeyRef<'_>, rollups: &LoadedRollups) {
+    pub(super) fn insert_frames(&self, lookup: &FramesKeyRef<'_>, frames: &LoadedFrames) {
         let key = lookup.to_key();
-        let buckets = rollups.iter().map(|bucket| bucket.heap_bytes() + size_of_val(bucket.as_ref()) + 32);
+        let buckets = frames.iter().map(|bucket| bucket.heap_bytes() + size_of_val(bucket.as_ref()) + 32);
         let bytes = buckets.sum::<usize>() + key.heap_bytes() + ENTRY_BYTES;
-        self.hold(
-            self.hasher.hash_one(lookup),
-            CacheEntry::Rollups(key, LoadedRollups::clone(rollups)),
-            bytes,
-        );
+        self.hold(self.hasher.hash_one(lookup), CacheEntry::Frames(key, LoadedFrames::clone(frames)), bytes);
     }
 
     pub(super) fn cold_footer(&self, segment: &v1::Segment) -> Option<ColdFooter> {

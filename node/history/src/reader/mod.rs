@@ -1,11 +1,11 @@
-//! Cached reads of rollup segments for queries.
+//! Cached reads of segments for queries.
 //!
 //! Owns: fetching no more of a segment than a query needs, fetching no byte twice, and the caches.
 //! Does not own: choosing segments (`catalog`), their format (`segment`), answering queries
 //! (`tidemark_model::query::scan`).
 //!
 //! ```text
-//! rollups(segment, ScanRequest, ShardFilter) ─> footer ──> rollups ──> without the buckets that memory answers for
+//! frames(segment, ScanRequest, ShardFilter) ─> footer ──> frames ──> without the buckets that memory answers for
 //!                                               cached     cached        memory_cache.rs
 //!                                               one caller loads         single_flight.rs
 //!                                               disk cache, store        fetch.rs, disk_cache.rs
@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Invariants:
-//! * The returned rollups contain exactly the rows that match the request and the filter, whatever the caches held before.
+//! * The returned frames contain exactly the rows that match the request and the filter, whatever the caches held before.
 //! * No byte is decoded before its checksum matches, whatever its source. A bad copy is fetched once more from the store,
 //!   and the disk cache drops it.
 //! * Memory, disk space, bytes in flight and concurrent CPU work are limited.
@@ -46,17 +46,17 @@ use crate::format::scan::ReadPlan;
 use crate::store::Store;
 use crate::store::retry::RetryPolicy;
 use bytes::Bytes;
-use decode::{LoadedRollups, OpenSegment, RollupDecoder, check_whole};
+use decode::{FrameDecoder, LoadedFrames, OpenSegment, check_whole};
 use disk_cache::DiskCache;
 use fetch::{ByteSource, Fetcher};
-use memory_cache::{ColdKey, MemoryCache, RollupsKey, RollupsKeyRef, SegmentKey};
+use memory_cache::{ColdKey, FramesKey, FramesKeyRef, MemoryCache, SegmentKey};
 use single_flight::SingleFlight;
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
@@ -105,7 +105,7 @@ pub struct ReaderUsage {
     pub disk_bytes: u64,
 }
 
-/// Reader of rollup segments. Cheap to clone; clones share everything.
+/// Reader of segments. Cheap to clone; clones share everything.
 #[derive(Clone)]
 pub struct Reader(Arc<Inner>);
 
@@ -116,7 +116,7 @@ struct Inner {
     fetcher: Fetcher,
     memory: MemoryCache,
     footer_loads: SingleFlight<SegmentKey, Result<WithBytes, ReadError>>,
-    rollup_loads: SingleFlight<RollupsKey, Result<LoadedRollups, ReadError>>,
+    frame_loads: SingleFlight<FramesKey, Result<LoadedFrames, ReadError>>,
     cold_footer_loads: SingleFlight<SegmentKey, Result<ColdFooter, ReadError>>,
     cold_loads: SingleFlight<ColdKey, Result<Arc<ColdRows>, ReadError>>,
     processors: Arc<Semaphore>,
@@ -141,7 +141,7 @@ impl Reader {
             fetcher: Fetcher::new(store, config.retry, disk, config.memory_bytes / 4),
             memory: MemoryCache::new(config.memory_bytes),
             footer_loads: SingleFlight::new(),
-            rollup_loads: SingleFlight::new(),
+            frame_loads: SingleFlight::new(),
             cold_footer_loads: SingleFlight::new(),
             cold_loads: SingleFlight::new(),
             processors: Arc::new(Semaphore::new(processors)),
@@ -152,7 +152,7 @@ impl Reader {
         }))
     }
 
-    /// Reads the rows of a rollup segment that match `request` and `shard_filter`. Returns a rollup per bucket, or per day,
+    /// Reads the rows of a segment that match `request` and `shard_filter`. Returns a frame per bucket, or per day,
     /// that has rows or facts, ascending. Their dictionaries may contain sites or URLs without rows.
     ///
     /// For a segment of days, `shard_filter.in_memory` must not contain any of its shards in a bucket of the requested
@@ -160,18 +160,18 @@ impl Reader {
     ///
     /// # Errors
     /// See [`ReadError`]; each names the segment.
-    pub async fn rollups(
+    pub async fn frames(
         &self,
         segment: &v1::Segment,
         request: &ScanRequest,
         shard_filter: &ShardFilter,
-    ) -> Result<Vec<Arc<Bucket>>, ReadError> {
+    ) -> Result<Vec<Arc<Frame>>, ReadError> {
         let (opened, bytes) = self.0.opened(segment).await?;
         let Some(times) = opened.times(request) else { return Ok(Vec::new()) };
         let Some(segment_filter) = opened.segment_filter(shard_filter, times) else { return Ok(Vec::new()) };
-        let lookup = RollupsKeyRef { segment, request, times, filter: segment_filter.filter.as_ref() };
-        let rollups = self.0.rollups(&opened, &lookup, bytes).await?;
-        Ok(rollups.iter().filter(|bucket| !segment_filter.excludes(bucket.start())).cloned().collect())
+        let lookup = FramesKeyRef { segment, request, times, filter: segment_filter.filter.as_ref() };
+        let frames = self.0.frames(&opened, &lookup, bytes).await?;
+        Ok(frames.iter().filter(|bucket| !segment_filter.excludes(bucket.start())).cloned().collect())
     }
 
     /// Returns an upper bound on the number of rows that a segment has of a site, or of all sites. Reads only the footer.
@@ -261,45 +261,45 @@ impl Inner {
         Ok((Arc::new(opened), is_small(segment).then_some(bytes)))
     }
 
-    /// Returns decoded rollups, from memory if possible. `bytes` are all bytes of the segment, if they are available.
-    async fn rollups(
+    /// Returns decoded frames, from memory if possible. `bytes` are all bytes of the segment, if they are available.
+    async fn frames(
         &self,
         opened: &Arc<OpenSegment>,
-        lookup: &RollupsKeyRef<'_>,
+        lookup: &FramesKeyRef<'_>,
         bytes: Option<Bytes>,
-    ) -> Result<LoadedRollups, ReadError> {
-        if let Some(rollups) = self.memory.rollups(lookup) {
+    ) -> Result<LoadedFrames, ReadError> {
+        if let Some(frames) = self.memory.frames(lookup) {
             self.count_hit();
-            return Ok(rollups);
+            return Ok(frames);
         }
         self.misses.fetch_add(1, Ordering::Relaxed);
-        self.rollup_loads.join(lookup.to_key(), self.load(opened, lookup, bytes)).await
+        self.frame_loads.join(lookup.to_key(), self.load(opened, lookup, bytes)).await
     }
 
     async fn load(
         &self,
         opened: &Arc<OpenSegment>,
-        lookup: &RollupsKeyRef<'_>,
+        lookup: &FramesKeyRef<'_>,
         bytes: Option<Bytes>,
-    ) -> Result<LoadedRollups, ReadError> {
-        if let Some(rollups) = self.memory.rollups(lookup) {
-            return Ok(rollups);
+    ) -> Result<LoadedFrames, ReadError> {
+        if let Some(frames) = self.memory.frames(lookup) {
+            return Ok(frames);
         }
-        let load = RollupLoad { inner: self, segment: lookup.segment, opened, lookup };
+        let load = FrameLoad { inner: self, segment: lookup.segment, opened, lookup };
         let loaded = match (is_small(lookup.segment), bytes) {
             (true, Some(bytes)) => load.whole(bytes).await,
             (true, None) => load.small(ByteSource::Nearest).await,
             (false, _) => load.large(ByteSource::Nearest).await,
         };
-        let rollups = match loaded {
+        let frames = match loaded {
             Err(error) if error.is_damage() && is_small(lookup.segment) => {
                 load.small(ByteSource::Store).await?
             }
             Err(error) if error.is_damage() => load.large(ByteSource::Store).await?,
             other => other?,
         };
-        self.memory.insert_rollups(lookup, &rollups);
-        Ok(rollups)
+        self.memory.insert_frames(lookup, &frames);
+        Ok(frames)
     }
 
     /// Runs CPU work on the blocking pool. Limits its concurrency to the number of processors.
@@ -319,25 +319,25 @@ impl Inner {
     }
 }
 
-struct RollupLoad<'a> {
+struct FrameLoad<'a> {
     inner: &'a Inner,
     segment: &'a v1::Segment,
     opened: &'a Arc<OpenSegment>,
-    lookup: &'a RollupsKeyRef<'a>,
+    lookup: &'a FramesKeyRef<'a>,
 }
 
-impl RollupLoad<'_> {
+impl FrameLoad<'_> {
     /// Decodes a small segment from its verified bytes.
-    async fn whole(&self, bytes: Bytes) -> Result<LoadedRollups, ReadError> {
+    async fn whole(&self, bytes: Bytes) -> Result<LoadedFrames, ReadError> {
         let decoder = self.decoder(self.plan());
         self.inner.work(move || decoder.read_whole(&bytes)).await
     }
 
     /// Fetches and decodes a small segment.
-    async fn small(&self, source: ByteSource) -> Result<LoadedRollups, ReadError> {
+    async fn small(&self, source: ByteSource) -> Result<LoadedFrames, ReadError> {
         let plan = self.plan();
         if plan.is_empty() {
-            return Ok(LoadedRollups::default());
+            return Ok(LoadedFrames::default());
         }
         let decoder = self.decoder(plan);
         let segment = self.segment.clone();
@@ -345,23 +345,23 @@ impl RollupLoad<'_> {
         let mut fetched = self.inner.fetcher.fetch(&segment, std::slice::from_ref(&whole), source).await?;
         let bytes = fetched.parts.pop().unwrap_or_default();
         let decode = move || check_whole(&segment, &bytes).and_then(|()| decoder.read_whole(&bytes));
-        let rollups = self.inner.work(decode).await?;
+        let frames = self.inner.work(decode).await?;
         self.inner.fetcher.cache(&mut fetched);
-        Ok(rollups)
+        Ok(frames)
     }
 
     /// Fetches and decodes the needed parts of a large segment.
-    async fn large(&self, source: ByteSource) -> Result<LoadedRollups, ReadError> {
+    async fn large(&self, source: ByteSource) -> Result<LoadedFrames, ReadError> {
         let plan = self.large_plan(source).await?;
         if plan.is_empty() {
-            return Ok(LoadedRollups::default());
+            return Ok(LoadedFrames::default());
         }
         let mut fetched = self.inner.fetcher.fetch(self.segment, &plan.ranges(), source).await?;
         let decoder = self.decoder(plan);
         let parts = std::mem::take(&mut fetched.parts);
-        let rollups = self.inner.work(move || decoder.read(parts)).await?;
+        let frames = self.inner.work(move || decoder.read(parts)).await?;
         self.inner.fetcher.cache(&mut fetched);
-        Ok(rollups)
+        Ok(frames)
     }
 
     fn plan(&self) -> ReadPlan {
@@ -387,9 +387,9 @@ impl RollupLoad<'_> {
         Ok(plan)
     }
 
-    fn decoder(&self, plan: ReadPlan) -> RollupDecoder {
+    fn decoder(&self, plan: ReadPlan) -> FrameDecoder {
         let filter = self.lookup.filter.cloned();
-        RollupDecoder { opened: Arc::clone(self.opened), plan, filter, limit: self.inner.limit }
+        FrameDecoder { opened: Arc::clone(self.opened), plan, filter, limit: self.inner.limit }
     }
 }
 

@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use tidemark_server::explain::Step;
 use tokio::sync::OnceCell;
 
 /// Executions in progress, by key.
@@ -36,6 +37,7 @@ impl<K: Clone + Eq + Hash, V: Clone> SingleFlight<K, V> {
     fn board(&self, key: K) -> FlightGuard<'_, K, V> {
         let mut cells = self.cells();
         let existing = cells.get(&key).and_then(Weak::upgrade);
+        Step::current().count("shared reads", existing.is_some().into());
         let cell = existing.unwrap_or_else(|| {
             let cell = Arc::new(OnceCell::new());
             cells.insert(key.clone(), Arc::downgrade(&cell));

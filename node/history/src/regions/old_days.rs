@@ -7,7 +7,7 @@
 //! * A store adopts only days of which it has nothing, because files cannot be merged by identity.
 //! * Days that share a file are adopted together or not at all. A month that had the events of a day in two files would count them twice.
 
-use crate::catalog::{DayHistory, History};
+use crate::catalog::{DayForm, DayHistory, DayRecord, History};
 use crate::day::DayStart;
 use crate::format::cold::ColdWriter;
 use crate::format::table::is_table;
@@ -20,6 +20,7 @@ use crate::jobs::retention::{GARBAGE_AFTER, Retention};
 use crate::store::paths::ObjectPath;
 use crate::store::retry::retry;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::time::Duration;
@@ -31,22 +32,17 @@ use tidemark_server::work;
 /// Time before the end of its raw events from which a day is old. A day that expired while its blocks are pulled would stay incomplete.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(2 * 86_400);
 
-/// Returns the record of an old day; `None` for any other day.
-fn record_if_old<'a>(
-    day: &'a DayHistory,
-    retention: &Retention,
-    now: EventTime,
-) -> Option<&'a v1::ReplacedDay> {
-    let record = &day.replacement()?.day;
-    let has_numbers = !(record.five_minutes.is_empty() && record.days.is_empty() && record.cold.is_empty());
-    let lacks_raw = record.buckets.is_empty() || record.buckets.iter().any(|bucket| bucket.raw.is_empty());
-    let expires_soon = day.start().end().plus(retention.raw) <= now.plus(EXPIRY_MARGIN);
-    (has_numbers && (lacks_raw || expires_soon && !record.cold.is_empty())).then_some(record)
-}
-
 /// Returns true if a region without this day copies its files.
 pub fn is_old(day: &DayHistory, retention: &Retention, now: EventTime) -> bool {
-    record_if_old(day, retention, now).is_some()
+    let lacks_raw = day.record().is_some_and(|record| !record.has_all_raw_events());
+    let expires_soon = day.start().end().plus(retention.raw) <= now.plus(EXPIRY_MARGIN);
+    match day.form() {
+        DayForm::Commits | DayForm::Expired => false,
+        // A day of blocks without events has no cold table to copy.
+        DayForm::Compacted { cold, .. } => lacks_raw || expires_soon && !cold.is_empty(),
+        DayForm::Cold { .. } => true,
+        DayForm::Rows { .. } | DayForm::DayRows { .. } => lacks_raw,
+    }
 }
 
 /// Returns the records of all old days, as they are after their raw events have expired.
@@ -56,23 +52,15 @@ pub fn records(
     retention: &Retention,
     now: EventTime,
 ) -> Vec<v1::ReplacedDay> {
-    let old = history.all_days().filter_map(|day| record_if_old(day, retention, now));
-    let without_raw = old.cloned().map(|mut record| {
-        for bucket in &mut record.buckets {
-            bucket.raw.clear();
-        }
-        if !record.cold.is_empty() {
-            record.five_minutes.clear();
-        }
-        record.sites.retain(|site| !bindings.is_bound(site));
-        record
-    });
-    without_raw.collect()
-}
-
-/// Returns the files of an old day.
-pub fn segments_of(record: &v1::ReplacedDay) -> impl Iterator<Item = &v1::Segment> {
-    record.five_minutes.iter().chain(&record.days).chain(&record.cold).chain(&record.coverage)
+    let old = history.all_days().filter(|day| is_old(day, retention, now));
+    let mut messages = Vec::new();
+    for mut record in old.filter_map(|day| day.record().cloned()) {
+        record.drop_raw_events();
+        let sites = record.sites().into_iter().flatten().filter(|site| !bindings.is_bound(site));
+        record.set_sites(sites.cloned().collect());
+        messages.push(record.encode());
+    }
+    messages
 }
 
 /// Returns the offered days that a store with this history may adopt. `is_wanted` excludes further ones.
@@ -80,17 +68,16 @@ pub fn adoptable(
     offered: Vec<v1::ReplacedDay>,
     history: &History,
     is_wanted: impl Fn(DayStart) -> bool,
-) -> Vec<v1::ReplacedDay> {
-    let start_of = |record: &v1::ReplacedDay| DayStart::from_unix_seconds(record.day_start_s);
-    let (mut absent, mut present): (Vec<_>, Vec<_>) = offered
-        .into_iter()
-        .partition(|record| start_of(record).is_some_and(|day| history.day(day).is_none()));
-    absent.retain(|record| start_of(record).is_some_and(&is_wanted));
+) -> Vec<DayRecord> {
+    let offered = offered.into_iter().filter_map(DayRecord::decode);
+    let (mut absent, mut present): (Vec<_>, Vec<_>) =
+        offered.partition(|record| history.day(record.start()).is_none());
+    absent.retain(|record| is_wanted(record.start()));
     let mut taken = history.referenced_paths();
     loop {
-        taken.extend(present.iter().flat_map(segments_of).map(|segment| segment.path.clone()));
+        taken.extend(present.iter().flat_map(DayRecord::segments).map(|segment| segment.path.clone()));
         present = absent
-            .extract_if(.., |record| segments_of(record).any(|segment| taken.contains(&segment.path)))
+            .extract_if(.., |record| record.segments().any(|segment| taken.contains(&segment.path)))
             .collect();
         if present.is_empty() {
             return absent;
@@ -125,7 +112,7 @@ impl Compactor {
             Some(ObjectPath::ColdDay(_) | ObjectPath::ColdMonth(_)) => {
                 self.unbound_cold(segment, bindings).await?
             }
-            Some(ObjectPath::DayFiveMinutes(_) | ObjectPath::DayRollup(_)) if !is_table(segment) => {
+            Some(ObjectPath::DayFiveMinutes(_) | ObjectPath::DayRows(_)) if !is_table(segment) => {
                 self.unbound_rows(segment, bindings).await?
             }
             Some(_) => return unshared("it may have single events of bound sites"),
@@ -184,12 +171,15 @@ impl Compactor {
     /// If the store does not answer.
     pub async fn renew_copies(
         &self,
-        days: &[v1::ReplacedDay],
+        days: &[DayRecord],
         copied: &mut CopiedSegments,
     ) -> Result<(), CompactError> {
         let store = &self.loader.segment_store;
-        let offered: BTreeMap<&str, &v1::Segment> =
-            days.iter().flat_map(segments_of).map(|segment| (segment.path.as_str(), segment)).collect();
+        let offered: BTreeMap<&str, &v1::Segment> = days
+            .iter()
+            .flat_map(DayRecord::segments)
+            .map(|segment| (segment.path.as_str(), segment))
+            .collect();
         let folders: BTreeSet<&str> = offered.keys().filter_map(|path| path.split('/').next()).collect();
         let mut earlier = std::mem::take(copied);
         copied.extend(
@@ -215,24 +205,24 @@ impl Compactor {
     ///
     /// # Errors
     /// [`CompactError::Busy`] if the store has received any of these days meanwhile, or lacks a file.
-    pub async fn adopt(
-        &self,
-        then: &History,
-        mut days: Vec<v1::ReplacedDay>,
-        copied: &CopiedSegments,
-    ) -> Result<(), CompactError> {
-        if !days.iter().flat_map(segments_of).all(|segment| copied.contains_key(&segment.path)) {
-            return Err(CompactError::Busy);
-        }
-        for day in &mut days {
-            for segments in [&mut day.five_minutes, &mut day.days, &mut day.cold] {
-                *segments = segments.iter().filter_map(|segment| copied[&segment.path].clone()).collect();
+    pub fn adopt<'a>(
+        &'a self,
+        then: &'a History,
+        mut days: Vec<DayRecord>,
+        copied: &'a CopiedSegments,
+    ) -> BoxFuture<'a, Result<(), CompactError>> {
+        Box::pin(async move {
+            if !days.iter().flat_map(DayRecord::segments).all(|segment| copied.contains_key(&segment.path)) {
+                return Err(CompactError::Busy);
             }
-        }
-        match self.replace(then, &self.replacement("region", days)).await? {
-            ReplaceAttempt::Done(_) => Ok(()),
-            ReplaceAttempt::Raced => Err(CompactError::Busy),
-        }
+            for day in &mut days {
+                day.form.map_segments(|segment| copied[&segment.path].clone());
+            }
+            match self.replace(then, "region", &days).await? {
+                ReplaceAttempt::Done(_) => Ok(()),
+                ReplaceAttempt::Raced => Err(CompactError::Busy),
+            }
+        })
     }
 }
 
@@ -251,6 +241,14 @@ mod tests {
             cold: months.iter().map(file).collect(),
             ..v1::ReplacedDay::default()
         }
+    }
+
+    fn adoptable(
+        offered: Vec<v1::ReplacedDay>,
+        history: &History,
+        is_wanted: fn(DayStart) -> bool,
+    ) -> Vec<v1::ReplacedDay> {
+        super::adoptable(offered, history, is_wanted).iter().map(DayRecord::encode).collect()
     }
 
     #[test]

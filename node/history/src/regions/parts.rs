@@ -9,6 +9,7 @@
 //! Invariant: each wanted block is sent, if necessary without any event. So both regions end with the same coverage.
 
 use crate::catalog::History;
+use crate::day::DayStart;
 use crate::format::table::{ArchivedBlocks, FlushId, TableWriter, is_table};
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::reader::archive::ArchiveReader;
@@ -54,12 +55,12 @@ impl WantedParts {
     /// Returns the tables and raw segments that may have these blocks.
     pub fn segments(&self, history: &History) -> Vec<v1::Segment> {
         let committed = history.bucket(self.bucket);
-        let replaced = committed.replaced_by.and_then(|replacement| replacement.bucket(self.bucket));
+        let replaced =
+            history.day(DayStart::of(self.bucket)).and_then(|day| day.record()?.raw_events(self.bucket));
         let commits = committed.commits.iter().filter(|commit| {
             self.blocks.iter().any(|(&shard, blocks)| !commit.coverage(shard).is_disjoint(blocks))
         });
-        let replaced = replaced.into_iter().flat_map(|bucket| &bucket.raw);
-        replaced.chain(commits.flat_map(|commit| &commit.message().raw)).cloned().collect()
+        replaced.into_iter().flatten().chain(commits.filter_map(|commit| commit.raw())).cloned().collect()
     }
 
     /// Returns the wanted parts among the blocks of a flush. `is_sliced` is false if they may have events of other buckets.

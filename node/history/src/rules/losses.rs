@@ -2,9 +2,8 @@
 
 use super::StoreRules;
 use crate::catalog::usage::{StoredSize, sizes_by_day};
-use crate::catalog::{DayHistory, DayStage, History};
+use crate::catalog::{DayForm, DayHistory, History};
 use crate::format::cold::OldEvents;
-use crate::format::table::is_table;
 use crate::jobs::retention::Retention;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -68,7 +67,7 @@ impl LossFinder<'_> {
 /// Returns the stored data that the rules `after` delete or hide, and that the rules `before` keep.
 pub fn losses(before: &StoreRules, after: &StoreRules, history: &History, now: EventTime) -> Vec<Loss> {
     let days = history.all_days().map(|day| &**day).zip(sizes_by_day(history).into_values());
-    let days = days.filter(|(day, _)| day.stage() != DayStage::Expired || day.commits().next().is_some());
+    let days = days.filter(|(day, _)| *day.form() != DayForm::Expired || day.commits().next().is_some());
     let mut finder = LossFinder { days: days.collect(), losses: Vec::new() };
 
     let old = before.retention;
@@ -80,7 +79,7 @@ pub fn losses(before: &StoreRules, after: &StoreRules, history: &History, now: E
         size.raw_bytes > 0 && expires_sooner(day, old.raw, new.raw, now)
     });
     finder.add(LossKind::Deleted, "--keep-five-minutes", "five-minute rows".to_owned(), |day, _| {
-        let has_rows = day.replacement().is_some_and(|holds| !holds.day.five_minutes.iter().all(is_table));
+        let has_rows = matches!(day.form(), DayForm::Rows { .. });
         has_rows && expires_sooner(day, old.five_minutes, new.five_minutes, now)
     });
 

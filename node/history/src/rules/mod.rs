@@ -188,13 +188,8 @@ impl StoreRules {
         if let Some(schema) = newest_schema(&SegmentStore::new(store.clone(), shards, 0), history).await {
             self.schema = schema;
         }
-        if let Some(replacement) = history.all_days().rev().find_map(|day| day.replacement()) {
-            let mut timezones = Vec::new();
-            for entry in &replacement.day.local_midnights {
-                let Ok(timezone) = entry.timezone.parse() else { continue };
-                timezones.extend(entry.sites.iter().cloned().zip(std::iter::repeat(timezone)));
-            }
-            self.calendars = SiteCalendars::new(timezones, []);
+        if let Some(record) = history.all_days().rev().find_map(|day| day.record()) {
+            self.calendars = record.calendars();
         }
         self
     }
@@ -279,19 +274,19 @@ fn parse_by_site<T: std::str::FromStr>(texts: BTreeMap<String, String>) -> Optio
 
 /// Returns the schema of the last commit, or else that of the last day with segments.
 async fn newest_schema(store: &SegmentStore, history: &History) -> Option<Arc<Schema>> {
-    let commits = history.all_days().flat_map(|day| day.commits()).map(|commit| commit.message());
+    let commits = history.all_days().flat_map(|day| day.commits());
     let last_commit =
-        commits.max_by_key(|commit| commit.committed_at_ms).and_then(|commit| commit.rollup.as_ref());
+        commits.max_by_key(|commit| commit.message().committed_at_ms).and_then(|commit| commit.queried());
     if let Some(segment) = last_commit {
         return Some(Arc::clone(store.footer(segment).await.ok()?.schema()));
     }
     let days: Vec<DayStart> = history.all_days().rev().map(|day| day.start()).collect();
     for day in days {
-        let record = &history.day(day)?.replacement()?.day;
-        if let Some(segment) = record.five_minutes.last().or(record.days.last()) {
+        let form = history.day(day)?.form();
+        if let Some(segment) = form.finest_segments().last() {
             return Some(Arc::clone(store.footer(segment).await.ok()?.schema()));
         }
-        if let Some(segment) = record.cold.last() {
+        if let Some(segment) = form.cold_tables().last() {
             return Some(Arc::clone(store.cold_footer(segment).await.ok()?.schema()));
         }
     }

@@ -53,7 +53,7 @@ pub enum ObjectPath {
         attempt: u64,
     },
     /// Rows of one bucket, as a node of format 1 or 2 flushed them: `rollup/5m/2026-11-22/10-05/<writer>-<attempt>.parquet`.
-    BucketRollup(BucketSegment),
+    BucketRows(BucketSegment),
     /// Table or raw segment of one bucket: `raw/2026-11-22/10-05/<writer>-<attempt>.parquet`.
     Raw(BucketSegment),
     /// Merged tables of a day: `raw/2026-11-21/<writer>-<attempt>-<n>.parquet`.
@@ -61,7 +61,7 @@ pub enum ObjectPath {
     /// Five-minute rows of a day: `rollup/5m/2026-11-21/<writer>-<attempt>-<n>.parquet`.
     DayFiveMinutes(DaySegment),
     /// Rows of whole days: `rollup/1d/2026-11-21/<writer>-<attempt>-<n>.parquet`.
-    DayRollup(DaySegment),
+    DayRows(DaySegment),
     /// Cold table of a day: `days/2026-11-21/<writer>-<attempt>-<n>.cold`.
     ColdDay(DaySegment),
     /// Cold table of a month, by its last day: `months/2026-11-30/<writer>-<attempt>-<n>.cold`.
@@ -127,12 +127,12 @@ impl ObjectPath {
             Self::Cluster | Self::Identity | Self::Probe { .. } | Self::Replacement { .. } => None,
             Self::Commit { bucket, .. } => Some(DayStart::of(*bucket)),
             Self::Coverage { day, .. } => Some(*day),
-            Self::BucketRollup(segment) | Self::Raw(segment) | Self::Exported { segment, .. } => {
+            Self::BucketRows(segment) | Self::Raw(segment) | Self::Exported { segment, .. } => {
                 Some(DayStart::of(segment.bucket))
             }
             Self::DayTable(segment)
             | Self::DayFiveMinutes(segment)
-            | Self::DayRollup(segment)
+            | Self::DayRows(segment)
             | Self::ColdDay(segment)
             | Self::ColdMonth(segment) => Some(segment.day),
         }
@@ -152,11 +152,11 @@ impl ObjectPath {
             }
             ["replacements", name] => Self::Replacement { number: number(name)? },
             ["coverage", day, name] => Self::Coverage { day: DayStart::parse(day)?, attempt: hex(name)? },
-            ["rollup", "5m", day, time, name] => Self::BucketRollup(bucket_segment(day, time, name)?),
+            ["rollup", "5m", day, time, name] => Self::BucketRows(bucket_segment(day, time, name)?),
             ["raw", day, time, name] => Self::Raw(bucket_segment(day, time, name)?),
             ["raw", day, name] => Self::DayTable(day_segment(day, name)?),
             ["rollup", "5m", day, name] => Self::DayFiveMinutes(day_segment(day, name)?),
-            ["rollup", "1d", day, name] => Self::DayRollup(day_segment(day, name)?),
+            ["rollup", "1d", day, name] => Self::DayRows(day_segment(day, name)?),
             ["days", day, name] => Self::ColdDay(day_name(day, name.strip_suffix(".cold")?)?),
             ["months", day, name] => Self::ColdMonth(day_name(day, name.strip_suffix(".cold")?)?),
             ["destinations", destination, day, time, name, events] => Self::Exported {
@@ -217,11 +217,11 @@ impl fmt::Display for ObjectPath {
             Self::Commit { bucket, number } => write!(f, "commits/{}/{number:08}", BucketText(*bucket)),
             Self::Replacement { number } => write!(f, "replacements/{number:08}"),
             Self::Coverage { day, attempt } => write!(f, "coverage/{day}/{attempt:016x}"),
-            Self::BucketRollup(segment) => write!(f, "rollup/5m/{segment}"),
+            Self::BucketRows(segment) => write!(f, "rollup/5m/{segment}"),
             Self::Raw(segment) => write!(f, "raw/{segment}"),
             Self::DayTable(segment) => write!(f, "raw/{segment}"),
             Self::DayFiveMinutes(segment) => write!(f, "rollup/5m/{segment}"),
-            Self::DayRollup(segment) => write!(f, "rollup/1d/{segment}"),
+            Self::DayRows(segment) => write!(f, "rollup/1d/{segment}"),
             Self::ColdDay(segment) => write!(f, "days/{}.cold", segment.stem()),
             Self::ColdMonth(segment) => write!(f, "months/{}.cold", segment.stem()),
             Self::Exported { destination, segment, events } => {
@@ -298,10 +298,10 @@ mod tests {
             number.prop_map(|number| ObjectPath::Replacement { number }),
             (any_bucket(), any::<u64>())
                 .prop_map(|(bucket, attempt)| ObjectPath::Coverage { day: DayStart::of(bucket), attempt }),
-            any_bucket_segment().prop_map(ObjectPath::BucketRollup),
+            any_bucket_segment().prop_map(ObjectPath::BucketRows),
             any_bucket_segment().prop_map(ObjectPath::Raw),
             any_day_segment().prop_map(ObjectPath::DayFiveMinutes),
-            any_day_segment().prop_map(ObjectPath::DayRollup),
+            any_day_segment().prop_map(ObjectPath::DayRows),
             ("[-a-zA-Z0-9_]{1,40}", any_bucket_segment(), proptest::option::of(1..=u64::MAX)).prop_map(
                 |(name, segment, events)| {
                     ObjectPath::Exported { destination: name.parse().unwrap(), segment, events }
@@ -339,7 +339,7 @@ mod tests {
             (ObjectPath::Replacement { number: 1 }, "replacements/00000001"),
             (ObjectPath::Coverage { day, attempt: 1234 }, "coverage/2026-11-21/00000000000004d2"),
             (
-                ObjectPath::BucketRollup(segment.clone()),
+                ObjectPath::BucketRows(segment.clone()),
                 "rollup/5m/2026-11-22/10-05/n-1-00000000000004d2.parquet",
             ),
             (ObjectPath::Raw(segment), "raw/2026-11-22/10-05/n-1-00000000000004d2.parquet"),
@@ -347,7 +347,7 @@ mod tests {
                 ObjectPath::DayFiveMinutes(of_day.clone()),
                 "rollup/5m/2026-11-21/n-1-00000000000004d2-3.parquet",
             ),
-            (ObjectPath::DayRollup(of_day), "rollup/1d/2026-11-21/n-1-00000000000004d2-3.parquet"),
+            (ObjectPath::DayRows(of_day), "rollup/1d/2026-11-21/n-1-00000000000004d2-3.parquet"),
         ] {
             assert_eq!(path.to_string(), text);
         }

@@ -95,7 +95,7 @@ pub(super) fn random_question(
 pub(super) fn cold_tables(world: &World) -> Vec<(v1::Segment, Vec<DayStart>)> {
     let mut tables: BTreeMap<String, (v1::Segment, Vec<DayStart>)> = BTreeMap::new();
     for day in world.catalog.current().all_days() {
-        for segment in day.replacement().iter().flat_map(|replacement| &replacement.day.cold) {
+        for segment in day.form().cold_tables() {
             tables.entry(segment.path.clone()).or_insert((segment.clone(), Vec::new())).1.push(day.start());
         }
     }
@@ -141,8 +141,8 @@ pub(super) async fn ask(world: &World, query: &Query, reading: Reading) -> (Rows
         let bytes = world.store.get(&segment.path).await.unwrap();
         for (request, digest) in requests.into_iter().zip(&mut digests) {
             let rows = read(world, &segment, &bytes, request).unwrap();
-            let rollups: Vec<_> = rows.rollups.iter().map(Arc::as_ref).collect();
-            partial.merge(&scan_all(&rollups, query, &ScanContext::default()).partial);
+            let frames: Vec<_> = rows.frames.iter().map(Arc::as_ref).collect();
+            partial.merge(&scan_all(&frames, query, &ScanContext::default()).partial);
             partial.facts.merge(&rows.facts);
             *digest = digest.wrapping_add(rows.facts.history_digest);
         }

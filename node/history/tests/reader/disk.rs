@@ -17,7 +17,7 @@ async fn reader_at(folder: &Path, store: &Store, made: &TestSegment) -> Reader {
 }
 
 async fn rows(reader: &Reader, made: &TestSegment, want: &ScanRequest) -> usize {
-    let came = reader.rollups(&made.segment, want, &keep_all(made.shards)).await.unwrap();
+    let came = reader.frames(&made.segment, want, &keep_all(made.shards)).await.unwrap();
     reader.settled().await;
     came.iter().map(|bucket| bucket.row_count()).sum()
 }
@@ -197,7 +197,7 @@ async fn a_repaired_segment_is_read_again() {
             let reader = reader_at(folder.path(), &store, &made).await;
             // The reader fetches unneeded columns with others. They may be damaged.
             damaged +=
-                usize::from(reader.rollups(&made.segment, &all(), &keep_all(made.shards)).await.is_err());
+                usize::from(reader.frames(&made.segment, &all(), &keep_all(made.shards)).await.is_err());
             reader.settled().await;
             store.put(&made.segment.path, made.bytes.clone()).await.unwrap();
             assert_eq!(rows(&reader, &made, &all()).await as u64, made.segment.rows);

@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::reader::{Reader, ScanRequest, ShardFilter, ShardSet};
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, page_hash};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
@@ -39,7 +39,7 @@ fn picked(rows: &SegmentRows, at: &[usize]) -> SegmentRows {
 }
 
 /// Evaluates the request and the filter for each written row.
-fn naive(made: &TestSegment, want: &ScanRequest, keep: &ShardFilter) -> Vec<Bucket> {
+fn naive(made: &TestSegment, want: &ScanRequest, keep: &ShardFilter) -> Vec<Frame> {
     let mut buckets = Vec::new();
     for rows in &made.groups {
         let wanted = |site: u32, bucket: BucketStart| {
@@ -69,13 +69,13 @@ fn naive(made: &TestSegment, want: &ScanRequest, keep: &ShardFilter) -> Vec<Buck
     buckets
 }
 
-/// Formats rollups, without URLs if they are not requested.
-fn text_of<'a>(buckets: impl Iterator<Item = &'a Bucket>, want: &ScanRequest) -> String {
+/// Formats frames, without URLs if they are not requested.
+fn text_of<'a>(buckets: impl Iterator<Item = &'a Frame>, want: &ScanRequest) -> String {
     let schema = Arc::new(Schema::new(want.dimensions.clone(), want.measures.clone()).unwrap());
     let shard = ShardCount::DEFAULT.shard(0).unwrap();
-    let rows_of = |buckets: &[&Bucket]| {
-        let parts: Vec<RollupPart<'_>> =
-            buckets.iter().map(|bucket| RollupPart { shard, bucket, start: bucket.start() }).collect();
+    let rows_of = |buckets: &[&Frame]| {
+        let parts: Vec<FramePart<'_>> =
+            buckets.iter().map(|bucket| FramePart { shard, bucket, start: bucket.start() }).collect();
         SegmentRows::of(&schema, &parts, &CardinalityCutoffs::default())
     };
     let mut rows = rows_of(&buckets.collect::<Vec<_>>());
@@ -125,7 +125,7 @@ fn read(
     want: &ScanRequest,
     keep: &ShardFilter,
 ) -> String {
-    let buckets = runtime.block_on(reader.rollups(&made.segment, want, keep)).unwrap();
+    let buckets = runtime.block_on(reader.frames(&made.segment, want, keep)).unwrap();
     assert!(buckets.is_sorted_by(|a, b| a.start() < b.start()));
     text_of(buckets.iter().map(Arc::as_ref), want)
 }
@@ -253,13 +253,13 @@ fn hour() -> Vec<TestEvent> {
 }
 
 #[tokio::test]
-async fn excluded_buckets_do_not_change_the_cached_rollups() {
+async fn excluded_buckets_do_not_change_the_cached_frames() {
     let made = made("rollup/5m/2015-05-17/a-0000000000000001-0.parquet", &hour(), 4, 4, BUCKET_SECONDS);
     let (_, store) = store_of(&[&made]).await;
     let reader = reader_of(&store, &made).await;
     let mut keep = keep_all(made.shards);
     for at in 0..12 {
-        let came = reader.rollups(&made.segment, &all(), &keep).await.unwrap();
+        let came = reader.frames(&made.segment, &all(), &keep).await.unwrap();
         assert_eq!(came.len(), 12 - at as usize);
         keep.in_memory.insert(ago(at + 1), made.shards.shards().collect());
     }
@@ -267,7 +267,7 @@ async fn excluded_buckets_do_not_change_the_cached_rollups() {
 }
 
 #[tokio::test]
-async fn a_moving_time_range_keeps_the_cached_rollups() {
+async fn a_moving_time_range_keeps_the_cached_frames() {
     let event = &hour()[..16];
     let made = made(&path(1), event, 4, 4, BUCKET_SECONDS);
     let (_, store) = store_of(&[&made]).await;
@@ -275,12 +275,12 @@ async fn a_moving_time_range_keeps_the_cached_rollups() {
     let keep = keep_all(made.shards);
     for at in 0..10 {
         let want = ScanRequest { from: ago(20 + at), to: ago(at), ..all() };
-        let came = reader.rollups(&made.segment, &want, &keep).await.unwrap();
+        let came = reader.frames(&made.segment, &want, &keep).await.unwrap();
         assert_eq!(came.len(), usize::from(at == 0));
     }
     assert_eq!(reader.usage().misses, 1);
     let later = ScanRequest { to: seconds(ago(0).as_unix_seconds() + DAY), ..all() };
-    assert_eq!(reader.rollups(&made.segment, &later, &keep).await.unwrap().len(), 1);
+    assert_eq!(reader.frames(&made.segment, &later, &keep).await.unwrap().len(), 1);
     assert_eq!((reader.usage().misses, reader.usage().hits), (1, 1));
 }
 
@@ -289,6 +289,6 @@ async fn a_path_that_names_another_bucket_hides_no_rows() {
     let made = made("rollup/5m/2015-05-17/03-00/a-0000000000000001.parquet", &hour(), 4, 4, BUCKET_SECONDS);
     let (_, store) = store_of(&[&made]).await;
     let reader = reader_of(&store, &made).await;
-    let came = reader.rollups(&made.segment, &all(), &keep_all(made.shards)).await.unwrap();
+    let came = reader.frames(&made.segment, &all(), &keep_all(made.shards)).await.unwrap();
     assert_eq!(came.len(), 12);
 }

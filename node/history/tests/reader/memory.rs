@@ -11,38 +11,38 @@ async fn memory_holds_no_more_than_it_may_and_what_was_used_last() {
     let (_, store) = store_of(&segments.iter().collect::<Vec<_>>()).await;
     let keep = keep_all(segments[0].shards);
     let alone = reader_of(&store, &segments[0]).await;
-    alone.rollups(&segments[0].segment, &all(), &keep).await.unwrap();
+    alone.frames(&segments[0].segment, &all(), &keep).await.unwrap();
     let memory_bytes = alone.usage().memory_bytes * 10;
 
     let config = ReaderConfig { memory_bytes, ..config(segments[0].shards) };
     let reader = Reader::open(store, config).await;
     for made in &segments {
-        let came = reader.rollups(&made.segment, &all(), &keep).await.unwrap();
+        let came = reader.frames(&made.segment, &all(), &keep).await.unwrap();
         assert_eq!(came.iter().map(|bucket| bucket.row_count()).sum::<usize>(), 100);
         assert!(reader.usage().memory_bytes <= memory_bytes);
     }
     assert!(reader.usage().memory_bytes > memory_bytes / 2);
     let before = reader.usage();
     for made in &segments[35..] {
-        reader.rollups(&made.segment, &all(), &keep).await.unwrap();
+        reader.frames(&made.segment, &all(), &keep).await.unwrap();
     }
     assert_eq!((reader.usage().hits, reader.usage().fetches), (before.hits + 5, before.fetches));
-    reader.rollups(&segments[0].segment, &all(), &keep).await.unwrap();
+    reader.frames(&segments[0].segment, &all(), &keep).await.unwrap();
     assert_eq!(reader.usage().misses, before.misses + 1);
 }
 
 #[tokio::test]
-async fn rollups_that_are_too_large_are_not_cached_and_evict_nothing() {
+async fn frames_that_are_too_large_are_not_cached_and_evict_nothing() {
     let big = large(&path(1), 5_000);
     let little = small(&path(2));
     let (_, store) = store_of(&[&big, &little]).await;
     let keep = keep_all(big.shards);
     let config = ReaderConfig { memory_bytes: 1 << 20, ..config(big.shards) };
     let reader = Reader::open(store, config).await;
-    reader.rollups(&little.segment, &of_site("site1.com"), &keep).await.unwrap();
+    reader.frames(&little.segment, &of_site("site1.com"), &keep).await.unwrap();
     for _ in 0..2 {
-        reader.rollups(&big.segment, &all(), &keep).await.unwrap();
-        reader.rollups(&little.segment, &of_site("site1.com"), &keep).await.unwrap();
+        reader.frames(&big.segment, &all(), &keep).await.unwrap();
+        reader.frames(&little.segment, &of_site("site1.com"), &keep).await.unwrap();
     }
     assert_eq!((reader.usage().misses, reader.usage().hits), (3, 2));
 }
@@ -53,14 +53,14 @@ async fn a_cached_read_returns_the_same_allocation() {
     let (faulty, store) = store_of(&[&made]).await;
     let reader = reader_of(&store, &made).await;
     let keep = keep_all(made.shards);
-    let first = reader.rollups(&made.segment, &all(), &keep).await.unwrap();
-    let second = reader.rollups(&made.segment, &all(), &keep).await.unwrap();
+    let first = reader.frames(&made.segment, &all(), &keep).await.unwrap();
+    let second = reader.frames(&made.segment, &all(), &keep).await.unwrap();
     assert!(first.iter().zip(&second).all(|(a, b)| Arc::ptr_eq(a, b)) && first.len() == second.len());
     assert_eq!(faulty.calls(Operation::Get), 1);
 }
 
 #[tokio::test]
-async fn rollups_without_urls_take_little_memory() {
+async fn frames_without_urls_take_little_memory() {
     let made = large(&path(1), 5_000);
     let (_, store) = store_of(&[&made]).await;
     let keep = keep_all(made.shards);
@@ -69,7 +69,7 @@ async fn rollups_without_urls_take_little_memory() {
         let reader = reader_of(&store, &made).await;
         let measures = all().measures[..1].to_vec();
         let want = ScanRequest { dimensions: Vec::new(), measures, with_urls, ..all() };
-        reader.rollups(&made.segment, &want, &keep).await.unwrap();
+        reader.frames(&made.segment, &want, &keep).await.unwrap();
         bytes.push(reader.usage().memory_bytes);
     }
     assert!(bytes[1] * 10 < bytes[0], "{bytes:?}");

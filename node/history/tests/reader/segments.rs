@@ -1,4 +1,4 @@
-//! Segments of real rollups, and readers for them.
+//! Segments of real frames, and readers for them.
 
 use super::common::{Cluster, NOW_MS, TestEvent, batches};
 use bytes::Bytes;
@@ -8,12 +8,12 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::reader::{Reader, ReaderConfig, ScanRequest, ShardFilter};
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;
 use tidemark_history::store::retry::{Backoff, RetryPolicy};
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -57,8 +57,8 @@ pub(crate) fn made(
         .chunks(of_a_group)
         .map(|of_group| {
             let buckets = of_group.iter().flat_map(|shard| shard.buckets());
-            let parts: Vec<RollupPart<'_>> = buckets
-                .map(|bucket| RollupPart { shard: of_group[0].id(), bucket, start: start(bucket.start()) })
+            let parts: Vec<FramePart<'_>> = buckets
+                .map(|bucket| FramePart { shard: of_group[0].id(), bucket, start: start(bucket.start()) })
                 .collect();
             let ids = of_group.iter().map(|shard| shard.id()).collect();
             (ids, SegmentRows::of(&schema, &parts, &CardinalityCutoffs::default()))
@@ -67,7 +67,7 @@ pub(crate) fn made(
     let row_groups: Vec<RowGroup<'_>> =
         groups.iter().map(|(shards, rows)| RowGroup { shards, rows }).collect();
     let shards = ShardCount::new(shards).unwrap();
-    let written = write_rollup(&row_groups, row_seconds, shards).unwrap();
+    let written = write_row_groups(&row_groups, row_seconds, shards).unwrap();
     TestSegment {
         segment: written.to_segment(path),
         bytes: written.bytes.clone(),

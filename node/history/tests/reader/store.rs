@@ -17,7 +17,7 @@ use tidemark_proto::v1;
 
 async fn error_of(store: &Store, made: &TestSegment, segment: &v1::Segment) -> ReadError {
     let reader = reader_of(store, made).await;
-    reader.rollups(segment, &all(), &keep_all(made.shards)).await.unwrap_err()
+    reader.frames(segment, &all(), &keep_all(made.shards)).await.unwrap_err()
 }
 
 #[tokio::test]
@@ -29,7 +29,7 @@ async fn a_burst_of_the_same_question_reads_once() {
     let reader = reader_of(&store, &made).await;
     let want = all();
     let keep = keep_all(made.shards);
-    let asked = (0..50).map(|_| reader.rollups(&made.segment, &want, &keep));
+    let asked = (0..50).map(|_| reader.frames(&made.segment, &want, &keep));
     let came = futures::future::join_all(asked).await;
     assert!(came.into_iter().all(|came| came.unwrap().len() == 1));
     assert_eq!(faulty.calls(Operation::Get), 1);
@@ -46,7 +46,7 @@ async fn a_burst_of_questions_about_a_small_segment_fetches_it_once() {
     let keep = keep_all(made.shards);
     let wants = ["site0.com", "site1.com", "site2.com", "site3.com"].map(of_site);
     let came =
-        futures::future::join_all(wants.iter().map(|want| reader.rollups(&made.segment, want, &keep))).await;
+        futures::future::join_all(wants.iter().map(|want| reader.frames(&made.segment, want, &keep))).await;
     assert!(came.into_iter().all(|came| came.unwrap().len() == 1));
     assert_eq!(faulty.calls(Operation::Get), 1);
 }
@@ -61,7 +61,7 @@ async fn a_burst_on_other_threads_reads_a_large_segment_once() {
         let reader = reader.clone();
         let segment = made.segment.clone();
         let keep = keep_all(made.shards);
-        tokio::spawn(async move { reader.rollups(&segment, &all(), &keep).await })
+        tokio::spawn(async move { reader.frames(&segment, &all(), &keep).await })
     });
     for came in futures::future::join_all(asked).await {
         assert_eq!(came.unwrap().unwrap()[0].row_count(), 12_000);
@@ -79,11 +79,11 @@ async fn a_question_reads_no_more_of_a_large_segment_than_it_needs() {
     let want = ScanRequest { dimensions: Vec::new(), measures: views, with_urls: false, ..all() };
     let keep = keep_all(made.shards);
     // One row per site and row group: the rest of the key was not loaded.
-    assert_eq!(reader.rollups(&made.segment, &want, &keep).await.unwrap()[0].row_count(), 4 * 4);
+    assert_eq!(reader.frames(&made.segment, &want, &keep).await.unwrap()[0].row_count(), 4 * 4);
     assert!(reader.usage().fetched_bytes < made.segment.size_bytes / 2, "{:?}", reader.usage());
     let elsewhere = ScanRequest { site: Some("elsewhere.com".to_owned()), ..want };
     let before = reader.usage().fetches;
-    assert!(reader.rollups(&made.segment, &elsewhere, &keep).await.unwrap().is_empty());
+    assert!(reader.frames(&made.segment, &elsewhere, &keep).await.unwrap().is_empty());
     assert_eq!(reader.usage().fetches, before);
 }
 
@@ -95,7 +95,7 @@ async fn bloom_filters_save_what_holds_none_of_the_urls() {
     let keep = keep_all(made.shards);
     let there = made.groups[1].urls[made.groups[1].urls.len() / 2].clone();
     let middle = |urls: Vec<String>| ScanRequest { urls: Some(urls), ..all() };
-    let came = reader.rollups(&made.segment, &middle(vec![there]), &keep).await.unwrap();
+    let came = reader.frames(&made.segment, &middle(vec![there]), &keep).await.unwrap();
     assert_eq!(came[0].row_count(), 1);
     assert!(reader.usage().fetched_bytes < made.segment.size_bytes * 2 / 3, "{:?}", reader.usage());
     // One call for the footer, one for the bloom filters, and one for a row group and all facts.
@@ -108,12 +108,12 @@ async fn a_segment_that_is_not_there_is_gone() {
         let (_, store) = store_of(&[&made]).await;
         let reader = reader_of(&store, &made).await;
         let keep = keep_all(made.shards);
-        reader.rollups(&made.segment, &of_site("site1.com"), &keep).await.unwrap();
+        reader.frames(&made.segment, &of_site("site1.com"), &keep).await.unwrap();
         store.delete(&made.segment.path).await.unwrap();
         // The cached data stays valid, because a stored object never changes.
-        reader.rollups(&made.segment, &of_site("site1.com"), &keep).await.unwrap();
+        reader.frames(&made.segment, &of_site("site1.com"), &keep).await.unwrap();
         for reader in [reader, reader_of(&store, &made).await] {
-            let error = reader.rollups(&made.segment, &all(), &keep).await.unwrap_err();
+            let error = reader.frames(&made.segment, &all(), &keep).await.unwrap_err();
             assert!(matches!(&error, ReadError::Gone { path } if *path == made.segment.path), "{error}");
         }
     }
@@ -129,7 +129,7 @@ async fn a_damaged_segment_is_an_error_that_names_it() {
             let damaged = TestSegment { bytes: bytes.into(), ..made.clone() };
             let (_, store) = store_of(&[&damaged]).await;
             let reader = reader_of(&store, &made).await;
-            match reader.rollups(&made.segment, &all(), &keep_all(made.shards)).await {
+            match reader.frames(&made.segment, &all(), &keep_all(made.shards)).await {
                 Err(ReadError::Damaged(error)) => assert_eq!(error.path(), made.segment.path),
                 // A read of a large segment skips columns for other programs, and may skip bloom filters.
                 Ok(came) => assert!(len > 256 << 10 && came[0].row_count() == 12_000, "byte {at}"),
@@ -177,7 +177,7 @@ async fn a_segment_of_another_cluster_is_refused() {
     let (_, store) = store_of(&[&made]).await;
     let shards = tidemark_model::data::sharding::ShardCount::new(8).unwrap();
     let reader = Reader::open(store, config(shards)).await;
-    let error = reader.rollups(&made.segment, &all(), &keep_all(shards)).await.unwrap_err().to_string();
+    let error = reader.frames(&made.segment, &all(), &keep_all(shards)).await.unwrap_err().to_string();
     assert!(error.contains("4 shards, and this one has 8"), "{error}");
 }
 
@@ -202,7 +202,7 @@ async fn a_bad_copy_is_fetched_again() {
             Action::Pass
         });
         let reader = reader_of(&store, &made).await;
-        let came = reader.rollups(&made.segment, &all(), &keep_all(made.shards)).await.unwrap();
+        let came = reader.frames(&made.segment, &all(), &keep_all(made.shards)).await.unwrap();
         assert_eq!(came[0].row_count() as u64, made.segment.rows);
     }
 }
@@ -218,12 +218,12 @@ async fn a_store_that_is_away_is_asked_again_and_then_an_error_that_names_the_se
     });
     let reader = reader_of(&store, &made).await;
     let keep = keep_all(made.shards);
-    reader.rollups(&made.segment, &of_site("site1.com"), &keep).await.unwrap();
+    reader.frames(&made.segment, &of_site("site1.com"), &keep).await.unwrap();
     faulty.set_hook(|_, _| Action::Fail);
     let mut impatient = config(made.shards);
     impatient.retry.give_up = Some(Duration::from_millis(5));
     let reader = Reader::open(store, impatient).await;
-    let error = reader.rollups(&made.segment, &all(), &keep).await.unwrap_err();
+    let error = reader.frames(&made.segment, &all(), &keep).await.unwrap_err();
     assert!(
         matches!(error, ReadError::Store(_)) && error.to_string().contains(&made.segment.path),
         "{error}"
@@ -235,8 +235,8 @@ async fn excluded_rows_are_not_read() {
     let made = small(&path(1));
     let (_, store) = store_of(&[&made]).await;
     let reader = reader_of(&store, &made).await;
-    assert!(reader.rollups(&made.segment, &all(), &ShardFilter::default()).await.unwrap().is_empty());
+    assert!(reader.frames(&made.segment, &all(), &ShardFilter::default()).await.unwrap().is_empty());
     let never = ScanRequest { to: bucket_of_now(), ..all() };
-    assert!(reader.rollups(&made.segment, &never, &keep_all(made.shards)).await.unwrap().is_empty());
+    assert!(reader.frames(&made.segment, &never, &keep_all(made.shards)).await.unwrap().is_empty());
     assert_eq!(reader.usage().misses, 0);
 }

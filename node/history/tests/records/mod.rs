@@ -53,7 +53,7 @@ pub fn commit(
         writer: writer.to_owned(),
         attempt,
         committed_at_ms: 1_000,
-        rollup: Some(segment(&ObjectPath::BucketRollup(of.clone()))),
+        rollup: Some(segment(&ObjectPath::BucketRows(of.clone()))),
         raw: Some(segment(&ObjectPath::Raw(of))),
         coverage: vec![v1::ShardCoverage { shard: 1, coverage: Some(blocks(seqs).to_wire()) }],
         sites: vec![format!("{writer}.example.com")],

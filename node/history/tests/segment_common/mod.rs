@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::format::{EncodedSegment, SegmentError};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::Unique;
@@ -21,7 +22,6 @@ use tidemark_model::data::rows::{FactsRow, SegmentRows};
 use tidemark_model::data::schema::{Measure, Schema};
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::split::{SplitRules, split};
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1::{self, Reason};
 
@@ -196,7 +196,7 @@ fn number(column: &MeasureColumn, row: usize) -> String {
 pub fn write(groups: &[SegmentRows]) -> EncodedSegment {
     let of: Vec<[ShardId; 2]> = (0..groups.len() as u32).map(|at| [shard(at), shard(at + 1)]).collect();
     let groups = groups.iter().zip(&of).map(|(rows, shards)| RowGroup { rows, shards });
-    write_rollup(&groups.collect::<Vec<_>>(), 300, shards()).unwrap()
+    write_row_groups(&groups.collect::<Vec<_>>(), 300, shards()).unwrap()
 }
 
 /// Reads like a caller with a store. Ranges beyond the end return fewer bytes.

@@ -16,7 +16,7 @@ use tidemark_history::catalog::commit::{CommitOutcome, commit};
 use tidemark_history::catalog::{Catalog, CatalogSettings, RefreshScope};
 use tidemark_history::day::DayStart;
 use tidemark_history::format::EncodedSegment;
-use tidemark_history::format::rows::{RowGroup, write_rollup};
+use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::format::table::TableWriter;
 use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
@@ -27,12 +27,12 @@ use tidemark_history::store::faults::FaultyStore;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::event_table::EventTableBuilder;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::frame::Frame;
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::{ShardCount, ShardId};
@@ -325,7 +325,7 @@ impl World {
                 (table.clone(), table)
             }
         };
-        let coverage = |(shard, bucket): &(ShardId, Arc<Bucket>)| v1::ShardCoverage {
+        let coverage = |(shard, bucket): &(ShardId, Arc<Frame>)| v1::ShardCoverage {
             shard: shard.get(),
             coverage: Some(flush.coverage.as_ref().unwrap_or(bucket.coverage()).to_wire()),
         };
@@ -350,10 +350,10 @@ impl World {
         let groups = flush.groups(&self.schema);
         let groups: Vec<RowGroup<'_>> =
             groups.iter().map(|(shards, rows)| RowGroup { shards, rows }).collect();
-        let rollup = write_rollup(&groups, 300, self.shards).unwrap();
+        let rollup = write_row_groups(&groups, 300, self.shards).unwrap();
         let raw = write_raw(&flush.raw, self.shards).unwrap();
         (
-            self.put(ObjectPath::BucketRollup(name.clone()), rollup).await,
+            self.put(ObjectPath::BucketRows(name.clone()), rollup).await,
             self.put(ObjectPath::Raw(name), raw).await,
         )
     }
@@ -396,9 +396,7 @@ impl World {
         assert_eq!(history.damaged(), []);
         let mut segments = Vec::new();
         for day in history.all_days() {
-            segments.extend(
-                day.replacement().iter().flat_map(|replacement| replacement.day.five_minutes.clone()),
-            );
+            segments.extend(day.form().five_minutes().to_vec());
             segments.extend(day.commits().filter_map(|commit| commit.message().rollup.clone()));
         }
         self.text(&segments, schema, &folds(&self.events, self.limit), Some(self.limit)).await
@@ -408,9 +406,8 @@ impl World {
     pub async fn day_rows(&self, schema: &Arc<Schema>) -> Vec<String> {
         let history = self.fresh().await.current();
         let mut segments = Vec::new();
-        for (day, replacement) in history.all_days().filter_map(|day| Some((day.start(), day.replacement()?)))
-        {
-            segments.extend(self.compactor(2).rows_of_day(day, &replacement.day).await.unwrap());
+        for day in history.all_days() {
+            segments.extend(self.compactor(2).rows_of_day(day).await.unwrap());
         }
         self.text(&segments, schema, &CardinalityCutoffs::default(), None).await
     }
@@ -427,8 +424,8 @@ impl World {
             buckets.extend(self.read(segment).await.to_buckets(self.shards, limit, None));
         }
         let shard = self.shards.shard(0).unwrap();
-        let parts: Vec<RollupPart<'_>> =
-            buckets.iter().map(|bucket| RollupPart { shard, bucket, start: bucket.start() }).collect();
+        let parts: Vec<FramePart<'_>> =
+            buckets.iter().map(|bucket| FramePart { shard, bucket, start: bucket.start() }).collect();
         text_of(&SegmentRows::of(schema, &parts, folds))
     }
 
@@ -445,7 +442,7 @@ impl World {
 #[derive(Default)]
 pub struct Flush {
     pub raw: Vec<v1::Block>,
-    pub rollups: Vec<(ShardId, Arc<Bucket>)>,
+    pub rollups: Vec<(ShardId, Arc<Frame>)>,
     /// Replaces the coverage of each rollup.
     pub coverage: Option<Coverage>,
     /// Changes the rows before they are written.
@@ -454,11 +451,11 @@ pub struct Flush {
 
 impl Flush {
     fn groups(&self, schema: &Arc<Schema>) -> Vec<(Vec<ShardId>, SegmentRows)> {
-        let group = |rollups: &[(ShardId, Arc<Bucket>)]| {
+        let group = |rollups: &[(ShardId, Arc<Frame>)]| {
             let shards: Vec<ShardId> = rollups.iter().map(|&(shard, _)| shard).collect();
-            let parts: Vec<RollupPart<'_>> = rollups
+            let parts: Vec<FramePart<'_>> = rollups
                 .iter()
-                .map(|(_, bucket)| RollupPart { shard: shards[0], bucket, start: bucket.start() })
+                .map(|(_, bucket)| FramePart { shard: shards[0], bucket, start: bucket.start() })
                 .collect();
             let mut rows = SegmentRows::of(schema, &parts, &CardinalityCutoffs::default());
             for facts in &mut rows.facts {

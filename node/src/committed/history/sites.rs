@@ -31,13 +31,12 @@ struct UnlistedSegment {
 fn unlisted_segments(history: &History) -> Vec<UnlistedSegment> {
     let mut segments = Vec::new();
     for day in history.all_days() {
-        if let Some(record) = day.replacement().map(|holds| &holds.day).filter(|day| day.sites.is_empty()) {
-            segments.extend(record.days.iter().map(|segment| (segment.clone(), false)));
-            segments.extend(record.cold.iter().map(|segment| (segment.clone(), true)));
+        if day.record().is_some_and(|record| record.sites().is_none()) {
+            segments.extend(day.form().day_rows().iter().map(|segment| (segment.clone(), false)));
+            segments.extend(day.form().cold_tables().iter().map(|segment| (segment.clone(), true)));
         }
-        for commit in day.commits().map(|commit| commit.message()).filter(|commit| commit.sites.is_empty()) {
-            let rollup = commit.rollup.iter().filter(|rollup| rollup.rows > 0);
-            segments.extend(rollup.map(|segment| (segment.clone(), false)));
+        for commit in day.commits().filter(|commit| commit.message().sites.is_empty() && commit.rows() > 0) {
+            segments.extend(commit.queried().map(|segment| (segment.clone(), false)));
         }
     }
     segments.into_iter().map(|(segment, is_cold)| UnlistedSegment { segment, is_cold }).collect()

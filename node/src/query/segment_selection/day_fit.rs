@@ -4,7 +4,7 @@
 //! Does not own: the division of a day into rows (`tidemark_history::format::day_rows`), the choice of segments (`segment_selection`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_history::catalog::{DayRows, ZoneRows};
+use tidemark_history::catalog::{DayDivision, ZoneDivision};
 use tidemark_model::data::calendar::Timezone;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::scan::ranges_of;
@@ -21,7 +21,7 @@ pub(super) enum DayFit {
 }
 
 /// Returns the rows of the queried sites.
-fn zones<'a>(query: &Query, rows: &'a DayRows) -> Vec<&'a ZoneRows> {
+fn zones<'a>(query: &Query, rows: &'a DayDivision) -> Vec<&'a ZoneDivision> {
     let named = query.filters.iter().find_map(|filter| match &filter.predicate {
         Predicate::In(sites) if filter.field == Field::Site => Some(sites),
         _ => None,
@@ -33,7 +33,7 @@ fn zones<'a>(query: &Query, rows: &'a DayRows) -> Vec<&'a ZoneRows> {
     }
 }
 
-pub(super) fn day_fit(query: &Query, rows: &DayRows) -> DayFit {
+pub(super) fn day_fit(query: &Query, rows: &DayDivision) -> DayFit {
     if matches!(query.granularity, Granularity::FiveMinutes | Granularity::Hour) {
         return DayFit::None;
     }
@@ -65,20 +65,20 @@ fn last_bucket(end: EventTime) -> BucketStart {
 /// query.
 #[derive(Debug)]
 pub(crate) struct OtherDays {
-    rows: DayRows,
+    rows: DayDivision,
     /// By time zone: a bucket at noon of each row's date, by the first bucket of the row.
     noons: BTreeMap<String, BTreeMap<BucketStart, BucketStart>>,
 }
 
 impl OtherDays {
     /// Returns `None` if all rows are in days of the query. Rows never cross the end of a UTC day, so this includes all queries in UTC.
-    pub(super) fn of(query: &Query, rows: DayRows) -> Option<Self> {
+    pub(super) fn of(query: &Query, rows: DayDivision) -> Option<Self> {
         let calendar = &query.calendar;
         if calendar.is_utc() {
             return None;
         }
         let day_of = |bucket| calendar.step_start(Granularity::Day, bucket);
-        let zones: BTreeMap<&str, &ZoneRows> =
+        let zones: BTreeMap<&str, &ZoneDivision> =
             zones(query, &rows).into_iter().map(|zone| (zone.timezone.as_str(), zone)).collect();
         let mut noons = BTreeMap::new();
         for (name, zone) in zones {

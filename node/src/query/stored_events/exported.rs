@@ -4,7 +4,7 @@ use super::EventFinder;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::day::DayStart;
-use tidemark_history::export::{exported_at, raw_segments_of};
+use tidemark_history::export::{day_flushes, exported_at};
 use tidemark_history::store::paths::BucketSegment;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
@@ -20,7 +20,7 @@ impl EventFinder {
         let days = events.iter().filter(|event| event.commit > 0).filter_map(bucket_of).map(DayStart::of);
         let days: BTreeSet<DayStart> = days.collect();
         let days: Vec<DayStart> = days.into_iter().rev().take(MAX_DAYS).collect();
-        let segments = days.iter().filter_map(|&day| history.day(day)).flat_map(|day| raw_segments_of(day));
+        let segments = days.iter().filter_map(|&day| history.day(day)).flat_map(|day| day_flushes(day));
         let segments: BTreeMap<(BucketStart, u64), BucketSegment> =
             segments.map(|raw| ((raw.name.bucket, raw.commit), raw.name)).collect();
         for destination in &self.destinations {

@@ -8,7 +8,7 @@ use crate::committed::history::{HistoryError, NodeHistory};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::catalog::DayHistory;
-use tidemark_history::export::{RawSegment, raw_segments_of};
+use tidemark_history::export::{StoredFlush, day_flushes};
 use tidemark_history::format::table::FlushId;
 use tidemark_journal::{Entry, Journal};
 use tidemark_model::data::canonical;
@@ -115,7 +115,7 @@ fn is_in_range(search: &EventSearch, bucket: BucketStart) -> bool {
 
 fn segments_of(day: &DayHistory, search: &EventSearch) -> Vec<CommittedSegment> {
     let mut by_path: BTreeMap<String, CommittedSegment> = BTreeMap::new();
-    for RawSegment { name, segment, commit: number } in raw_segments_of(day) {
+    for StoredFlush { name, segment, commit: number } in day_flushes(day) {
         let commits = day.bucket(name.bucket).commits;
         let commit = commits.iter().find(|commit| commit.number() == number).map(|commit| commit.message());
         let has_site = match (&search.site, commit) {
@@ -140,8 +140,7 @@ fn segments_of(day: &DayHistory, search: &EventSearch) -> Vec<CommittedSegment> 
 
 /// Returns the last bucket of the range whose raw events have expired.
 fn last_expired(day: &DayHistory, search: &EventSearch) -> Option<BucketStart> {
-    let buckets = &day.replacement()?.day.buckets;
-    let expired = buckets.iter().filter(|bucket| bucket.raw.is_empty() && bucket.through > 0);
-    let expired = expired.filter_map(|bucket| BucketStart::from_unix_seconds(bucket.bucket_start_s));
+    let record = day.record()?;
+    let expired = record.buckets().filter(|&bucket| record.raw_events(bucket).is_none());
     expired.filter(|&bucket| is_in_range(search, bucket)).max()
 }

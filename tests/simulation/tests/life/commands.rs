@@ -127,7 +127,6 @@ impl Life<'_> {
         let site = self.dice.pick(&[None, Some(SITES[0])]);
         self.cluster.note(format!("  rebuild {site:?} in region {region}"));
         let from = floor(self.cluster.now(), DAY) - DAY;
-        self.rebuilt_days.extend([from, from + DAY]);
         let command = self.command(region);
         let schema = self.cluster.shared.schema();
         self.cluster.run(|host| async move {

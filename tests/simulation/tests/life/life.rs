@@ -27,7 +27,6 @@ pub(crate) struct Life<'a> {
     pub(crate) expired_before: i64,
     /// Start of the first day that cannot be in an anonymous month.
     anonymous_before: i64,
-    pub(crate) rebuilt_days: Vec<i64>,
     pub(crate) compared_answers: usize,
 }
 
@@ -45,7 +44,6 @@ impl<'a> Life<'a> {
             backup: None,
             expired_before: 0,
             anonymous_before: 0,
-            rebuilt_days: Vec::new(),
             compared_answers: 0,
         }
     }
@@ -143,7 +141,6 @@ impl<'a> Life<'a> {
         }
         for counted in &mut self.model.events {
             counted.may_be_anonymous = counted.event.time < self.anonymous_before;
-            counted.may_be_in_rows = self.rebuilt_days.contains(&floor(counted.event.time, DAY));
         }
     }
 

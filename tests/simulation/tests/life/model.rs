@@ -17,9 +17,8 @@ pub(crate) struct Counted {
     pub(crate) copies: usize,
     /// Time from which no answer has the forgotten visitor. Until then an answer may have it.
     pub(crate) visitor_gone_at: Option<i64>,
-    /// True if the event may be in a month without hashes, or in rows. These cannot forget a visitor.
+    /// True if the event may be in a month without hashes, which cannot forget a visitor.
     pub(crate) may_be_anonymous: bool,
-    pub(crate) may_be_in_rows: bool,
     /// True if the limit on values has changed since the event was counted.
     pub(crate) has_seen_other_limit: bool,
 }
@@ -58,7 +57,6 @@ impl Model {
             copies,
             visitor_gone_at: None,
             may_be_anonymous: false,
-            may_be_in_rows: false,
             has_seen_other_limit: false,
         });
     }
@@ -67,8 +65,7 @@ impl Model {
     pub(crate) fn forget(&mut self, site: &str, visitor: &str, now: i64) {
         for counted in &mut self.events {
             if counted.event.site == site && counted.event.visitor == visitor {
-                let gone_at =
-                    if counted.may_be_anonymous || counted.may_be_in_rows { i64::MAX } else { now + 2 * DAY };
+                let gone_at = if counted.may_be_anonymous { i64::MAX } else { now + 2 * DAY };
                 counted.visitor_gone_at.get_or_insert(gone_at);
             }
         }

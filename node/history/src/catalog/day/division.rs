@@ -4,7 +4,7 @@
 //! rows of a local day are whole rows of two UTC days, and each UTC day still has each of its events in exactly one row.
 //!
 //! Owns: the division by time zone, and its form in the records of history.
-//! Does not own: local midnights (`tidemark_model::data::calendar`), making rows (`compact`), selecting them for a query (the node).
+//! Does not own: local midnights (`tidemark_model::data::calendar`), making rows (`jobs`), selecting them for a query (the node).
 //!
 //! Invariants:
 //! * A division covers each bucket of the UTC day once, whatever the time zones are.
@@ -23,14 +23,14 @@ const UTC: &str = "UTC";
 
 /// Rows of a UTC day in one time zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ZoneRows {
+pub struct ZoneDivision {
     /// IANA name of the time zone.
     pub timezone: String,
     /// First bucket and end of each row, ascending.
     pub spans: Vec<(BucketStart, EventTime)>,
 }
 
-impl ZoneRows {
+impl ZoneDivision {
     fn new(day: DayStart, timezone: &str, midnights: &[BucketStart]) -> Self {
         let starts: Vec<BucketStart> =
             std::iter::once(BucketStart::containing(day.time())).chain(midnights.iter().copied()).collect();
@@ -47,32 +47,32 @@ impl ZoneRows {
 
 /// Division of a UTC day into rows, by site.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DayRows {
+pub struct DayDivision {
     day: DayStart,
     /// Rows of sites that are not named.
-    others: ZoneRows,
-    sites: BTreeMap<String, ZoneRows>,
+    others: ZoneDivision,
+    sites: BTreeMap<String, ZoneDivision>,
 }
 
-impl DayRows {
+impl DayDivision {
     /// Divides a day by the present time zones of sites.
     pub fn new(day: DayStart, calendars: &SiteCalendars) -> Self {
-        let mut rows = Self { day, others: ZoneRows::new(day, UTC, &[]), sites: BTreeMap::new() };
+        let mut rows = Self { day, others: ZoneDivision::new(day, UTC, &[]), sites: BTreeMap::new() };
         for (site, timezone) in calendars.timezones() {
             let calendar = Calendar { timezone: timezone.clone(), week_start: WeekStart::default() };
             let midnights = calendar.midnights(BucketStart::containing(day.time()), day.end());
-            rows.insert(site, ZoneRows::new(day, timezone.name(), &midnights));
+            rows.insert(site, ZoneDivision::new(day, timezone.name(), &midnights));
         }
         rows
     }
 
     /// Returns the division of a replaced day. Rows of a day without an entry cover the whole UTC day.
-    pub fn of_record(day: DayStart, record: &v1::ReplacedDay) -> Self {
-        let mut rows = Self { day, others: ZoneRows::new(day, UTC, &[]), sites: BTreeMap::new() };
-        for entry in &record.local_midnights {
+    pub(super) fn decode(day: DayStart, entries: &[v1::LocalMidnights]) -> Self {
+        let mut rows = Self { day, others: ZoneDivision::new(day, UTC, &[]), sites: BTreeMap::new() };
+        for entry in entries {
             let midnights =
                 entry.bucket_start_s.iter().filter_map(|&start| BucketStart::from_unix_seconds(start));
-            let of_zone = ZoneRows::new(day, &entry.timezone, &midnights.collect::<Vec<_>>());
+            let of_zone = ZoneDivision::new(day, &entry.timezone, &midnights.collect::<Vec<_>>());
             for site in &entry.sites {
                 rows.insert(site, of_zone.clone());
             }
@@ -80,7 +80,7 @@ impl DayRows {
         rows
     }
 
-    fn insert(&mut self, site: &str, rows: ZoneRows) {
+    fn insert(&mut self, site: &str, rows: ZoneDivision) {
         match site {
             ALL_SITES => self.others = rows,
             site => _ = self.sites.insert(site.to_owned(), rows),
@@ -88,7 +88,7 @@ impl DayRows {
     }
 
     /// Encodes the division for the record of the day.
-    pub(crate) fn to_record(&self) -> Vec<v1::LocalMidnights> {
+    pub(super) fn encode(&self) -> Vec<v1::LocalMidnights> {
         let others = (self.others.timezone != UTC).then_some((ALL_SITES, &self.others));
         let sites = self.sites.iter().map(|(site, rows)| (site.as_str(), rows));
         let mut entries: Vec<v1::LocalMidnights> = Vec::new();
@@ -115,7 +115,7 @@ impl DayRows {
     }
 
     /// Returns the rows of a site. Records of earlier releases may name another spelling.
-    pub fn of_site(&self, site: &str) -> &ZoneRows {
+    pub fn of_site(&self, site: &str) -> &ZoneDivision {
         let other_spelling = || site_spellings(site).iter().find_map(|spelling| self.sites.get(spelling));
         if self.sites.is_empty() {
             return &self.others;
@@ -124,7 +124,7 @@ impl DayRows {
     }
 
     /// Returns the different rows of all sites.
-    pub fn all(&self) -> impl Iterator<Item = &ZoneRows> {
+    pub fn all(&self) -> impl Iterator<Item = &ZoneDivision> {
         std::iter::once(&self.others).chain(self.sites.values().filter(|rows| **rows != self.others))
     }
 
@@ -176,9 +176,8 @@ mod tests {
         ) {
             let day = DayStart::from_unix_seconds(day * 86_400).unwrap();
             let calendars = calendars(&[("a", zones.0), ("b", zones.1), (ALL_SITES, zones.2)]);
-            let rows = DayRows::new(day, &calendars);
-            let record = v1::ReplacedDay { local_midnights: rows.to_record(), ..v1::ReplacedDay::default() };
-            let decoded = DayRows::of_record(day, &record);
+            let rows = DayDivision::new(day, &calendars);
+            let decoded = DayDivision::decode(day, &rows.encode());
             for site in ["a", "b", "c"] {
                 prop_assert_eq!(decoded.of_site(site), rows.of_site(site));
                 let spans = &rows.of_site(site).spans;

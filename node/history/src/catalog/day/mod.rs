@@ -1,15 +1,19 @@
 //! Committed state of one day.
 //!
 //! Owns: combining the day's replacement with the commits of its buckets.
-//! Does not own: other days, and reading the records.
+//! Does not own: the content of a replacement (`record`), other days, and reading the store.
 //!
 //! Invariants:
 //! * The state is a function of the set of records, in any order.
 //! * It contains no replaced commit.
 
 mod division;
+mod form;
+mod record;
 
-pub use division::{DayRows, ZoneRows};
+pub use division::{DayDivision, ZoneDivision};
+pub use form::DayForm;
+pub use record::DayRecord;
 
 use super::damage::{Damage, DamageScope, HistoryFault};
 use crate::catalog::commit::CommitRecord;
@@ -17,24 +21,12 @@ use crate::catalog::replacement::ReplacementRecord;
 use crate::day::DayStart;
 use crate::format::table::is_table;
 use crate::store::paths::ObjectPath;
+use record::distinct_files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
-
-/// Stage in the life of a day. In each stage, later commits count beside the replacement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DayStage {
-    /// The day has only commits.
-    Committed,
-    /// The day has tables or five-minute rows, and their cold tables or day rows.
-    Compacted,
-    /// The day has only cold tables or day rows.
-    Summarized,
-    /// The day had events, and retention has deleted them. It is not an empty day.
-    Expired,
-}
 
 /// Part of a replacement that concerns one day.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,28 +35,28 @@ pub struct DayReplacement {
     pub number: u64,
     /// Shard count of the cluster that wrote the replacement.
     pub shard_count: u32,
-    /// Reason: "compaction", "rebuild", "retention", "migration", "month", "forget", "region" or "repair".
+    /// Reason: "compaction", "rebuild", "retention", "migration", "month", "forget", "region", "import" or "repair".
     pub reason: String,
     /// Member that wrote the replacement.
     pub writer: String,
     /// Time of the replacement, in milliseconds since the Unix epoch.
     pub committed_at_ms: i64,
-    /// Message about the day; buckets ascend.
-    pub day: v1::ReplacedDay,
+    record: DayRecord,
 }
 
 impl DayReplacement {
     /// Splits a replacement into its days.
     pub(super) fn all_of(record: &ReplacementRecord) -> impl Iterator<Item = (DayStart, Self)> + '_ {
         let message = record.message();
-        record.days().zip(&message.days).map(|(start, day)| {
+        message.days.iter().cloned().filter_map(DayRecord::decode).map(|day| {
+            let start = day.start();
             let part = Self {
                 number: record.number(),
                 shard_count: message.shard_count,
                 reason: message.reason.clone(),
                 writer: message.writer.clone(),
                 committed_at_ms: message.committed_at_ms,
-                day: day.clone(),
+                record: day,
             };
             (start, part)
         })
@@ -75,62 +67,14 @@ impl DayReplacement {
         ObjectPath::Replacement { number: self.number }
     }
 
-    /// Returns the entry of a bucket.
-    pub fn bucket(&self, bucket: BucketStart) -> Option<&v1::ReplacedBucket> {
-        let seconds = bucket.as_unix_seconds();
-        let at = self.day.buckets.binary_search_by_key(&seconds, |bucket| bucket.bucket_start_s).ok()?;
-        self.day.buckets.get(at)
-    }
-
     /// Returns the highest replaced commit of the bucket; 0 if none is replaced.
     pub fn through(&self, bucket: BucketStart) -> u64 {
-        self.bucket(bucket).map_or(0, |bucket| bucket.through)
-    }
-
-    /// Returns the stage that the replacement gives its day.
-    pub fn stage(&self) -> DayStage {
-        if !self.day.five_minutes.is_empty() {
-            DayStage::Compacted
-        } else if self.day.days.is_empty() && self.day.cold.is_empty() {
-            DayStage::Expired
-        } else {
-            DayStage::Summarized
-        }
-    }
-
-    /// Returns the buckets whose events have expired, ascending. Late events do not make such a bucket complete again.
-    pub fn expired_buckets(&self) -> impl Iterator<Item = BucketStart> + '_ {
-        let is_all_gone = self.stage() == DayStage::Expired;
-        // Version 0.3.0 compacted late events of an expired day without a mark. Only such a day has tables and lacks raw events.
-        let has_only_tables = !self.day.five_minutes.is_empty() && self.day.five_minutes.iter().all(is_table);
-        let expired = self.day.buckets.iter().filter(move |bucket| {
-            is_all_gone
-                || has_only_tables && bucket.raw.is_empty()
-                || self.day.expired_bucket_start_s.binary_search(&bucket.bucket_start_s).is_ok()
-        });
-        expired.filter_map(|bucket| BucketStart::from_unix_seconds(bucket.bucket_start_s))
+        self.record.through(bucket)
     }
 
     fn throughs(&self) -> impl Iterator<Item = (BucketStart, u64)> + '_ {
-        self.day.buckets.iter().filter_map(|bucket| {
-            Some((BucketStart::from_unix_seconds(bucket.bucket_start_s)?, bucket.through))
-        })
+        self.record.buckets().map(|bucket| (bucket, self.through(bucket)))
     }
-
-    /// Returns the paths of the replacement and of every object that it names.
-    pub(super) fn paths(&self) -> impl Iterator<Item = String> + '_ {
-        self.segments().map(|segment| segment.path.clone()).chain([self.path().to_string()])
-    }
-
-    fn segments(&self) -> impl Iterator<Item = &v1::Segment> {
-        named_segments(&self.day)
-    }
-}
-
-/// Returns the segments that the record of a day names. A table occurs once for each of its flushes.
-pub(crate) fn named_segments(day: &v1::ReplacedDay) -> impl Iterator<Item = &v1::Segment> {
-    let raw = day.buckets.iter().flat_map(|bucket| &bucket.raw);
-    raw.chain(&day.five_minutes).chain(&day.days).chain(&day.cold).chain(&day.coverage)
 }
 
 /// Commits of a bucket that are not replaced.
@@ -247,19 +191,53 @@ impl DayHistory {
         self.replacement.as_ref()
     }
 
-    /// Returns the stage of the day.
-    pub fn stage(&self) -> DayStage {
-        self.replacement.as_ref().map_or(DayStage::Committed, |replacement| replacement.stage())
+    /// Returns the content of that replacement.
+    pub fn record(&self) -> Option<&DayRecord> {
+        self.replacement.as_ref().map(|replacement| &replacement.record)
     }
 
-    /// Returns true if the replacement has only cold tables or day rows.
-    pub fn is_summarized(&self) -> bool {
-        self.stage() == DayStage::Summarized
+    /// Returns the form of the day.
+    pub fn form(&self) -> &DayForm {
+        self.record().map_or(&DayForm::Commits, |record| &record.form)
     }
 
-    /// Returns the buckets whose events have expired, ascending.
+    /// Returns the local midnights by which the day's cold tables or day rows are divided.
+    pub fn division(&self) -> DayDivision {
+        self.record().map_or_else(|| DayDivision::decode(self.start, &[]), DayRecord::division)
+    }
+
+    /// Returns true if some events of the day count from rows, also those of a commit. Only old stores have such days.
+    pub fn has_rows(&self) -> bool {
+        let committed = self.commits().filter_map(|commit| commit.queried());
+        !self.form().finest_segments().iter().chain(committed).all(is_table)
+    }
+
+    /// Returns the buckets whose events have expired, ascending. Late events do not make such a bucket complete again.
     pub fn expired_buckets(&self) -> impl Iterator<Item = BucketStart> + '_ {
-        self.replacement.iter().flat_map(|replacement| replacement.expired_buckets())
+        self.record().into_iter().flat_map(DayRecord::expired_buckets).copied()
+    }
+
+    /// Returns all segments with single events, each once.
+    pub(crate) fn event_files(&self) -> Vec<v1::Segment> {
+        let replaced = self.next_record().event_files();
+        let tables = self.commits().filter_map(|commit| commit.queried()).filter(|segment| is_table(segment));
+        distinct_files(replaced.iter().chain(tables))
+    }
+
+    /// Begins the next record of the day, which replaces all of its commits. The caller adds their events to the form, and their coverage.
+    pub(crate) fn next_record(&self) -> DayRecord {
+        let mut record = self.record().cloned().unwrap_or_else(|| DayRecord::new(self.start));
+        // A rebuild replaces lost commits, too.
+        let committed = self.newest_commits().map(|(bucket, _)| bucket);
+        for bucket in record.buckets().chain(committed).collect::<BTreeSet<_>>() {
+            // A commit that only repeated blocks has lost both of its segments.
+            let commits =
+                self.bucket(bucket).commits.iter().filter(|commit| commit.segments().next().is_some());
+            let later: Option<Vec<v1::Segment>> = commits.map(|commit| commit.raw().cloned()).collect();
+            let raw = record.raw_events(bucket).zip(later).map(|(earlier, later)| [earlier, &later].concat());
+            record.replace_commits(bucket, self.next_number(bucket).saturating_sub(1), raw);
+        }
+        record
     }
 
     /// Returns the day with other segments, as the input of its next replacement. `queried` maps the segments that queries read, and `raw`
@@ -271,17 +249,14 @@ impl DayHistory {
     ) -> Self {
         let mut day = self.clone();
         if let Some(replacement) = &mut day.replacement {
-            let record = &mut Arc::make_mut(replacement).day;
-            record.five_minutes = record.five_minutes.iter().filter_map(&queried).collect();
-            for bucket in &mut record.buckets {
-                bucket.raw = bucket.raw.iter().filter_map(&raw).collect();
-            }
+            let record = &mut Arc::make_mut(replacement).record;
+            record.form.map_segments(&queried);
+            record.map_raw_events(&raw);
         }
         for commit in day.buckets.values_mut().flat_map(|commits| &mut Arc::make_mut(commits).held) {
-            let message = commit.message();
-            let rollup = message.rollup.as_ref().and_then(&queried);
-            let events = message.raw.as_ref().and_then(&raw);
-            Arc::make_mut(commit).set_segments(rollup, events);
+            let new_queried = commit.queried().and_then(&queried);
+            let new_raw = commit.raw().and_then(&raw);
+            Arc::make_mut(commit).set_segments(new_queried, new_raw);
         }
         day
     }
@@ -307,9 +282,8 @@ impl DayHistory {
 
     /// Returns the segments that the day's records name. A segment may occur several times, and in other days.
     pub fn segments(&self) -> impl Iterator<Item = &v1::Segment> {
-        let committed =
-            self.commits().flat_map(|commit| commit.message().rollup.iter().chain(&commit.message().raw));
-        self.replacement.iter().flat_map(|replacement| replacement.segments()).chain(committed)
+        let committed = self.commits().flat_map(|commit| commit.segments());
+        self.record().into_iter().flat_map(DayRecord::segments).chain(committed)
     }
 
     /// Returns the paths of commits that are unreadable, missing or changed.

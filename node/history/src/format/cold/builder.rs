@@ -11,10 +11,10 @@ use tidemark_model::data::cardinality::{OTHER, ValueCutoff};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::event_table::EventTable;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::hot_keys::salted_page;
 use tidemark_model::data::rows::order_by;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 
 const UNKNOWN: u32 = u32::MAX;

@@ -64,7 +64,7 @@ pub struct ColdRequest {
     pub shares_totals: bool,
     /// Keeps only this many pages of each site and span, the largest by the first measure, and all salted ones. Rows must differ only in their pages.
     pub first_pages: Option<usize>,
-    /// Limit on values. If set, each span is one bucket, and its rollup takes part in the limit like that of a commit.
+    /// Limit on values. If set, each span is one bucket, and its frame takes part in the limit like that of a commit.
     pub value_limit: Option<u32>,
 }
 

@@ -1,4 +1,4 @@
-//! Adds up the events and totals of a cold table, into a rollup for each span.
+//! Adds up the events and totals of a cold table, into a frame for each span.
 //!
 //! Owns: reading the source that the planner chose for each slice, and the facts of that read.
 //! Does not own: the choice (`plan`), single events (`events`), the rows of a site (`rows`).
@@ -17,35 +17,34 @@ use bytes::Bytes;
 use rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
-use tidemark_model::data::rows::builder::{RollupBuilder, TextList as _};
+use tidemark_model::data::rows::builder::{FrameBuilder, TextList as _};
 use tidemark_model::data::schema::{Aggregate, Schema};
 use tidemark_model::data::sharding::page_hash;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::partial::PartialFacts;
 
 /// Rows of a cold table.
 #[derive(Debug, Default)]
 pub struct ColdRows {
-    /// A rollup for each span with rows or facts, ascending. The limit on values is applied already.
-    pub rollups: Vec<Arc<Bucket>>,
-    /// Facts that the rollups do not show.
+    /// A frame for each span with rows or facts, ascending. The limit on values is applied already.
+    pub frames: Vec<Arc<Frame>>,
+    /// Facts that the frames do not show.
     pub facts: PartialFacts,
     /// By the start of a span: the largest number of a page that was left out (see [`first_pages`](super::ColdRequest::first_pages)).
     pub left_out: BTreeMap<BucketStart, u64>,
-    /// URLs with salted pages, which a filter may have removed from the rollups. Other shards can still have rows of these URLs.
+    /// URLs with salted pages, which a filter may have removed from the frames. Other shards can still have rows of these URLs.
     pub salted_urls: BTreeSet<String>,
 }
 
 impl ColdRows {
     /// Estimates the size on the heap, for caches.
     pub fn heap_bytes(&self) -> usize {
-        let rollups = self.rollups.iter().map(|rollup| rollup.heap_bytes() + size_of::<Bucket>());
-        rollups.chain(self.salted_urls.iter().map(|url| url.len() + size_of::<String>())).sum()
+        let frames = self.frames.iter().map(|frame| frame.heap_bytes() + size_of::<Frame>());
+        frames.chain(self.salted_urls.iter().map(|url| url.len() + size_of::<String>())).sum()
     }
 }
 
@@ -57,7 +56,7 @@ impl ColdPlan {
     pub fn read(&self, parts: impl IntoIterator<Item = (u64, Bytes)>) -> Result<ColdRows, SegmentError> {
         let parts = FetchedRanges::of_parts(self.footer.path(), parts);
         let mut builder =
-            RollupBuilder::new(Arc::new(self.schema()), self.footer.shards(), self.request.value_limit, None);
+            FrameBuilder::new(Arc::new(self.schema()), self.footer.shards(), self.request.value_limit, None);
         let mut rows = ColdRows::default();
         for position in self.sites() {
             let scan = SiteScan {
@@ -69,10 +68,10 @@ impl ColdPlan {
             };
             scan.run(&mut builder, &mut rows)?;
         }
-        Ok(ColdRows { rollups: builder.finish().into_iter().map(Arc::new).collect(), ..rows })
+        Ok(ColdRows { frames: builder.finish().into_iter().map(Arc::new).collect(), ..rows })
     }
 
-    /// Returns the schema of the rollups. If it would have no measure, it has the first one of the table, without values.
+    /// Returns the schema of the frames. If it would have no measure, it has the first one of the table, without values.
     fn schema(&self) -> Schema {
         let schema = self.footer.schema();
         let dimensions = self.fields.iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
@@ -95,7 +94,7 @@ struct SiteScan<'a> {
 }
 
 impl SiteScan<'_> {
-    fn run(mut self, builder: &mut RollupBuilder<'_>, result: &mut ColdRows) -> Result<(), SegmentError> {
+    fn run(mut self, builder: &mut FrameBuilder<'_>, result: &mut ColdRows) -> Result<(), SegmentError> {
         let plan = self.plan;
         let facts = &mut result.facts;
         let index = Arc::clone(&self.section.index);
@@ -296,7 +295,7 @@ impl SiteScan<'_> {
         Ok(self.passes.get(&field).cloned())
     }
 
-    fn finish(mut self, builder: &mut RollupBuilder<'_>) -> Result<(), SegmentError> {
+    fn finish(mut self, builder: &mut FrameBuilder<'_>) -> Result<(), SegmentError> {
         if self.rows.is_empty() {
             return Ok(());
         }

@@ -15,9 +15,9 @@ use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::{Deref, Range};
 use std::sync::Arc;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::builder::{PackedTexts, TextList as _};
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
 use tidemark_proto::v1;
 

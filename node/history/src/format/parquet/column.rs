@@ -207,7 +207,7 @@ impl<F: FnMut(Option<&[u8]>) -> Result<(), FormatError>> PageSink for BinarySink
 mod tests {
     use super::super::layout::{ColumnKind, Layout};
     use super::super::page::Unpacker;
-    use super::super::write::{RowGroup, write_rollup};
+    use super::super::write::{RowGroup, write_row_groups};
     use super::*;
     use parquet::file::metadata::ParquetMetaDataReader;
     use proptest::prelude::*;
@@ -236,7 +236,7 @@ mod tests {
         let visitor = |at: u32| if at.is_multiple_of(5) { Unique::Empty } else { Unique::One(u64::from(at)) };
         rows.measures[1] = MeasureColumn::Uniques((0..ROWS).map(visitor).collect());
         let group = RowGroup { shards: &[], rows: &rows };
-        let written = write_rollup(&[group], 300, ShardCount::new(1).unwrap()).unwrap();
+        let written = write_row_groups(&[group], 300, ShardCount::new(1).unwrap()).unwrap();
         let footer = written.bytes.len() - written.footer_bytes as usize;
         let metadata = &written.bytes[footer..written.bytes.len() - 8];
         let metadata = ParquetMetaDataReader::decode_metadata(metadata).unwrap();

@@ -22,7 +22,7 @@ const TAIL_BYTES: usize = 8;
 pub fn base_properties() -> WriterPropertiesBuilder {
     WriterProperties::builder()
         .set_created_by("tidemark".to_owned())
-        // Level 1. Level 3 takes a third longer and saves 0.3 percent of rollups (raw segments: twice as long, 9 percent).
+        // Level 1. Level 3 takes a third longer and saves 0.3 percent of rows (raw segments: twice as long, 9 percent).
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
         .set_data_page_row_count_limit(PAGE_ROWS)
         .set_max_row_group_row_count(None)
@@ -47,7 +47,7 @@ fn checksum(file: &[u8], start: u64, len: u64) -> u64 {
 }
 
 /// Verifies all bytes of a file. Returns the metadata, and the bytes before it.
-pub(crate) fn open_raw(
+pub(crate) fn open_file(
     segment: &v1::Segment,
     bytes: &Bytes,
 ) -> Result<(ParquetMetaData, Bytes), SegmentError> {

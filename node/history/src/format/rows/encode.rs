@@ -1,4 +1,4 @@
-//! Values of a rollup segment's columns.
+//! Values of the columns of rows.
 //!
 //! Owns: the order of rows and facts, and their values in each column.
 //! Does not own: pages and compression (`chunk_writer`).

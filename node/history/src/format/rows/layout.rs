@@ -1,4 +1,4 @@
-//! Columns of a rollup segment.
+//! Columns of a row segment.
 //!
 //! Owns: the columns of a schema, their names and their Parquet types.
 //! Does not own: the values (`column`, `facts`).

@@ -12,4 +12,4 @@ mod write;
 pub use encode::RowGroupEncoder;
 pub use reasons::format_reasons;
 pub use row_slices::{RowSlice, slices};
-pub use write::{RollupWriter, RowGroup, write_rollup};
+pub use write::{RowGroup, RowsWriter, write_row_groups};

@@ -1,4 +1,4 @@
-//! Writes rollup segments.
+//! Writes row segments.
 //!
 //! Owns: the file as a whole: row groups, checksums, index, footer.
 //! Does not own: the values of the columns (`encode`), their names and types (`layout`).
@@ -28,10 +28,10 @@ pub struct RowGroup<'a> {
     pub rows: &'a SegmentRows,
 }
 
-/// Writer that adds row groups to a rollup segment one by one. A row covers 300 or 86,400 seconds.
+/// Writer that adds row groups to a row segment one by one. A row covers 300 or 86,400 seconds.
 ///
 /// The bytes are a function of the arguments of `new` and of the row groups.
-pub struct RollupWriter {
+pub struct RowsWriter {
     schema: Arc<Schema>,
     layout: Layout,
     file: SerializedFileWriter<Vec<u8>>,
@@ -43,7 +43,7 @@ pub struct RollupWriter {
     rows: u64,
 }
 
-impl RollupWriter {
+impl RowsWriter {
     /// Creates a segment without rows.
     ///
     /// # Errors
@@ -133,17 +133,17 @@ impl RollupWriter {
     }
 }
 
-/// Writes a segment of row groups with the same schema; see [`RollupWriter`].
+/// Writes a segment of row groups with the same schema; see [`RowsWriter`].
 ///
 /// # Errors
 /// If the schemas differ, there is no row group, or rows violate the invariants of [`SegmentRows`].
-pub fn write_rollup(
+pub fn write_row_groups(
     groups: &[RowGroup<'_>],
     row_seconds: u32,
     shards: ShardCount,
 ) -> Result<EncodedSegment, WriteError> {
     let schema = &groups.first().ok_or(WriteError::Schema)?.rows.schema;
-    let mut writer = RollupWriter::new(schema, row_seconds, shards)?;
+    let mut writer = RowsWriter::new(schema, row_seconds, shards)?;
     groups.iter().try_for_each(|&group| writer.push(group))?;
     writer.finish()
 }

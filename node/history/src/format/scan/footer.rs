@@ -1,13 +1,14 @@
-//! Footer of a table or a rollup segment.
+//! Footer of a table or of rows.
 //!
 //! Owns: the schema, sites, shards, columns and checksums of a segment, and their locations.
 //! Does not own: choosing the parts that a query needs (`plan`).
 
 use super::index::{self, IndexHead};
+use crate::day::DAY_SECONDS;
 use crate::format::parquet::chunk_location::{ChunkLocation, range_of};
 use crate::format::parquet::file::{check_tail, decode_metadata};
 use crate::format::rows::layout::{Column, ColumnKind, Layout};
-use crate::format::table::columns::{self, RawColumn};
+use crate::format::table::columns::{self, TableColumn};
 use crate::format::table::index::TableIndex;
 use crate::format::{FormatError, SegmentError};
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
 
-/// Footer of a table or a rollup segment. Cheap to clone, and worth caching.
+/// Footer of a table or of rows. Cheap to clone, and worth caching.
 #[derive(Clone, Debug)]
 pub struct Footer(pub(crate) Arc<ParsedFooter>);
 
@@ -80,6 +81,11 @@ impl Footer {
     /// Returns the path of the segment.
     pub fn path(&self) -> &str {
         &self.0.path
+    }
+
+    /// Returns true if the segment has day rows.
+    pub(crate) fn has_day_rows(&self) -> bool {
+        self.row_seconds() == DAY_SECONDS
     }
 
     /// Returns the number of seconds that a row covers: 300, or 86,400.
@@ -169,7 +175,7 @@ impl ParsedFooter {
             let table = TableIndex::read(&metadata, columns, segment, head.shards)?;
             let places = ColumnPlaces {
                 all: (0..table.columns.len()).collect(),
-                time: table.position(RawColumn::Time),
+                time: table.position(TableColumn::Time),
                 url: None,
             };
             (Content::Table(table), places)

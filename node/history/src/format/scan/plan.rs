@@ -181,7 +181,7 @@ impl ReadPlan {
         Self { segment, selection, projection, groups, table_facts, table_totals: Vec::new() }
     }
 
-    /// Reads the totals of large sites of a table in place of their events. The caller needs neither URLs nor dimensions, and reads rollups with `keep`. Changes
+    /// Reads the totals of large sites of a table in place of their events. The caller needs neither URLs nor dimensions, and reads frames with `keep`. Changes
     /// nothing if `keep` divides a flush: totals have no shards.
     #[must_use]
     pub fn with_totals(mut self, keep: Option<RowFilter<'_>>) -> Self {

@@ -1,6 +1,6 @@
 //! Reads rows from the fetched ranges of a segment.
 //!
-//! Owns: filtering rows, and assembling columns: into `SegmentRows` for jobs that write rows again, and into rollups for
+//! Owns: filtering rows, and assembling columns: into `SegmentRows` for jobs that write rows again, and into frames for
 //! queries.
 //! Does not own: choosing the ranges (`plan`), columns (`column`), facts (`facts`).
 
@@ -13,11 +13,11 @@ use crate::legacy::rows::facts::{self, GroupFacts};
 use crate::legacy::rows::read::RowsReader;
 use bytes::Bytes;
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::builder::{
-    PackedTexts, RollupBuilder, RowColumns, RowFilter, RowMeasures, TextColumn, TextList as _,
+    FrameBuilder, PackedTexts, RowColumns, RowFilter, RowMeasures, TextColumn, TextList as _,
 };
 use tidemark_model::data::rows::{FactsRow, MeasuredEvents, SegmentRows};
 use tidemark_model::data::time::BucketStart;
@@ -40,20 +40,20 @@ impl ReadPlan {
         read(self, &fetched)
     }
 
-    /// Reads the same as rollups, ascending by bucket. `limit` and `keep` are those of [`RollupBuilder::new`].
+    /// Reads the same as frames, ascending by bucket. `limit` and `keep` are those of [`FrameBuilder::new`].
     ///
     /// # Errors
     /// As [`read`](Self::read).
-    pub fn read_rollups(
+    pub fn read_frames(
         &self,
         fetched: Vec<Bytes>,
         limit: Option<u32>,
         keep: Option<RowFilter<'_>>,
-    ) -> Result<Vec<Bucket>, SegmentError> {
+    ) -> Result<Vec<Frame>, SegmentError> {
         let fetched = FetchedRanges::new(&self.segment.path, &self.ranges(), fetched)?;
         let schema = Arc::clone(&self.projection.schema);
-        let builder = RollupBuilder::new(schema, self.segment.head.shards, limit, keep);
-        read_rollups(self, &fetched, builder)
+        let builder = FrameBuilder::new(schema, self.segment.head.shards, limit, keep);
+        read_frames(self, &fetched, builder)
     }
 }
 
@@ -71,12 +71,12 @@ fn read(plan: &ReadPlan, fetched: &FetchedRanges) -> Result<SegmentRows, Segment
     Ok(collector.finish())
 }
 
-/// Reads all planned row groups into rollups. Besides the rollups, it holds the rows of at most one row group in memory.
-fn read_rollups(
+/// Reads all planned row groups into frames. Besides the frames, it holds the rows of at most one row group in memory.
+fn read_frames(
     plan: &ReadPlan,
     fetched: &FetchedRanges,
-    mut builder: RollupBuilder<'_>,
-) -> Result<Vec<Bucket>, SegmentError> {
+    mut builder: FrameBuilder<'_>,
+) -> Result<Vec<Frame>, SegmentError> {
     let mut collector = RowCollector::new(plan, fetched)?;
     for group in &plan.groups {
         collector.read_facts(group)?;
@@ -214,7 +214,7 @@ impl<'a> RowCollector<'a> {
     }
 
     /// Adds the planned totals of a table, as rows without URL.
-    fn add_totals(&self, builder: &mut RollupBuilder<'_>) -> Result<(), SegmentError> {
+    fn add_totals(&self, builder: &mut FrameBuilder<'_>) -> Result<(), SegmentError> {
         let Some(table) = self.table() else { return Ok(()) };
         let plan = self.columns.plan;
         for &site in &plan.table_totals {

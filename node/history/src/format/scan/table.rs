@@ -7,7 +7,7 @@ use super::plan::{GroupPlan, ReadPlan, RowSpan, row_count, row_ranges};
 use super::read::{GroupMeasures, GroupRows, TextRows, narrow, retain};
 use super::verified_columns::VerifiedColumns;
 use crate::format::parquet::column::{read_integers, read_texts};
-use crate::format::table::columns::RawColumn;
+use crate::format::table::columns::TableColumn;
 use crate::format::table::index::{TableIndex, TotalsMessage};
 use crate::format::{FormatError, SegmentError};
 use prost::Message as _;
@@ -15,30 +15,30 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::hot_keys::salted_page;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::MeasuredEvents;
 use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::schema::Aggregate;
 use tidemark_model::data::sharding::{ShardId, page_hash};
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 
 /// Facts of a site in a bucket. The first shard of their flush stands for all of them.
-pub(crate) type TableFacts = (BucketStart, ShardId, SiteFacts);
+pub(crate) type FlushFacts = (BucketStart, ShardId, SiteFacts);
 
 /// Totals of a site: the bucket and first shard of each row, and the selected measures.
-pub(crate) type TableTotals = (Vec<(BucketStart, ShardId)>, Vec<MeasureColumn>);
+pub(crate) type SiteTotals = (Vec<(BucketStart, ShardId)>, Vec<MeasureColumn>);
 
-pub(crate) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<RawColumn> {
+pub(crate) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<TableColumn> {
     let mut columns = Vec::new();
     if index.only_bucket().is_none() {
-        columns.push(RawColumn::Origin);
+        columns.push(TableColumn::Origin);
     }
     if reads_urls(plan) {
-        columns.extend([RawColumn::Url, RawColumn::Salt]);
+        columns.extend([TableColumn::Url, TableColumn::Salt]);
     }
-    columns.extend(plan.projection.dimensions.iter().map(|&at| RawColumn::Dimension(at)));
+    columns.extend(plan.projection.dimensions.iter().map(|&at| TableColumn::Dimension(at)));
     columns.extend(measure_inputs(plan));
     columns
 }
@@ -48,14 +48,15 @@ fn reads_urls(plan: &ReadPlan) -> bool {
 }
 
 /// Returns the columns that the measures of a plan are computed from.
-fn measure_inputs(plan: &ReadPlan) -> Vec<RawColumn> {
+fn measure_inputs(plan: &ReadPlan) -> Vec<TableColumn> {
     let schema = &plan.segment.head.schema;
     let mut columns = Vec::new();
     for measure in plan.projection.measures.iter().flatten().map(|&at| &schema.measures()[at]) {
         let value = schema.values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value());
-        let visitor =
-            matches!(measure.aggregate, Aggregate::Unique | Aggregate::Active).then_some(RawColumn::Visitor);
-        for column in [Some(RawColumn::Kind), value.map(RawColumn::Value), visitor].into_iter().flatten() {
+        let visitor = matches!(measure.aggregate, Aggregate::Unique | Aggregate::Active)
+            .then_some(TableColumn::Visitor);
+        for column in [Some(TableColumn::Kind), value.map(TableColumn::Value), visitor].into_iter().flatten()
+        {
             if !columns.contains(&column) {
                 columns.push(column);
             }
@@ -72,7 +73,7 @@ pub(crate) struct TableReader<'a> {
 
 impl TableReader<'_> {
     /// Reads the selected facts of a site.
-    pub(crate) fn facts(&self, site: usize) -> Result<Vec<TableFacts>, SegmentError> {
+    pub(crate) fn facts(&self, site: usize) -> Result<Vec<FlushFacts>, SegmentError> {
         let bytes = self.columns.bytes(&self.index.sites[site].facts, "the facts of a site")?;
         let all = self.index.decode_facts(&bytes).map_err(|error| self.columns.unreadable(error))?;
         let all = all.into_iter().map(|(origin, facts)| {
@@ -83,7 +84,7 @@ impl TableReader<'_> {
     }
 
     /// Reads the totals of a site, of all times.
-    pub(crate) fn totals(&self, site: usize) -> Result<TableTotals, SegmentError> {
+    pub(crate) fn totals(&self, site: usize) -> Result<SiteTotals, SegmentError> {
         let malformed = || self.columns.unreadable("the totals of a site are malformed".into());
         let place = self.index.sites[site].totals.as_ref().ok_or_else(malformed)?;
         let bytes = self.columns.bytes(place, "the totals of a site")?;
@@ -136,7 +137,7 @@ impl TableReader<'_> {
         if let Some(bucket) = self.index.only_bucket() {
             return Ok(vec![bucket; row_count(spans)]);
         }
-        let origins = self.integers(group, RawColumn::Origin, spans)?.into_iter();
+        let origins = self.integers(group, TableColumn::Origin, spans)?.into_iter();
         let buckets =
             origins.map(|origin| Some(self.index.origins.get(usize::try_from(origin).ok()?)?.flush.0));
         buckets.collect::<Option<_>>().ok_or_else(|| self.columns.unreadable("an event has no origin".into()))
@@ -144,9 +145,9 @@ impl TableReader<'_> {
 
     /// Reads the URLs, and gives salted pages their names.
     fn pages(&self, group: usize, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
-        let mut pages = self.texts(group, RawColumn::Url, spans)?;
+        let mut pages = self.texts(group, TableColumn::Url, spans)?;
         let mut salted: HashMap<(u32, u64), u32> = HashMap::new();
-        for (page, salt) in pages.rows.iter_mut().zip(self.integers(group, RawColumn::Salt, spans)?) {
+        for (page, salt) in pages.rows.iter_mut().zip(self.integers(group, TableColumn::Salt, spans)?) {
             if let Some(salt) = salt.checked_sub(1) {
                 let name = || salted_page(pages.texts.text(*page), salt as u32);
                 let name = salted.get(&(*page, salt)).copied().ok_or_else(name);
@@ -178,7 +179,7 @@ impl TableReader<'_> {
 
     /// Reads a dimension. Values that are too long are not set, as in memory.
     fn dimension(&self, group: usize, at: usize, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
-        let mut values = self.texts(group, RawColumn::Dimension(at), spans)?;
+        let mut values = self.texts(group, TableColumn::Dimension(at), spans)?;
         if values.texts.iter().any(|text| text.len() > MAX_DIMENSION_BYTES) {
             for id in values.rows.iter_mut().filter(|id| values.texts.text(**id).len() > MAX_DIMENSION_BYTES)
             {
@@ -200,7 +201,7 @@ impl TableReader<'_> {
         let mut kinds = Dictionary::default();
         let unset = kinds.intern("");
         let ids = read_texts(
-            &self.columns.table_chunk(group, RawColumn::Kind)?,
+            &self.columns.table_chunk(group, TableColumn::Kind)?,
             &row_ranges(spans),
             &mut kinds,
             unset,
@@ -209,15 +210,15 @@ impl TableReader<'_> {
             MeasuredEvents::new(Arc::clone(&plan.segment.head.schema), kinds, &self.checked(ids, spans)?);
         for column in inputs {
             match column {
-                RawColumn::Visitor => events.set_visitors(self.integers(group, column, spans)?),
-                RawColumn::Value(at) => events.set_value(at, self.integers(group, column, spans)?),
+                TableColumn::Visitor => events.set_visitors(self.integers(group, column, spans)?),
+                TableColumn::Value(at) => events.set_value(at, self.integers(group, column, spans)?),
                 _ => {}
             }
         }
         Ok(GroupMeasures::Events(Box::new(events)))
     }
 
-    fn texts(&self, group: usize, column: RawColumn, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
+    fn texts(&self, group: usize, column: TableColumn, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
         let mut texts = TextRows::unset(0);
         let rows =
             read_texts(&self.columns.table_chunk(group, column)?, &row_ranges(spans), &mut texts.texts, 0);
@@ -225,8 +226,13 @@ impl TableReader<'_> {
         Ok(texts)
     }
 
-    /// Reads integers in the form that [`RawColumn::in_memory`] gives them.
-    fn integers(&self, group: usize, column: RawColumn, spans: &[RowSpan]) -> Result<Vec<u64>, SegmentError> {
+    /// Reads integers in the form that [`TableColumn::in_memory`] gives them.
+    fn integers(
+        &self,
+        group: usize,
+        column: TableColumn,
+        spans: &[RowSpan],
+    ) -> Result<Vec<u64>, SegmentError> {
         let chunk = self.columns.table_chunk(group, column)?;
         let mut values = Vec::new();
         let outcome = read_integers(&chunk, column.width(), &row_ranges(spans), |value| {

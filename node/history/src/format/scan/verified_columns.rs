@@ -9,7 +9,7 @@ use crate::format::parquet::chunk_location::ChunkLocation;
 use crate::format::parquet::column::read_integers;
 use crate::format::parquet::page::Unpacker;
 use crate::format::rows::layout::ColumnKind;
-use crate::format::table::columns::RawColumn;
+use crate::format::table::columns::TableColumn;
 use crate::format::{FetchedRanges, FormatError, SegmentError};
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -38,7 +38,7 @@ impl<'a> VerifiedColumns<'a> {
     }
 
     /// Like [`chunk`](Self::chunk), for a table.
-    pub(crate) fn table_chunk(&self, group: usize, column: RawColumn) -> Result<Chunk, SegmentError> {
+    pub(crate) fn table_chunk(&self, group: usize, column: TableColumn) -> Result<Chunk, SegmentError> {
         let located = self.plan.segment.table().and_then(|table| Some((table, table.position(column)?)));
         let (table, at) = located.ok_or_else(|| self.unreadable("a column is missing".into()))?;
         self.chunk_at(group, at, &table.columns[at].0, column.types().2)

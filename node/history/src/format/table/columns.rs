@@ -42,7 +42,7 @@ use tidemark_proto::v1;
 /// Content of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the head of the module describes the columns")]
-pub enum RawColumn {
+pub enum TableColumn {
     Time,
     Site,
     Url,
@@ -66,10 +66,10 @@ pub enum RawColumn {
 }
 
 /// Columns with their names, in the order of the file.
-pub type RawColumns = Vec<(String, RawColumn)>;
+pub type TableColumns = Vec<(String, TableColumn)>;
 
 /// Returns the columns of a schema. Readers compute them again.
-pub fn columns_of(schema: &Schema, has_properties: bool) -> RawColumns {
+pub fn columns_of(schema: &Schema, has_properties: bool) -> TableColumns {
     let mut taken: HashSet<String> = schema.dimensions().iter().cloned().collect();
     let mut free = |name: &str| {
         let mut name = name.to_owned();
@@ -79,34 +79,34 @@ pub fn columns_of(schema: &Schema, has_properties: bool) -> RawColumns {
         name
     };
     let first = [
-        ("time", RawColumn::Time),
-        ("site", RawColumn::Site),
-        ("url", RawColumn::Url),
-        ("kind", RawColumn::Kind),
-        ("visitor", RawColumn::Visitor),
+        ("time", TableColumn::Time),
+        ("site", TableColumn::Site),
+        ("url", TableColumn::Url),
+        ("kind", TableColumn::Kind),
+        ("visitor", TableColumn::Visitor),
     ];
     let last = [
-        ("more", RawColumn::More),
-        ("properties", RawColumn::Properties),
-        ("salt", RawColumn::Salt),
-        ("producer", RawColumn::Producer),
-        ("shard", RawColumn::Shard),
-        ("seq", RawColumn::Seq),
-        ("sealed_at", RawColumn::SealedAt),
+        ("more", TableColumn::More),
+        ("properties", TableColumn::Properties),
+        ("salt", TableColumn::Salt),
+        ("producer", TableColumn::Producer),
+        ("shard", TableColumn::Shard),
+        ("seq", TableColumn::Seq),
+        ("sealed_at", TableColumn::SealedAt),
     ];
-    let mut columns: Vec<(String, RawColumn)> = first.map(|(name, column)| (free(name), column)).into();
+    let mut columns: Vec<(String, TableColumn)> = first.map(|(name, column)| (free(name), column)).into();
     let dimensions = schema.dimensions().iter().enumerate();
-    columns.extend(dimensions.map(|(at, name)| (name.clone(), RawColumn::Dimension(at))));
+    columns.extend(dimensions.map(|(at, name)| (name.clone(), TableColumn::Dimension(at))));
     let values = schema.values().iter().enumerate();
-    columns.extend(values.map(|(at, name)| (free(name), RawColumn::Value(at))));
-    let last = last.into_iter().filter(|(_, column)| has_properties || *column != RawColumn::Properties);
+    columns.extend(values.map(|(at, name)| (free(name), TableColumn::Value(at))));
+    let last = last.into_iter().filter(|(_, column)| has_properties || *column != TableColumn::Properties);
     columns.extend(last.map(|(name, column)| (free(name), column)));
     columns
 }
 
-pub(crate) fn table_columns_of(schema: &Schema, has_properties: bool) -> RawColumns {
+pub(crate) fn table_columns_of(schema: &Schema, has_properties: bool) -> TableColumns {
     let mut columns = columns_of(schema, has_properties);
-    for (name, column) in [("position", RawColumn::Position), ("origin", RawColumn::Origin)] {
+    for (name, column) in [("position", TableColumn::Position), ("origin", TableColumn::Origin)] {
         let mut name = name.to_owned();
         while columns.iter().any(|(taken, _)| *taken == name) {
             name.push('_');
@@ -116,7 +116,7 @@ pub(crate) fn table_columns_of(schema: &Schema, has_properties: bool) -> RawColu
     columns
 }
 
-impl RawColumn {
+impl TableColumn {
     /// Returns the size of an integer of this column in bytes.
     pub(crate) fn width(self) -> usize {
         if self.types().0 == Physical::INT32 { 4 } else { 8 }
@@ -148,7 +148,7 @@ impl RawColumn {
     }
 }
 
-pub(crate) fn parquet_schema(columns: &[(String, RawColumn)]) -> Result<TypePtr, ParquetError> {
+pub(crate) fn parquet_schema(columns: &[(String, TableColumn)]) -> Result<TypePtr, ParquetError> {
     let fields = columns.iter().map(|(name, column)| {
         let (physical, logical, is_nullable) = column.types();
         let repetition = if is_nullable { Repetition::OPTIONAL } else { Repetition::REQUIRED };
@@ -204,7 +204,7 @@ impl EventIds {
 /// Returns a column of these events.
 pub fn values_of<'a>(
     table: &'a EventTable,
-    column: RawColumn,
+    column: TableColumn,
     ids: &'a EventIds,
     events: &[u32],
 ) -> ColumnValues<'a> {
@@ -229,26 +229,28 @@ pub fn values_of<'a>(
         required(Values::Integers(blocks().map(|at| value(&table.blocks[at])).collect()))
     };
     match column {
-        RawColumn::Time => {
+        TableColumn::Time => {
             required(Values::Integers(events.iter().map(|&at| table.time_ms[at as usize] as u64).collect()))
         }
-        RawColumn::Site => texts(&table.site),
-        RawColumn::Url => texts(&table.url),
-        RawColumn::Kind => optional_texts(&table.kind),
-        RawColumn::Dimension(at) => optional_texts(&table.dimensions[at]),
-        RawColumn::More => optional_texts(&table.more),
-        RawColumn::Properties => optional_texts(&table.properties),
-        RawColumn::Visitor => optional_numbers(&table.visitor, 0),
-        RawColumn::Value(at) => optional_numbers(&table.values[at], 1),
-        RawColumn::Salt => optional_numbers(&table.salt, 1),
-        RawColumn::Position => optional_numbers(&ids.position, 1),
-        RawColumn::Producer => {
+        TableColumn::Site => texts(&table.site),
+        TableColumn::Url => texts(&table.url),
+        TableColumn::Kind => optional_texts(&table.kind),
+        TableColumn::Dimension(at) => optional_texts(&table.dimensions[at]),
+        TableColumn::More => optional_texts(&table.more),
+        TableColumn::Properties => optional_texts(&table.properties),
+        TableColumn::Visitor => optional_numbers(&table.visitor, 0),
+        TableColumn::Value(at) => optional_numbers(&table.values[at], 1),
+        TableColumn::Salt => optional_numbers(&table.salt, 1),
+        TableColumn::Position => optional_numbers(&ids.position, 1),
+        TableColumn::Producer => {
             required(Values::Texts(&ids.producers, blocks().map(|at| ids.producer[at]).collect()))
         }
-        RawColumn::Origin => required(Values::Integers(blocks().map(|at| ids.origins[at].into()).collect())),
-        RawColumn::Shard => of_blocks(|block| block.shard.into()),
-        RawColumn::Seq => of_blocks(|block| block.seq),
-        RawColumn::SealedAt => of_blocks(|block| block.sealed_at_ms as u64),
+        TableColumn::Origin => {
+            required(Values::Integers(blocks().map(|at| ids.origins[at].into()).collect()))
+        }
+        TableColumn::Shard => of_blocks(|block| block.shard.into()),
+        TableColumn::Seq => of_blocks(|block| block.seq),
+        TableColumn::SealedAt => of_blocks(|block| block.sealed_at_ms as u64),
     }
 }
 
@@ -300,14 +302,14 @@ pub(crate) fn decode_rejected(mut rest: Bytes) -> Result<Vec<TableBlock>, Format
 }
 
 /// Returns the schema of a raw segment or a table, and its columns.
-pub(crate) fn read_columns(metadata: &ParquetMetaData) -> Result<(IndexHead, RawColumns), FormatError> {
+pub(crate) fn read_columns(metadata: &ParquetMetaData) -> Result<(IndexHead, TableColumns), FormatError> {
     let (head, _) = index::from_text(value_of(metadata, index::KEY).ok_or("it has no index of Tidemark")?)?;
     let columns = find_columns(metadata, &head.schema)?;
     Ok((head, columns))
 }
 
 /// Returns the columns of a raw segment or a table with this schema.
-pub(crate) fn find_columns(metadata: &ParquetMetaData, schema: &Schema) -> Result<RawColumns, FormatError> {
+pub(crate) fn find_columns(metadata: &ParquetMetaData, schema: &Schema) -> Result<TableColumns, FormatError> {
     let columns_of = if TableIndex::is_in(metadata) { table_columns_of } else { columns_of };
     let descriptors = metadata.file_metadata().schema_descr().columns();
     let columns = columns_of(schema, descriptors.len() > columns_of(schema, false).len());

@@ -3,7 +3,7 @@
 //! Owns: reading all columns of some rows.
 //! Does not own: the columns (`raw_table`), the order of a table's blocks (`table`).
 
-use super::columns::{RawColumn, RawColumns};
+use super::columns::{TableColumn, TableColumns};
 use crate::format::FormatError;
 use crate::format::parquet::column::{read_integers, read_texts};
 use crate::format::parquet::file::chunk_of;
@@ -17,7 +17,7 @@ use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event_table::{EventTable, TableBlock};
 use tidemark_model::data::schema::Schema;
 
-/// Rows of one or more row groups. Integers have the form of [`RawColumn::in_memory`].
+/// Rows of one or more row groups. Integers have the form of [`TableColumn::in_memory`].
 #[derive(Default)]
 pub(crate) struct FlatEvents {
     /// The events, without texts and blocks.
@@ -50,7 +50,7 @@ impl FlatEvents {
     pub(crate) fn read_all(
         &mut self,
         group: &RowGroupMetaData,
-        columns: &RawColumns,
+        columns: &TableColumns,
         body: &Bytes,
     ) -> Result<(), FormatError> {
         let all = 0..u32::try_from(group.num_rows()).map_err(|_| "a row group has too many rows")?;
@@ -61,7 +61,7 @@ impl FlatEvents {
     pub(crate) fn read(
         &mut self,
         group: &RowGroupMetaData,
-        columns: &RawColumns,
+        columns: &TableColumns,
         body: &Bytes,
         wanted: &[Range<u32>],
     ) -> Result<(), FormatError> {
@@ -94,16 +94,16 @@ impl FlatEvents {
     }
 
     /// Appends texts after `before` rows. Returns their number.
-    fn add_texts(&mut self, column: RawColumn, ids: Vec<u32>, before: usize) -> usize {
+    fn add_texts(&mut self, column: TableColumn, ids: Vec<u32>, before: usize) -> usize {
         let table = &mut self.table;
         let all = match column {
-            RawColumn::Site => &mut table.site,
-            RawColumn::Url => &mut table.url,
-            RawColumn::Kind => &mut table.kind,
-            RawColumn::Dimension(_) if ids.iter().all(|&id| id == 0) => return ids.len(),
-            RawColumn::Dimension(at) => &mut table.dimensions[at],
-            RawColumn::More => &mut table.more,
-            RawColumn::Properties => &mut table.properties,
+            TableColumn::Site => &mut table.site,
+            TableColumn::Url => &mut table.url,
+            TableColumn::Kind => &mut table.kind,
+            TableColumn::Dimension(_) if ids.iter().all(|&id| id == 0) => return ids.len(),
+            TableColumn::Dimension(at) => &mut table.dimensions[at],
+            TableColumn::More => &mut table.more,
+            TableColumn::Properties => &mut table.properties,
             _ => &mut self.producers,
         };
         all.resize(before, 0);
@@ -112,21 +112,21 @@ impl FlatEvents {
     }
 
     /// Appends numbers after `before` rows. Returns their number.
-    fn add_numbers(&mut self, column: RawColumn, values: Vec<u64>, before: usize) -> usize {
+    fn add_numbers(&mut self, column: TableColumn, values: Vec<u64>, before: usize) -> usize {
         let table = &mut self.table;
         let all = match column {
-            RawColumn::Time => {
+            TableColumn::Time => {
                 table.time_ms.extend(values.iter().map(|&time| time as i64));
                 return values.len();
             }
-            RawColumn::Visitor => &mut table.visitor,
-            RawColumn::Value(_) if values.iter().all(|&value| value == 0) => return values.len(),
-            RawColumn::Value(at) => &mut table.values[at],
-            RawColumn::Salt => &mut table.salt,
-            RawColumn::Shard => &mut self.shards,
-            RawColumn::Seq => &mut self.seqs,
-            RawColumn::Position => &mut self.positions,
-            RawColumn::Origin => &mut self.origins,
+            TableColumn::Visitor => &mut table.visitor,
+            TableColumn::Value(_) if values.iter().all(|&value| value == 0) => return values.len(),
+            TableColumn::Value(at) => &mut table.values[at],
+            TableColumn::Salt => &mut table.salt,
+            TableColumn::Shard => &mut self.shards,
+            TableColumn::Seq => &mut self.seqs,
+            TableColumn::Position => &mut self.positions,
+            TableColumn::Origin => &mut self.origins,
             _ => &mut self.sealed,
         };
         all.resize(before, 0);

@@ -1,10 +1,10 @@
 //! Index of a table, and the parts of the file that it points to.
 //!
 //! Owns: their messages, and validating them.
-//! Does not own: the index of row groups, which rollup segments have as well (`format::scan::index`).
+//! Does not own: the index of row groups, which row segments have as well (`format::scan::index`).
 
 use super::FlushId;
-use super::columns::{RawColumn, RawColumns};
+use super::columns::{TableColumn, TableColumns};
 use crate::format::FormatError;
 use crate::format::parquet::chunk_location::ChunkLocation;
 use crate::format::parquet::file::value_of;
@@ -15,8 +15,8 @@ use parquet::file::metadata::ParquetMetaData;
 use prost::Message;
 use std::collections::BTreeMap;
 use tidemark_model::data::checksum::EventsChecksum;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
@@ -114,7 +114,7 @@ pub(crate) struct RejectedMessage {
 /// Validated index of a table.
 #[derive(Debug)]
 pub(crate) struct TableIndex {
-    pub(crate) columns: RawColumns,
+    pub(crate) columns: TableColumns,
     pub(crate) origins: Vec<IndexedOrigin>,
     /// Ascending by name.
     pub(crate) sites: Vec<IndexedSite>,
@@ -195,7 +195,7 @@ impl TableIndex {
     /// Reads the index of a table with these columns, and checks it against the commit.
     pub(crate) fn read(
         metadata: &ParquetMetaData,
-        columns: RawColumns,
+        columns: TableColumns,
         segment: &v1::Segment,
         shards: ShardCount,
     ) -> Result<Self, FormatError> {
@@ -231,7 +231,7 @@ impl TableIndex {
         Ok(index)
     }
 
-    pub(crate) fn position(&self, column: RawColumn) -> Option<usize> {
+    pub(crate) fn position(&self, column: TableColumn) -> Option<usize> {
         self.columns.iter().position(|(_, candidate)| *candidate == column)
     }
 

@@ -6,12 +6,14 @@
 //! The facts of each site, the totals of large sites, and rejected events follow the last row group, where other programs do not see them.
 
 pub mod columns;
+mod copy;
 pub(crate) mod flat_events;
 pub(crate) mod index;
 mod read;
 mod search;
 mod write;
 
+pub(crate) use copy::VerifiedFlushes;
 pub use read::{read_raw, read_table};
 pub use search::{RawSearch, search_raw};
 pub use write::TableWriter;
@@ -38,7 +40,7 @@ pub type FlushId = (BucketStart, u64);
 
 /// Part of a table that one flush has committed.
 #[derive(Clone, Debug)]
-struct TableOrigin {
+struct Origin {
     flush: FlushId,
     /// Number of its blocks. They follow those of the previous origin.
     blocks: usize,
@@ -54,7 +56,7 @@ pub struct StoredTable {
     shards: ShardCount,
     /// Events in the order of their blocks.
     events: EventTable,
-    origins: Vec<TableOrigin>,
+    origins: Vec<Origin>,
     /// Positions of the events that count, but are never shown.
     forgotten: BTreeSet<usize>,
 }
@@ -202,7 +204,7 @@ impl StoredTable {
     fn event_ranges(&self) -> Vec<Range<usize>> {
         let mut blocks = self.events.blocks.iter();
         let mut end = 0;
-        let mut next = |origin: &TableOrigin| {
+        let mut next = |origin: &Origin| {
             let start = end;
             end += blocks.by_ref().take(origin.blocks).map(|block| block.events as usize).sum::<usize>();
             start..end

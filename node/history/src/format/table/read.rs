@@ -6,9 +6,9 @@
 use super::columns::{decode_rejected, read_columns};
 use super::flat_events::FlatEvents;
 use super::index::{RejectedMessage, TableIndex};
-use super::{StoredTable, TableOrigin, is_table};
+use super::{Origin, StoredTable, is_table};
 use crate::format::parquet::chunk_location::ChunkLocation;
-use crate::format::parquet::file::open_raw;
+use crate::format::parquet::file::open_file;
 use crate::format::{FormatError, SegmentError};
 use crate::legacy::raw_v1::read_blocks;
 use bytes::Bytes;
@@ -26,7 +26,7 @@ const NO_ROW: u32 = u32::MAX;
 /// # Errors
 /// If the bytes differ from the committed ones, or are invalid.
 pub fn read_table(segment: &v1::Segment, bytes: &Bytes) -> Result<StoredTable, SegmentError> {
-    let (metadata, body) = open_raw(segment, bytes)?;
+    let (metadata, body) = open_file(segment, bytes)?;
     read(segment, &metadata, &body).map_err(|error| error.unreadable(&segment.path))
 }
 
@@ -39,7 +39,7 @@ pub fn read_raw(segment: &v1::Segment, bytes: &Bytes) -> Result<Vec<v1::Block>, 
     if is_table(segment) {
         return read_table(segment, bytes)?.into_visible_blocks().map_err(|error| error.unreadable(path));
     }
-    let (metadata, body) = open_raw(segment, bytes)?;
+    let (metadata, body) = open_file(segment, bytes)?;
     let blocks = read_blocks(&metadata, &body).and_then(|blocks| {
         if blocks.len() as u64 != segment.rows {
             return Err(
@@ -126,14 +126,14 @@ fn add_rejected(blocks: &mut Vec<OriginBlock>, index: &TableIndex, body: &Bytes)
 }
 
 /// Returns the origins, without blocks.
-fn origins_of(index: &TableIndex, body: &Bytes) -> Result<Vec<TableOrigin>, FormatError> {
-    let origins = index.origins.iter().map(|origin| TableOrigin {
+fn origins_of(index: &TableIndex, body: &Bytes) -> Result<Vec<Origin>, FormatError> {
+    let origins = index.origins.iter().map(|origin| Origin {
         flush: origin.flush,
         blocks: 0,
         checksum: origin.checksum,
         duplicates: BTreeMap::new(),
     });
-    let mut origins: Vec<TableOrigin> = origins.collect();
+    let mut origins: Vec<Origin> = origins.collect();
     for site in &index.sites {
         for (origin, facts) in index.decode_facts(bytes_at(body, &site.facts))? {
             if facts.duplicate > 0 {

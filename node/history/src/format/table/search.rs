@@ -6,13 +6,13 @@
 //! A search reads the most selective column first, and of the next columns only the rows that are left. All columns are read only for the
 //! events that are returned.
 
-use super::columns::{RawColumn, RawColumns, read_columns};
+use super::columns::{TableColumn, TableColumns, read_columns};
 use super::flat_events::{FlatEvents, parse_producer};
 use super::index::TableIndex;
 use super::{FlushId, is_table};
 use crate::format::parquet::chunk::Chunk;
 use crate::format::parquet::column::{read_integers, read_texts};
-use crate::format::parquet::file::{chunk_of, open_raw};
+use crate::format::parquet::file::{chunk_of, open_file};
 use crate::format::parquet::page::Unpacker;
 use crate::format::{FormatError, SegmentError};
 use crate::legacy::raw_v1::read_blocks;
@@ -61,7 +61,7 @@ pub fn search_raw(
     search: RawSearch<'_>,
     newest: &mut NewestEvents<v1::StoredEvent>,
 ) -> Result<(), SegmentError> {
-    let (metadata, body) = open_raw(segment, bytes)?;
+    let (metadata, body) = open_file(segment, bytes)?;
     let searched = if has_event_columns(&metadata) {
         search.search_columns(segment, &metadata, &body, newest)
     } else {
@@ -153,7 +153,7 @@ impl RawSearch<'_> {
     fn read_events(
         &self,
         group: &RowGroupMetaData,
-        (schema, columns): (&Schema, &RawColumns),
+        (schema, columns): (&Schema, &TableColumns),
         body: &Bytes,
         rows: &BTreeMap<u32, (EventCursor, SearchedFlush)>,
         newest: &mut NewestEvents<v1::StoredEvent>,
@@ -179,7 +179,7 @@ impl RawSearch<'_> {
 struct GroupSearch<'a> {
     of: RawSearch<'a>,
     group: &'a RowGroupMetaData,
-    columns: &'a [(String, RawColumn)],
+    columns: &'a [(String, TableColumn)],
     /// By origin: its flush, if that is searched.
     origins: &'a [Option<SearchedFlush>],
     body: &'a Bytes,
@@ -202,13 +202,17 @@ impl GroupSearch<'_> {
             return Ok(());
         }
         let mut producers = Dictionary::default();
-        let producer_ids =
-            read_texts(&self.chunk(RawColumn::Producer)?, &ranges(rows.iter().copied()), &mut producers, 0)?;
+        let producer_ids = read_texts(
+            &self.chunk(TableColumn::Producer)?,
+            &ranges(rows.iter().copied()),
+            &mut producers,
+            0,
+        )?;
         let producers: Vec<ProducerId> = producers.iter().map(parse_producer).collect::<Result<_, _>>()?;
-        let seqs = self.integers(RawColumn::Seq, &rows)?;
-        let shards = self.integers(RawColumn::Shard, &rows)?;
-        let (positions, origins) = if self.position(RawColumn::Origin).is_some() {
-            (self.integers(RawColumn::Position, &rows)?, self.integers(RawColumn::Origin, &rows)?)
+        let seqs = self.integers(TableColumn::Seq, &rows)?;
+        let shards = self.integers(TableColumn::Shard, &rows)?;
+        let (positions, origins) = if self.position(TableColumn::Origin).is_some() {
+            (self.integers(TableColumn::Position, &rows)?, self.integers(TableColumn::Origin, &rows)?)
         } else {
             (self.positions_in_blocks(&rows)?, vec![0; rows.len()])
         };
@@ -239,13 +243,13 @@ impl GroupSearch<'_> {
     fn positions_in_blocks(&self, rows: &[u32]) -> Result<Vec<u64>, FormatError> {
         let all: Vec<u32> = (0..rows.last().map_or(0, |last| last + 1)).collect();
         let producers = read_texts(
-            &self.chunk(RawColumn::Producer)?,
+            &self.chunk(TableColumn::Producer)?,
             &ranges(all.iter().copied()),
             &mut Dictionary::default(),
             0,
         )?;
-        let seqs = self.integers(RawColumn::Seq, &all)?;
-        let shards = self.integers(RawColumn::Shard, &all)?;
+        let seqs = self.integers(TableColumn::Seq, &all)?;
+        let shards = self.integers(TableColumn::Shard, &all)?;
         let block_of = |row: usize| (producers.get(row), shards[row], seqs[row]);
         let mut positions = vec![1; all.len()];
         for row in (1..all.len()).filter(|&row| block_of(row - 1) == block_of(row)) {
@@ -257,11 +261,11 @@ impl GroupSearch<'_> {
     /// Returns whether the statistics allow a matching event.
     fn may_match(&self) -> bool {
         let EventSearch { from, to, site, .. } = self.of.search;
-        let times = match self.statistics(RawColumn::Time) {
+        let times = match self.statistics(TableColumn::Time) {
             Some(Statistics::Int64(statistics)) => statistics.min_opt().zip(statistics.max_opt()),
             _ => None,
         };
-        let sites = match self.statistics(RawColumn::Site) {
+        let sites = match self.statistics(TableColumn::Site) {
             Some(Statistics::ByteArray(statistics)) => statistics.min_opt().zip(statistics.max_opt()),
             _ => None,
         };
@@ -282,29 +286,31 @@ impl GroupSearch<'_> {
         let search = self.of.search;
         let mut rows: Vec<u32> = (0..self.len()?).collect();
         if !search.visitors.is_empty() {
-            let visitors = self.integers(RawColumn::Visitor, &rows)?;
+            let visitors = self.integers(TableColumn::Visitor, &rows)?;
             retain(&mut rows, |at| search.has_visitor(visitors[at]));
         }
         if let SiteSelection::One(name) = &search.site {
-            self.retain_texts(RawColumn::Site, &mut rows, |site| is_same_site(site, name))?;
+            self.retain_texts(TableColumn::Site, &mut rows, |site| is_same_site(site, name))?;
         }
         for (field, predicate) in &search.filters {
             match field {
                 EventField::Kind => {
-                    self.retain_texts(RawColumn::Kind, &mut rows, |kind| predicate.passes(kind))?;
+                    self.retain_texts(TableColumn::Kind, &mut rows, |kind| predicate.passes(kind))?;
                 }
                 EventField::Query(Field::Site) => {
-                    self.retain_texts(RawColumn::Site, &mut rows, |site| predicate.passes(&site_name(site)))?;
+                    self.retain_texts(TableColumn::Site, &mut rows, |site| {
+                        predicate.passes(&site_name(site))
+                    })?;
                 }
                 EventField::Query(Field::Url) => {
-                    self.retain_passing(RawColumn::Url, &mut rows, predicate, |url| url_of(url).into())?;
+                    self.retain_passing(TableColumn::Url, &mut rows, predicate, |url| url_of(url).into())?;
                 }
                 EventField::Query(Field::Dimension(name)) => {
                     self.retain_dimension(name, predicate, &mut rows)?;
                 }
             }
         }
-        let mut times = self.integers(RawColumn::Time, &rows)?.into_iter().map(|time| time as i64);
+        let mut times = self.integers(TableColumn::Time, &rows)?.into_iter().map(|time| time as i64);
         let matches: Vec<(u32, i64)> =
             rows.into_iter().zip(&mut times).filter(|&(_, time)| search.has_time(time)).collect();
         Ok(matches.into_iter().unzip())
@@ -316,12 +322,13 @@ impl GroupSearch<'_> {
         predicate: &Predicate,
         rows: &mut Vec<u32>,
     ) -> Result<(), FormatError> {
-        let is_column =
-            |column: &&(String, RawColumn)| column.0 == name && matches!(column.1, RawColumn::Dimension(_));
+        let is_column = |column: &&(String, TableColumn)| {
+            column.0 == name && matches!(column.1, TableColumn::Dimension(_))
+        };
         match self.columns.iter().find(is_column) {
             Some(&(_, column)) => self.retain_passing(column, rows, predicate, |text| text.into()),
             // The schema had no such dimension when the segment was written.
-            None => self.retain_passing(RawColumn::More, rows, predicate, |more| {
+            None => self.retain_passing(TableColumn::More, rows, predicate, |more| {
                 let more: Value = serde_json::from_str(more).unwrap_or_default();
                 more["dimensions"][name].as_str().unwrap_or_default().to_owned().into()
             }),
@@ -331,7 +338,7 @@ impl GroupSearch<'_> {
     /// Removes the rows that fail a condition. `value` returns the tested value from the text of the column.
     fn retain_passing(
         &self,
-        column: RawColumn,
+        column: TableColumn,
         rows: &mut Vec<u32>,
         predicate: &Predicate,
         value: impl Fn(&str) -> Cow<'_, str>,
@@ -339,14 +346,14 @@ impl GroupSearch<'_> {
         if !predicate.depends_on_site() || rows.is_empty() {
             return self.retain_texts(column, rows, |text| predicate.passes(&value(text)));
         }
-        let (sites, site_ids) = self.texts(RawColumn::Site, rows)?;
+        let (sites, site_ids) = self.texts(TableColumn::Site, rows)?;
         let (texts, ids) = self.texts(column, rows)?;
         retain(rows, |at| predicate.passes_on(sites.get(site_ids[at]), &value(texts.get(ids[at]))));
         Ok(())
     }
 
     /// Returns the distinct texts of these rows, and the id of each row's text.
-    fn texts(&self, column: RawColumn, rows: &[u32]) -> Result<(Dictionary, Vec<u32>), FormatError> {
+    fn texts(&self, column: TableColumn, rows: &[u32]) -> Result<(Dictionary, Vec<u32>), FormatError> {
         let mut texts = Dictionary::default();
         texts.intern("");
         let ids = read_texts(&self.chunk(column)?, &ranges(rows.iter().copied()), &mut texts, 0)?;
@@ -356,7 +363,7 @@ impl GroupSearch<'_> {
     /// Removes the rows whose text fails the test. A missing text is an empty one.
     fn retain_texts(
         &self,
-        column: RawColumn,
+        column: TableColumn,
         rows: &mut Vec<u32>,
         passes: impl Fn(&str) -> bool,
     ) -> Result<(), FormatError> {
@@ -369,7 +376,7 @@ impl GroupSearch<'_> {
         Ok(())
     }
 
-    fn integers(&self, column: RawColumn, rows: &[u32]) -> Result<Vec<u64>, FormatError> {
+    fn integers(&self, column: TableColumn, rows: &[u32]) -> Result<Vec<u64>, FormatError> {
         let mut values = Vec::with_capacity(rows.len());
         if !rows.is_empty() {
             let wanted = ranges(rows.iter().copied());
@@ -384,15 +391,15 @@ impl GroupSearch<'_> {
         Ok(u32::try_from(self.group.num_rows()).map_err(|_| "a row group has too many rows")?)
     }
 
-    fn position(&self, column: RawColumn) -> Option<usize> {
+    fn position(&self, column: TableColumn) -> Option<usize> {
         self.columns.iter().position(|(_, candidate)| *candidate == column)
     }
 
-    fn statistics(&self, column: RawColumn) -> Option<&Statistics> {
+    fn statistics(&self, column: TableColumn) -> Option<&Statistics> {
         self.group.column(self.position(column)?).statistics()
     }
 
-    fn chunk(&self, column: RawColumn) -> Result<Chunk, FormatError> {
+    fn chunk(&self, column: TableColumn) -> Result<Chunk, FormatError> {
         let at = self.position(column).ok_or("it lacks a column")?;
         chunk_of(self.group, at, self.body, &self.unpacker)
     }

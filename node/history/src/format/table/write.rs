@@ -3,12 +3,12 @@
 //! Owns: the order of the events, row groups, facts and totals.
 //! Does not own: the values of the columns (`raw_table`), their encoding (`chunk_writer`), the messages of the index (`index`).
 
-use super::columns::{EventIds, RawColumn, encode_rejected, parquet_schema, table_columns_of, values_of};
+use super::columns::{EventIds, TableColumn, encode_rejected, parquet_schema, table_columns_of, values_of};
 use super::index::{
     self, FactsMessage, IndexMessage, OriginMessage, PlaceMessage, RejectedMessage, SiteMessage,
     TotalsMessage,
 };
-use super::{FlushId, StoredTable, TableOrigin};
+use super::{FlushId, Origin, StoredTable};
 use crate::format::parquet::chunk_writer::{ChunkIndex, ChunkWriter};
 use crate::format::parquet::file::{base_properties, checksums};
 use crate::format::scan::index::{self as group_index, shard_runs};
@@ -23,11 +23,11 @@ use tidemark_model::data::checksum::EventsChecksum;
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::GRACE;
 use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::rows::{MeasuredEvents, order_by};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::slice::BlockPart;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BUCKET_SECONDS, EventTime};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
@@ -35,7 +35,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Average number of a site's events per flush from which it gets totals. The sketches of fewer events are nearly as large as their columns.
 const TOTALS_FROM_EVENTS: usize = 16_384;
 
-type TableFile = SerializedFileWriter<Vec<u8>>;
+type ParquetWriter = SerializedFileWriter<Vec<u8>>;
 
 /// Writer of a table. It holds all events in memory, with about 100 bytes each.
 #[derive(Debug)]
@@ -43,11 +43,21 @@ pub struct TableWriter {
     schema: Arc<Schema>,
     shards: ShardCount,
     events: EventTableBuilder,
-    origins: Vec<TableOrigin>,
+    origins: Vec<Origin>,
     forgotten: BTreeSet<usize>,
 }
 
 impl TableWriter {
+    pub(crate) fn new(schema: &Arc<Schema>, shards: ShardCount) -> Self {
+        Self {
+            schema: Arc::clone(schema),
+            shards,
+            events: EventTableBuilder::new(Arc::clone(schema)),
+            origins: Vec::new(),
+            forgotten: BTreeSet::new(),
+        }
+    }
+
     /// Creates a writer for the blocks of a flush, with its repeated events by site.
     pub fn of_flush(
         schema: &Arc<Schema>,
@@ -55,26 +65,25 @@ impl TableWriter {
         flush: FlushId,
         duplicates: BTreeMap<String, u64>,
     ) -> Self {
-        Self {
-            schema: Arc::clone(schema),
-            shards,
-            events: EventTableBuilder::new(Arc::clone(schema)),
-            origins: vec![TableOrigin { flush, blocks: 0, checksum: EventsChecksum::default(), duplicates }],
-            forgotten: BTreeSet::new(),
-        }
+        let mut writer = Self::new(schema, shards);
+        writer.begin_flush(flush, duplicates);
+        writer
     }
 
     /// Creates a writer with the events of a table.
     pub fn of_table(table: StoredTable) -> Self {
-        let mut writer = Self {
-            schema: Arc::clone(&table.schema),
-            shards: table.shards,
-            events: EventTableBuilder::new(Arc::clone(&table.schema)),
-            origins: Vec::new(),
-            forgotten: BTreeSet::new(),
-        };
+        let mut writer = Self::new(&table.schema, table.shards);
         writer.append(table);
         writer
+    }
+
+    /// Begins the flush that the following blocks belong to, with its repeated events by site.
+    pub(crate) fn begin_flush(&mut self, flush: FlushId, duplicates: BTreeMap<String, u64>) {
+        self.origins.push(Origin { flush, blocks: 0, checksum: EventsChecksum::default(), duplicates });
+    }
+
+    pub(crate) fn flushes(&self) -> BTreeSet<FlushId> {
+        self.origins.iter().map(|origin| origin.flush).collect()
     }
 
     /// Adds the part of a block that belongs to the bucket of the flush. Returns the checksum of its events.
@@ -119,20 +128,20 @@ impl TableWriter {
             return Err(WriteError::Rows("a flush has no blocks"));
         }
         let Self { schema, shards, mut events, origins, forgotten } = self;
-        SortedTable::of(&StoredTable { schema, shards, events: events.take(), origins, forgotten })
+        SortedEvents::of(&StoredTable { schema, shards, events: events.take(), origins, forgotten })
             .write(group_rows)
     }
 }
 
 /// Table with the order of its rows.
-struct SortedTable<'a> {
+struct SortedEvents<'a> {
     table: &'a StoredTable,
     ids: EventIds,
     /// Positions of the events, ascending by site, shard and URL.
     rows: Vec<u32>,
 }
 
-impl<'a> SortedTable<'a> {
+impl<'a> SortedEvents<'a> {
     fn of(table: &'a StoredTable) -> Self {
         let events = &table.events;
         let origins =
@@ -152,7 +161,7 @@ impl<'a> SortedTable<'a> {
         let columns = table_columns_of(schema, events.properties.iter().any(|&text| text != 0));
         let properties = Arc::new(base_properties().build());
         let mut file = SerializedFileWriter::new(Vec::new(), parquet_schema(&columns)?, properties)?;
-        let columns: Vec<RawColumn> = columns.into_iter().map(|(_, column)| column).collect();
+        let columns: Vec<TableColumn> = columns.into_iter().map(|(_, column)| column).collect();
         let mut chunks = ChunkWriter::new()?;
         let mut row_groups = Vec::new();
         // Groups of equal size: a small last one would repeat the dictionaries for few events.
@@ -186,9 +195,9 @@ impl<'a> SortedTable<'a> {
     fn write_group(
         &self,
         rows: &[u32],
-        columns: &[RawColumn],
+        columns: &[TableColumn],
         chunks: &mut ChunkWriter,
-        file: &mut TableFile,
+        file: &mut ParquetWriter,
     ) -> Result<v1::RowGroupIndex, WriteError> {
         let descriptors = file.schema_descr().columns().to_vec();
         let mut group = file.next_row_group()?;
@@ -222,7 +231,7 @@ impl<'a> SortedTable<'a> {
     }
 
     /// Writes the facts and totals of sites, and the rejected events. Returns their places.
-    fn write_summaries(&self, file: &mut TableFile) -> Result<IndexMessage, WriteError> {
+    fn write_summaries(&self, file: &mut ParquetWriter) -> Result<IndexMessage, WriteError> {
         let mut index = IndexMessage::default();
         let facts = self.facts();
         for (name, facts) in &facts {
@@ -318,7 +327,7 @@ impl<'a> SortedTable<'a> {
 }
 
 /// Appends a message to the file, outside of row groups.
-fn append(file: &mut TableFile, message: &impl Message) -> Result<PlaceMessage, WriteError> {
+fn append(file: &mut ParquetWriter, message: &impl Message) -> Result<PlaceMessage, WriteError> {
     let bytes = message.encode_to_vec();
     let start = file.bytes_written() as u64;
     file.write_all(&bytes)?;

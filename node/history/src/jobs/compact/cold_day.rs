@@ -1,12 +1,13 @@
 //! Makes the cold tables of a day from its raw events.
 //!
 //! Owns: dividing the events by site and local day, the number of them in memory, and checking them against the receipts.
-//! Does not own: choosing the inputs (`compact`, `retention::migration`), the slices (`cold`).
+//! Does not own: choosing the inputs (`compact`, `legacy`), the slices (`cold`).
 //!
 //! Invariant: a site has as many events in the cold tables as its receipts have counted.
 
 use super::compactor::Compactor;
 use super::error::CompactError;
+use crate::catalog::DayHistory;
 use crate::day::DayStart;
 use crate::format::cold::{ColdFooter, ColdRequest, LocalDay, SiteCutoffs, SliceBuilder, TextIds};
 use crate::format::scan::Selection;
@@ -22,10 +23,10 @@ use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::rows::order_by;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::slice::BlockPart;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -36,6 +37,22 @@ pub(crate) struct ColdSource {
     pub(crate) queried: InputGroup,
     /// Segments with the events of these receipts, each once. Events of other sites are left out.
     pub(crate) raw: Vec<v1::Segment>,
+}
+
+impl ColdSource {
+    /// Creates a source of tables, which have their own events.
+    pub(super) fn from_tables(queried: InputGroup) -> Self {
+        Self { raw: queried.inputs.iter().map(|table| table.segment.clone()).collect(), queried }
+    }
+
+    /// Creates a source of some commits of a day.
+    pub(super) fn from_commits(queried: InputGroup, day: &DayHistory) -> Self {
+        let commits = queried
+            .inputs
+            .iter()
+            .filter_map(|input| day.commits().find(|commit| commit.queried() == Some(&input.segment)));
+        Self { raw: commits.filter_map(|commit| commit.raw().cloned()).collect(), queried }
+    }
 }
 
 /// Facts by site and bucket.
@@ -111,7 +128,7 @@ impl Compactor {
 
     async fn receipts_of(&self, group: &InputGroup) -> Result<Receipts, CompactError> {
         let store = &self.loader.segment_store;
-        let footers: Vec<_> = group.rollups.iter().map(|input| input.footer.clone()).collect();
+        let footers: Vec<_> = group.inputs.iter().map(|input| input.footer.clone()).collect();
         let reads = stream::iter(footers).map(|footer| async move {
             store.rows(&footer, &Selection { rows: false, ..Selection::everything(footer.schema()) }).await
         });
@@ -191,10 +208,10 @@ impl Compactor {
         for segment in tables {
             let footer = store.cold_footer(segment).await?;
             let request = ColdRequest::of_facts(None, buckets.iter().copied());
-            for rollup in store.cold_rows(&footer, request).await?.rollups {
-                for site in rollup.sites() {
-                    if let Some(events) = counted.get_mut(&(site.to_owned(), rollup.start())) {
-                        *events += rollup.facts(site).map_or(0, |facts| facts.counted);
+            for frame in store.cold_rows(&footer, request).await?.frames {
+                for site in frame.sites() {
+                    if let Some(events) = counted.get_mut(&(site.to_owned(), frame.start())) {
+                        *events += frame.facts(site).map_or(0, |facts| facts.counted);
                     }
                 }
             }
@@ -245,8 +262,8 @@ impl Compactor {
 /// Returns inputs with the values of each bucket. Rows of days no longer have them.
 fn with_all_values(source: &ColdSource, events: u64) -> InputGroup {
     let mut group = InputGroup::new(Arc::clone(&source.queried.schema));
-    if source.queried.rollups.iter().all(|input| !input.of_days) {
-        group.rollups.clone_from(&source.queried.rollups);
+    if source.queried.inputs.iter().all(|input| !input.footer.has_day_rows()) {
+        group.inputs.clone_from(&source.queried.inputs);
         return group;
     }
     group.raw_rows = events;

@@ -7,10 +7,8 @@
 //! suffice to find them.
 
 use super::cold_day::{ColdSource, Cutoffs};
-use super::day::{CoverageByBucket, replaced_buckets};
-use super::{CompactError, Compactor, collect_sites, source_of};
-use crate::catalog::commit::listed_sites;
-use crate::catalog::{DayHistory, History};
+use super::{CompactError, Compactor, collect_sites};
+use crate::catalog::{DayForm, DayHistory, DayRecord, History};
 use crate::jobs::files::ObjectError;
 use crate::jobs::files::cold_files::{ColdFile, with_cold_replaced};
 use crate::jobs::files::inputs::InputGroup;
@@ -27,25 +25,24 @@ impl Compactor {
         &self,
         history: &History,
         day: &DayHistory,
-        record: &v1::ReplacedDay,
+        cold: &[v1::Segment],
         commits: Vec<InputGroup>,
-        coverage: &CoverageByBucket,
-    ) -> Result<v1::ReplacedDay, CompactError> {
-        let mut sites = collect_sites(&commits, |_| true);
-        sites.extend(record.sites.iter().cloned());
-        let sources: Vec<ColdSource> = commits.into_iter().map(|queried| source_of(queried, day)).collect();
-        let plan = self.plan_cold_day(&sources, &record.cold).await?;
-        if self.fold_displaced_values(history, &record.cold, &plan.cutoffs).await? {
+    ) -> Result<DayRecord, CompactError> {
+        let mut record = day.next_record();
+        if let Some(earlier) = record.sites() {
+            let mut sites = collect_sites(&commits, |_| true);
+            sites.extend(earlier.iter().cloned());
+            record.set_sites(sites);
+        }
+        let sources: Vec<ColdSource> =
+            commits.into_iter().map(|group| ColdSource::from_commits(group, day)).collect();
+        let plan = self.plan_cold_day(&sources, cold).await?;
+        if self.fold_displaced_values(history, cold, &plan.cutoffs).await? {
             return Err(CompactError::Busy);
         }
         let late = self.write_cold_day(day.start(), &sources, plan).await?;
-        Ok(v1::ReplacedDay {
-            buckets: replaced_buckets(day),
-            cold: record.cold.iter().cloned().chain(late).collect(),
-            coverage: Some(self.put_coverage(day.start(), coverage).await?),
-            sites: if record.sites.is_empty() { Vec::new() } else { listed_sites(sites) },
-            ..record.clone()
-        })
+        record.form = DayForm::Cold { cold: [cold, &late].concat() };
+        Ok(record)
     }
 
     /// Replaces the tables that have values beyond the cutoffs. Returns false if there are none.
@@ -82,8 +79,7 @@ impl Compactor {
         }
         if !old.is_empty() {
             // After a lost race the caller starts over, too.
-            self.replace(history, &self.replacement("compaction", with_cold_replaced(history, &old, &new)))
-                .await?;
+            self.replace(history, "compaction", &with_cold_replaced(history, &old, &new)).await?;
         }
         Ok(!old.is_empty())
     }

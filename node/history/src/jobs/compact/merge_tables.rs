@@ -1,15 +1,16 @@
 //! Merges the tables of a day's commits into few large ones.
 //!
 //! Owns: the tables that become one, and the record of where each flush went.
-//! Does not own: the format (`segment`), rows of days (`day_segments`).
+//! Does not own: the format (`format::table`), cold tables (`cold_day`).
 //!
 //! Invariant: a flush keeps its name, its checksum and the order of its events, so destinations continue where they were.
 
 use super::compactor::Compactor;
 use super::error::CompactError;
+use crate::catalog::DayRecord;
 use crate::day::DayStart;
 use crate::format::table::TableWriter;
-use crate::jobs::files::inputs::RollupInput;
+use crate::jobs::files::inputs::SegmentInput;
 use crate::store::paths::{DaySegment, ObjectPath};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
@@ -23,25 +24,22 @@ const PARALLEL: usize = 4;
 pub(crate) type ReplacedTables = BTreeMap<String, v1::Segment>;
 
 /// Names the new tables in the record of a day, in place of the old ones.
-pub(crate) fn replace_tables(day: &mut v1::ReplacedDay, replaced: &ReplacedTables) {
-    for raw in day.buckets.iter_mut().flat_map(|bucket| &mut bucket.raw) {
-        if let Some(table) = replaced.get(&raw.path) {
-            let flushed_as = if raw.flushed_as.is_empty() { &raw.path } else { &raw.flushed_as };
-            *raw = v1::Segment { flushed_as: flushed_as.clone(), ..table.clone() };
-        }
-    }
-    let mut tables: Vec<v1::Segment> = Vec::new();
-    for table in day.five_minutes.iter().map(|segment| replaced.get(&segment.path).unwrap_or(segment)) {
-        if !tables.contains(table) {
-            tables.push(table.clone());
-        }
-    }
-    day.five_minutes = tables;
+pub(crate) fn replace_tables(record: &mut DayRecord, replaced: &ReplacedTables) {
+    record.map_raw_events(|raw| {
+        Some(replaced.get(&raw.path).map_or_else(|| raw.clone(), |table| moved_flush(raw, table)))
+    });
+    record.form.map_segments(|segment| Some(replaced.get(&segment.path).unwrap_or(segment).clone()));
+}
+
+/// Returns the entry of a flush whose events have moved into another table.
+pub(crate) fn moved_flush(raw: &v1::Segment, table: &v1::Segment) -> v1::Segment {
+    let flushed_as = if raw.flushed_as.is_empty() { &raw.path } else { &raw.flushed_as };
+    v1::Segment { flushed_as: flushed_as.clone(), ..table.clone() }
 }
 
 /// Divides tables into groups with one schema and at most `most_events` events, or a single table.
-fn groups(tables: &[RollupInput], most_events: u64) -> Vec<Vec<&RollupInput>> {
-    let mut groups: Vec<(u64, Vec<&RollupInput>)> = Vec::new();
+fn groups(tables: Vec<&SegmentInput>, most_events: u64) -> Vec<Vec<&SegmentInput>> {
+    let mut groups: Vec<(u64, Vec<&SegmentInput>)> = Vec::new();
     for table in tables {
         let rows = table.segment.rows;
         let same_schema =
@@ -58,18 +56,24 @@ fn groups(tables: &[RollupInput], most_events: u64) -> Vec<Vec<&RollupInput>> {
 }
 
 impl Compactor {
-    /// Merges tables of a day, and stores the new ones. A table that is too large for any other stays as it is.
-    pub(crate) async fn merge_tables(
+    /// Merges tables of a day, and notes the new place of each flush in its record. Returns the remaining tables. A table that is too large for any other stays as it is.
+    pub(super) async fn merge_tables(
         &self,
-        day: DayStart,
-        tables: &[RollupInput],
-    ) -> Result<ReplacedTables, CompactError> {
-        let mut replaced = ReplacedTables::new();
+        record: &mut DayRecord,
+        tables: &[SegmentInput],
+    ) -> Result<Vec<v1::Segment>, CompactError> {
+        // Excerpts must stay apart, or the raw files would have their events twice.
+        let (raw, others) = tables.iter().partition(|table| record.is_raw_file(&table.segment));
         // While a table is written, its events are in memory twice.
-        for group in
-            groups(tables, self.settings.rows_at_once / 2).into_iter().filter(|group| group.len() > 1)
-        {
+        let most_events = self.settings.rows_at_once / 2;
+        let mut remaining = Vec::new();
+        let mut replaced = ReplacedTables::new();
+        for group in [groups(raw, most_events), groups(others, most_events)].concat() {
             let segments: Vec<v1::Segment> = group.iter().map(|table| table.segment.clone()).collect();
+            if segments.len() == 1 {
+                remaining.extend(segments);
+                continue;
+            }
             let store = &self.loader.segment_store;
             let reads =
                 stream::iter(segments.clone()).map(|segment| async move { store.table(&segment).await });
@@ -83,10 +87,12 @@ impl Compactor {
                 };
                 writer = work::run_on_own_thread(append).await;
             }
-            let merged = self.put_table(day, writer).await?;
+            let merged = self.put_table(record.start(), writer).await?;
             replaced.extend(segments.into_iter().map(|segment| (segment.path, merged.clone())));
+            remaining.push(merged);
         }
-        Ok(replaced)
+        replace_tables(record, &replaced);
+        Ok(remaining)
     }
 
     /// Writes a table of a day, and stores it under a unique name.

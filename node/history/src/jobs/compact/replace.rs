@@ -12,13 +12,14 @@
 use super::compactor::Compactor;
 use super::error::CompactError;
 use crate::catalog::replacement::{ReplaceOutcome, ReplacementRecord, replace};
-use crate::catalog::{History, RefreshScope, named_segments};
+use crate::catalog::{DayRecord, History, RefreshScope};
 use crate::day::DayStart;
 use crate::store::paths::ObjectPath;
 use crate::store::retry::retry;
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
+use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
 /// Maximum number of successive replacement numbers that other writers may take.
@@ -33,48 +34,41 @@ pub(crate) enum ReplaceAttempt {
 
 /// Returns whether a replacement that was made from `then` may take effect. Later commits are no obstacle: they have higher
 /// numbers and stay unreplaced.
-pub(crate) fn is_current(then: &History, now: &History, message: &v1::Replacement) -> bool {
-    let days =
-        message.days.iter().filter_map(|day| Some((day, DayStart::from_unix_seconds(day.day_start_s)?)));
-    days.into_iter().all(|(replaced, day)| {
-        let number = |history: &History| Some(history.day(day)?.replacement()?.number);
-        number(then) == number(now) && commits(then, day, replaced) == commits(now, day, replaced)
-    })
+fn is_current(then: &History, now: &History, record: &DayRecord) -> bool {
+    let number = |history: &History| Some(history.day(record.start())?.replacement()?.number);
+    number(then) == number(now) && replaced_commits(then, record) == replaced_commits(now, record)
 }
 
-/// Returns bucket and number of the replaced commits.
-fn commits(history: &History, day: DayStart, replaced: &v1::ReplacedDay) -> Vec<(u32, u64)> {
-    let through = |bucket: u32| {
-        let at = replaced.buckets.binary_search_by_key(&bucket, |bucket| bucket.bucket_start_s).ok()?;
-        Some(replaced.buckets[at].through)
-    };
-    let held = history.day(day).into_iter().flat_map(|day| day.commits());
-    let keys = held.map(|commit| (commit.bucket().as_unix_seconds(), commit.number()));
-    keys.filter(|&(bucket, number)| through(bucket).is_some_and(|through| number <= through)).collect()
+/// Returns bucket and number of the commits that a record replaces.
+fn replaced_commits(history: &History, record: &DayRecord) -> Vec<(BucketStart, u64)> {
+    let commits = history.day(record.start()).into_iter().flat_map(|day| day.commits());
+    let keys = commits.map(|commit| (commit.bucket(), commit.number()));
+    keys.filter(|&(bucket, number)| number <= record.through(bucket)).collect()
 }
 
-/// Returns the segments of a replacement that its days did not name before.
-fn new_segments(then: &History, days: &[DayStart], message: &v1::Replacement) -> Vec<v1::Segment> {
-    let before = days.iter().filter_map(|&day| then.day(day)).flat_map(|day| day.segments());
+/// Returns the segments of these records that their days did not name before.
+fn new_segments(then: &History, records: &[DayRecord]) -> Vec<v1::Segment> {
+    let before = records.iter().filter_map(|record| then.day(record.start())).flat_map(|day| day.segments());
     let mut known: BTreeSet<&str> = before.map(|segment| segment.path.as_str()).collect();
-    let named = message.days.iter().flat_map(named_segments);
+    let named = records.iter().flat_map(DayRecord::segments);
     named.filter(|segment| known.insert(&segment.path)).cloned().collect()
 }
 
 impl Compactor {
-    /// Writes a replacement that was made from the snapshot `then`.
+    /// Writes records that were made from the snapshot `then`, as one replacement.
     pub(crate) async fn replace(
         &self,
         then: &History,
-        message: &v1::Replacement,
+        reason: &str,
+        records: &[DayRecord],
     ) -> Result<ReplaceAttempt, CompactError> {
-        let days: Vec<DayStart> =
-            message.days.iter().filter_map(|day| DayStart::from_unix_seconds(day.day_start_s)).collect();
-        self.loader.segment_store.check_all(new_segments(then, &days, message)).await?;
+        let message = &self.replacement(reason, records);
+        let days: Vec<DayStart> = records.iter().map(DayRecord::start).collect();
+        self.loader.segment_store.check_all(new_segments(then, records)).await?;
         for _ in 0..MAX_NUMBERS {
             self.catalog.refresh(RefreshScope::Days(&days)).await?;
             let now = self.catalog.current();
-            if !is_current(then, &now, message) {
+            if !records.iter().all(|record| is_current(then, &now, record)) {
                 return Ok(ReplaceAttempt::Raced);
             }
             let number = now.next_replacement();
@@ -91,14 +85,14 @@ impl Compactor {
         Err(CompactError::Busy)
     }
 
-    pub(crate) fn replacement(&self, reason: &str, days: Vec<v1::ReplacedDay>) -> v1::Replacement {
+    fn replacement(&self, reason: &str, records: &[DayRecord]) -> v1::Replacement {
         v1::Replacement {
             shard_count: self.settings.shards.get(),
             writer: self.settings.writer.to_string(),
             attempt: self.attempt(),
             committed_at_ms: self.clock.now().as_unix_ms(),
             reason: reason.to_owned(),
-            days,
+            days: records.iter().map(DayRecord::encode).collect(),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! Does not own: the format (`cold`), the slices (`cold_day`, `months`, `forget`).
 
 use super::segment_store::{ObjectError, SegmentStore};
-use crate::catalog::History;
+use crate::catalog::{DayForm, DayRecord, History};
 use crate::day::DayStart;
 use crate::format::SegmentError;
 use crate::format::cold::{ColdFooter, ColdWriter, SectionReader, Slice, SliceHead};
@@ -221,17 +221,21 @@ pub(crate) fn with_cold_replaced(
     history: &History,
     old: &[v1::Segment],
     new: &[WrittenCold],
-) -> Vec<v1::ReplacedDay> {
+) -> Vec<DayRecord> {
     let mut records = Vec::new();
-    for day in history.all_days() {
-        let Some(replacement) = day.replacement() else { continue };
-        if replacement.day.cold.iter().any(|segment| old.contains(segment)) {
-            let mut record = replacement.day.clone();
-            record.cold.retain(|segment| !old.contains(segment));
-            let of_day = new.iter().filter(|(_, days)| days.contains(&day.start()));
-            record.cold.extend(of_day.map(|(segment, _)| segment.clone()));
-            records.push(record);
+    for record in history.all_days().filter_map(|day| day.record()) {
+        if !record.form.cold_tables().iter().any(|segment| old.contains(segment)) {
+            continue;
         }
+        let day = record.start();
+        let mut record = record.clone();
+        if let DayForm::Compacted { cold, .. } | DayForm::Cold { cold } = &mut record.form {
+            cold.retain(|segment| !old.contains(segment));
+            cold.extend(
+                new.iter().filter(|(_, days)| days.contains(&day)).map(|(segment, _)| segment.clone()),
+            );
+        }
+        records.push(record);
     }
     records
 }

@@ -1,4 +1,4 @@
-//! Limit on distinct values, over all rollups of a bucket.
+//! Limit on distinct values, over all frames of a bucket.
 //!
 //! Owns: finding the dimensions that may exceed the limit, and their cutoffs.
 //! Does not own: applying a cutoff (`tidemark_model::data::rows`), cutoffs over several nodes (`tidemark-coordinator`).
@@ -7,20 +7,20 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, take_census};
 
-/// Returns the dimensions that may have more than `over` values in these rollups together.
-pub(crate) fn dimensions_over_limit(buckets: &[Arc<Bucket>], over: u64) -> BTreeSet<DimensionOfBucket> {
+/// Returns the dimensions that may have more than `over` values in these frames together.
+pub(crate) fn dimensions_over_limit(frames: &[Arc<Frame>], over: u64) -> BTreeSet<DimensionOfBucket> {
     let mut counts: HashMap<(BucketStart, &str, &str), u64> = HashMap::new();
-    for bucket in buckets {
-        for site in bucket.sites() {
-            for dimension in bucket.dimensions() {
-                let values = bucket.value_count(site, dimension);
+    for frame in frames {
+        for site in frame.sites() {
+            for dimension in frame.dimensions() {
+                let values = frame.value_count(site, dimension);
                 if values > 0 {
-                    *counts.entry((bucket.start(), site, dimension)).or_default() += values;
+                    *counts.entry((frame.start(), site, dimension)).or_default() += values;
                 }
             }
         }
@@ -34,7 +34,7 @@ pub(crate) fn dimensions_over_limit(buckets: &[Arc<Bucket>], over: u64) -> BTree
     .collect()
 }
 
-/// Sketches of the values of some dimensions, over any number of rollups.
+/// Sketches of the values of some dimensions, over any number of frames.
 pub(crate) struct CutoffFinder {
     dimensions: Vec<DimensionOfBucket>,
     sketches: Vec<BottomKSketch>,
@@ -46,10 +46,10 @@ impl CutoffFinder {
         Self { sketches: vec![BottomKSketch::default(); dimensions.len()], dimensions, limit }
     }
 
-    pub(crate) fn add(&mut self, buckets: &[Arc<Bucket>]) {
-        let mut by_start: HashMap<BucketStart, Vec<Arc<Bucket>>> = HashMap::new();
-        for bucket in buckets {
-            by_start.entry(bucket.start()).or_default().push(Arc::clone(bucket));
+    pub(crate) fn add(&mut self, frames: &[Arc<Frame>]) {
+        let mut by_start: HashMap<BucketStart, Vec<Arc<Frame>>> = HashMap::new();
+        for frame in frames {
+            by_start.entry(frame.start()).or_default().push(Arc::clone(frame));
         }
         for (dimension, sketch) in self.dimensions.iter().zip(&mut self.sketches) {
             let Some(parts) = by_start.get(&dimension.bucket) else { continue };
@@ -68,12 +68,12 @@ impl CutoffFinder {
     }
 }
 
-/// Returns all cutoffs of these rollups, which must be complete.
-pub(crate) fn cutoffs_of(buckets: &[Arc<Bucket>], limit: u32) -> CardinalityCutoffs {
+/// Returns all cutoffs of these frames, which must be complete.
+pub(crate) fn cutoffs_of(frames: &[Arc<Frame>], limit: u32) -> CardinalityCutoffs {
     let mut cutoffs = CardinalityCutoffs::default();
     let mut finder =
-        CutoffFinder::new(dimensions_over_limit(buckets, u64::from(limit)).into_iter().collect(), limit);
-    finder.add(buckets);
+        CutoffFinder::new(dimensions_over_limit(frames, u64::from(limit)).into_iter().collect(), limit);
+    finder.add(frames);
     finder.finish(&mut cutoffs);
     cutoffs
 }

@@ -2,30 +2,27 @@
 //!
 //! Owns: the copied rows of existing segments, rows that are recounted from raw events or cold tables, and loading them for a range of
 //! shards.
-//! Does not own: the new segments (`day_segments`), choosing the existing segments (the callers).
+//! Does not own: the new segments (`row_files`), choosing the existing segments (the callers).
 
 use super::segment_store::SegmentStore;
-use crate::catalog::DayRows;
-use crate::day::DayStart;
+use crate::catalog::{DayDivision, DayHistory};
 use crate::format::cold::{ColdFooter, ColdRequest};
 use crate::format::scan::{Footer, Selection};
 use crate::jobs::compact::CompactError;
-use crate::jobs::compact::day::group_of;
 use crate::legacy::rows::recount::RawInput;
 use crate::reader::archive::ArchiveReader;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::rows::{FactsRow, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -37,10 +34,10 @@ const RAW_PARALLEL: usize = 2;
 #[derive(Debug)]
 pub(crate) struct InputGroup {
     pub(crate) schema: Arc<Schema>,
-    pub(crate) rollups: Vec<RollupInput>,
+    pub(crate) inputs: Vec<SegmentInput>,
     pub(crate) raw: Vec<RawInput>,
     /// Cold tables, each with the division of the day that is read from it.
-    pub(crate) cold: Vec<(ColdFooter, DayRows)>,
+    pub(crate) cold: Vec<(ColdFooter, DayDivision)>,
     /// Requests for values of buckets in cold tables. They are not divided by shard, so their group has no other inputs.
     pub(crate) cold_values: Vec<(ColdFooter, ColdRequest)>,
     /// Approximate number of rows that `raw` and `cold` yield.
@@ -51,7 +48,7 @@ impl InputGroup {
     pub(crate) fn new(schema: Arc<Schema>) -> Self {
         Self {
             schema,
-            rollups: Vec::new(),
+            inputs: Vec::new(),
             raw: Vec::new(),
             cold: Vec::new(),
             cold_values: Vec::new(),
@@ -60,19 +57,17 @@ impl InputGroup {
     }
 
     pub(crate) fn rows(&self) -> u64 {
-        self.rollups.iter().map(|rollup| rollup.segment.rows).sum::<u64>() + self.raw_rows
+        self.inputs.iter().map(|input| input.segment.rows).sum::<u64>() + self.raw_rows
     }
 }
 
-/// Copied rows of a rollup segment, or events of a table.
+/// Copied rows of a segment, or events of a table.
 #[derive(Clone, Debug)]
-pub(crate) struct RollupInput {
+pub(crate) struct SegmentInput {
     pub(crate) footer: Footer,
     pub(crate) segment: v1::Segment,
     /// Selections of rows. No two of them select the same row.
     pub(crate) picks: Vec<RowPick>,
-    /// True if a row covers a day.
-    pub(crate) of_days: bool,
     /// Leaves out the segment if it is damaged.
     pub(crate) optional: bool,
 }
@@ -85,15 +80,14 @@ pub(crate) struct RowPick {
     pub(crate) duplicates_only: bool,
 }
 
-impl RollupInput {
+impl SegmentInput {
     /// Selects a whole segment.
-    pub(crate) fn whole(footer: Footer, segment: &v1::Segment, of_days: bool) -> Self {
+    pub(crate) fn whole(footer: Footer, segment: &v1::Segment) -> Self {
         let selection = Selection::everything(footer.schema());
         Self {
             footer,
             segment: segment.clone(),
             picks: vec![RowPick { selection, duplicates_only: false }],
-            of_days,
             optional: false,
         }
     }
@@ -102,14 +96,14 @@ impl RollupInput {
 /// Facts by site, bucket (or the first of the day) and shard.
 pub(crate) type FactsByKey = BTreeMap<(String, BucketStart, ShardId), SiteFacts>;
 
-/// Rollups of a range of shards.
+/// Frames of a range of shards.
 #[derive(Debug, Default)]
 pub(crate) struct LoadedInputs {
-    /// Rollups by bucket.
-    pub(crate) buckets: Vec<Arc<Bucket>>,
+    /// Frames by bucket.
+    pub(crate) buckets: Vec<Arc<Frame>>,
     pub(crate) facts: FactsByKey,
-    /// Rollups of whole days. Cutoffs are applied already.
-    pub(crate) days: Vec<Arc<Bucket>>,
+    /// Frames of whole days. Cutoffs are applied already.
+    pub(crate) days: Vec<Arc<Frame>>,
     pub(crate) day_facts: FactsByKey,
 }
 
@@ -130,7 +124,7 @@ impl LoadedInputs {
 #[derive(Default)]
 pub(crate) struct LoadedPart {
     of_days: bool,
-    pub(crate) buckets: Vec<Arc<Bucket>>,
+    pub(crate) buckets: Vec<Arc<Frame>>,
     pub(crate) facts: Vec<((String, BucketStart, ShardId), SiteFacts)>,
 }
 
@@ -144,6 +138,15 @@ pub(crate) struct InputLoader {
 }
 
 impl InputLoader {
+    /// Opens whole tables or rows, in this order.
+    pub(crate) async fn open(&self, segments: &[v1::Segment]) -> Result<Vec<SegmentInput>, CompactError> {
+        let mut inputs = Vec::new();
+        for segment in segments {
+            inputs.push(SegmentInput::whole(self.segment_store.footer(segment).await?, segment));
+        }
+        Ok(inputs)
+    }
+
     /// Loads a range of shards of a group.
     pub(crate) async fn load(
         &self,
@@ -151,14 +154,13 @@ impl InputLoader {
         shards: &Range<u32>,
     ) -> Result<LoadedInputs, CompactError> {
         let mut loaded = LoadedInputs::default();
-        let picks =
-            group.rollups.iter().flat_map(|rollup| rollup.picks.iter().map(move |pick| (rollup, pick)));
-        let picks: Vec<(RollupInput, RowPick)> = picks
-            .map(|(rollup, pick)| (RollupInput { picks: Vec::new(), ..rollup.clone() }, pick.clone()))
+        let picks = group.inputs.iter().flat_map(|input| input.picks.iter().map(move |pick| (input, pick)));
+        let picks: Vec<(SegmentInput, RowPick)> = picks
+            .map(|(input, pick)| (SegmentInput { picks: Vec::new(), ..input.clone() }, pick.clone()))
             .collect();
-        let rollups = stream::iter(picks).map(|(rollup, pick)| self.rollup(rollup, pick, shards.clone()));
-        let mut rollups = rollups.buffered(self.parallel);
-        while let Some(part) = rollups.try_next().await? {
+        let inputs = stream::iter(picks).map(|(input, pick)| self.load_pick(input, pick, shards.clone()));
+        let mut inputs = inputs.buffered(self.parallel);
+        while let Some(part) = inputs.try_next().await? {
             loaded.add(part);
         }
         let archive = ArchiveReader::default();
@@ -172,23 +174,19 @@ impl InputLoader {
             loaded.add(self.cold(footer, day_rows, shards).await?);
         }
         for (footer, request) in &group.cold_values {
-            loaded.buckets.extend(self.segment_store.cold_rows(footer, request.clone()).await?.rollups);
+            loaded.buckets.extend(self.segment_store.cold_rows(footer, request.clone()).await?.frames);
         }
         Ok(loaded)
     }
 
     /// Opens the cold tables of a day as inputs for rows of that day.
-    pub(crate) async fn cold_groups(
-        &self,
-        day: DayStart,
-        record: &v1::ReplacedDay,
-    ) -> Result<Vec<InputGroup>, CompactError> {
+    pub(crate) async fn cold_groups(&self, day: &DayHistory) -> Result<Vec<InputGroup>, CompactError> {
         let mut groups = Vec::new();
-        for segment in &record.cold {
+        for segment in day.form().cold_tables() {
             let footer = self.segment_store.cold_footer(segment).await?;
             let group = group_of(&mut groups, footer.schema());
             group.raw_rows += segment.rows;
-            group.cold.push((footer, DayRows::of_record(day, record)));
+            group.cold.push((footer, day.division()));
         }
         Ok(groups)
     }
@@ -196,42 +194,42 @@ impl InputLoader {
     async fn cold(
         &self,
         footer: &ColdFooter,
-        day_rows: &DayRows,
+        day_rows: &DayDivision,
         shards: &Range<u32>,
     ) -> Result<LoadedPart, CompactError> {
         let count = self.segment_store.shards;
         let shards = Some(shards.clone().filter_map(|shard| count.shard(shard)).collect());
         let request = ColdRequest { shards, ..ColdRequest::of_export(footer.schema(), day_rows.spans()) };
         let mut part = LoadedPart { of_days: true, ..LoadedPart::default() };
-        for rollup in self.segment_store.cold_rows(footer, request).await?.rollups {
-            let start_of = |site: &str| day_rows.start_of(site, rollup.start());
+        for frame in self.segment_store.cold_rows(footer, request).await?.frames {
+            let start_of = |site: &str| day_rows.start_of(site, frame.start());
             let facts = |site: &str| {
-                Some(((site.to_owned(), start_of(site), count.shard_of(0)), rollup.facts(site)?.clone()))
+                Some(((site.to_owned(), start_of(site), count.shard_of(0)), frame.facts(site)?.clone()))
             };
             part.facts
-                .extend(rollup.sites().filter_map(facts).filter(|(_, facts)| *facts != SiteFacts::default()));
-            part.buckets.extend(rollup.with_starts(start_of).into_iter().map(Arc::new));
+                .extend(frame.sites().filter_map(facts).filter(|(_, facts)| *facts != SiteFacts::default()));
+            part.buckets.extend(frame.with_starts(start_of).into_iter().map(Arc::new));
         }
         Ok(part)
     }
 
-    async fn rollup(
+    async fn load_pick(
         &self,
-        rollup: RollupInput,
+        input: SegmentInput,
         pick: RowPick,
         shards: Range<u32>,
     ) -> Result<LoadedPart, CompactError> {
         let count = self.segment_store.shards;
         let wanted = shards.clone().filter_map(|shard| count.shard(shard)).collect();
         let selection = Selection { shards: Some(wanted), ..pick.selection };
-        let mut rows = match self.segment_store.rows(&rollup.footer, &selection).await {
-            Err(error) if rollup.optional && error.is_damage() => {
+        let mut rows = match self.segment_store.rows(&input.footer, &selection).await {
+            Err(error) if input.optional && error.is_damage() => {
                 tracing::warn!(%error, "skipped a damaged segment");
                 return Ok(LoadedPart::default());
             }
             other => other?,
         };
-        let limit = (!rollup.of_days).then_some(self.limit);
+        let limit = (!input.footer.has_day_rows()).then_some(self.limit);
         Ok(work::run_on_own_thread(move || {
             rows.facts.retain(|facts| shards.contains(&facts.shard.get()));
             if pick.duplicates_only {
@@ -239,7 +237,7 @@ impl InputLoader {
             }
             let keep = |_: BucketStart, shard: ShardId| shards.contains(&shard.get());
             let buckets = rows.to_buckets(count, limit, Some(&keep)).into_iter().map(Arc::new).collect();
-            LoadedPart { of_days: rollup.of_days, buckets, facts: named(&rows) }
+            LoadedPart { of_days: input.footer.has_day_rows(), buckets, facts: named(&rows) }
         })
         .await)
     }
@@ -268,7 +266,7 @@ pub(crate) fn named(rows: &SegmentRows) -> Vec<((String, BucketStart, ShardId), 
     rows.facts.iter().map(|row| (name(row), row.facts.clone())).collect()
 }
 
-/// Rollups of a bucket and a range of shards, recounted from blocks.
+/// Frames of a bucket and a range of shards, recounted from blocks.
 pub(crate) struct Recount {
     bucket: BucketStart,
     pub(crate) rules: ShardRules,
@@ -292,9 +290,39 @@ impl Recount {
         Ok(self)
     }
 
-    /// Returns the rollups by shard, each with the blocks that it covers.
-    pub(crate) fn finish(self) -> BTreeMap<ShardId, Arc<Bucket>> {
+    /// Returns the frames by shard, each with the blocks that it covers.
+    pub(crate) fn finish(self) -> BTreeMap<ShardId, Arc<Frame>> {
         let bucket = self.bucket;
         self.made.into_iter().filter_map(|(id, mut shard)| Some((id, shard.forget(bucket)?))).collect()
     }
+}
+
+/// Groups inputs by schema. Schemas with the same names form one group, which uses the order of names in the newest one.
+pub(crate) fn by_schema(inputs: Vec<SegmentInput>) -> Vec<InputGroup> {
+    let mut groups: Vec<InputGroup> = Vec::new();
+    for input in inputs {
+        let schema = Arc::clone(input.footer.schema());
+        let group = group_of(&mut groups, &schema);
+        group.schema = schema;
+        group.inputs.push(input);
+    }
+    groups
+}
+
+/// Returns the group of a schema. Adds the group if it is new.
+pub(crate) fn group_of<'a>(groups: &'a mut Vec<InputGroup>, schema: &Arc<Schema>) -> &'a mut InputGroup {
+    let at = groups.iter().position(|group| is_same(&group.schema, schema)).unwrap_or_else(|| {
+        groups.push(InputGroup::new(Arc::clone(schema)));
+        groups.len() - 1
+    });
+    &mut groups[at]
+}
+
+/// Returns whether both schemas name the same dimensions and measures, in any order.
+pub(crate) fn is_same(a: &Schema, b: &Schema) -> bool {
+    let names = |schema: &Schema| -> (BTreeSet<String>, BTreeSet<String>) {
+        let measures = schema.measures().iter().map(ToString::to_string);
+        (schema.dimensions().iter().cloned().collect(), measures.collect())
+    };
+    a == b || names(a) == names(b)
 }

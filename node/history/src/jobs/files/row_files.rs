@@ -9,15 +9,15 @@
 use super::batches::ShardBatches;
 use super::inputs::{InputGroup, LoadedInputs};
 use super::sums;
-use crate::catalog::DayRows;
+use crate::catalog::DayDivision;
 use crate::day::{DAY_SECONDS, DayStart};
 use crate::format::EncodedSegment;
-use crate::format::rows::{RollupWriter, RowGroup};
+use crate::format::rows::{RowGroup, RowsWriter};
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::store::paths::{DaySegment, ObjectPath};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
@@ -38,9 +38,10 @@ pub(crate) fn first_bucket(day: DayStart) -> BucketStart {
 }
 
 impl Compactor {
-    pub(crate) async fn make(
+    /// Makes and stores day rows, and five-minute rows if these are kept.
+    pub(crate) async fn make_rows(
         &self,
-        day_rows: &DayRows,
+        day_rows: &DayDivision,
         groups: &[InputGroup],
         keep_five_minutes: bool,
     ) -> Result<DaySegments, CompactError> {
@@ -63,7 +64,7 @@ impl Compactor {
             let cutoffs = Arc::clone(&cutoffs);
             let day_rows = day_rows.clone();
             let written = work::run_on_own_thread(move || encoder.days(&loaded, &cutoffs, &day_rows)).await?;
-            let path = ObjectPath::DayRollup(name(made.days.len() as u32));
+            let path = ObjectPath::DayRows(name(made.days.len() as u32));
             self.store(&mut made.days, path, written).await?;
         }
         Ok(made)
@@ -123,7 +124,7 @@ impl SegmentEncoder {
         &self,
         loaded: &LoadedInputs,
         cutoffs: &CardinalityCutoffs,
-        day_rows: &DayRows,
+        day_rows: &DayDivision,
     ) -> Result<Option<EncodedSegment>, CompactError> {
         let Some(&shard) = self.shards.first() else { return Ok(None) };
         self.write(&sums::days(&self.schema, loaded, cutoffs, (day_rows, shard, self.count)), DAY_SECONDS)
@@ -133,14 +134,14 @@ impl SegmentEncoder {
         if rows.is_empty() {
             return Ok(None);
         }
-        let mut writer = RollupWriter::new(&rows.schema, row_seconds, self.count)?;
+        let mut writer = RowsWriter::new(&rows.schema, row_seconds, self.count)?;
         writer.push_divided(RowGroup { shards: &self.shards, rows }, self.rows)?;
         Ok(Some(writer.finish()?))
     }
 }
 
-pub(crate) fn by_bucket(buckets: &[Arc<Bucket>]) -> BTreeMap<BucketStart, Vec<Arc<Bucket>>> {
-    let mut by_bucket: BTreeMap<BucketStart, Vec<Arc<Bucket>>> = Default::default();
+pub(crate) fn by_bucket(buckets: &[Arc<Frame>]) -> BTreeMap<BucketStart, Vec<Arc<Frame>>> {
+    let mut by_bucket: BTreeMap<BucketStart, Vec<Arc<Frame>>> = Default::default();
     for bucket in buckets {
         by_bucket.entry(bucket.start()).or_default().push(Arc::clone(bucket));
     }

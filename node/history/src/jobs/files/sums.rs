@@ -1,13 +1,13 @@
 //! Rows of a day's segments.
 //!
-//! Owns: merging rollups into five-minute rows, and into rows of the day.
+//! Owns: merging frames into five-minute rows, and into rows of the day.
 //! Does not own: the order of rows (`tidemark_model::data::rows`), dividing rows into row groups (`segment`).
 
 use super::inputs::{FactsByKey, LoadedInputs};
-use crate::catalog::DayRows;
+use crate::catalog::DayDivision;
 use std::sync::Arc;
-use tidemark_model::data::bucket::Bucket;
-use tidemark_model::data::rows::{FactsRow, RollupPart, SegmentRows};
+use tidemark_model::data::frame::Frame;
+use tidemark_model::data::rows::{FactsRow, FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
@@ -15,7 +15,7 @@ use tidemark_model::query::scan::CardinalityCutoffs;
 
 /// Returns five-minute rows. A key of several commits becomes one row.
 pub(crate) fn five_minutes(schema: &Arc<Schema>, loaded: &LoadedInputs, shard: ShardId) -> SegmentRows {
-    let parts: Vec<RollupPart<'_>> = parts(&loaded.buckets, shard, None).collect();
+    let parts: Vec<FramePart<'_>> = parts(&loaded.buckets, shard, None).collect();
     let mut rows = SegmentRows::of(schema, &parts, &CardinalityCutoffs::default());
     set_facts(&mut rows, &loaded.facts);
     rows
@@ -27,16 +27,16 @@ pub(crate) fn days(
     schema: &Arc<Schema>,
     loaded: &LoadedInputs,
     cutoffs: &CardinalityCutoffs,
-    (day_rows, shard, shards): (&DayRows, ShardId, ShardCount),
+    (day_rows, shard, shards): (&DayDivision, ShardId, ShardCount),
 ) -> SegmentRows {
     let first = day_rows.first();
-    let start = |site: &str, part: &RollupPart<'_>| day_rows.start_of(site, part.bucket.start());
-    let parts_now: Vec<RollupPart<'_>> = parts(&loaded.buckets, shard, Some(first)).collect();
+    let start = |site: &str, part: &FramePart<'_>| day_rows.start_of(site, part.bucket.start());
+    let parts_now: Vec<FramePart<'_>> = parts(&loaded.buckets, shard, Some(first)).collect();
     let mut rows = SegmentRows::with_starts(schema, &parts_now, cutoffs, &start);
     if !loaded.days.is_empty() {
         let new = rows.to_buckets(shards, None, None).into_iter().map(Arc::new);
-        let all: Vec<Arc<Bucket>> = new.chain(loaded.days.iter().cloned()).collect();
-        let all: Vec<RollupPart<'_>> = parts(&all, shard, Some(first)).collect();
+        let all: Vec<Arc<Frame>> = new.chain(loaded.days.iter().cloned()).collect();
+        let all: Vec<FramePart<'_>> = parts(&all, shard, Some(first)).collect();
         rows = SegmentRows::with_starts(schema, &all, &CardinalityCutoffs::default(), &start);
     }
     let mut facts = FactsByKey::new();
@@ -49,14 +49,14 @@ pub(crate) fn days(
 }
 
 fn parts(
-    buckets: &[Arc<Bucket>],
+    buckets: &[Arc<Frame>],
     shard: ShardId,
     start: Option<BucketStart>,
-) -> impl Iterator<Item = RollupPart<'_>> {
-    buckets.iter().map(move |bucket| RollupPart { shard, bucket, start: start.unwrap_or(bucket.start()) })
+) -> impl Iterator<Item = FramePart<'_>> {
+    buckets.iter().map(move |bucket| FramePart { shard, bucket, start: start.unwrap_or(bucket.start()) })
 }
 
-/// Replaces the facts. Their sites exist, because the rollups name them too.
+/// Replaces the facts. Their sites exist, because the frames name them too.
 fn set_facts(rows: &mut SegmentRows, facts: &FactsByKey) {
     let position = |site: &String| rows.sites.binary_search(site).ok().map(|at| at as u32);
     let row = |(key, facts): (&(String, BucketStart, ShardId), _)| {

@@ -4,7 +4,7 @@
 //! Does not own: raw events (`forget`).
 
 use super::{ForgetReport, ForgetRequest};
-use crate::catalog::{History, RefreshScope};
+use crate::catalog::{DayForm, History, RefreshScope};
 use crate::format::SegmentError;
 use crate::format::cold::{SectionReader, Slice, SliceBuilder};
 use crate::jobs::compact::compactor::MAX_ATTEMPTS;
@@ -67,7 +67,7 @@ impl Compactor {
         if !events_by_slice.is_empty() && !request.dry_run {
             let written = self.cold_without_visitor(segment, file, request).await?;
             let days = with_cold_replaced(history, std::slice::from_ref(segment), &written);
-            if let ReplaceAttempt::Raced = self.replace(history, &self.replacement("forget", days)).await? {
+            if let ReplaceAttempt::Raced = self.replace(history, "forget", &days).await? {
                 return Ok(None);
             }
             searched.extend(written.into_iter().map(|(segment, _)| segment.path));
@@ -98,9 +98,9 @@ impl Compactor {
 /// Returns a table of an undamaged day that was not searched yet, and true if that day has its raw events.
 fn next_table<'a>(history: &'a History, searched: &BTreeSet<String>) -> Option<(&'a v1::Segment, bool)> {
     history.all_days().find_map(|day| {
-        let record = &day.replacement()?.day;
-        let segment = record.cold.iter().find(|segment| !searched.contains(&segment.path))?;
-        history.damage_of(day.start()).is_empty().then_some((segment, !record.five_minutes.is_empty()))
+        let has_raw = matches!(day.form(), DayForm::Compacted { .. });
+        let segment = day.form().cold_tables().iter().find(|segment| !searched.contains(&segment.path))?;
+        history.damage_of(day.start()).is_empty().then_some((segment, has_raw))
     })
 }
 

@@ -1,7 +1,7 @@
 //! Forget: removes one visitor from the stored events.
 //!
 //! Owns: finding the segments with the visitor's events, and replacing them.
-//! Does not own: segments of earlier formats (`raw`), cold tables (`cold`), replacing commits (`compact`), deleting the old objects (`retention`), the memory and journals of nodes.
+//! Does not own: segments of old stores (`legacy`), cold tables (`cold`), replacing commits (`compact`), deleting the old objects (`retention`), the memory and journals of nodes.
 //!
 //! In a table the events stay, so that they still count, but without visitor, properties, id and exact time. Marks of visits have no visitor. Those of a
 //! visitor are found by their times, which are the times of the views that made them.
@@ -13,17 +13,16 @@
 mod cold;
 
 use super::files::ObjectError;
-use super::files::inputs::RollupInput;
-use crate::catalog::{DayHistory, DayRows, History, RefreshScope};
+use crate::catalog::{DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::table::{TableWriter, is_table};
 use crate::jobs::compact::compactor::MAX_ATTEMPTS;
-use crate::jobs::compact::day::{by_schema, replaced_buckets};
 use crate::jobs::compact::merge_tables::{ReplacedTables, replace_tables};
 use crate::jobs::compact::replace::ReplaceAttempt;
 use crate::jobs::compact::{CompactError, Compactor, check_damage};
 use crate::legacy::forget::RewrittenSegments;
 use crate::reader::archive::flush_name;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,20 +77,25 @@ impl Compactor {
     ///
     /// # Errors
     /// See [`CompactError`]. A damaged day is reported after all others are done. Repeat the call: it skips what is done.
-    pub async fn forget(&self, request: &ForgetRequest) -> Result<ForgetReport, CompactError> {
-        self.catalog.refresh(RefreshScope::All).await?;
-        let days: Vec<DayStart> = self.catalog.current().all_days().map(|day| day.start()).collect();
-        let mut report = ForgetReport::default();
-        let mut damaged = None;
-        for day in days {
-            match self.forget_on(day, request).await {
-                Ok(of_day) => report.add(of_day),
-                Err(error) if error.is_damage() => _ = damaged.get_or_insert(error),
-                Err(error) => return Err(error),
+    pub fn forget<'a>(
+        &'a self,
+        request: &'a ForgetRequest,
+    ) -> BoxFuture<'a, Result<ForgetReport, CompactError>> {
+        Box::pin(async move {
+            self.catalog.refresh(RefreshScope::All).await?;
+            let days: Vec<DayStart> = self.catalog.current().all_days().map(|day| day.start()).collect();
+            let mut report = ForgetReport::default();
+            let mut damaged = None;
+            for day in days {
+                match self.forget_on(day, request).await {
+                    Ok(of_day) => report.add(of_day),
+                    Err(error) if error.is_damage() => _ = damaged.get_or_insert(error),
+                    Err(error) => return Err(error),
+                }
             }
-        }
-        report.add(self.forget_in_cold(request).await?);
-        damaged.map_or(Ok(report), Err)
+            report.add(self.forget_in_cold(request).await?);
+            damaged.map_or(Ok(report), Err)
+        })
     }
 
     async fn forget_on(&self, day: DayStart, request: &ForgetRequest) -> Result<ForgetReport, CompactError> {
@@ -106,8 +110,7 @@ impl Compactor {
                 other => other?,
             };
             let Some(replaced) = replaced else { return Ok(report) };
-            let message = self.replacement("forget", vec![replaced]);
-            if let ReplaceAttempt::Done(record) = self.replace(&history, &message).await? {
+            if let ReplaceAttempt::Done(record) = self.replace(&history, "forget", &[replaced]).await? {
                 tracing::info!(%day, events = report.events, number = record.number(), "deleted events of a visitor");
                 return Ok(report);
             }
@@ -122,41 +125,30 @@ impl Compactor {
         day: DayStart,
         request: &ForgetRequest,
         times: &mut TimesBySegment,
-    ) -> Result<(ForgetReport, Option<v1::ReplacedDay>), CompactError> {
+    ) -> Result<(ForgetReport, Option<DayRecord>), CompactError> {
         let Some(day) = history.day(day) else { return Ok((ForgetReport::default(), None)) };
-        let replaced = day.replacement().map(|replacement| &replacement.day);
-        let queried = replaced
-            .into_iter()
-            .flat_map(|day| &day.five_minutes)
-            .chain(day.commits().flat_map(|commit| &commit.message().rollup));
-        let before = event_segments(&replaced_buckets(day), queried);
+        let before = day.event_files();
         let times = Arc::new(self.times_in_all(&before, request, times).await?);
         if times.is_empty() {
             return Ok((ForgetReport::default(), None));
         }
+        let has_excerpts = day.record().is_some_and(DayRecord::has_excerpts);
         if request.dry_run {
-            return Ok((self.rewrite_all(day, &before, request, &times).await?.report(), None));
+            let rewritten = self.rewrite_all(day, &before, request, &times).await?;
+            return Ok((rewritten.report(&day.next_record(), has_excerpts), None));
         }
-        let mut replaced = match replaced.filter(|_| day.open_buckets().next().is_none()) {
-            Some(replaced) => replaced.clone(),
+        let mut record = match day.record().filter(|_| day.open_buckets().next().is_none()) {
+            Some(record) => record.clone(),
             None => self.compacted(history, day).await?,
         };
-        let segments = event_segments(&replaced.buckets, replaced.five_minutes.iter());
-        let rewritten = self.rewrite_all(day, &segments, request, &times).await?;
-        for segment in replaced.buckets.iter_mut().flat_map(|bucket| &mut bucket.raw) {
-            if let Some(rewritten) = rewritten.raw.get(&segment.path) {
-                *segment = rewritten.segment.clone();
-            }
-        }
-        let changes_rows =
-            replaced.five_minutes.iter().any(|segment| rewritten.tables.contains_key(&segment.path));
-        replace_tables(&mut replaced, &rewritten.tables);
-        if changes_rows && replaced.cold.is_empty() {
-            replaced.days = self.recounted_rows(day.start(), &replaced).await?;
-            replaced.dimension_values = self.loader.limit;
-        }
+        let rewritten = self.rewrite_all(day, &record.event_files(), request, &times).await?;
+        let report = rewritten.report(&record, has_excerpts);
+        record
+            .map_raw_events(|raw| Some(rewritten.raw.get(&raw.path).map_or(raw, |new| &new.segment).clone()));
+        replace_tables(&mut record, &rewritten.tables);
+        self.forget_in_rows(&mut record, &rewritten.tables).await?;
         self.keep_markers(&rewritten.raw).await?;
-        Ok((rewritten.report(), Some(replaced)))
+        Ok((report, Some(record)))
     }
 
     /// Returns the times of the visitor's events in these segments. Reads those that are not `cached` yet.
@@ -208,9 +200,9 @@ impl Compactor {
                     continue;
                 };
                 rewritten.tables.insert(segment.path.clone(), table);
-                rewritten.events += events;
+                rewritten.events.push((segment.clone(), events));
             } else if let Some(raw) = self.rewrite_raw(segment.clone(), request, Arc::clone(times)).await? {
-                rewritten.events += raw.removed.len() as u64;
+                rewritten.events.push((segment.clone(), raw.removed.len() as u64));
                 rewritten.raw.insert(segment.path.clone(), raw);
             }
         }
@@ -236,19 +228,6 @@ impl Compactor {
         let table = if dry_run { segment.clone() } else { self.put_table(day, writer).await? };
         Ok(Some((table, events)))
     }
-
-    /// Makes the rows of a day again from its tables, so that their sketches lack the visitor as well.
-    async fn recounted_rows(
-        &self,
-        day: DayStart,
-        replaced: &v1::ReplacedDay,
-    ) -> Result<Vec<v1::Segment>, CompactError> {
-        let mut inputs = Vec::new();
-        for segment in &replaced.five_minutes {
-            inputs.push(RollupInput::whole(self.loader.segment_store.footer(segment).await?, segment, false));
-        }
-        Ok(self.make(&DayRows::of_record(day, replaced), &by_schema(inputs), false).await?.days)
-    }
 }
 
 /// Segments of a day that had events of the visitor.
@@ -256,26 +235,20 @@ impl Compactor {
 struct RewrittenDay {
     tables: ReplacedTables,
     raw: RewrittenSegments,
-    events: u64,
+    /// Old segments, each with the number of these events.
+    events: Vec<(v1::Segment, u64)>,
 }
 
 impl RewrittenDay {
-    fn report(&self) -> ForgetReport {
-        let segments = (self.tables.len() + self.raw.len()) as u64;
-        ForgetReport { days: u64::from(segments > 0), segments, events: self.events }
+    /// Counts the events once, although excerpts repeat those of the raw files in `record`.
+    fn report(&self, record: &DayRecord, has_excerpts: bool) -> ForgetReport {
+        let originals =
+            self.events.iter().filter(|(segment, _)| !has_excerpts || record.is_raw_file(segment));
+        let segments = self.events.len() as u64;
+        ForgetReport {
+            days: u64::from(segments > 0),
+            segments,
+            events: originals.map(|(_, events)| events).sum(),
+        }
     }
-}
-
-/// Returns each segment with single events once. `queried` are the segments that queries read.
-fn event_segments<'a>(
-    buckets: &'a [v1::ReplacedBucket],
-    queried: impl Iterator<Item = &'a v1::Segment>,
-) -> Vec<v1::Segment> {
-    let all =
-        buckets.iter().flat_map(|bucket| &bucket.raw).chain(queried.filter(|segment| is_table(segment)));
-    let by_path: BTreeMap<&str, &v1::Segment> = all.map(|segment| (segment.path.as_str(), segment)).collect();
-    by_path
-        .into_values()
-        .map(|segment| v1::Segment { flushed_as: String::new(), ..segment.clone() })
-        .collect()
 }

@@ -1,6 +1,6 @@
 //! Chooses the cold tables that become a month. Pure.
 
-use crate::catalog::History;
+use crate::catalog::{DayForm, History};
 use crate::day::DayStart;
 use crate::jobs::files::cold_files::ColdKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ pub(super) struct MonthBatch {
 }
 
 /// Cold table with the days that name it.
-struct NamedTable<'a> {
+struct NamedCold<'a> {
     segment: &'a v1::Segment,
     kind: ColdKind,
     days: Vec<DayStart>,
@@ -46,8 +46,8 @@ impl MonthBatch {
     /// Returns the first batch that is due after the day `after`. Raw events of days that end until `expired_until` have expired.
     pub(super) fn next(history: &History, expired_until: EventTime, after: Option<DayStart>) -> Option<Self> {
         let expired = DayStart::containing(expired_until).previous()?;
-        let tables = named_tables(history);
-        let due_with = |table: &NamedTable<'_>| match table.kind {
+        let tables = named_cold_tables(history);
+        let due_with = |table: &NamedCold<'_>| match table.kind {
             ColdKind::Day { expires_with, .. } if table.can_merge && after < Some(expires_with) => {
                 Some(expires_with)
             }
@@ -55,30 +55,29 @@ impl MonthBatch {
         };
         let first = tables.iter().filter_map(due_with).min().filter(|&first| first <= expired)?;
         let through = expired.min(first.last_of_month());
-        let days: Vec<&NamedTable<'_>> =
+        let days: Vec<&NamedCold<'_>> =
             tables.iter().filter(|table| due_with(table).is_some_and(|day| day <= through)).collect();
 
-        let last_day = |table: &NamedTable<'_>| match table.kind {
+        let last_day = |table: &NamedCold<'_>| match table.kind {
             ColdKind::Month { last_day } => Some(last_day),
             ColdKind::Day { .. } => None,
         };
-        let is_of_month = |table: &&NamedTable<'_>| {
+        let is_of_month = |table: &&NamedCold<'_>| {
             table.can_merge && last_day(table).is_some_and(|day| day.last_of_month() == first.last_of_month())
         };
-        let mut month: Vec<&NamedTable<'_>> = tables.iter().filter(is_of_month).collect();
+        let mut month: Vec<&NamedCold<'_>> = tables.iter().filter(is_of_month).collect();
         let merges: BTreeSet<DayStart> = month.iter().filter_map(|table| last_day(table)).collect();
         if merges.len() < MAX_MERGES && through != first.last_of_month() {
             month.clear();
         }
 
-        let is_nearby = |table: &&NamedTable<'_>| match table.kind {
+        let is_nearby = |table: &&NamedCold<'_>| match table.kind {
             ColdKind::Day { day, .. } => through < day && day.time() <= through.time().plus(LOOK_AHEAD),
             ColdKind::Month { last_day } => (first.time().minus(LOOK_AROUND)
                 ..=through.time().plus(LOOK_AROUND))
                 .contains(&last_day.time()),
         };
-        let segments =
-            |tables: &[&NamedTable<'_>]| tables.iter().map(|table| table.segment.clone()).collect();
+        let segments = |tables: &[&NamedCold<'_>]| tables.iter().map(|table| table.segment.clone()).collect();
         Some(Self {
             through,
             live: days.iter().chain(&month).flat_map(|table| table.days.iter().copied()).collect(),
@@ -90,14 +89,14 @@ impl MonthBatch {
 }
 
 /// Returns all cold tables, by path. So those of one kind ascend by day.
-fn named_tables(history: &History) -> Vec<NamedTable<'_>> {
-    let mut tables: BTreeMap<&str, NamedTable<'_>> = BTreeMap::new();
+fn named_cold_tables(history: &History) -> Vec<NamedCold<'_>> {
+    let mut tables: BTreeMap<&str, NamedCold<'_>> = BTreeMap::new();
     for day in history.all_days() {
-        let Some(replacement) = day.replacement() else { continue };
-        let can_merge = replacement.day.five_minutes.is_empty() && history.damage_of(day.start()).is_empty();
-        for segment in &replacement.day.cold {
+        let can_merge =
+            matches!(day.form(), DayForm::Cold { .. }) && history.damage_of(day.start()).is_empty();
+        for segment in day.form().cold_tables() {
             let Some(kind) = ColdKind::of(segment) else { continue };
-            let table = tables.entry(&segment.path).or_insert(NamedTable {
+            let table = tables.entry(&segment.path).or_insert(NamedCold {
                 segment,
                 kind,
                 days: Vec::new(),

@@ -22,6 +22,7 @@ use crate::jobs::compact::replace::ReplaceAttempt;
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::jobs::retention::Retention;
 use batch::MonthBatch;
+use futures::future::BoxFuture;
 use returning::ReturningVisitors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::RandomState;
@@ -35,31 +36,37 @@ impl Compactor {
     ///
     /// # Errors
     /// See [`CompactError`]. A month with a damaged table is left as it is. Retries are idempotent.
-    pub async fn merge_months(&self, retention: &Retention) -> Result<usize, CompactError> {
-        self.catalog.refresh(RefreshScope::All).await?;
-        let mut replaced_days = 0;
-        let mut lost_races = 0;
-        let mut done_through = None;
-        loop {
-            let history = self.catalog.current();
-            let Some(batch) = MonthBatch::next(&history, self.clock.now().minus(retention.raw), done_through)
-            else {
-                return Ok(replaced_days);
-            };
-            match self.merge_month(&history, &batch).await {
-                Ok(Some(days)) => replaced_days += days,
-                Ok(None) if lost_races < MAX_ATTEMPTS => {
-                    lost_races += 1;
-                    continue;
+    pub fn merge_months<'a>(
+        &'a self,
+        retention: &'a Retention,
+    ) -> BoxFuture<'a, Result<usize, CompactError>> {
+        Box::pin(async move {
+            self.catalog.refresh(RefreshScope::All).await?;
+            let mut replaced_days = 0;
+            let mut lost_races = 0;
+            let mut done_through = None;
+            loop {
+                let history = self.catalog.current();
+                let Some(batch) =
+                    MonthBatch::next(&history, self.clock.now().minus(retention.raw), done_through)
+                else {
+                    return Ok(replaced_days);
+                };
+                match self.merge_month(&history, &batch).await {
+                    Ok(Some(days)) => replaced_days += days,
+                    Ok(None) if lost_races < MAX_ATTEMPTS => {
+                        lost_races += 1;
+                        continue;
+                    }
+                    Ok(None) => return Err(CompactError::Busy),
+                    Err(error) if error.is_damage() => {
+                        tracing::warn!(%error, "skipped a month with a damaged table")
+                    }
+                    Err(error) => return Err(error),
                 }
-                Ok(None) => return Err(CompactError::Busy),
-                Err(error) if error.is_damage() => {
-                    tracing::warn!(%error, "skipped a month with a damaged table")
-                }
-                Err(error) => return Err(error),
+                done_through = Some(batch.through);
             }
-            done_through = Some(batch.through);
-        }
+        })
     }
 
     /// Returns the number of replaced days; `None` if another writer has replaced one of them first.
@@ -72,7 +79,7 @@ impl Compactor {
         let inputs: Vec<v1::Segment> = batch.days.iter().chain(&batch.month).cloned().collect();
         let days = with_cold_replaced(history, &inputs, &written);
         let count = days.len();
-        let attempt = self.replace(history, &self.replacement("month", days)).await?;
+        let attempt = self.replace(history, "month", &days).await?;
         let ReplaceAttempt::Done(record) = attempt else { return Ok(None) };
         tracing::info!(through = %batch.through, number = record.number(), "merged days into their month");
         Ok(Some(count))

@@ -11,9 +11,9 @@
 //! * The objects of a day go only after the segments that stay were read and have their checksums.
 //! * If any record of history cannot be read, all objects stay, because its references are unknown.
 
-use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope, named_segments};
+use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope};
 use crate::day::DayStart;
-use crate::export::raw_segments;
+use crate::export::stored_flushes;
 use crate::jobs::compact::Compactor;
 use crate::jobs::files::ObjectError;
 use crate::regions::erasures;
@@ -21,6 +21,7 @@ use crate::rules;
 use crate::store::paths::{BucketSegment, ObjectPath, REPLACEMENTS};
 use crate::store::retry::{RetryError, retry};
 use crate::store::{ObjectInfo, Store, StoreError};
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -98,7 +99,7 @@ fn unreferenced<'a>(
     grace: Duration,
 ) -> Vec<&'a ObjectInfo> {
     let referenced = history.referenced_paths();
-    let flushes: BTreeSet<BucketSegment> = raw_segments(history).map(|raw| raw.name).collect();
+    let flushes: BTreeSet<BucketSegment> = stored_flushes(history).map(|raw| raw.name).collect();
     let is_old = |moment: EventTime| moment.plus(grace) <= now;
     let replaced_at: BTreeMap<_, _> = history
         .all_days()
@@ -160,30 +161,32 @@ impl Compactor {
     ///
     /// # Errors
     /// See [`GarbageError`].
-    pub async fn garbage(&self, grace: Duration) -> Result<Garbage, GarbageError> {
-        // The order matters: the history must contain everything that was committed before the objects were listed.
-        let listed = self.list().await?;
-        let store: Store = self.loader.segment_store.store.clone();
-        let catalog = Catalog::load(store, CatalogSettings::new(self.settings.seed)).await?;
-        let history = catalog.current();
-        damaged(&history)?;
-        // A new catalog cannot notice a lost replacement. The existing catalog knew it.
-        self.catalog.refresh(RefreshScope::All).await?;
-        damaged(&self.catalog.current())?;
-        self.check_all_there(&listed, &history).await?;
-        let mut objects = unreferenced(&listed, &history, self.clock.now(), grace);
-        let damage = self.check_successors(&objects, &history).await?;
-        if !damage.is_empty() {
-            // Earlier replacements name the objects that stay.
-            objects.retain(|object| match days_in(object) {
-                Some(days) => damage.range(days).next().is_none(),
-                None => !object.path.starts_with(REPLACEMENTS),
-            });
-        }
-        Ok(Garbage {
-            paths: objects.iter().map(|object| object.path.clone()).collect(),
-            bytes: objects.iter().map(|object| object.size_bytes).sum(),
-            damage: damage.into_values().collect::<BTreeSet<String>>().into_iter().collect(),
+    pub fn garbage(&self, grace: Duration) -> BoxFuture<'_, Result<Garbage, GarbageError>> {
+        Box::pin(async move {
+            // The order matters: the history must contain everything that was committed before the objects were listed.
+            let listed = self.list().await?;
+            let store: Store = self.loader.segment_store.store.clone();
+            let catalog = Catalog::load(store, CatalogSettings::new(self.settings.seed)).await?;
+            let history = catalog.current();
+            damaged(&history)?;
+            // A new catalog cannot notice a lost replacement. The existing catalog knew it.
+            self.catalog.refresh(RefreshScope::All).await?;
+            damaged(&self.catalog.current())?;
+            self.check_all_there(&listed, &history).await?;
+            let mut objects = unreferenced(&listed, &history, self.clock.now(), grace);
+            let damage = self.check_successors(&objects, &history).await?;
+            if !damage.is_empty() {
+                // Earlier replacements name the objects that stay.
+                objects.retain(|object| match days_in(object) {
+                    Some(days) => damage.range(days).next().is_none(),
+                    None => !object.path.starts_with(REPLACEMENTS),
+                });
+            }
+            Ok(Garbage {
+                paths: objects.iter().map(|object| object.path.clone()).collect(),
+                bytes: objects.iter().map(|object| object.size_bytes).sum(),
+                damage: damage.into_values().collect::<BTreeSet<String>>().into_iter().collect(),
+            })
         })
     }
 
@@ -202,8 +205,8 @@ impl Compactor {
         let mut faults: BTreeMap<String, Option<String>> = BTreeMap::new();
         let mut damage = BTreeMap::new();
         for day in days {
-            let Some(replacement) = history.day(day).and_then(|day| day.replacement()) else { continue };
-            for segment in named_segments(&replacement.day).cloned().collect::<Vec<_>>() {
+            let Some(record) = history.day(day).and_then(|day| day.record()) else { continue };
+            for segment in record.segments().cloned().collect::<Vec<_>>() {
                 let path = segment.path.clone();
                 if !faults.contains_key(&path) {
                     let fault = match self.loader.segment_store.check_all(vec![segment]).await {
@@ -225,29 +228,32 @@ impl Compactor {
     ///
     /// # Errors
     /// See [`GarbageError`]. Retries are idempotent.
-    pub async fn collect_garbage(&self, grace: Duration) -> Result<Garbage, GarbageError> {
-        let garbage = self.garbage(grace).await?;
-        for damage in &garbage.damage {
-            tracing::error!(%damage, "a damaged day keeps its replaced objects");
-        }
-        let store = &self.loader.segment_store.store;
-        let delete = |path: &String| {
-            let path = path.clone();
-            async move {
-                let again = self.loader.segment_store.retry(&path);
-                retry(&again, pending(), || store.delete(&path)).await
+    pub fn collect_garbage(&self, grace: Duration) -> BoxFuture<'_, Result<Garbage, GarbageError>> {
+        Box::pin(async move {
+            let garbage = self.garbage(grace).await?;
+            for damage in &garbage.damage {
+                tracing::error!(%damage, "a damaged day keeps its replaced objects");
             }
-        };
-        let deleted = stream::iter(garbage.paths.iter().map(delete)).buffer_unordered(self.loader.parallel);
-        deleted.try_for_each(|()| std::future::ready(Ok(()))).await?;
-        if !garbage.paths.is_empty() {
-            tracing::info!(
-                objects = garbage.paths.len(),
-                bytes = garbage.bytes,
-                "deleted unreferenced objects"
-            );
-        }
-        Ok(garbage)
+            let store = &self.loader.segment_store.store;
+            let delete = |path: &String| {
+                let path = path.clone();
+                async move {
+                    let again = self.loader.segment_store.retry(&path);
+                    retry(&again, pending(), || store.delete(&path)).await
+                }
+            };
+            let deleted =
+                stream::iter(garbage.paths.iter().map(delete)).buffer_unordered(self.loader.parallel);
+            deleted.try_for_each(|()| std::future::ready(Ok(()))).await?;
+            if !garbage.paths.is_empty() {
+                tracing::info!(
+                    objects = garbage.paths.len(),
+                    bytes = garbage.bytes,
+                    "deleted unreferenced objects"
+                );
+            }
+            Ok(garbage)
+        })
     }
 
     async fn list(&self) -> Result<Vec<ObjectInfo>, RetryError<StoreError>> {

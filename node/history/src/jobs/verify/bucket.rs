@@ -15,10 +15,10 @@ use crate::jobs::files::inputs::Recount;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::MAX_KIND_BYTES;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::frame::Frame;
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 use tidemark_model::data::shard::ShardRules;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
@@ -29,7 +29,7 @@ use tidemark_proto::v1;
 #[derive(Clone, Debug)]
 pub(super) struct StoredRows {
     pub(super) schema: Arc<Schema>,
-    pub(super) rollups: Vec<Arc<Bucket>>,
+    pub(super) frames: Vec<Arc<Frame>>,
     pub(super) facts: FactsBySite,
 }
 
@@ -112,7 +112,7 @@ impl BucketCheck {
         // Sites without stored rows belong to all schemas, so no other class contains them.
         let mut schemas_of: BTreeMap<&str, BTreeSet<usize>> = BTreeMap::new();
         for (at, stored) in self.stored.iter().enumerate() {
-            for site in stored.rollups.iter().flat_map(|rollup| rollup.sites()) {
+            for site in stored.frames.iter().flat_map(|frame| frame.sites()) {
                 schemas_of.entry(site).or_default().insert(at);
             }
         }
@@ -147,16 +147,16 @@ impl BucketCheck {
         let shards: ShardCount = self.rules.shards;
         let rules = ShardRules { schema: Arc::clone(schema), ..self.rules.clone() };
         let made = Recount::new(self.bucket, rules, 0..shards.get()).add(&self.blocks)?.finish();
-        let made: Vec<Arc<Bucket>> = made.into_values().collect();
+        let made: Vec<Arc<Frame>> = made.into_values().collect();
         // Beyond the limit, the kept values depend on the order of the events. After common cutoffs they do not.
         let cutoffs = cutoffs_of(&made, self.rules.dimension_values);
         let Some(shard) = shards.shard(0) else { return Ok(FactsBySite::new()) };
-        let lay_out = |rollups: &mut dyn Iterator<Item = &Arc<Bucket>>| {
-            let parts: Vec<RollupPart<'_>> =
-                rollups.map(|bucket| RollupPart { shard, bucket, start: self.bucket }).collect();
+        let lay_out = |frames: &mut dyn Iterator<Item = &Arc<Frame>>| {
+            let parts: Vec<FramePart<'_>> =
+                frames.map(|bucket| FramePart { shard, bucket, start: self.bucket }).collect();
             SegmentRows::of(schema, &parts, &cutoffs)
         };
-        let stored = lay_out(&mut self.stored.iter().flat_map(|stored| &stored.rollups));
+        let stored = lay_out(&mut self.stored.iter().flat_map(|stored| &stored.frames));
         let recomputed = lay_out(&mut made.iter());
         RowComparison {
             at: ComparedPart::Bucket(self.bucket),

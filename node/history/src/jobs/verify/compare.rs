@@ -6,11 +6,11 @@
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::SegmentRows;
-use tidemark_model::data::table::SiteFacts;
 
 /// Two sets of rows with one schema. Their keys are unique and ascend.
 pub(super) struct RowComparison<'a> {

@@ -1,40 +1,23 @@
-//! Compares the rows of a day with their inputs.
+//! Compares the cold tables or day rows of a day with their inputs.
 //!
-//! Owns: comparing rows of days with five-minute rows, or with recounted raw events if five-minute rows are no longer kept.
-//! Does not own: making rows of days (`compact`).
+//! Owns: comparing them with the tables or five-minute rows, or with recounted raw events if only day rows are left.
+//! Does not own: making them (`compact`).
 //!
-//! The five-minute rows themselves are compared with raw events, bucket by bucket. So rows of days that match them are
-//! right, too.
+//! The inputs themselves are compared with raw events, bucket by bucket. So a day that matches them is right, too.
 
 use super::compare::{FactsBySite, RowComparison, compare_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::catalog::replacement::DayCoverage;
-use crate::catalog::{DayHistory, DayRows};
+use crate::catalog::{DayForm, DayHistory};
 use crate::jobs::compact::CompactError;
-use crate::jobs::compact::day::{by_schema, is_same};
 use crate::jobs::files::batches::ShardBatches;
-use crate::jobs::files::inputs::{InputGroup, InputLoader, RollupInput};
+use crate::jobs::files::inputs::{InputGroup, InputLoader, by_schema, is_same};
 use crate::jobs::files::sums;
 use crate::legacy::rows::recount::from_raw;
 use std::sync::Arc;
 use tidemark_model::data::rows::SegmentRows;
 use tidemark_model::query::scan::CardinalityCutoffs;
-use tidemark_proto::v1;
 use tidemark_server::work;
-
-/// Opens segments and groups them by schema.
-pub(super) async fn open_segments(
-    loader: &InputLoader,
-    segments: &[v1::Segment],
-    of_days: bool,
-) -> Result<Vec<InputGroup>, CompactError> {
-    let mut rollups = Vec::new();
-    for segment in segments {
-        let footer = loader.segment_store.footer(segment).await?;
-        rollups.push(RollupInput::whole(footer, segment, of_days));
-    }
-    Ok(by_schema(rollups))
-}
 
 /// Compares a day's rows with those that `five_minutes` make.
 pub(super) async fn compare_days(
@@ -45,13 +28,13 @@ pub(super) async fn compare_days(
     coverage: &DayCoverage,
     report: &mut VerifyReport,
 ) -> Result<(), CompactError> {
-    let Some(replacement) = day.replacement() else { return Ok(()) };
-    let is_expired = five_minutes.is_empty();
-    let mut days = open_segments(loader, &replacement.day.days, true).await?;
-    if !is_expired {
-        days.extend(loader.cold_groups(day.start(), &replacement.day).await?);
-    }
-    let inputs = if is_expired { from_raw(day, &days, coverage) } else { five_minutes };
+    let mut days = match day.form() {
+        DayForm::Commits | DayForm::Cold { .. } | DayForm::Expired => return Ok(()),
+        DayForm::Compacted { .. } => loader.cold_groups(day).await?,
+        DayForm::Rows { days, .. } | DayForm::DayRows { days } => by_schema(loader.open(days).await?),
+    };
+    let recounts = matches!(day.form(), DayForm::DayRows { .. });
+    let inputs = if recounts { from_raw(day, &days, coverage) } else { five_minutes };
     if inputs.is_empty() {
         return Ok(());
     }
@@ -65,7 +48,7 @@ pub(super) async fn compare_days(
         pairs.push((input, day_group));
     }
     for extra in days {
-        let what = format!("rows of {} segments", extra.rollups.len() + extra.cold.len());
+        let what = format!("rows of {} segments", extra.inputs.len() + extra.cold.len());
         report.add(Difference::of(
             ComparedPart::Day(day.start()),
             DifferenceKind::Object,
@@ -85,7 +68,7 @@ pub(super) async fn compare_days(
         let cutoffs = Arc::clone(&cutoffs);
         let count = loader.segment_store.shards;
         let Some(&shard) = shards.first() else { continue };
-        let day_rows = DayRows::of_record(day.start(), &replacement.day);
+        let day_rows = day.division();
         let at = ComparedPart::Day(day.start());
         let (batch_report, all_facts) = work::run_on_own_thread(move || {
             let place = (&day_rows, shard, count);
@@ -102,7 +85,7 @@ pub(super) async fn compare_days(
         report.merge(batch_report);
     }
     // Raw events do not contain the number of duplicates.
-    compare_facts(ComparedPart::Day(day.start()), &facts.0, &facts.1, !is_expired, report);
+    compare_facts(ComparedPart::Day(day.start()), &facts.0, &facts.1, !recounts, report);
     Ok(())
 }
 

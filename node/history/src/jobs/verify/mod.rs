@@ -26,21 +26,24 @@ mod second_count;
 pub use report::{ComparedPart, Difference, DifferenceKind, LISTED, VerifyReport};
 
 use super::files::ObjectError;
-use super::files::inputs::{InputGroup, InputLoader, RollupInput, RowPick};
+use super::files::inputs::{InputGroup, InputLoader, RowPick, SegmentInput, by_schema};
 use super::files::row_files::{by_bucket, first_bucket};
 use super::files::segment_store::SegmentStore;
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{
-    Catalog, CatalogError, CoverageError, DamageScope, DayHistory, History, HistoryFault, RefreshScope,
+    Catalog, CatalogError, CoverageError, DamageScope, DayForm, DayHistory, History, HistoryFault,
+    RefreshScope,
 };
 use crate::format::scan::Selection;
+use crate::format::table::is_table;
 use crate::jobs::compact::{CompactError, CompactorSettings};
 use crate::reader::archive::ArchiveReader;
 use crate::store::Store;
 use bucket::{BucketCheck, StoredRows};
 use compare::FactsBySite;
-use days::{compare_days, open_segments};
+use days::compare_days;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -91,26 +94,33 @@ impl Verifier {
     ///
     /// # Errors
     /// If the store cannot be read. Damaged and missing objects are differences.
-    pub async fn verify(&self, from: BucketStart, to: BucketStart) -> Result<VerifyReport, VerifyError> {
-        self.catalog.refresh(RefreshScope::All).await?;
-        let history = self.catalog.current();
-        let mut report = VerifyReport::default();
-        let mut cold: BTreeMap<&str, (&v1::Segment, ComparedPart)> = BTreeMap::new();
-        for day in
-            history.all_days().filter(|day| day.start().time() < to.time() && day.start().end() > from.time())
-        {
-            let buckets = from.max(first_bucket(day.start()))..to;
-            let day_report = self.day(&history, day, &buckets).await?;
-            report.merge(day_report);
-            for segment in day.replacement().into_iter().flat_map(|replacement| &replacement.day.cold) {
-                cold.entry(&segment.path).or_insert((segment, ComparedPart::Day(day.start())));
+    pub fn verify(
+        &self,
+        from: BucketStart,
+        to: BucketStart,
+    ) -> BoxFuture<'_, Result<VerifyReport, VerifyError>> {
+        Box::pin(async move {
+            self.catalog.refresh(RefreshScope::All).await?;
+            let history = self.catalog.current();
+            let mut report = VerifyReport::default();
+            let mut cold: BTreeMap<&str, (&v1::Segment, ComparedPart)> = BTreeMap::new();
+            for day in history
+                .all_days()
+                .filter(|day| day.start().time() < to.time() && day.start().end() > from.time())
+            {
+                let buckets = from.max(first_bucket(day.start()))..to;
+                let day_report = self.verify_day(&history, day, &buckets).await?;
+                report.merge(day_report);
+                for segment in day.form().cold_tables() {
+                    cold.entry(&segment.path).or_insert((segment, ComparedPart::Day(day.start())));
+                }
             }
-        }
-        for (segment, at) in cold.into_values() {
-            let verified = cold::verify_table(&self.loader.segment_store, segment, &(from..to)).await;
-            report.merge(verified.or_else(|error| damaged(at, error))?);
-        }
-        Ok(report)
+            for (segment, at) in cold.into_values() {
+                let verified = cold::verify_table(&self.loader.segment_store, segment, &(from..to)).await;
+                report.merge(verified.or_else(|error| damaged(at, error))?);
+            }
+            Ok(report)
+        })
     }
 
     /// Verifies one commit, if its raw events are kept. The caller must check whether the commit was replaced meanwhile,
@@ -118,11 +128,14 @@ impl Verifier {
     ///
     /// # Errors
     /// As [`verify`](Self::verify).
-    pub async fn verify_commit(&self, commit: Arc<CommitRecord>) -> Result<VerifyReport, VerifyError> {
-        self.commit(commit).await
+    pub fn verify_commit(
+        &self,
+        commit: Arc<CommitRecord>,
+    ) -> BoxFuture<'_, Result<VerifyReport, VerifyError>> {
+        Box::pin(self.commit(commit))
     }
 
-    async fn day(
+    async fn verify_day(
         &self,
         history: &History,
         day: &DayHistory,
@@ -151,7 +164,7 @@ impl Verifier {
             report.merge(chunk_report);
         }
         if let Some(coverage) = coverage {
-            self.replaced(day, &coverage, range, &mut report).await?;
+            self.verify_replaced(day, &coverage, range, &mut report).await?;
         }
         Ok(report)
     }
@@ -159,23 +172,23 @@ impl Verifier {
     /// Verifies an unreplaced commit.
     async fn commit(&self, commit: Arc<CommitRecord>) -> Result<VerifyReport, VerifyError> {
         let bucket = commit.bucket();
-        let Some(raw) = &commit.message().raw else {
+        let Some(raw) = commit.raw() else {
             return Ok(VerifyReport { without_raw: 1, ..VerifyReport::default() });
         };
         let mut group = Vec::new();
-        if let Some(rollup) = &commit.message().rollup {
-            match self.loader.segment_store.footer(rollup).await {
-                Ok(footer) => group.push(RollupInput::whole(footer, rollup, false)),
+        if let Some(input) = commit.queried() {
+            match self.loader.segment_store.footer(input).await {
+                Ok(footer) => group.push(SegmentInput::whole(footer, input)),
                 Err(error) => return damaged(ComparedPart::Bucket(bucket), error),
             }
         }
         let mut stored = Vec::new();
-        for rollup in group {
+        for input in group {
             let group = InputGroup {
-                rollups: vec![rollup.clone()],
-                ..InputGroup::new(Arc::clone(rollup.footer.schema()))
+                inputs: vec![input.clone()],
+                ..InputGroup::new(Arc::clone(input.footer.schema()))
             };
-            match self.stored(&group).await {
+            match self.load_stored(&group).await {
                 Ok(mut by_bucket) => {
                     stored.push((Arc::clone(&group.schema), by_bucket.remove(&bucket).unwrap_or_default()))
                 }
@@ -183,16 +196,20 @@ impl Verifier {
             }
         }
         let coverage = commit.shards().map(|shard| (shard, commit.coverage(shard))).collect();
-        let bucket = (bucket, vec![raw.clone()], coverage);
-        self.unit(&ArchiveReader::default(), bucket, stored, commit.message().rollup.as_slice()).await
+        let bucket = RawBucket { bucket, raw: vec![raw.clone()], coverage };
+        self.compare_bucket(&ArchiveReader::default(), bucket, stored, commit.queried().is_some_and(is_table))
+            .await
     }
 
     /// Loads the stored rows of a group, by bucket.
-    async fn stored(&self, group: &InputGroup) -> Result<BTreeMap<BucketStart, BucketRows>, CompactError> {
+    async fn load_stored(
+        &self,
+        group: &InputGroup,
+    ) -> Result<BTreeMap<BucketStart, BucketFrames>, CompactError> {
         let loaded = self.loader.load(group, &(0..self.loader.segment_store.shards.get())).await?;
-        let mut by: BTreeMap<BucketStart, BucketRows> = by_bucket(&loaded.buckets)
+        let mut by: BTreeMap<BucketStart, BucketFrames> = by_bucket(&loaded.buckets)
             .into_iter()
-            .map(|(start, rollups)| (start, (rollups, FactsBySite::new())))
+            .map(|(start, frames)| (start, (frames, FactsBySite::new())))
             .collect();
         for ((site, bucket, _), facts) in &loaded.facts {
             by.entry(*bucket).or_default().1.entry(site.clone()).or_default().merge(facts);
@@ -200,13 +217,13 @@ impl Verifier {
         Ok(by)
     }
 
-    /// Compares the events of a bucket with the rows that queries read from `queried`.
-    async fn unit(
+    /// Compares the events of a bucket with what queries read: tables, or else rows.
+    async fn compare_bucket(
         &self,
         archive: &ArchiveReader,
-        (bucket, raw, coverage): CompactedBucket,
-        stored: Vec<(Arc<Schema>, BucketRows)>,
-        queried: &[v1::Segment],
+        RawBucket { bucket, raw, coverage }: RawBucket,
+        stored: Vec<(Arc<Schema>, BucketFrames)>,
+        reads_tables: bool,
     ) -> Result<VerifyReport, VerifyError> {
         let mut blocks = Vec::new();
         for segment in &raw {
@@ -217,89 +234,86 @@ impl Verifier {
         }
         let stored = stored
             .into_iter()
-            .map(|(schema, (rollups, facts))| StoredRows { schema, rollups, facts })
+            .map(|(schema, (frames, facts))| StoredRows { schema, frames, facts })
             .collect();
         let rules = self.loader.rules(&Arc::new(Schema::default()));
-        let unit = BucketCheck { bucket, stored, blocks, coverage, rules };
+        let check = BucketCheck { bucket, stored, blocks, coverage, rules };
         // Rows that were made before `forget` still have the visitor.
-        let is_queried = |raw: &v1::Segment| queried.iter().any(|segment| segment.path == raw.path);
-        let is_whole = raw.iter().all(|segment| segment.removed_events == 0 || is_queried(segment));
-        let verify = move || if is_whole { unit.verify() } else { unit.verify_blocks() };
+        let is_whole = reads_tables || raw.iter().all(|segment| segment.removed_events == 0);
+        let verify = move || if is_whole { check.verify() } else { check.verify_blocks() };
         Ok(work::run_on_own_thread(verify).await)
     }
 
     /// Verifies the replaced commits of a day.
-    async fn replaced(
+    async fn verify_replaced(
         &self,
         day: &DayHistory,
         coverage: &DayCoverage,
         range: &Range<BucketStart>,
         report: &mut VerifyReport,
     ) -> Result<(), VerifyError> {
-        let Some(replacement) = day.replacement() else { return Ok(()) };
+        let Some(record) = day.record() else { return Ok(()) };
         let at = ComparedPart::Day(day.start());
-        let groups = match open_segments(&self.loader, &replacement.day.five_minutes, false).await {
-            Ok(groups) => groups,
-            Err(error) => return note(at, error, report),
+        let groups = match self.loader.open(record.form.five_minutes()).await {
+            Ok(inputs) => by_schema(inputs),
+            Err(error) => return report_damage(at, error, report),
         };
         let mut buckets = Vec::new();
-        for bucket in &replacement.day.buckets {
-            let start = BucketStart::from_unix_seconds(bucket.bucket_start_s);
-            let Some(start) = start.filter(|start| range.contains(start)) else { continue };
-            if bucket.raw.is_empty() {
-                report.without_raw += 1;
-            } else if day.is_summarized() {
-                report.without_rows += 1;
-            } else {
-                buckets.push((start, bucket.raw.clone(), coverage.shards_of(start)));
+        for bucket in record.buckets().filter(|bucket| range.contains(bucket)) {
+            match (record.raw_events(bucket), &record.form) {
+                (None, _) => report.without_raw += 1,
+                (Some(_), DayForm::Cold { .. } | DayForm::DayRows { .. }) => report.without_rows += 1,
+                (Some(raw), _) => buckets.push(RawBucket {
+                    bucket,
+                    raw: raw.to_vec(),
+                    coverage: coverage.shards_of(bucket),
+                }),
             }
         }
-        let rows: u64 = replacement.day.five_minutes.iter().map(|segment| segment.rows).sum();
+        let rows: u64 = record.form.five_minutes().iter().map(|segment| segment.rows).sum();
         let chunks = rows.div_ceil(self.rows_at_once.max(1)).max(1);
         let len = buckets.len().div_ceil(usize::try_from(chunks).unwrap_or(usize::MAX)).max(1);
         while !buckets.is_empty() {
             let rest = buckets.split_off(len.min(buckets.len()));
-            self.chunk(&groups, buckets, at, report).await?;
+            self.compare_buckets(&groups, buckets, at, report).await?;
             buckets = rest;
         }
         // The limit on values may have changed since the day was compacted.
-        let limit =
-            Some(replacement.day.dimension_values).filter(|&limit| limit > 0).unwrap_or(self.loader.limit);
+        let limit = record.value_limit.unwrap_or(self.loader.limit);
         let loader = InputLoader { limit, ..self.loader.clone() };
         let compared = compare_days(&loader, self.rows_at_once, day, groups, coverage, report).await;
-        compared.or_else(|error| note(at, error, report))
+        compared.or_else(|error| report_damage(at, error, report))
     }
 
     /// Verifies some buckets of a compacted day. Their rows are in memory at once.
-    async fn chunk(
+    async fn compare_buckets(
         &self,
         groups: &[InputGroup],
-        buckets: Vec<CompactedBucket>,
+        buckets: Vec<RawBucket>,
         at: ComparedPart,
         report: &mut VerifyReport,
     ) -> Result<(), VerifyError> {
         let (Some(first), Some(last)) = (buckets.first(), buckets.last()) else { return Ok(()) };
-        let from = first.0;
-        let to = BucketStart::containing(last.0.end());
+        let from = first.bucket;
+        let to = BucketStart::containing(last.bucket.end());
         let mut stored = Vec::new();
         for group in groups {
             let mut narrowed = InputGroup::new(Arc::clone(&group.schema));
-            narrowed.rollups = group.rollups.iter().map(|rollup| within(rollup, from, to)).collect();
-            match self.stored(&narrowed).await {
+            narrowed.inputs = group.inputs.iter().map(|input| within(input, from, to)).collect();
+            match self.load_stored(&narrowed).await {
                 Ok(by_bucket) => stored.push((Arc::clone(&group.schema), by_bucket)),
-                Err(error) => return note(at, error, report),
+                Err(error) => return report_damage(at, error, report),
             }
         }
         let archive = &ArchiveReader::default();
-        let queried: Vec<v1::Segment> =
-            groups.iter().flat_map(|group| &group.rollups).map(|input| input.segment.clone()).collect();
-        let queried = queried.as_slice();
+        let reads_tables =
+            groups.iter().flat_map(|group| &group.inputs).all(|input| is_table(&input.segment));
         let checks = stream::iter(buckets).map(|bucket| {
             let parts = stored.iter().filter_map(|(schema, by_bucket)| {
-                Some((Arc::clone(schema), by_bucket.get(&bucket.0)?.clone()))
+                Some((Arc::clone(schema), by_bucket.get(&bucket.bucket)?.clone()))
             });
             let parts = parts.collect();
-            async move { self.unit(archive, bucket, parts, queried).await }
+            async move { self.compare_bucket(archive, bucket, parts, reads_tables).await }
         });
         let mut checks = checks.buffer_unordered(PARALLEL);
         while let Some(bucket_report) = checks.try_next().await? {
@@ -309,15 +323,19 @@ impl Verifier {
     }
 }
 
-/// Rollups and facts of a bucket.
-type BucketRows = (Vec<Arc<tidemark_model::data::bucket::Bucket>>, FactsBySite);
+/// Frames and facts of a bucket.
+type BucketFrames = (Vec<Arc<tidemark_model::data::frame::Frame>>, FactsBySite);
 
-/// Bucket with its raw segments, and the blocks that they must contain.
-type CompactedBucket = (BucketStart, Vec<v1::Segment>, BTreeMap<ShardId, Coverage>);
+/// Raw events of a bucket, and the blocks that they must contain.
+struct RawBucket {
+    bucket: BucketStart,
+    raw: Vec<v1::Segment>,
+    coverage: BTreeMap<ShardId, Coverage>,
+}
 
-fn within(rollup: &RollupInput, from: BucketStart, to: BucketStart) -> RollupInput {
-    let selection = Selection { from, to, ..Selection::everything(rollup.footer.schema()) };
-    RollupInput { picks: vec![RowPick { selection, duplicates_only: false }], ..rollup.clone() }
+fn within(input: &SegmentInput, from: BucketStart, to: BucketStart) -> SegmentInput {
+    let selection = Selection { from, to, ..Selection::everything(input.footer.schema()) };
+    SegmentInput { picks: vec![RowPick { selection, duplicates_only: false }], ..input.clone() }
 }
 
 /// Reports the damage that reading the records revealed.
@@ -378,10 +396,14 @@ fn damaged(at: ComparedPart, error: ObjectError) -> Result<VerifyReport, VerifyE
 
 fn damaged_read(at: ComparedPart, error: CompactError) -> Result<VerifyReport, VerifyError> {
     let mut report = VerifyReport::default();
-    note(at, error, &mut report).map(|()| report)
+    report_damage(at, error, &mut report).map(|()| report)
 }
 
-fn note(at: ComparedPart, error: CompactError, report: &mut VerifyReport) -> Result<(), VerifyError> {
+fn report_damage(
+    at: ComparedPart,
+    error: CompactError,
+    report: &mut VerifyReport,
+) -> Result<(), VerifyError> {
     match &error {
         CompactError::Object(object) if !object.is_damage() => return Err(error.into()),
         CompactError::Object(_) | CompactError::Block { .. } | CompactError::RawIncomplete { .. } => {}

@@ -8,8 +8,8 @@ use crate::format::scan::plan::{GroupPlan, row_ranges};
 use crate::format::scan::verified_columns::VerifiedColumns;
 use crate::format::{FormatError, SegmentError};
 use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 
 pub(crate) struct GroupFacts {

@@ -3,6 +3,8 @@
 pub(crate) mod facts;
 mod migration;
 pub(crate) mod read;
+mod rebuild;
 pub(crate) mod recount;
 mod share;
 mod site_rows;
+mod upkeep;

@@ -1,8 +1,8 @@
 //! Counts the raw events of a day of rows again, for its rebuild, its migration, and to verify it.
 
 use super::site_rows::of_site;
-use crate::catalog::DayHistory;
 use crate::catalog::replacement::DayCoverage;
+use crate::catalog::{DayHistory, DayRecord};
 use crate::jobs::compact::CompactError;
 use crate::jobs::files::inputs::{InputGroup, InputLoader, LoadedPart, Recount, named};
 use crate::reader::archive::ArchiveReader;
@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -31,25 +31,27 @@ pub(crate) struct RawInput {
 }
 
 /// Returns the raw events of a replaced day's buckets as inputs.
-pub(crate) fn raw_inputs(day: &v1::ReplacedDay) -> Vec<RawInput> {
-    let input = |bucket: &v1::ReplacedBucket| {
-        let start = BucketStart::from_unix_seconds(bucket.bucket_start_s)?;
-        Some(RawInput { bucket: start, segments: bucket.raw.clone(), coverage: BTreeMap::new(), site: None })
-    };
-    day.buckets.iter().filter_map(input).collect()
+pub(super) fn raw_inputs(record: &DayRecord) -> Vec<RawInput> {
+    let inputs = record.buckets().filter_map(|bucket| {
+        Some(RawInput {
+            bucket,
+            segments: record.raw_events(bucket)?.to_vec(),
+            coverage: BTreeMap::new(),
+            site: None,
+        })
+    });
+    inputs.collect()
 }
 
 /// Returns the raw events of a day as inputs, if all of them are kept and the rows of the day have one schema.
 pub(crate) fn from_raw(day: &DayHistory, days: &[InputGroup], coverage: &DayCoverage) -> Vec<InputGroup> {
-    let ([day_group], Some(replacement)) = (days, day.replacement()) else { return Vec::new() };
-    let is_whole =
-        |raw: &[v1::Segment]| !raw.is_empty() && raw.iter().all(|segment| segment.removed_events == 0);
-    if !replacement.day.buckets.iter().all(|bucket| is_whole(&bucket.raw)) {
+    let ([day_group], Some(record)) = (days, day.record()) else { return Vec::new() };
+    if !record.has_all_raw_events() || record.raw_files().iter().any(|raw| raw.removed_events > 0) {
         return Vec::new();
     }
     let mut group = InputGroup::new(Arc::clone(&day_group.schema));
-    group.raw_rows = day_group.rollups.iter().map(|rollup| rollup.segment.rows).sum();
-    for input in raw_inputs(&replacement.day) {
+    group.raw_rows = day_group.inputs.iter().map(|input| input.segment.rows).sum();
+    for input in raw_inputs(record) {
         group.raw.push(RawInput { coverage: coverage.shards_of(input.bucket), ..input });
     }
     vec![group]
@@ -85,7 +87,7 @@ fn part_of_site(raw: &RawInput, recount: Recount) -> Result<LoadedPart, CompactE
     }
     let mut part = LoadedPart::default();
     for (shard, bucket) in made {
-        let laid_out = RollupPart { shard, bucket: &bucket, start: raw.bucket };
+        let laid_out = FramePart { shard, bucket: &bucket, start: raw.bucket };
         let rows = SegmentRows::of(&rules.schema, &[laid_out], &CardinalityCutoffs::default());
         let selected = match &raw.site {
             None => vec![rows],

@@ -1,7 +1,7 @@
 //! Copies rows for another region, without the sites that are bound to this one.
 
 use crate::format::EncodedSegment;
-use crate::format::rows::{RollupWriter, RowGroup};
+use crate::format::rows::{RowGroup, RowsWriter};
 use crate::format::scan::Selection;
 use crate::jobs::compact::{CompactError, Compactor};
 use tidemark_model::cluster::region::SiteBindings;
@@ -22,7 +22,7 @@ impl Compactor {
             return Ok(None);
         }
         let selection = Selection { sites: Some(sites), ..Selection::everything(footer.schema()) };
-        let mut writer = RollupWriter::new(footer.schema(), footer.row_seconds(), footer.shard_count())?;
+        let mut writer = RowsWriter::new(footer.schema(), footer.row_seconds(), footer.shard_count())?;
         for group in 0..footer.row_groups() {
             let (plan, shards) = footer.plan(&selection).only_group(group);
             let rows = store.planned_rows(footer.path(), plan).await?;

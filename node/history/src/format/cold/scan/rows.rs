@@ -1,7 +1,7 @@
 //! Rows of one site while its slices are scanned.
 //!
 //! Owns: finding the row of a span and a key, and the measures of the rows.
-//! Does not own: merging rows with equal keys, which the builder of rollups does.
+//! Does not own: merging rows with equal keys, which the builder of frames does.
 
 use crate::format::cold::plan::ColdPlan;
 use crate::format::cold::slice::URL;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tidemark_model::data::hot_keys::unsalted_url;
 use tidemark_model::data::measure::unique::PendingHashes;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
-use tidemark_model::data::rows::builder::{PackedTexts, RollupBuilder, RowColumns, RowMeasures, TextColumn};
+use tidemark_model::data::rows::builder::{FrameBuilder, PackedTexts, RowColumns, RowMeasures, TextColumn};
 use tidemark_model::data::time::BucketStart;
 
 /// Rows of a site. A key has the position of a text for each field that the request groups by.
@@ -121,12 +121,12 @@ impl<'a> SiteRows<'a> {
         self.starts = kept.iter().map(|&row| self.starts[row as usize]).collect();
     }
 
-    /// Adds the rows to rollups. `texts` has those of each named field, and the position of the one that rows have if they are not grouped by it.
+    /// Adds the rows to frames. `texts` has those of each named field, and the position of the one that rows have if they are not grouped by it.
     pub(super) fn finish(
         mut self,
         site: &str,
         texts: &[(Arc<PackedTexts>, u32)],
-        builder: &mut RollupBuilder<'_>,
+        builder: &mut FrameBuilder<'_>,
     ) {
         for (column, pending) in self.measures() {
             column.finish(pending);

@@ -1,30 +1,32 @@
 //! Rebuild: recounts the past of a site from raw events with the current schema.
 //!
-//! Owns: the buckets to recount, and the rows that are copied unchanged.
-//! Does not own: counting (`tidemark_model::data::shard`), making segments and replacing commits (`compact`).
+//! Owns: the buckets to recount, and the replacement.
+//! Does not own: writing tables under another schema (`tables`), their cold tables (`compact`), days of rows (`legacy`).
+//!
+//! A rebuilt day is a compacted day whose tables have the new schema. But a table has one schema, and a flush must stay in one table, where destinations
+//! and searches find it. So if only one of its sites is rebuilt, the table stays as the raw events, and queries read two *excerpts* in its place: that
+//! site under the new schema, and the rest under the old one. Excerpts expire with the raw events.
 //!
 //! Invariants:
 //! * A rebuild replaces all of its days at once, or none. Days that only lose repeated commits come first, one by one.
-//! * It copies rows of other sites and of other buckets unchanged, with their schema.
+//! * Other sites and other buckets keep their schema.
 //! * It recounts only what raw events determine completely.
 
-use super::files::inputs::{InputGroup, RollupInput, RowPick};
+mod tables;
+
 use super::files::row_files::first_bucket;
 use crate::catalog::replacement::ReplacementRecord;
-use crate::catalog::{DamageScope, DayHistory, DayRows, History, HistoryFault, RefreshScope};
+use crate::catalog::{DamageScope, DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
-use crate::format::scan::Selection;
 use crate::format::table::is_table;
 use crate::jobs::compact::compactor::MAX_ATTEMPTS;
-use crate::jobs::compact::day::{CoverageByBucket, by_schema, group_of, raw_segments, replaced_buckets};
 use crate::jobs::compact::replace::ReplaceAttempt;
-use crate::jobs::compact::{CompactError, Compactor, check_damage, collect_sites};
-use crate::legacy::rows::recount::RawInput;
+use crate::jobs::compact::{CompactError, Compactor, check_damage};
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
-use tidemark_proto::v1;
 
 /// Reason why nothing was rebuilt.
 #[derive(Debug, thiserror::Error)]
@@ -50,18 +52,22 @@ pub struct Rebuilt {
 }
 
 #[derive(Clone, Debug)]
-struct RebuildRequest {
+pub(crate) struct RebuildRequest {
     /// All sites if not set.
-    site: Option<Arc<str>>,
-    from: BucketStart,
+    pub(crate) site: Option<Arc<str>>,
+    pub(crate) from: BucketStart,
     /// Exclusive.
-    to: BucketStart,
-    schema: Arc<Schema>,
+    pub(crate) to: BucketStart,
+    pub(crate) schema: Arc<Schema>,
 }
 
 impl RebuildRequest {
     fn includes(&self, bucket: BucketStart) -> bool {
         self.from <= bucket && bucket < self.to
+    }
+
+    fn includes_site(&self, site: &str) -> bool {
+        self.site.as_ref().is_none_or(|only| is_same_site(site, only))
     }
 
     fn includes_all_of(&self, day: DayStart) -> bool {
@@ -74,26 +80,8 @@ impl RebuildRequest {
     }
 
     /// Returns whether the rebuild copies nothing of the day. The day may then be damaged.
-    fn repairs(&self, day: DayStart) -> bool {
+    pub(crate) fn repairs(&self, day: DayStart) -> bool {
         self.site.is_none() && self.includes_all_of(day)
-    }
-
-    /// Narrows the copied rows of a segment to those that are not recounted.
-    fn narrow(&self, rollup: &mut RollupInput) {
-        let all = Selection::everything(rollup.footer.schema());
-        let select_site =
-            |site: &Arc<str>| Selection { sites: Some(rollup.footer.spellings(site)), ..all.clone() };
-        let mine = self.site.as_ref().map_or_else(|| all.clone(), select_site);
-        let before = Selection { to: self.from, ..mine.clone() };
-        let after = Selection { from: self.to, ..mine.clone() };
-        let within = Selection { from: self.from, to: self.to, rows: false, ..mine };
-        let others = self.site.as_ref().map(|site| {
-            let others = rollup.footer.sites().filter(|name| !is_same_site(name, site)).map(str::to_owned);
-            Selection { sites: Some(others.collect()), ..all.clone() }
-        });
-        let taken = others.into_iter().chain([before, after]);
-        rollup.picks = taken.map(|selection| RowPick { selection, duplicates_only: false }).collect();
-        rollup.picks.push(RowPick { selection: within, duplicates_only: true });
     }
 }
 
@@ -102,22 +90,25 @@ impl RebuildRequest {
 /// # Errors
 /// If one of them cannot be recounted.
 fn buckets_of(day: &DayHistory, request: &RebuildRequest) -> Result<Vec<BucketStart>, RebuildError> {
-    let committed = replaced_buckets(day).into_iter();
-    let starts = committed.filter_map(|bucket| BucketStart::from_unix_seconds(bucket.bucket_start_s));
+    let record = day.next_record();
     // Nothing is left to recount of a bucket that has lost all of its commits.
     let is_lost = |bucket: BucketStart| {
         let committed = day.bucket(bucket);
         committed.commits.is_empty() && committed.through == 0
     };
     let starts: Vec<BucketStart> =
-        starts.filter(|&bucket| request.includes(bucket) && !is_lost(bucket)).collect();
-    if let Some(&expired) = starts.iter().find(|&&bucket| raw_segments(day, bucket).is_empty()) {
+        record.buckets().filter(|&bucket| request.includes(bucket) && !is_lost(bucket)).collect();
+    if let Some(&expired) = starts.iter().find(|&&bucket| record.raw_events(bucket).is_none()) {
         return Err(RebuildError::RawGone(expired));
     }
-    if !starts.is_empty() && day.is_summarized() && !request.includes_all_of(day.start()) {
-        return Err(RebuildError::FiveMinutesGone(day.start()));
+    match (day.form(), starts.first()) {
+        // Late events are raw for a while, but the cold tables that they have joined cannot be made again.
+        (DayForm::Cold { .. }, Some(&first)) => Err(RebuildError::RawGone(first)),
+        (DayForm::DayRows { .. }, Some(_)) if !request.includes_all_of(day.start()) => {
+            Err(RebuildError::FiveMinutesGone(day.start()))
+        }
+        _ => Ok(starts),
     }
-    Ok(starts)
 }
 
 fn check(history: &History, day: DayStart, request: &RebuildRequest) -> Result<(), CompactError> {
@@ -137,34 +128,36 @@ impl Compactor {
     ///
     /// # Errors
     /// See [`RebuildError`]. Days without raw events may be repaired then; nothing else has changed. Retries are idempotent.
-    pub async fn rebuild(
-        &self,
-        site: Option<&str>,
+    pub fn rebuild<'a>(
+        &'a self,
+        site: Option<&'a str>,
         from: BucketStart,
         to: BucketStart,
-        schema: &Arc<Schema>,
-    ) -> Result<Option<Rebuilt>, RebuildError> {
-        let request = RebuildRequest { site: site.map(Arc::from), from, to, schema: Arc::clone(schema) };
-        let mut days = request.days();
-        let repaired = self.repair_days_without_raw(&mut days, &request).await?;
-        for _ in 0..MAX_ATTEMPTS {
-            self.catalog.refresh(RefreshScope::Days(&days)).await.map_err(CompactError::from)?;
-            let history = self.catalog.current();
-            let (message, buckets) = match self.rebuilt(&history, &days, &request).await {
-                Ok(Some(rebuilt)) => rebuilt,
-                Ok(None) => return Ok(repaired),
-                Err(error) if self.are_outdated(&history, &days).await => {
-                    tracing::debug!(%error, "retrying the rebuild after a concurrent replacement");
-                    continue;
+        schema: &'a Arc<Schema>,
+    ) -> BoxFuture<'a, Result<Option<Rebuilt>, RebuildError>> {
+        Box::pin(async move {
+            let request = RebuildRequest { site: site.map(Arc::from), from, to, schema: Arc::clone(schema) };
+            let mut days = request.days();
+            let repaired = self.repair_days_without_raw(&mut days, &request).await?;
+            for _ in 0..MAX_ATTEMPTS {
+                self.catalog.refresh(RefreshScope::Days(&days)).await.map_err(CompactError::from)?;
+                let history = self.catalog.current();
+                let (records, buckets) = match self.rebuilt(&history, &days, &request).await {
+                    Ok(Some(rebuilt)) => rebuilt,
+                    Ok(None) => return Ok(repaired),
+                    Err(error) if self.are_outdated(&history, &days).await => {
+                        tracing::debug!(%error, "retrying the rebuild after a concurrent replacement");
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                };
+                if let ReplaceAttempt::Done(record) = self.replace(&history, "rebuild", &records).await? {
+                    tracing::info!(?site, buckets, number = record.number(), "rebuilt from raw events");
+                    return Ok(Some(Rebuilt { record, buckets }));
                 }
-                Err(error) => return Err(error),
-            };
-            if let ReplaceAttempt::Done(record) = self.replace(&history, &message).await? {
-                tracing::info!(?site, buckets, number = record.number(), "rebuilt from raw events");
-                return Ok(Some(Rebuilt { record, buckets }));
             }
-        }
-        Err(CompactError::Busy.into())
+            Err(CompactError::Busy.into())
+        })
     }
 
     /// Drops the repeated commits of days that cannot be recounted, and removes these days from `days`. Returns the last replacement.
@@ -205,7 +198,7 @@ impl Compactor {
         history: &History,
         days: &[DayStart],
         request: &RebuildRequest,
-    ) -> Result<Option<(v1::Replacement, u64)>, RebuildError> {
+    ) -> Result<Option<(Vec<DayRecord>, u64)>, RebuildError> {
         let mut planned = Vec::new();
         for day in days.iter().filter_map(|&day| history.day(day)) {
             check(history, day.start(), request)?;
@@ -219,7 +212,7 @@ impl Compactor {
         for (day, buckets) in planned {
             replaced.push(self.rebuilt_day(history, day, &buckets, request).await?);
         }
-        Ok((!replaced.is_empty()).then(|| (self.replacement("rebuild", replaced), total)))
+        Ok((!replaced.is_empty()).then_some((replaced, total)))
     }
 
     async fn rebuilt_day(
@@ -228,52 +221,18 @@ impl Compactor {
         day: &DayHistory,
         buckets: &[BucketStart],
         request: &RebuildRequest,
-    ) -> Result<v1::ReplacedDay, CompactError> {
+    ) -> Result<DayRecord, CompactError> {
         let day = &self.without_repeated_blocks(day).await?;
         let coverage = self.coverage(history, day).await?;
-        let groups = self.inputs(day, buckets, &coverage, request).await?;
-        let new = DayRows::new(day.start(), &self.settings.calendars);
-        let rows = match &request.site {
-            // Copied rows of other sites keep their division.
-            Some(site) => {
-                let stored = collect_sites(&groups, |_| true);
-                let spellings = stored.iter().filter(|spelling| is_same_site(spelling, site));
-                let rows = self.day_rows(day, &groups).with_site_of(site, &new);
-                spellings.fold(rows, |rows, spelling| rows.with_site_of(spelling, &new))
-            }
-            None => new,
+        let next = day.next_record();
+        let mut record = if request.repairs(day.start()) && next.raw_files().iter().all(is_table) {
+            self.rebuilt_from_raw(next, &request.schema).await?
+        } else if day.has_rows() {
+            self.rebuilt_rows(day, buckets, &coverage, request).await?
+        } else {
+            self.rebuilt_in_part(next, self.open_queried(day, false).await?, request).await?
         };
-        let made = self.make(&rows, &groups, !day.is_summarized()).await?;
-        self.replaced_day(day, &rows, &groups, made, &coverage).await
-    }
-
-    async fn inputs(
-        &self,
-        day: &DayHistory,
-        buckets: &[BucketStart],
-        coverage: &CoverageByBucket,
-        request: &RebuildRequest,
-    ) -> Result<Vec<InputGroup>, CompactError> {
-        let mut rollups = self.rollups(day, request.repairs(day.start())).await?;
-        for rollup in &mut rollups {
-            request.narrow(rollup);
-        }
-        let rows = rollups.iter().map(|rollup| rollup.segment.rows).sum();
-        let mut groups = by_schema(rollups);
-        let group = group_of(&mut groups, &request.schema);
-        group.schema = Arc::clone(&request.schema);
-        group.raw_rows = rows;
-        group.raw = buckets
-            .iter()
-            .map(|&bucket| {
-                let segments = raw_segments(day, bucket);
-                // Blocks of which `forget` deleted all events cannot be recounted.
-                let is_whole =
-                    segments.iter().all(|segment| is_table(segment) || segment.removed_events == 0);
-                let coverage = coverage.get(&bucket).filter(|_| is_whole).cloned().unwrap_or_default();
-                RawInput { bucket, segments, coverage, site: request.site.clone() }
-            })
-            .collect();
-        Ok(groups)
+        record.coverage = Some(self.put_coverage(day.start(), &coverage).await?);
+        Ok(record)
     }
 }

@@ -1,0 +1,119 @@
+//! Forms of a day: the segments that have taken the place of its commits.
+//!
+//! ```text
+//!              compaction             --keep-raw         --keep-days
+//! Commits ───┬───────────> Compacted ───────────> Cold ─────────────> Expired
+//!            │                                     ^                     ^
+//!            │ old stores     --keep-five-minutes  │ --keep-raw          │
+//!            └───────────> Rows ──────────────> DayRows ─────────────────┘
+//! ```
+//!
+//! Owns: the forms, and their encoding as the lists of a record.
+//! Does not own: the steps between them (`jobs`), choosing the segments for a query (`tidemark-node`).
+
+use crate::format::table::is_table;
+use tidemark_proto::v1;
+
+/// Form of a day. In each form, the commits of late events count beside these segments until the next compaction.
+#[derive(Clone, Debug, PartialEq)]
+pub enum DayForm {
+    /// The day is not compacted yet.
+    Commits,
+    /// The day has each event twice.
+    Compacted {
+        /// Tables, which answer for parts of the day.
+        tables: Vec<v1::Segment>,
+        /// Cold tables, which answer for the whole day.
+        cold: Vec<v1::Segment>,
+    },
+    /// The raw events have expired.
+    Cold {
+        /// Cold tables of the day or of its month. They answer every query.
+        cold: Vec<v1::Segment>,
+    },
+    /// Compacted day of an [old store](crate::legacy).
+    Rows {
+        /// Five-minute rows. Tables may be among them until their raw events expire.
+        five_minutes: Vec<v1::Segment>,
+        /// Day rows with the same events.
+        days: Vec<v1::Segment>,
+    },
+    /// Day of an old store whose five-minute rows have expired.
+    DayRows {
+        /// Day rows. They answer only for whole days, in their stored time zone.
+        days: Vec<v1::Segment>,
+    },
+    /// The day had events, and retention has deleted them. It is not an empty day.
+    Expired,
+}
+
+impl DayForm {
+    /// Decodes the lists of a record. No writer names both day rows and cold tables.
+    pub(super) fn decode(
+        five_minutes: Vec<v1::Segment>,
+        days: Vec<v1::Segment>,
+        cold: Vec<v1::Segment>,
+    ) -> Self {
+        match (five_minutes.as_slice(), days.as_slice(), cold.as_slice()) {
+            ([], [], []) => Self::Expired,
+            ([], _, []) => Self::DayRows { days },
+            ([], _, _) => Self::Cold { cold },
+            (_, _, [_, ..]) => Self::Compacted { tables: five_minutes, cold },
+            // Blocks of another region may have lost all events on their way. They make no cold table.
+            (tables, [], []) if tables.iter().all(|table| is_table(table) && table.rows == 0) => {
+                Self::Compacted { tables: five_minutes, cold }
+            }
+            (_, _, []) => Self::Rows { five_minutes, days },
+        }
+    }
+
+    /// Returns the cold tables.
+    pub fn cold_tables(&self) -> &[v1::Segment] {
+        match self {
+            Self::Compacted { cold, .. } | Self::Cold { cold } => cold,
+            Self::Commits | Self::Rows { .. } | Self::DayRows { .. } | Self::Expired => &[],
+        }
+    }
+
+    /// Returns the tables, or the five-minute rows in their place.
+    pub fn five_minutes(&self) -> &[v1::Segment] {
+        match self {
+            Self::Compacted { tables: segments, .. } | Self::Rows { five_minutes: segments, .. } => segments,
+            Self::Commits | Self::Cold { .. } | Self::DayRows { .. } | Self::Expired => &[],
+        }
+    }
+
+    /// Returns the day rows.
+    pub fn day_rows(&self) -> &[v1::Segment] {
+        match self {
+            Self::Rows { days, .. } | Self::DayRows { days } => days,
+            Self::Commits | Self::Compacted { .. } | Self::Cold { .. } | Self::Expired => &[],
+        }
+    }
+
+    /// Returns the tables or rows with the most detail. Together they have each event once.
+    pub(crate) fn finest_segments(&self) -> &[v1::Segment] {
+        match self {
+            Self::DayRows { days } => days,
+            _ => self.five_minutes(),
+        }
+    }
+
+    /// Puts other segments in the place of some. `None` drops a segment. Several segments may become the same one.
+    pub(crate) fn map_segments(&mut self, map: impl Fn(&v1::Segment) -> Option<v1::Segment>) {
+        let lists = match self {
+            Self::Commits | Self::Expired => vec![],
+            Self::Compacted { tables, cold } => vec![tables, cold],
+            Self::Cold { cold } => vec![cold],
+            Self::Rows { five_minutes, days } => vec![five_minutes, days],
+            Self::DayRows { days } => vec![days],
+        };
+        for list in lists {
+            for segment in std::mem::take(list).iter().filter_map(&map) {
+                if !list.contains(&segment) {
+                    list.push(segment);
+                }
+            }
+        }
+    }
+}

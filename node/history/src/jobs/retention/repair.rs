@@ -1,0 +1,40 @@
+//! Last repair of a day: its cold tables are about to become the only copy of its events.
+//!
+//! Owns: the faults of cold tables that call for a repair before raw events expire.
+//! Does not own: the repair (`compact`).
+
+use super::{Retention, plan};
+use crate::catalog::{DayForm, DayHistory};
+use crate::jobs::compact::{CompactError, Compactor};
+
+impl Compactor {
+    /// Makes the faulty cold tables of days whose raw events expire again, from these events.
+    pub(super) async fn repair_expiring(&self, retention: &Retention) -> Result<(), CompactError> {
+        let history = self.catalog.current();
+        for expiry in plan(&history, self.clock.now(), retention) {
+            let Some(day) = history.day(expiry.day).filter(|_| expiry.raw && !expiry.all) else { continue };
+            match self.check_cold_tables(day).await {
+                Ok(true) => continue,
+                Ok(false) => {}
+                Err(error) if error.is_damage() => {
+                    tracing::warn!(%error, day = %expiry.day, "repairing a damaged day before it expires");
+                }
+                Err(error) => return Err(error),
+            }
+            match self.repair(expiry.day).await {
+                Err(error) if error.is_damage() => {
+                    tracing::warn!(%error, day = %expiry.day, "cannot repair a day")
+                }
+                other => _ = other?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the cold tables of a day. Returns false if they are intact, but may have the wrong numbers of version 0.3.0.
+    async fn check_cold_tables(&self, day: &DayHistory) -> Result<bool, CompactError> {
+        let (DayForm::Compacted { cold, .. } | DayForm::Cold { cold }) = day.form() else { return Ok(true) };
+        self.loader.segment_store.check_all(cold.clone()).await?;
+        Ok(!self.has_known_faults(day).await?)
+    }
+}
