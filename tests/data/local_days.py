@@ -2,7 +2,8 @@
 
 local_days.py PROGRAM [LINES] starts a node, and imports a log of last year with 800 lines or more into a site of each zone. It compares
 views, visits, bounces, entry and exit pages from memory, after a restart, from segments, and after compaction. Then it changes the zones of
-the sites, rebuilds their days as rows, and lets these become months of the first zones. Exits with 1 if a number differs.
+the sites, rebuilds their days, returns to the first zones, and lets the days become months.
+Exits with 1 if a number differs.
 
 200,000 lines take about ten minutes with a release build.
 """
@@ -223,25 +224,15 @@ def main() -> None:
             rebuilt = ["--from", f"{year - 1}-12-31", "--to", f"{year + 1}-01-02"]
             tool = [program, "rebuild", "--config", f"{folder}/sites.toml", "--data", f"{folder}/data", "--shards", "2"]
             subprocess.run([*tool, "--site", site, *rebuilt], check=True, stdout=subprocess.DEVNULL)
-        days_alone = [*never, "--keep-five-minutes", "1day", "--keep", "1s"]
-        node = Node(program, folder, others, *days_alone, "--keep-raw", "20years")
-        node.wait(lambda: expired(folder), "five-minute rows are gone")
-        compare(node, log, "rows of days in new zones", others)
-        node.stop()
-
-        # The first zones do not fit these rows. Each event still counts once, and the answer names the zone of the rows.
-        node = Node(program, folder, ZONES, *days_alone, "--keep-raw", "20years")
-        for zone, other in zip(ZONES, others, strict=True):
-            span = {"from": f"{year - 1}-12-01", "to": f"{year + 1}-02-01"}
-            answer = node.query(site=site_of(zone), granularity="1d", **span)
-            found = sum(views for _, views in answer["rows"])
-            if found != log.views or [entry["timezone"] for entry in answer["facts"]["otherDays"]] != [other]:
-                sys.exit(f"after a change from {other} to {zone}: {found} instead of {log.views}, {answer['facts']}")
-        print("after a change of all zones: each event counts once", flush=True)
-        node.stop()
+        from_store = [*never, "--keep", "1s"]
+        # The totals of the rebuilt days do not fit the first zones, so their events answer.
+        for stage, zones in (("rebuilt in new zones", others), ("back in the first zones", ZONES)):
+            node = Node(program, folder, zones, *from_store, *long)
+            compare(node, log, stage, zones)
+            node.stop()
 
         last_month = max(path.split("/")[-2][:7] for path in objects(folder, "days"))
-        node = Node(program, folder, ZONES, *days_alone, "--keep-raw", "1day")
+        node = Node(program, folder, ZONES, *from_store, "--keep-raw", "1day")
         node.wait(lambda: any(f"/{last_month}-" in path for path in objects(folder, "months")), "the last month is merged")
         compare(node, log, "months", ZONES)
         node.stop()
@@ -255,12 +246,6 @@ def objects(folder: str, kind: str) -> list[str]:
 def compacted(folder: str) -> int:
     """Returns the number of days with cold tables."""
     return len({path.split("/")[-2] for path in objects(folder, "days")})
-
-
-def expired(folder: str) -> bool:
-    """Returns whether a replacement has removed the five-minute rows. All days expire together."""
-    newest = max(objects(folder, "replacements"), default="")
-    return bool(newest) and b"retention" in open(newest, "rb").read()
 
 
 if __name__ == "__main__":

@@ -72,6 +72,14 @@ fn sum(rows: &[BTreeMap<String, Field>], column: &str) -> i64 {
 
 /// Updates all tables, and compares them with the committed events.
 async fn check(world: &World, periods: &[&str]) {
+    check_sums(world, periods).await;
+    let bytes: u64 = world.events.iter().filter_map(|event| event.values.get("bytes")).sum();
+    let raw = rows_of(world, DeltaTable::Raw).await;
+    assert_eq!((raw.len(), sum(&raw, "bytes")), (world.events.len(), bytes as i64));
+}
+
+/// Updates all tables, and compares those that outlive the raw events.
+async fn check_sums(world: &World, periods: &[&str]) {
     update(world, 1, &ALL).await.unwrap();
     let views = world.events.iter().filter(|event| event.kind == "view").count() as i64;
     let bytes: u64 = world.events.iter().filter_map(|event| event.values.get("bytes")).sum();
@@ -81,8 +89,6 @@ async fn check(world: &World, periods: &[&str]) {
     assert_eq!(found.iter().map(String::as_str).collect::<Vec<_>>(), periods);
     let receipts = rows_of(world, DeltaTable::Receipts).await;
     assert_eq!(sum(&receipts, "events_counted"), world.events.len() as i64);
-    let raw = rows_of(world, DeltaTable::Raw).await;
-    assert_eq!((raw.len(), sum(&raw, "bytes")), (world.events.len(), bytes as i64));
 }
 
 #[tokio::test]
@@ -103,12 +109,17 @@ async fn follow_changes(mut world: World) {
     let rebuilt = world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &old_schema()).await;
     rebuilt.unwrap().unwrap();
     check(&world, &["5m"]).await;
-    // Five-minute rows have expired.
+    // Five-minute rows have expired. Tables stay as long as raw events.
     world.clock.set(day().end().plus(Duration::from_secs(20 * 86_400)));
     let days = |days: u64| Duration::from_secs(days * 86_400);
     let retention = Retention { five_minutes: days(9), raw: days(30), days: days(700) };
+    let expired = world.compactor(1).expire(&retention).await.unwrap();
+    let has_rows = world.format == world::Format::RowsAndRaw;
+    assert_eq!(expired.is_some(), has_rows);
+    check(&world, &[if has_rows { "1d" } else { "5m" }]).await;
+    world.clock.set(day().end().plus(days(31)));
     world.compactor(1).expire(&retention).await.unwrap().unwrap();
-    check(&world, &["1d"]).await;
+    check_sums(&world, &["1d"]).await;
     // Nothing has changed since.
     let reports = update(&world, 1, &ALL).await.unwrap();
     assert!(reports.values().all(|report| report.added + report.removed == 0), "{reports:?}");

@@ -27,8 +27,8 @@ use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tokio::sync::mpsc;
 
-/// Days that are encoded at once.
-const PARALLEL: usize = 2;
+/// Days that are stored at once. Storing a day takes two to three times as long as generating it.
+const PARALLEL: usize = 3;
 
 /// Writes the events from `from` up to but not including `until`. Returns the generator, for the events that follow.
 pub(super) async fn write(

@@ -1,4 +1,4 @@
-//! `tidemark forget`: deletes the events of one visitor from the archive.
+//! `tidemark forget`: removes one visitor from the stored events.
 
 use super::MaintenanceOptions;
 use crate::output;

@@ -1,4 +1,4 @@
-//! Frame of small records: commits, replacements, coverage, cluster facts.
+//! Envelope of small records: commits, replacements, coverage, cluster facts.
 //!
 //! Owns: magic, version, kind, length and checksum around the message of a record, and their errors.
 //! Does not own: the content of the messages.

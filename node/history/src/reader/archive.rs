@@ -1,7 +1,7 @@
 //! Reads the blocks that a flush has committed, in any format.
 //!
 //! Owns: finding a flush in the table of its day, and keeping that table for the next flush.
-//! Does not own: the formats (`segment`), fetching bytes and retries (the callers).
+//! Does not own: the formats (`format`), fetching bytes and retries (the callers).
 
 use crate::format::SegmentError;
 use crate::format::table::{ArchivedBlocks, FlushId, is_table, read_raw, read_table};

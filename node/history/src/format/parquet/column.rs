@@ -205,10 +205,10 @@ impl<F: FnMut(Option<&[u8]>) -> Result<(), FormatError>> PageSink for BinarySink
 
 #[cfg(test)]
 mod tests {
-    use super::super::layout::{ColumnKind, Layout};
     use super::super::page::Unpacker;
-    use super::super::write::{RowGroup, write_row_groups};
     use super::*;
+    use crate::format::rows::layout::{ColumnKind, Layout};
+    use crate::format::rows::{RowGroup, write_row_groups};
     use parquet::file::metadata::ParquetMetaDataReader;
     use proptest::prelude::*;
     use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Pieces of Parquet files: footers, column chunks, pages and their encodings.
 //!
-//! The `parquet` crate writes only the frame of a file. The pages are encoded here, so that dictionary ids pass through without their texts.
+//! The `parquet` crate writes only headers and footers. The pages are encoded here, so that dictionary ids pass through without their texts.
 
 pub(crate) mod chunk;
 pub(crate) mod chunk_location;

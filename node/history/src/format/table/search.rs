@@ -1,7 +1,7 @@
 //! Searches tables and raw segments for single events.
 //!
 //! Owns: reading only the columns and rows that a search needs.
-//! Does not own: the meaning of a search (`tidemark_model::query::event_search`), the format (`raw_table`).
+//! Does not own: the meaning of a search (`tidemark_model::query::event_search`), the format (`columns`).
 //!
 //! A search reads the most selective column first, and of the next columns only the rows that are left. All columns are read only for the
 //! events that are returned.
