@@ -185,6 +185,11 @@ impl CommitSnapshot {
     pub fn covers(&self, bucket: BucketStart, id: BlockId) -> Result<bool, UnloadedDay> {
         Ok(self.coverage(bucket, id.shard)?.contains(id.producer, id.seq))
     }
+
+    /// Returns true if it is known that no commit covers a block in any of these buckets.
+    pub(crate) fn covers_in_none(&self, buckets: &[BucketStart], id: BlockId) -> bool {
+        buckets.iter().all(|&bucket| self.covers(bucket, id) == Ok(false))
+    }
 }
 
 #[cfg(test)]

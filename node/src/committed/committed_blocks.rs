@@ -8,11 +8,11 @@
 //!
 //! Invariant: the sets have the blocks of a commit before its snapshot is published, and keep them for at least one period.
 
+use crate::committed::closed_tables::ClosedTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_history::catalog::replacement::DayCoverage;
 use tidemark_history::catalog::{DayHistory, History};
@@ -21,13 +21,14 @@ use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::shard::RecentBlocks;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
-use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::time::EventTime;
+use tokio::sync::watch;
 
 #[derive(Debug)]
 pub(crate) struct CommittedBlocks {
     by_shard: Vec<RwLock<RecentBlocks>>,
-    /// Version of the newest snapshot whose commits were added.
-    version: AtomicU64,
+    /// The newest snapshot whose commits were added, without tables. It is published after its hand-over.
+    newest: RwLock<Arc<CommitSnapshot>>,
     /// Days in which a replacement took the place of commits before this node read them.
     unread_days: Mutex<BTreeSet<DayStart>>,
 }
@@ -35,7 +36,7 @@ pub(crate) struct CommittedBlocks {
 impl CommittedBlocks {
     pub(crate) fn new(shards: ShardCount) -> Self {
         let by_shard = shards.shards().map(|_| RwLock::default()).collect();
-        Self { by_shard, version: AtomicU64::new(0), unread_days: Mutex::default() }
+        Self { by_shard, newest: RwLock::default(), unread_days: Mutex::default() }
     }
 
     pub(crate) fn contains(&self, id: BlockId) -> bool {
@@ -47,22 +48,24 @@ impl CommittedBlocks {
         self.by_shard[shard.index()].read().missing(blocks)
     }
 
-    /// Returns true if a commit covers a block, and none does in these buckets. So the committed copy has other times.
-    pub(crate) fn is_covered_elsewhere(
+    /// Returns a snapshot that has the commit of a block; `None` if no recent commit covers the block. During a hand-over, the result is newer
+    /// than the published snapshot.
+    pub(crate) fn find(
         &self,
         id: BlockId,
-        buckets: &[BucketStart],
-        committed: &CommitSnapshot,
-    ) -> bool {
-        // An older snapshot may lack the commit.
-        self.contains(id)
-            && committed.version() >= self.version.load(Ordering::SeqCst)
-            && buckets.iter().all(|&bucket| committed.covers(bucket, id) == Ok(false))
+        published: &watch::Receiver<Arc<CommitSnapshot>>,
+    ) -> Option<Arc<CommitSnapshot>> {
+        if !self.contains(id) {
+            return None;
+        }
+        let newest = Arc::clone(&self.newest.read());
+        Some(std::cmp::max_by_key(newest, Arc::clone(&published.borrow()), |snapshot| snapshot.version()))
     }
 
-    /// Adds the commits that `history` has beyond `before`. `version` is that of its snapshot.
-    pub(crate) fn add_commits(&self, before: Option<&Arc<History>>, history: &History, version: u64) {
-        self.version.store(version, Ordering::SeqCst);
+    /// Adds the commits that the next snapshot has beyond `before`.
+    pub(crate) fn add_commits(&self, before: Option<&Arc<History>>, next: &CommitSnapshot) {
+        let Some(history) = next.history() else { return };
+        *self.newest.write() = Arc::new(next.with_tables(ClosedTables::default()));
         let mut blocks: BTreeMap<ShardId, Coverage> = BTreeMap::new();
         for day in history.all_days() {
             let earlier = before.and_then(|before| before.day(day.start()));

@@ -11,10 +11,14 @@
 use crate::committed::closed_tables::{ClosedTables, SizedTable};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::shard::{CommitChange, ShardHandle};
-use std::collections::BTreeSet;
+use futures::future::join_all;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tidemark_model::data::time::BucketStart;
-use tokio::sync::{RwLock, RwLockReadGuard, watch};
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
+
+/// Longest wait for a shard. The store answers for the buckets of a shard that replies later.
+const SHARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Current commits and tables of a node.
 #[derive(Debug, Default)]
@@ -22,7 +26,7 @@ pub(crate) struct HandOver {
     current: watch::Sender<Arc<CommitSnapshot>>,
     /// Set once the shards run. Until then they are built from the current snapshot.
     shards: OnceLock<Vec<ShardHandle>>,
-    lock: RwLock<()>,
+    lock: Arc<RwLock<()>>,
 }
 
 impl HandOver {
@@ -46,11 +50,16 @@ impl HandOver {
 
     /// Publishes the commits that `change` makes of the current ones, if it returns any.
     pub(crate) async fn apply_commits(&self, change: impl FnOnce(&CommitSnapshot) -> Option<CommitSnapshot>) {
-        let _lock = self.lock.write().await;
+        let lock = Arc::clone(&self.lock).write_owned().await;
         let before = self.current();
         if let Some(next) = change(&before) {
-            let changed = next.changed_since(&before);
-            self.hand_over(&before, next, before.tables().clone(), &changed);
+            let change = CommitChange {
+                since: before.version(),
+                commits: Arc::new(next.with_tables(ClosedTables::default())),
+                tables: before.tables().clone(),
+                buckets: next.changed_since(&before),
+            };
+            self.publish(change, lock).await;
         }
     }
 
@@ -59,11 +68,12 @@ impl HandOver {
         if self.current().tables().iter().next().is_none_or(|(oldest, _)| oldest >= first) {
             return;
         }
-        let _lock = self.lock.write().await;
+        let lock = Arc::clone(&self.lock).write_owned().await;
         let before = self.current();
         let mut tables = before.tables().clone();
-        let dropped = tables.remove_before(first).into_iter().collect();
-        self.hand_over(&before, before.next_version(), tables, &dropped);
+        let buckets = tables.remove_before(first).into_iter().collect();
+        let commits = Arc::new(before.next_version().with_tables(ClosedTables::default()));
+        self.publish(CommitChange { since: before.version(), commits, tables, buckets }, lock).await;
     }
 
     /// Replaces tables by their merged one. The events stay the same, so shards and watchers need not know.
@@ -77,27 +87,41 @@ impl HandOver {
         });
     }
 
-    /// Moves what `next` covers of the changed buckets from the shards to the tables, and publishes both. The caller holds the lock.
-    fn hand_over(
-        &self,
-        before: &CommitSnapshot,
-        next: CommitSnapshot,
-        mut tables: ClosedTables,
-        buckets: &BTreeSet<BucketStart>,
-    ) {
-        // Shards keep this snapshot, and must not keep tables alive.
-        let commits = Arc::new(next.with_tables(ClosedTables::default()));
-        let change = CommitChange { since: before.version(), commits: &commits, buckets };
-        for shard in self.shards.get().into_iter().flatten() {
-            shard.hand_over(change, &mut tables);
+    /// Hands a change to the shards, and then publishes it.
+    async fn publish(&self, change: CommitChange, lock: OwnedRwLockWriteGuard<()>) {
+        let shards = self.shards.get().cloned().unwrap_or_default();
+        let current = self.current.clone();
+        // In a task of its own, because the caller may be cancelled. Shards that know the change answer no query until it is published.
+        let task = tokio::spawn(async move {
+            let change = Arc::new(change);
+            let tables = collect_tables(&shards, &change).await;
+            current.send_replace(Arc::new(change.commits.with_tables(tables)));
+            drop(lock);
+        });
+        if let Err(error) = task.await
+            && error.is_panic()
+        {
+            std::panic::resume_unwind(error.into_panic());
         }
-        for &start in buckets {
-            tables.update_complete(start, |shard, blocks| {
-                commits
-                    .coverage(start, shard)
-                    .is_ok_and(|covered| !covered.is_empty() && blocks.includes(&covered))
-            });
-        }
-        self.current.send_replace(Arc::new(next.with_tables(tables)));
     }
+}
+
+/// Returns the tables of a change, with the buckets that leave the shards.
+async fn collect_tables(shards: &[ShardHandle], change: &Arc<CommitChange>) -> ClosedTables {
+    let replies =
+        join_all(shards.iter().map(|shard| shard.hand_over(Arc::clone(change), SHARD_TIMEOUT))).await;
+    let mut tables = change.tables.clone();
+    for (shard, reply) in shards.iter().zip(replies) {
+        // The successor of a failed shard is built from the commits.
+        for bucket in reply.unwrap_or_default() {
+            tables.add(shard.id(), bucket);
+        }
+    }
+    for &start in &change.buckets {
+        tables.update_complete(start, |shard, blocks| {
+            let covered = change.commits.coverage(start, shard);
+            covered.is_ok_and(|covered| !covered.is_empty() && blocks.includes(&covered))
+        });
+    }
+    tables
 }

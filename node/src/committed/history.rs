@@ -428,9 +428,8 @@ impl NodeHistory {
     pub(crate) async fn publish(&self) {
         let Some(catalog) = self.catalog.get() else { return };
         let with_commits = |committed: &CommitSnapshot| {
-            let history = catalog.current();
-            let next = committed.with_history(Arc::clone(&history));
-            self.committed_blocks.add_commits(committed.history(), &history, next.version());
+            let next = committed.with_history(catalog.current());
+            self.committed_blocks.add_commits(committed.history(), &next);
             Some(next)
         };
         self.hand_over.apply_commits(with_commits).await;

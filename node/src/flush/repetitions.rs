@@ -48,9 +48,7 @@ impl Flusher {
         };
         let buckets = work::run(read).await?;
         let _pause = self.history.hand_over.pause().await;
-        self.resources
-            .committed_blocks
-            .is_covered_elsewhere(entry.id, &buckets, &self.history.committed())
-            .then_some(buckets)
+        let committed = self.resources.committed_blocks.find(entry.id, &self.resources.committed)?;
+        committed.covers_in_none(&buckets, entry.id).then_some(buckets)
     }
 }

@@ -32,19 +32,19 @@ pub(super) fn write_rows_and_raw(
     let rules = &resources.rules;
     let mut raw = RawWriter::new(&rules.schema, rules.shards)?;
     let mut coverage = Vec::new();
-    let mut rollups: Vec<(ShardId, Arc<Frame>, BTreeMap<String, u64>)> = Vec::new();
+    let mut frames: Vec<(ShardId, Arc<Frame>, BTreeMap<String, u64>)> = Vec::new();
     for part in uncommitted {
         let blocks = part.entries.iter().map(|entry| Ok((entry.id, reader.read(resources, entry)?)));
         let blocks = blocks.collect::<Result<Vec<_>, FlushError>>()?;
-        let rollup = part.bucket.or_else(|| count_blocks(resources, part.shard, name.bucket, &blocks));
-        rollups.extend(rollup.map(|rollup| (part.shard, rollup, part.duplicates)));
+        let frame = part.bucket.or_else(|| count_blocks(resources, part.shard, name.bucket, &blocks));
+        frames.extend(frame.map(|frame| (part.shard, frame, part.duplicates)));
         for (id, block) in blocks {
             raw.push_part(id, &block, BlockPart::in_bucket(&block, name.bucket))?;
         }
         coverage.push((part.shard, part.coverage));
     }
     let raw = raw.finish()?;
-    let (rollup, sites) = write_rollups(resources, &rollups)?;
+    let (rollup, sites) = write_frames(resources, &frames)?;
     let rollup_path = ObjectPath::BucketRows(name.clone()).to_string();
     let raw_path = ObjectPath::Raw(name).to_string();
     Ok(WrittenBucket {
@@ -56,7 +56,7 @@ pub(super) fn write_rows_and_raw(
     })
 }
 
-/// Counts blocks into a rollup of the bucket, which is not in memory.
+/// Counts blocks into a frame of the bucket, which is not in memory.
 fn count_blocks(
     resources: &ShardResources,
     shard: ShardId,
@@ -70,15 +70,15 @@ fn count_blocks(
     counted.forget(bucket)
 }
 
-/// Shards with their rollups, and duplicates by site.
-type Rollups = [(ShardId, Arc<Frame>, BTreeMap<String, u64>)];
+/// Shards with their frames, and duplicates by site.
+type ShardFrames = [(ShardId, Arc<Frame>, BTreeMap<String, u64>)];
 
-/// Writes the segment of these rollups. Returns it with its sites. Only one row group at a time is in memory.
-fn write_rollups(
+/// Writes the segment of these frames. Returns it with its sites. Only one row group at a time is in memory.
+fn write_frames(
     resources: &ShardResources,
-    rollups: &Rollups,
+    frames: &ShardFrames,
 ) -> Result<(EncodedSegment, BTreeSet<String>), FlushError> {
-    let groups = row_groups(rollups);
+    let groups = row_groups(frames);
     let schema = &resources.rules.schema;
     let mut writer = RowsWriter::new(schema, BUCKET_SECONDS, resources.rules.shards)?;
     let mut sites = BTreeSet::new();
@@ -98,15 +98,15 @@ fn write_rollups(
     Ok((writer.finish()?, sites))
 }
 
-/// Divides the rollups into row groups.
-fn row_groups(rollups: &Rollups) -> Vec<&Rollups> {
+/// Divides the frames into row groups.
+fn row_groups(frames: &ShardFrames) -> Vec<&ShardFrames> {
     let mut groups = Vec::new();
-    let mut rest = rollups;
+    let mut rest = frames;
     while !rest.is_empty() {
         let mut rows = 0;
-        let len = rest.iter().take_while(|(_, rollup, _)| {
+        let len = rest.iter().take_while(|(_, frame, _)| {
             let fits = rows < ROW_GROUP_ROWS;
-            rows += rollup.row_count();
+            rows += frame.row_count();
             fits
         });
         let (group, others) = rest.split_at(len.count());

@@ -66,7 +66,7 @@ impl Flusher {
         let asked = futures::stream::iter(uncommitted).map(|mut part| async move {
             let handle = self.shards.get(part.shard.index());
             if let Some(Ok(flushing)) = futures::future::OptionFuture::from(
-                handle.map(|handle| handle.bucket_to_flush(bucket, HAND_OUT_WITHIN)),
+                handle.map(|handle| handle.begin_flush(bucket, HAND_OUT_WITHIN)),
             )
             .await
             {

@@ -14,7 +14,7 @@ use super::read::{ReadResult, ReadScope};
 use super::{NodePartial, QueryExecutor, QueryRefused};
 use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
-use crate::shard::ShardHandle;
+use crate::shard::ShardReader;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_model::data::sharding::ShardId;
@@ -46,7 +46,7 @@ impl QueryExecutor {
     /// Like `answer`.
     pub(crate) async fn answer_live(
         &self,
-        shards: Vec<ShardHandle>,
+        shards: Vec<ShardReader>,
         query: Query,
         scan_context: ScanContext,
         now: EventTime,
@@ -72,7 +72,7 @@ impl QueryExecutor {
     async fn answer_from_cache(
         &self,
         entry: &CacheEntry,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         query: &Query,
         scan_context: &ScanContext,
         now: EventTime,
@@ -120,7 +120,7 @@ impl QueryExecutor {
     /// Adds the events since the last time to a cached partial. Returns `None` if more than open buckets has changed.
     async fn update(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         ctx: &Arc<QueryContext>,
         mut cached: CachedPartial,
     ) -> Option<(CachedPartial, Option<ScanResult>)> {
@@ -159,7 +159,7 @@ impl QueryExecutor {
 
     async fn read_everything(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         ctx: Arc<QueryContext>,
     ) -> Result<FullRead, QueryRefused> {
         let ReadResult { mut part, committed, bases, active, .. } =

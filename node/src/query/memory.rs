@@ -8,8 +8,8 @@
 use super::QueryExecutor;
 use super::plan::ReadPass;
 use super::query_context::QueryContext;
-use crate::shard::rebuild::{UncommittedBlocks, build_rollup, uncommitted_blocks};
-use crate::shard::{ShardError, ShardHandle, ShardView};
+use crate::shard::rebuild::{UncommittedBlocks, build_frame, uncommitted_blocks};
+use crate::shard::{ShardError, ShardReader, ShardView};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl QueryExecutor {
     /// Returns the views of the shards, after loading the coverage that they need.
     pub(super) async fn views(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         ctx: &mut Arc<QueryContext>,
         pass: &ReadPass,
     ) -> ShardViews {
@@ -93,7 +93,7 @@ impl QueryExecutor {
     /// Returns the shards that respond, with their views.
     pub(super) async fn views_of(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         ctx: &Arc<QueryContext>,
         pass: &ReadPass,
     ) -> (Vec<ShardId>, Vec<ShardView>) {
@@ -114,7 +114,7 @@ impl QueryExecutor {
     /// Reads the shards on all cores, without their actors; `None` for a shard whose actor must do work first.
     async fn views_now(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         ctx: &Arc<QueryContext>,
         pass: &ReadPass,
     ) -> Vec<Option<ShardView>> {
@@ -135,7 +135,7 @@ impl QueryExecutor {
     /// Separates the results of shards from the errors.
     fn answers<T>(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         results: Vec<Result<T, ShardError>>,
     ) -> (Vec<ShardId>, Vec<T>) {
         let mut answered = Vec::new();
@@ -210,7 +210,7 @@ impl QueryExecutor {
             if history.committed().coverage(bucket, shard) != Ok(covered) {
                 return None;
             }
-            let frame = build_rollup(&resources, shard, bucket, &blocks);
+            let frame = build_frame(&resources, shard, bucket, &blocks);
             let mut scanned = pass.scan(&refs(frame.as_slice()), &ctx);
             if !unreadable.is_empty() {
                 let gap = format!("{} blocks of the journal cannot be read", unreadable.len());

@@ -23,7 +23,7 @@ mod value_counts;
 
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
-use crate::shard::{ShardHandle, ShardResources};
+use crate::shard::{ShardReader, ShardResources};
 use futures::future::{BoxFuture, join_all};
 use partial_cache::PartialCache;
 use plan::{
@@ -144,7 +144,7 @@ impl QueryExecutor {
     /// If the node cannot answer the query at all.
     pub(crate) async fn answer(
         &self,
-        shards: Vec<ShardHandle>,
+        shards: Vec<ShardReader>,
         query: Query,
         scan_context: ScanContext,
         now: EventTime,
@@ -158,7 +158,7 @@ impl QueryExecutor {
 
     async fn plan_and_run(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         ctx: &Arc<QueryContext>,
     ) -> Result<NodePartial, QueryRefused> {
         let snapshot = Step::new("select files").run(self.snapshot(shards, ctx)).await;
@@ -167,7 +167,7 @@ impl QueryExecutor {
         run(&plan.attempts, |strategy| self.attempt(strategy, scope)).await
     }
 
-    async fn snapshot(&self, shards: &[ShardHandle], ctx: &QueryContext) -> Snapshot {
+    async fn snapshot(&self, shards: &[ShardReader], ctx: &QueryContext) -> Snapshot {
         let filter = ctx.shard_filter(shards.iter().map(|shard| (shard.id(), &[][..])));
         let files = self.select_files(ctx, &filter);
         Step::current().count("files", (files.segments.len() + files.cold.len()) as u64);

@@ -6,7 +6,7 @@
 //! Eviction is LRU, limited by queries and rows. Queries that are not repeated are dropped after [`IDLE`].
 
 use crate::query::query_context::OpenPositions;
-use crate::shard::{LiveView, ShardHandle, ShardView};
+use crate::shard::{LiveView, ShardReader, ShardView};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -35,14 +35,14 @@ pub(super) struct CacheKey {
 }
 
 impl CacheKey {
-    pub(super) fn of(query: &Query, shards: &[ShardHandle]) -> Self {
+    pub(super) fn of(query: &Query, shards: &[ShardReader]) -> Self {
         // The time of the query matters only for `active`, which is read each time, and for the part of a period that has passed.
         let elapsed = query.versus.map(|_| BucketStart::containing(query.as_of));
         let mut timeless = query.clone();
         timeless.as_of = elapsed.map_or(EventTime::EPOCH, BucketStart::time);
         Self {
             query: xxh3_128(format!("{timeless:?}").as_bytes()),
-            shards: shards.iter().map(ShardHandle::id).collect(),
+            shards: shards.iter().map(ShardReader::id).collect(),
         }
     }
 }

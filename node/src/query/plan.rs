@@ -168,7 +168,7 @@ impl fmt::Display for Ranking {
 
 /// Pass over memory, journal and history.
 #[derive(Clone, Debug)]
-pub enum ReadPass {
+pub(crate) enum ReadPass {
     /// All rows with all measures.
     Everything,
     /// Sums that rank URLs.

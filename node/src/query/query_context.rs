@@ -18,7 +18,7 @@ use tidemark_model::query::scan::{ScanContext, needs_bucket, ranges_of};
 
 /// A query, and the state that all shards answer it against.
 #[derive(Clone, Debug)]
-pub struct QueryContext {
+pub(crate) struct QueryContext {
     /// The query.
     pub query: Query,
     /// Cutoffs that all nodes use for this query.

@@ -13,7 +13,7 @@ use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments, 
 use super::value_counts::late_buckets;
 use super::{NodePartial, QueryExecutor, QueryRefused, TRIES};
 use crate::committed::history::HistoryError;
-use crate::shard::ShardHandle;
+use crate::shard::ShardReader;
 use futures::{FutureExt as _, StreamExt as _};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ const OPEN_BUCKETS: &str = "memory: open buckets";
 /// Data that a pass reads.
 #[derive(Clone, Copy)]
 pub(super) struct ReadScope<'a> {
-    pub(super) shards: &'a [ShardHandle],
+    pub(super) shards: &'a [ShardReader],
     pub(super) ctx: &'a Arc<QueryContext>,
     /// Files that were selected for these shards and this context.
     pub(super) planned: Option<&'a SelectedSegments>,
@@ -50,7 +50,7 @@ pub(super) struct ReadScope<'a> {
 }
 
 impl<'a> ReadScope<'a> {
-    pub(super) fn new(shards: &'a [ShardHandle], ctx: &'a Arc<QueryContext>) -> Self {
+    pub(super) fn new(shards: &'a [ShardReader], ctx: &'a Arc<QueryContext>) -> Self {
         Self { shards, ctx, planned: None, narrows_segments: false, first_pages: None }
     }
 }

@@ -4,7 +4,7 @@ use super::{QueryExecutor, TRIES};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::committed::history::HistoryError;
 use crate::query::segment_selection::{SelectedCold, select_segments};
-use crate::shard::{ShardError, ShardHandle};
+use crate::shard::{ShardError, ShardReader};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ impl QueryExecutor {
     /// Returns the receipts of these shards, from `from` up to but not including `to`.
     pub(crate) async fn receipts(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         site: Option<&str>,
         from: BucketStart,
         to: BucketStart,
@@ -109,7 +109,7 @@ impl QueryExecutor {
     /// Returns the receipts of uncommitted blocks, with the commits that they are relative to.
     async fn receipts_of_shards(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         from: BucketStart,
         to: BucketStart,
     ) -> Result<(Arc<CommitSnapshot>, Vec<(BucketStart, String, SiteFacts)>), ShardError> {
@@ -140,7 +140,7 @@ impl QueryExecutor {
     /// Returns the distinct values of dimensions in committed segments of these shards.
     pub(crate) async fn census_of_history(
         &self,
-        shards: &[ShardHandle],
+        shards: &[ShardReader],
         keys: &Arc<Vec<DimensionOfBucket>>,
     ) -> Result<Vec<BottomKSketch>, ReadError> {
         let committed = self.history.committed_after_hand_over().await;
@@ -202,8 +202,8 @@ impl QueryExecutor {
 }
 
 /// Returns a filter for everything that is committed of these shards.
-fn all_of(shards: &[ShardHandle]) -> ShardFilter {
-    ShardFilter { shards: shards.iter().map(ShardHandle::id).collect(), ..ShardFilter::default() }
+fn all_of(shards: &[ShardReader]) -> ShardFilter {
+    ShardFilter { shards: shards.iter().map(ShardReader::id).collect(), ..ShardFilter::default() }
 }
 
 fn add(receipts: &mut Receipts, frame: &Frame, from: BucketStart, to: BucketStart) {

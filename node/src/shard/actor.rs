@@ -1,59 +1,207 @@
-//! Actor of one shard.
+//! Actor of one shard: the only writer of its state.
 //!
 //! Owns: the order in which messages change the shard.
 //! Does not own: what a message does (`state`), counting (`tidemark_model::data::shard`), storing blocks (`tidemark-journal`).
+//!
+//! The actor never waits. If it needs the disk, another task reads the journal and sends [`ShardMsg::ReadFinished`]. Until then the actor
+//! defers all messages but hand-overs, for which the commits of the whole node wait.
 
-use super::message::ShardMsg;
-use super::shared::SharedShard;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use super::error::ShardError;
+use super::journal_read::{JournalRead, ReadOutcome, RebuildCause, complete_receipts};
+use super::lock::StateWriter;
+use super::message::{Receipts, ShardMsg, ShardView};
+use super::resources::ShardResources;
+use super::state::ShardState;
+use super::state::view::ViewError;
+use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::query::plan::ReadPass;
+use crate::query::query_context::QueryContext;
+use futures::FutureExt as _;
+use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::BucketStart;
+use tokio_util::task::AbortOnDropHandle;
 
 pub(super) struct ShardActor;
 
+pub(super) struct RunningShard {
+    id: ShardId,
+    me: ActorRef<ShardMsg>,
+    state: StateWriter,
+    resources: Arc<ShardResources>,
+    /// The task that reads the journal, if there is one.
+    reading: Option<AbortOnDropHandle<()>>,
+    /// Messages that wait for that task, oldest first. Permits bound them, as they bound the mailbox.
+    deferred: VecDeque<ShardMsg>,
+}
+
 impl Actor for ShardActor {
     type Msg = ShardMsg;
-    type State = SharedShard;
-    type Arguments = SharedShard;
+    type State = RunningShard;
+    type Arguments = StateWriter;
 
     async fn pre_start(
         &self,
-        _: ActorRef<ShardMsg>,
-        shard: SharedShard,
-    ) -> Result<SharedShard, ActorProcessingErr> {
+        me: ActorRef<ShardMsg>,
+        state: StateWriter,
+    ) -> Result<RunningShard, ActorProcessingErr> {
+        let (id, resources) = state.read(ShardState::resources);
+        let mut shard = RunningShard { id, me, state, resources, reading: None, deferred: VecDeque::new() };
+        shard.rebuild(RebuildCause::Empty);
         Ok(shard)
-    }
-
-    // Not in `pre_start`: the supervisor waits for that function, and other shards need the supervisor meanwhile.
-    async fn post_start(
-        &self,
-        _: ActorRef<ShardMsg>,
-        shard: &mut SharedShard,
-    ) -> Result<(), ActorProcessingErr> {
-        Ok(shard.rebuild().await?)
     }
 
     async fn handle(
         &self,
         _: ActorRef<ShardMsg>,
         message: ShardMsg,
-        shard: &mut SharedShard,
+        shard: &mut RunningShard,
     ) -> Result<(), ActorProcessingErr> {
-        shard.drop_lost_blocks().await?;
         match message {
-            ShardMsg::Apply { block, targets, permit, reply } => {
-                shard.update(|state| state.apply(block, targets, permit, reply))?;
-            }
-            ShardMsg::Run(operation) => shard.update(operation)?,
-            // These messages may wait for the disk, which they do without the lock.
-            ShardMsg::Restore => shard.restore().await?,
-            ShardMsg::View { ctx, pass, reply } => {
-                if !reply.is_closed() {
-                    let _ = reply.send(shard.view(&ctx, &pass).await?);
-                }
-            }
-            ShardMsg::Receipts { from, to, committed, reply } => {
-                let _ = reply.send(shard.receipts(from, to, &committed).await?);
-            }
+            ShardMsg::HandOver { .. } | ShardMsg::ReadFinished(_) => shard.handle(message),
+            _ => shard.deferred.push_back(message),
+        }
+        while let Some(message) = shard.next_message() {
+            shard.handle(message);
         }
         Ok(())
+    }
+}
+
+impl RunningShard {
+    // A reply that cannot be sent means that the caller has stopped waiting.
+    fn handle(&mut self, message: ShardMsg) {
+        let state = &mut self.state;
+        match message {
+            ShardMsg::Apply { block, targets, permit, reply } => {
+                state.write(|state| state.apply(block, targets, permit, reply));
+            }
+            ShardMsg::BeginFlush { bucket, reply } => {
+                _ = reply.send(state.write(|state| state.begin_flush(bucket)));
+            }
+            ShardMsg::ReturnDuplicates { bucket, by_site } => {
+                state.write(|state| state.return_duplicates(bucket, by_site));
+            }
+            ShardMsg::BlockDropped => state.write(ShardState::note_dropped_block),
+            ShardMsg::HandOver { change, reply } => {
+                _ = reply.send(state.write(|state| state.hand_over(&change)));
+            }
+            ShardMsg::Evict { eviction, reply } => {
+                state.write(|state| state.evict(eviction));
+                _ = reply.send(());
+            }
+            ShardMsg::Release => state.write(ShardState::release),
+            ShardMsg::Restore => self.restore(),
+            ShardMsg::JournaledBlocks { asker, reply } => {
+                state.read(|state| state.journaled_blocks(asker, reply));
+            }
+            ShardMsg::UnknownBlocks { blocks, reply } => {
+                _ = reply.send(state.read(|state| state.unknown_blocks(&blocks)));
+            }
+            ShardMsg::View { ctx, pass, reply } => self.view(ctx, pass, reply),
+            ShardMsg::Receipts { from, to, committed, reply } => self.receipts(from, to, &committed, reply),
+            ShardMsg::Census { dimensions, reply } => {
+                _ = reply.send(state.read(|state| state.take_census(&dimensions)));
+            }
+            ShardMsg::Sites { reply } => _ = reply.send(state.read(ShardState::sites)),
+            ShardMsg::Usage { by_site_from, reply } => {
+                _ = reply.send(state.write(|state| state.usage(by_site_from)));
+            }
+            ShardMsg::ReadFinished(Ok(outcome)) => self.finish_read(outcome),
+            // The actor fails as well, and its successor quarantines the block.
+            ShardMsg::ReadFinished(Err(panic)) => resume_unwind(panic),
+            #[cfg(test)]
+            ShardMsg::Panic => state.write(|_| panic!("asked to")),
+        }
+    }
+
+    /// Returns the oldest deferred message, unless the shard needs the journal first.
+    fn next_message(&mut self) -> Option<ShardMsg> {
+        if self.reading.is_some() || self.deferred.is_empty() {
+            return None;
+        }
+        if self.state.read(ShardState::must_drop_lost_blocks) {
+            if let Some(left_out) = self.resources.rebuild_log.due() {
+                tracing::warn!(shard = %self.id, left_out, "rebuilding the shard without lost journal blocks");
+            }
+            self.rebuild(RebuildCause::LostBlocks);
+            return None;
+        }
+        self.deferred.pop_front()
+    }
+
+    fn restore(&mut self) {
+        if self.state.write(ShardState::reclaim) {
+            self.rebuild(RebuildCause::Empty);
+        }
+    }
+
+    fn view(
+        &mut self,
+        ctx: Arc<QueryContext>,
+        pass: ReadPass,
+        reply: RpcReplyPort<Result<ShardView, ShardError>>,
+    ) {
+        if reply.is_closed() {
+            return;
+        }
+        self.state.write(ShardState::catch_up);
+        match self.state.read(|state| state.view(&ctx, &pass)) {
+            Ok(view) => _ = reply.send(Ok(view)),
+            Err(ViewError::NotOwned) => _ = reply.send(Err(ShardError::NotOwned)),
+            Err(ViewError::PartlyCommitted(start)) => {
+                let covered = self.state.read(|state| state.committed_blocks_of(start));
+                self.start_read(JournalRead::Bucket { start, covered });
+                self.deferred.push_front(ShardMsg::View { ctx, pass, reply });
+            }
+        }
+    }
+
+    fn receipts(
+        &mut self,
+        from: BucketStart,
+        to: BucketStart,
+        committed: &CommitSnapshot,
+        reply: RpcReplyPort<Result<Receipts, ShardError>>,
+    ) {
+        self.state.write(ShardState::catch_up);
+        match self.state.read(|state| state.receipts(from, to, committed)) {
+            Ok(in_memory) if in_memory.journal_only.is_empty() => {
+                _ = reply.send(complete_receipts(in_memory, self.id, &self.resources));
+            }
+            Ok(in_memory) => self.start_read(JournalRead::Receipts { in_memory, reply }),
+            Err(unloaded_days) => _ = reply.send(Ok(Err(unloaded_days))),
+        }
+    }
+
+    fn rebuild(&mut self, cause: RebuildCause) {
+        self.state.write(ShardState::begin_rebuild);
+        self.start_read(JournalRead::Shard(cause));
+    }
+
+    fn start_read(&mut self, read: JournalRead) {
+        assert!(self.reading.is_none(), "a message that reads the journal is deferred during another read");
+        let me = self.me.clone();
+        let outcome = AssertUnwindSafe(read.run(self.id, Arc::clone(&self.resources))).catch_unwind();
+        let task = tokio::spawn(async move { _ = me.cast(ShardMsg::ReadFinished(outcome.await)) });
+        self.reading = Some(AbortOnDropHandle::new(task));
+    }
+
+    fn finish_read(&mut self, outcome: ReadOutcome) {
+        self.reading = None;
+        self.state.write(|state| match outcome {
+            // Memory still has the blocks that the journal cannot read.
+            ReadOutcome::Shard { rebuilt, cause: RebuildCause::LostBlocks }
+                if !rebuilt.unreadable.is_empty() =>
+            {
+                state.abort_rebuild();
+            }
+            ReadOutcome::Shard { rebuilt, .. } => state.finish_rebuild(*rebuilt),
+            ReadOutcome::Bucket { start, uncommitted } => state.drop_committed(start, &uncommitted),
+            ReadOutcome::Replied => {}
+        });
     }
 }

@@ -1,8 +1,9 @@
-//! Messages to a shard's actor, and the replies.
+//! The protocol of a shard: every message to its actor, and the replies.
 
 use super::ack_collector::ApplyReply;
 use super::error::ShardError;
-use super::state::ShardState;
+use super::journal_read::ReadOutcome;
+use super::state::commits::CommitChange;
 use super::write_targets::WriteTargets;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::ingest::admission::Permit;
@@ -13,31 +14,65 @@ use ractor::RpcReplyPort;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
-use tidemark_model::data::bucket::Bucket;
-use tidemark_model::data::table::SiteFacts;
+use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::scan::ScanResult;
+use tidemark_model::query::scan::{DimensionOfBucket, ScanResult};
 use tidemark_proto::v1;
 
 pub(super) enum ShardMsg {
-    /// Counts a block. The reply comes once the journal has it.
+    // The life of a bucket.
+    /// Counts a block, and replies once the journal has it. `targets` is `None` for a block that was pulled from another owner.
     ///
-    /// The permit is part of the message, so a sender that gives up does not free memory that is still in use.
-    /// The actor checks here, and nowhere earlier, that the sender writes to all owners: see [`ShardHandle::journaled_blocks`](super::ShardHandle::journaled_blocks).
+    /// The permit is part of the message, so a sender that gives up does not free memory that is still in use. The actor checks here, and
+    /// nowhere earlier, that the sender writes to all owners: [`JournaledBlocks`](Self::JournaledBlocks) relies on that.
     Apply { block: v1::Block, targets: Option<WriteTargets>, permit: Permit, reply: ApplyReply },
+    /// Returns a bucket for its flush, and takes the duplicates that were recorded since the last flush.
+    BeginFlush { bucket: BucketStart, reply: RpcReplyPort<BucketToFlush> },
+    /// Records these duplicates again after a failed flush. A restart loses them, like all duplicates that are not flushed.
+    ReturnDuplicates { bucket: BucketStart, by_site: BTreeMap<String, u64> },
+    /// Causes a rebuild, because a flush has dropped a counted block from the journal as a repetition.
+    BlockDropped,
+    /// Takes over new commits, and replies with the buckets that they cover. These leave the shard, and become closed tables.
+    HandOver { change: Arc<CommitChange>, reply: RpcReplyPort<Vec<Arc<Frame>>> },
+    /// Drops old buckets from memory, and forgets blocks whose copies are no longer accepted.
+    Evict { eviction: Eviction, reply: RpcReplyPort<()> },
+
+    // Changes of the owners.
+    /// Drops the shard from memory: other nodes own it.
+    Release,
     /// Loads the shard into memory: this node owns it again.
     Restore,
-    /// Returns the shard as a query sees it. Sent if the shard could not be read directly.
+    /// Returns the blocks in the journal, once it has all that were accepted before; `None` if this node does not see `asker` as an owner.
+    /// Blocks that arrive later are accepted only if the sender writes them to the asker as well.
+    JournaledBlocks { asker: Option<NodeId>, reply: RpcReplyPort<Option<Coverage>> },
+    /// Returns those of these blocks that the shard has not counted.
+    UnknownBlocks { blocks: Coverage, reply: RpcReplyPort<Coverage> },
+
+    // Reads.
+    /// Returns the shard as a query sees it, for a query that could not read it directly.
     View { ctx: Arc<QueryContext>, pass: ReadPass, reply: RpcReplyPort<Result<ShardView, ShardError>> },
-    /// Returns receipts of uncommitted blocks.
+    /// Returns the receipts of uncommitted blocks.
     Receipts {
         from: BucketStart,
         to: BucketStart,
         committed: Arc<CommitSnapshot>,
         reply: RpcReplyPort<Result<Receipts, ShardError>>,
     },
-    /// Reads or changes the state, after all earlier messages. The function must not wait.
-    Run(Box<dyn FnOnce(&mut ShardState) + Send>),
+    /// Returns the distinct values of these dimensions.
+    Census { dimensions: Arc<Vec<DimensionOfBucket>>, reply: RpcReplyPort<Vec<BottomKSketch>> },
+    /// Returns the sites that have events.
+    Sites { reply: RpcReplyPort<Vec<String>> },
+    /// Returns the memory use of the shard, and that of each site in buckets from `by_site_from` on.
+    Usage { by_site_from: Option<BucketStart>, reply: RpcReplyPort<ShardUsage> },
+
+    /// Ends a read of the journal that the actor has started, with its outcome or its panic.
+    ReadFinished(std::thread::Result<ReadOutcome>),
+    /// Makes the shard fail, as a defect would.
+    #[cfg(test)]
+    Panic,
 }
 
 /// A shard as a query sees it.
@@ -48,7 +83,7 @@ pub struct ShardView {
     /// Earliest open bucket of the query.
     pub first_open: Option<BucketStart>,
     /// Closed buckets of the query that were not scanned, oldest first. They are immutable.
-    pub closed: Vec<Arc<Bucket>>,
+    pub closed: Vec<Arc<Frame>>,
     /// Partly committed buckets that the shard and the tables together have completely: the query does not read their commits.
     pub complete: Vec<BucketStart>,
     /// Evicted buckets with uncommitted blocks: only the journal has these blocks.
@@ -73,9 +108,9 @@ pub struct LiveView {
 /// Memory use of a shard.
 #[derive(Clone, Debug, Default)]
 pub struct ShardUsage {
-    /// Bytes of its rollups.
-    pub rollup_bytes: u64,
-    /// Rows of its rollups.
+    /// Bytes of its frames.
+    pub frame_bytes: u64,
+    /// Rows of its frames.
     pub rows: u64,
     /// Bytes by bucket.
     pub buckets: Vec<(BucketStart, u64)>,
@@ -87,7 +122,7 @@ pub struct ShardUsage {
 #[derive(Debug, Default)]
 pub struct BucketToFlush {
     /// The bucket, if it is in memory.
-    pub bucket: Option<Arc<Bucket>>,
+    pub bucket: Option<Arc<Frame>>,
     /// Duplicate events by site.
     pub duplicates: BTreeMap<String, u64>,
 }

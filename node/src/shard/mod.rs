@@ -1,8 +1,8 @@
-//! Shards as actors.
+//! Shards as actors: each has one writer and many readers.
 //!
-//! * `handle` is the only way to talk to a shard. A handle outlives the actor.
-//! * `actor` receives the messages of `message`. `state` carries them out and does short work only.
-//! * `shared` puts `state` behind a lock (`read_preferring_lock`), so that queries read it on their own threads.
+//! * `message` is the protocol. `handle` sends its messages.
+//! * `actor` receives them, and is the only writer. `state` does the work, and `journal_read` the part of it that needs the disk.
+//! * `reader` is all that queries get. They read the state on their own threads, under `lock`.
 //! * `supervisor` starts the actors, and restarts them after a failure.
 //! * `resources` has what all shards of a node use.
 
@@ -10,12 +10,14 @@ mod ack_collector;
 mod actor;
 mod error;
 mod handle;
+mod journal_read;
+mod lock;
+mod mailbox;
 mod message;
 pub(crate) mod quarantine;
-mod read_preferring_lock;
+mod reader;
 pub(crate) mod rebuild;
 mod resources;
-mod shared;
 mod state;
 mod supervisor;
 pub(crate) mod unreadable;
@@ -25,6 +27,7 @@ pub(crate) use ack_collector::AckCollector;
 pub use error::{ApplyError, ShardError};
 pub use handle::ShardHandle;
 pub use message::{BucketToFlush, Eviction, LiveView, Receipts, ShardUsage, ShardView};
+pub(crate) use reader::ShardReader;
 pub use resources::ShardResources;
 pub(crate) use state::commits::CommitChange;
 pub use supervisor::Supervisor;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Instant;
 use tidemark_journal::{Entry, ReadError};
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -110,13 +110,13 @@ pub(crate) fn uncommitted_blocks(
     uncommitted
 }
 
-/// Counts these blocks into a rollup of the bucket.
-pub(crate) fn build_rollup(
+/// Counts these blocks into a frame of the bucket.
+pub(crate) fn build_frame(
     resources: &ShardResources,
     shard: ShardId,
     bucket: BucketStart,
     blocks: &[v1::Block],
-) -> Option<Arc<Bucket>> {
+) -> Option<Arc<Frame>> {
     let mut scratch = Shard::new(shard, resources.rules.clone());
     restore_bucket(&mut scratch, bucket, blocks);
     scratch.forget(bucket)

@@ -11,7 +11,7 @@
 //! * A bucket that is evicted before its commit receives no further counts until commits cover it: the journal has all its blocks.
 
 pub(super) mod commits;
-mod receipts;
+pub(super) mod receipts;
 mod repetition;
 pub(super) mod view;
 
@@ -35,9 +35,9 @@ use std::time::Duration;
 use tidemark_journal::{Journal, Reservation};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::shard::{ApplyOutcome, BlockOrigin, Shard};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -170,8 +170,7 @@ impl ShardState {
         block: &v1::Block,
         origin: BlockOrigin,
     ) -> Result<ApplyOutcome, ApplyError> {
-        let quarantine = self.resources.quarantine(self.shard.id());
-        if !quarantine.begin(id) {
+        if !self.resources.quarantine(id.shard).begin(id) {
             return Err(ApplyError::Quarantined);
         }
         let repetition = self.find_repetition(id, block, origin);
@@ -179,13 +178,15 @@ impl ShardState {
             Repetition::Unknown => self.shard.apply_uncommitted(block, origin, &|_| false),
             Repetition::SameTimes(committed) => {
                 // The shard leaves out what these commits cover, so queries must know them.
-                self.min_commit_version = self.min_commit_version.max(committed.version());
+                self.require_commits(committed.version());
                 self.shard.apply_uncommitted(block, origin, &|start| committed.covers(start, id) == Ok(true))
             }
-            Repetition::OtherTimes if origin == BlockOrigin::Producer => self.shard.apply_repetition(block),
-            Repetition::OtherTimes => self.shard.apply_uncommitted(block, origin, &|_| true),
+            Repetition::OtherTimes(_) if origin == BlockOrigin::Producer => {
+                self.shard.apply_repetition(block)
+            }
+            Repetition::OtherTimes(_) => self.shard.apply_uncommitted(block, origin, &|_| true),
         };
-        quarantine.end();
+        self.resources.quarantine(id.shard).end();
         let mut applied = applied?;
         self.resources.unreadable.counted(id);
         for &start in &applied.buckets {
@@ -197,9 +198,8 @@ impl ShardState {
             self.check_counted(id, &applied.buckets);
         }
         match repetition {
-            Repetition::OtherTimes => {
-                self.min_commit_version =
-                    self.min_commit_version.max(self.resources.committed.borrow().version());
+            Repetition::OtherTimes(committed) => {
+                self.require_commits(committed.version());
                 applied.buckets.clear();
             }
             _ if applied.repeated && self.is_committed(id, &applied.buckets) => applied.buckets.clear(),
@@ -212,6 +212,11 @@ impl ShardState {
             Repetition::SameTimes(_) | Repetition::Unknown => {}
         }
         Ok(applied)
+    }
+
+    /// Makes queries that know only older commits start again.
+    fn require_commits(&mut self, version: u64) {
+        self.min_commit_version = self.min_commit_version.max(version);
     }
 
     fn is_committed(&self, id: BlockId, buckets: &[BucketStart]) -> bool {
@@ -250,7 +255,7 @@ impl ShardState {
     }
 
     /// Removes a bucket from the shard.
-    fn forget(&mut self, start: BucketStart) -> Option<Arc<Bucket>> {
+    fn forget(&mut self, start: BucketStart) -> Option<Arc<Frame>> {
         self.partly_committed_buckets.remove(&start);
         self.shard.forget(start)
     }
@@ -261,21 +266,21 @@ impl ShardState {
         std::mem::take(&mut self.is_released)
     }
 
-    pub(super) fn note_dropped_block(&self) {
+    pub(super) fn note_dropped_block(&mut self) {
         self.lost_blocks.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Returns the shard's number if it has counted blocks that the journal failed to store, so that it must be rebuilt. Returns `None`
+    /// Returns true if the shard has counted blocks that the journal failed to store, so that it must be rebuilt. Returns false
     /// while the disk fails, because the journal could not be read for the rebuild, and soon after the last such rebuild: a disk that fails
     /// again and again would otherwise cause one for each block.
-    pub(super) fn must_drop_lost_blocks(&self) -> Option<ShardId> {
+    pub(super) fn must_drop_lost_blocks(&self) -> bool {
         let has_lost = self.lost_blocks.load(Ordering::SeqCst) != self.handled_lost_blocks;
         let is_due = || self.lost_blocks_handled_at.is_none_or(|at| at.elapsed() >= REBUILD_INTERVAL);
-        (has_lost && is_due() && !self.resources.journal.is_failing()).then(|| self.shard.id())
+        has_lost && is_due() && !self.resources.journal.is_failing()
     }
 
-    /// Marks the start of a rebuild, and quarantines the block that made the last actor fail. Returns the inputs of the rebuild.
-    pub(super) fn begin_rebuild(&mut self) -> (ShardId, Arc<ShardResources>) {
+    /// Marks the start of a rebuild, and quarantines the block that made the last actor fail.
+    pub(super) fn begin_rebuild(&mut self) {
         let id = self.shard.id();
         self.is_rebuilding = true;
         let lost_blocks = self.lost_blocks.load(Ordering::SeqCst);
@@ -286,7 +291,6 @@ impl ShardState {
             self.resources.metrics.blocks_quarantined.inc();
             tracing::error!(%block, "quarantined a block that made the shard fail");
         }
-        (id, Arc::clone(&self.resources))
     }
 
     /// Keeps the shard as it was before [`begin_rebuild`](Self::begin_rebuild), including blocks that the journal failed to store. These
@@ -308,7 +312,7 @@ impl ShardState {
         self.is_rebuilding = false;
         self.compare_all_with_commits();
         // The rebuilt shard lacks what commits cover, so queries must know these commits.
-        self.min_commit_version = self.commits.version();
+        self.require_commits(self.commits.version());
         if self.is_released {
             self.release();
         }
@@ -316,7 +320,7 @@ impl ShardState {
 
     pub(super) fn take_census(&self, dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
         let asked: BTreeSet<BucketStart> = dimensions.iter().map(|dimension| dimension.bucket).collect();
-        let buckets: Vec<Arc<Bucket>> =
+        let buckets: Vec<Arc<Frame>> =
             asked.iter().filter_map(|&start| self.shard.bucket(start).cloned()).collect();
         take_census(&buckets, dimensions)
     }
@@ -336,7 +340,7 @@ impl ShardState {
         });
         // Most buckets have not changed since the last measurement, so their columns are not read again.
         let cached_sizes = std::mem::take(&mut self.bucket_sizes);
-        let size_of = |bucket: &Arc<Bucket>| {
+        let size_of = |bucket: &Arc<Frame>| {
             let start = bucket.start();
             let rows = bucket.row_count();
             let cached = cached_sizes.get(&start).filter(|(known_rows, _)| *known_rows == rows);
@@ -345,7 +349,7 @@ impl ShardState {
                 (
                     rows,
                     cached.map_or_else(
-                        || (bucket.heap_bytes() + size_of::<Bucket>()) as u64,
+                        || (bucket.heap_bytes() + size_of::<Frame>()) as u64,
                         |&(_, bytes)| bytes,
                     ),
                 ),
@@ -355,14 +359,14 @@ impl ShardState {
         let buckets: Vec<_> = self.bucket_sizes.iter().map(|(&start, &(_, bytes))| (start, bytes)).collect();
         let in_buckets: u64 = buckets.iter().map(|(_, bytes)| bytes).sum();
         ShardUsage {
-            rollup_bytes: in_buckets + self.shard.heap_bytes_outside_buckets() as u64,
+            frame_bytes: in_buckets + self.shard.heap_bytes_outside_buckets() as u64,
             rows: self.shard.row_count() as u64,
             buckets,
             by_site: by_site.collect(),
         }
     }
 
-    pub(super) fn bucket_to_flush(&mut self, start: BucketStart) -> BucketToFlush {
+    pub(super) fn begin_flush(&mut self, start: BucketStart) -> BucketToFlush {
         let bucket = self.shard.bucket(start).cloned().filter(|_| !self.journal_only.contains(&start));
         BucketToFlush { bucket, duplicates: self.shard.take_duplicates(start) }
     }
@@ -387,8 +391,8 @@ impl ShardState {
         let before = self.journal_only.len();
         self.journal_only.retain(|&start| !journal.blocks_of(id, start).is_empty());
         if self.journal_only.len() < before {
-            self.min_commit_version =
-                self.min_commit_version.max(self.resources.committed.borrow().version());
+            let published = self.resources.committed.borrow().version();
+            self.require_commits(published);
         }
     }
 }

@@ -4,9 +4,11 @@
 //! Does not own: the work of an actor at its start (`actor`).
 
 use super::actor::ShardActor;
-use super::handle::{ActorState, ShardHandle};
+use super::handle::ShardHandle;
+use super::lock;
+use super::mailbox::{CurrentActor, Mailbox};
 use super::resources::ShardResources;
-use super::shared::SharedShard;
+use super::state::ShardState;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -68,7 +70,7 @@ struct SupervisorState {
 /// A shard, whichever actor runs it.
 struct SupervisedShard {
     id: ShardId,
-    actor: watch::Sender<ActorState>,
+    actor: watch::Sender<Option<CurrentActor>>,
     /// Recent failures of its actors.
     failures: VecDeque<EventTime>,
 }
@@ -88,8 +90,8 @@ impl Actor for SupervisorActor {
         let mut handles = Vec::new();
         for id in ids {
             let (actor_id, actor) = spawn(id, &resources, me.get_cell()).await?;
-            let (actor, receiver) = watch::channel(actor);
-            handles.push(ShardHandle::new(id, receiver));
+            let (actor, receiver) = watch::channel(Some(actor));
+            handles.push(ShardHandle { id, mailbox: Mailbox(receiver) });
             shards.insert(actor_id, SupervisedShard { id, actor, failures: VecDeque::new() });
         }
         let _ = started.send(handles);
@@ -121,18 +123,18 @@ impl SupervisorState {
         self.resources.metrics.shard_restarts.inc();
         if shard.failures.len() > MAX_RESTARTS {
             tracing::error!(shard = %shard.id, %error, "shard failed too often and stays down");
-            shard.actor.send_replace(ActorState::Down);
+            shard.actor.send_replace(None);
             return;
         }
         tracing::error!(shard = %shard.id, %error, "shard failed; restarting it");
         match spawn(shard.id, &self.resources, me).await {
             Ok((actor_id, actor)) => {
-                shard.actor.send_replace(actor);
+                shard.actor.send_replace(Some(actor));
                 self.shards.insert(actor_id, shard);
             }
             Err(error) => {
                 tracing::error!(shard = %shard.id, %error, "cannot restart the shard; it stays down");
-                shard.actor.send_replace(ActorState::Down);
+                shard.actor.send_replace(None);
             }
         }
     }
@@ -142,8 +144,8 @@ async fn spawn(
     id: ShardId,
     resources: &Arc<ShardResources>,
     supervisor: ActorCell,
-) -> Result<(ActorId, ActorState), SpawnErr> {
-    let shard = SharedShard::new(id, Arc::clone(resources));
-    let (actor, _) = Actor::spawn_linked(None, ShardActor, shard.clone(), supervisor).await?;
-    Ok((actor.get_id(), ActorState::Up { actor, shard }))
+) -> Result<(ActorId, CurrentActor), SpawnErr> {
+    let (writer, reader) = lock::share(ShardState::new(id, Arc::clone(resources)));
+    let (actor, _) = Actor::spawn_linked(None, ShardActor, writer, supervisor).await?;
+    Ok((actor.get_id(), CurrentActor { actor, state: reader }))
 }

@@ -1,6 +1,7 @@
 //! Failing shards, and handling of invalid input.
 
 mod active;
+mod hand_over;
 mod owners;
 mod passes;
 mod priority;
@@ -37,7 +38,7 @@ async fn a_batch_sent_to_every_node_ten_times_counts_once() {
 async fn a_shard_that_panics_is_rebuilt_and_the_node_lives_on() {
     let cluster = TestCluster::of(&["a"], |_| {}).await;
     cluster.rows(0, vec![batch(1, pages(200))]).await;
-    for shard in &cluster.nodes[0].shards {
+    for shard in &cluster.nodes[0].context.shards {
         shard.panic();
     }
     cluster.views_become(200).await;
@@ -51,7 +52,7 @@ async fn a_shard_that_panics_is_rebuilt_and_the_node_lives_on() {
 async fn a_shard_that_keeps_failing_stays_down_and_the_others_go_on() {
     let cluster = TestCluster::of(&["a"], |_| {}).await;
     cluster.rows(0, vec![batch(1, pages(200))]).await;
-    let shard = cluster.nodes[0].shards[3].clone();
+    let shard = cluster.nodes[0].context.shards[3].clone();
     let deadline = tokio::time::Instant::now() + PATIENCE;
     while shard.is_up() {
         assert!(tokio::time::Instant::now() < deadline, "the shard is still up");

@@ -99,7 +99,6 @@ pub enum StartError {
 }
 
 /// A running node.
-#[derive(Debug)]
 pub struct Node {
     id: NodeId,
     address: SocketAddr,
@@ -107,8 +106,14 @@ pub struct Node {
     serving: JoinHandle<()>,
     drain: CancellationToken,
     journal: Journal,
-    #[cfg_attr(not(test), allow(dead_code, reason = "tests make shards fail through these"))]
-    pub(crate) shards: Vec<crate::shard::ShardHandle>,
+    #[cfg(test)]
+    pub(crate) context: crate::upkeep::TaskContext,
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Node").field("id", &self.id).field("address", &self.address).finish_non_exhaustive()
+    }
 }
 
 impl Node {
@@ -147,13 +152,23 @@ impl Node {
         let drain = shutdown.child_token();
         let (running, services) = RunningParts::start(config, &parts, storage, stop, drain.clone()).await?;
         let routes = running.routes(services, &parts)?;
-        let shards = running.shards();
-        tracing::info!(node = %id, %address, shards = shards.len(), "the node serves");
+        #[cfg(test)]
+        let context = running.context.clone();
+        tracing::info!(node = %id, %address, shards = running.context.shards.len(), "the node serves");
         startup.finish().await;
 
         let view = parts.membership.view();
         let serving = tokio::spawn(running.serve(port, routes, parts.telemetry, parts.tls));
-        Ok(Self { id, address, view, serving, drain, journal, shards })
+        Ok(Self {
+            id,
+            address,
+            view,
+            serving,
+            drain,
+            journal,
+            #[cfg(test)]
+            context,
+        })
     }
 
     /// Returns the name of the node.

@@ -41,7 +41,7 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(10);
 
 /// Parts of a node that has started.
 pub(super) struct RunningParts {
-    context: TaskContext,
+    pub(super) context: TaskContext,
     supervisor: Supervisor,
     view_follower: JoinHandle<()>,
     refused: Option<Arc<Keeper>>,
@@ -184,10 +184,6 @@ impl RunningParts {
         })
     }
 
-    pub(super) fn shards(&self) -> Vec<ShardHandle> {
-        self.context.shards.clone()
-    }
-
     /// Returns the routes of gRPC and HTTP.
     pub(super) fn routes(
         &self,
@@ -196,7 +192,7 @@ impl RunningParts {
     ) -> Result<axum::Router, tonic_reflection::server::Error> {
         let pages = http::Pages {
             registry: Arc::clone(&parts.registry),
-            shards: self.shards(),
+            shards: self.context.shards.clone(),
             recovered: Arc::clone(&self.recovered),
             drain: self.drain.clone(),
             routing: self.context.resources.routing.clone(),

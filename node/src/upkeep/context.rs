@@ -16,6 +16,7 @@ use tidemark_model::cluster::member::View;
 use tidemark_model::data::time::Clock;
 use tokio::sync::watch;
 
+#[derive(Clone)]
 pub(crate) struct TaskContext {
     pub(crate) config: NodeConfig,
     pub(crate) clock: Arc<dyn Clock>,

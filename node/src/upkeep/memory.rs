@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// Interval of reading the resident memory of the process.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Memory of the process beyond rollups, batches and caches: code, stacks, connections, and free memory of the allocator.
+/// Memory of the process beyond frames, batches and caches: code, stacks, connections, and free memory of the allocator.
 const BESIDE_BYTES: u64 = 64 << 20;
 
 /// Enforces the memory budget, and updates the gauges.
@@ -38,8 +38,8 @@ pub(super) struct MemoryMonitor {
     keep: Duration,
     meter: NodeMeter,
     resident_bytes: Option<fn() -> Option<u64>>,
-    /// Size of the rollups and of the identities of recent blocks, as of the last measurement.
-    rollup_bytes: AtomicU64,
+    /// Size of the frames and of the identities of recent blocks, as of the last measurement.
+    frame_bytes: AtomicU64,
 }
 
 impl MemoryMonitor {
@@ -56,7 +56,7 @@ impl MemoryMonitor {
             keep: context.config.keep,
             meter: context.meter.clone(),
             resident_bytes: context.resident_bytes,
-            rollup_bytes: AtomicU64::new(0),
+            frame_bytes: AtomicU64::new(0),
         }
     }
 
@@ -83,22 +83,22 @@ impl MemoryMonitor {
         }
     }
 
-    /// Updates the used memory from the process until then: rollups grow faster than shards can be measured.
+    /// Updates the used memory from the process until then: frames grow faster than shards can be measured.
     async fn poll_until(&self, until: Instant) {
         while self.resident_bytes.is_some() && Instant::now() + LOOK_EVERY < until {
             tokio::time::sleep(LOOK_EVERY).await;
-            self.update_used(self.rollup_bytes.load(Ordering::Relaxed));
+            self.update_used(self.frame_bytes.load(Ordering::Relaxed));
         }
         tokio::time::sleep_until(until).await;
     }
 
-    /// Updates the used memory for rollups of this size. Returns it.
-    fn update_used(&self, rollup_bytes: u64) -> u64 {
-        self.rollup_bytes.store(rollup_bytes, Ordering::Relaxed);
+    /// Updates the used memory for frames of this size. Returns it.
+    fn update_used(&self, frame_bytes: u64) -> u64 {
+        self.frame_bytes.store(frame_bytes, Ordering::Relaxed);
         let resident_bytes = self.resident_bytes.and_then(|resident_bytes| resident_bytes());
         let others_bytes =
             2 * self.admission.in_flight_bytes() as u64 + self.history.reader.usage().memory_bytes;
-        let used_bytes = used(rollup_bytes, others_bytes, resident_bytes);
+        let used_bytes = used(frame_bytes, others_bytes, resident_bytes);
         self.admission.set_memory_used(used_bytes);
         used_bytes
     }
@@ -115,15 +115,15 @@ impl MemoryMonitor {
         }
         self.quotas.measured(by_site);
         // A busy shard that does not reply is left out: an estimate that is low for a second is better than refusing events.
-        let mut rollup_bytes: u64 = answered.iter().map(|usage| usage.rollup_bytes).sum();
+        let mut frame_bytes: u64 = answered.iter().map(|usage| usage.frame_bytes).sum();
         let mut rows: u64 = answered.iter().map(|usage| usage.rows).sum();
         let mut buckets: usize = answered.iter().map(|usage| usage.buckets.len()).sum();
         for (_, tables) in self.history.committed().tables().iter() {
-            rollup_bytes += tables.bytes();
+            frame_bytes += tables.bytes();
             rows += tables.events() as u64;
             buckets += tables.len();
         }
-        let used_bytes = self.update_used(rollup_bytes + self.resources.committed_blocks.heap_bytes());
+        let used_bytes = self.update_used(frame_bytes + self.resources.committed_blocks.heap_bytes());
         let up = self.shards.iter().filter(|shard| shard.is_up()).count();
         let meter = &self.meter;
         meter.memory_bytes.set(used_bytes);
@@ -132,7 +132,7 @@ impl MemoryMonitor {
         meter.in_flight_limit_bytes.set(self.admission.in_flight_limit_bytes());
         meter.shards_up.set(up);
         meter.rollup_rows.set(rows);
-        meter.rollup_bytes.set(rollup_bytes);
+        meter.rollup_bytes.set(frame_bytes);
         meter.buckets_in_memory.set(buckets);
         self.measure_storage();
         answered
@@ -155,11 +155,11 @@ impl MemoryMonitor {
     }
 }
 
-/// Returns the used part of the budget: the resident memory, up to the amount that rollups and other known users explain. The rest is free
+/// Returns the used part of the budget: the resident memory, up to the amount that frames and other known users explain. The rest is free
 /// memory of the allocator, and senders would wait for it in vain.
-fn used(rollup_bytes: u64, others_bytes: u64, resident_bytes: Option<u64>) -> u64 {
-    let explained_bytes = 2 * rollup_bytes + others_bytes + BESIDE_BYTES;
-    resident_bytes.map_or(0, |resident| resident.min(explained_bytes)).max(rollup_bytes)
+fn used(frame_bytes: u64, others_bytes: u64, resident_bytes: Option<u64>) -> u64 {
+    let explained_bytes = 2 * frame_bytes + others_bytes + BESIDE_BYTES;
+    resident_bytes.map_or(0, |resident| resident.min(explained_bytes)).max(frame_bytes)
 }
 
 /// Selects the buckets to evict: those that were kept long enough; above four fifths of the budget the oldest ones; and above nine tenths
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resident_memory_counts_up_to_the_amount_that_rollups_explain() {
+    fn resident_memory_counts_up_to_the_amount_that_frames_explain() {
         let mib = |mib: u64| mib << 20;
         assert_eq!(used(mib(200), 0, None), mib(200), "several nodes share a process");
         assert_eq!(used(mib(200), 0, Some(mib(300))), mib(300));

@@ -26,7 +26,7 @@ use tidemark_membership::fuzzing::{FuzzedMember, HEAD_BYTES};
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::rows::{RollupPart, SegmentRows};
+use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::sharding::ShardCount;
@@ -247,7 +247,7 @@ fn rollup(blocks: &[v1::Block]) -> EncodedSegment {
             shard.apply(block).expect("a block that counts");
         }
         let parts: Vec<_> =
-            shard.buckets().map(|bucket| RollupPart { shard: id, bucket, start: self::bucket() }).collect();
+            shard.buckets().map(|bucket| FramePart { shard: id, bucket, start: self::bucket() }).collect();
         SegmentRows::of(&schema, &parts, &CardinalityCutoffs::default())
     };
     let (first, second) = blocks.split_at(blocks.len() / 2);

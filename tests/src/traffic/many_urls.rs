@@ -14,12 +14,12 @@ use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::{FactsRow, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId, page_hash};
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime};
 use tidemark_proto::v1;
 

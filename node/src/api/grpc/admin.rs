@@ -128,8 +128,13 @@ impl Inner {
                 request.shards.contains(&number)
             }
         };
-        let shards: Vec<_> =
-            self.router.local_shards.iter().filter(|handle| is_asked(handle.id().get())).cloned().collect();
+        let shards: Vec<_> = self
+            .router
+            .local_shards
+            .iter()
+            .filter(|handle| is_asked(handle.id().get()))
+            .map(|handle| handle.reader())
+            .collect();
         let ids: Vec<ShardId> = shards.iter().map(|handle| handle.id()).collect();
         let range = [(from.time(), to.time())];
         let mut gaps = self.gaps(&routing, site, &ids, &range);

@@ -9,7 +9,7 @@ use crate::query::live_queries::LivePartial;
 use crate::replication::anti_entropy::serve::BlockBatchStream;
 use crate::replication::router::LocalBlock;
 use crate::replication::routing::ShardRouting;
-use crate::shard::{ShardHandle, WriteTargets};
+use crate::shard::{ShardReader, WriteTargets};
 use futures::future::join_all;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -49,7 +49,7 @@ impl Inner {
         asked: &[u32],
         shard_count: u32,
         seen: &[v1::SeenNode],
-    ) -> Result<(Vec<ShardHandle>, Vec<u32>), Status> {
+    ) -> Result<(Vec<ShardReader>, Vec<u32>), Status> {
         self.check_count(shard_count)?;
         let distinct: BTreeSet<u32> = asked.iter().copied().collect();
         let view = Arc::clone(&self.view.borrow());
@@ -61,7 +61,7 @@ impl Inner {
         for number in distinct {
             let shard = self.rules.shards.shard(number).filter(|shard| routing.is_ready(*shard, &view));
             match shard.and_then(|shard| self.router.local_shards.get(shard.index())) {
-                Some(handle) => ready.push(handle.clone()),
+                Some(handle) => ready.push(handle.reader()),
                 None => not_ready.push(number),
             }
         }
@@ -81,7 +81,7 @@ impl Inner {
             .map_err(|error| schema_mismatch::parse_error(&error, &self.id))?;
         query.has_spread_urls = request.has_spread_urls;
         let ranges: Vec<_> = ranges_of(&query).collect();
-        let asked: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
+        let asked: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
         let gaps = self.gaps(&routing, query.site.only(), &asked, &ranges);
         if let Some(order) = &request.derived_order {
             query.set_derived_order(order);
@@ -182,7 +182,7 @@ impl Inner {
 
     async fn sites(&self) -> Result<v1::SitesReply, Status> {
         let complete = self.router.routing.borrow().is_in_sync(&self.view.borrow());
-        let shards = &self.router.local_shards;
+        let shards: Vec<ShardReader> = self.router.local_shards.iter().map(|shard| shard.reader()).collect();
         let mut sites = BTreeSet::new();
         for shard_sites in join_all(shards.iter().map(|shard| shard.sites(self.timeout))).await {
             sites.extend(shard_sites.map_err(|error| Status::unavailable(error.to_string()))?);

@@ -4,7 +4,7 @@
 //! Does not own: finding the events (`stored_events`).
 
 use super::{Inner, schema_mismatch};
-use crate::shard::ShardHandle;
+use crate::shard::ShardReader;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl Inner {
     ) -> Result<v1::LocalEventsReply, Status> {
         let routing = Arc::clone(&self.router.routing.borrow());
         let (shards, _) = self.shards(&routing, &request.shards, request.shard_count, &request.nodes)?;
-        let shards: Vec<ShardId> = shards.iter().map(ShardHandle::id).collect();
+        let shards: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
         let search = self.event_search(request.search, request.stored_urls).await?;
         let range = [(search.from, search.to)];
         let allowed = Duration::from_millis(request.time_ms.into()).min(self.timeout);
@@ -74,7 +74,7 @@ impl Inner {
         // Another run of the node may have another journal.
         let after = request.after.filter(|after| after.incarnation == incarnation);
         let after = after.map(|after| (after.file, after.offset));
-        let shards = shards.iter().map(ShardHandle::id).collect();
+        let shards = shards.iter().map(ShardReader::id).collect();
         let arrivals = self.events.arrivals(shards, search, after).await;
         let (file, offset) = arrivals.place;
         Ok(v1::ArrivalsReply {

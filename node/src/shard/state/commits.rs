@@ -20,16 +20,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::BucketStart;
 
 /// Step from one snapshot of the commits to the next.
-#[derive(Clone, Copy)]
-pub(crate) struct CommitChange<'a> {
-    /// Version of the previous snapshot.
+pub(crate) struct CommitChange {
+    /// The previous snapshot's version.
     pub(crate) since: u64,
-    pub(crate) commits: &'a Arc<CommitSnapshot>,
+    /// The next snapshot, without tables: shards keep it, and must not keep tables alive.
+    pub(crate) commits: Arc<CommitSnapshot>,
+    /// The tables to which the covered buckets will be added.
+    pub(crate) tables: ClosedTables,
     /// Buckets whose commits or tables differ.
-    pub(crate) buckets: &'a BTreeSet<BucketStart>,
+    pub(crate) buckets: BTreeSet<BucketStart>,
 }
 
 /// State of a bucket that stays in its shard although commits may cover some of its blocks.
@@ -44,10 +47,14 @@ pub(super) enum PartlyCommitted {
 }
 
 impl ShardState {
-    /// Takes over new commits, and moves the buckets that they cover to the tables.
-    pub(in crate::shard) fn hand_over(&mut self, change: CommitChange<'_>, tables: &mut ClosedTables) {
+    /// Takes over new commits. Removes the buckets that they cover, and returns those that the tables can take.
+    pub(in crate::shard) fn hand_over(&mut self, change: &CommitChange) -> Vec<Arc<Frame>> {
+        // The sender has stopped waiting, and the shard has caught up by itself.
+        if change.commits.version() <= self.commits.version() {
+            return Vec::new();
+        }
         let has_missed_changes = self.commits.version() != change.since;
-        self.commits = Arc::clone(change.commits);
+        self.commits = Arc::clone(&change.commits);
         let starts: Vec<BucketStart> = match (change.buckets.first(), change.buckets.last()) {
             _ if has_missed_changes => self.bucket_starts(),
             (Some(&first), Some(&last)) => {
@@ -55,9 +62,10 @@ impl ShardState {
             }
             _ => Vec::new(),
         };
-        for start in starts {
-            self.compare_with_commits(start, Some(tables));
-        }
+        starts
+            .into_iter()
+            .filter_map(|start| self.compare_with_commits(start, Some(&change.tables)))
+            .collect()
     }
 
     /// Takes over the published commits without a hand-over, which the shard has missed while it started.
@@ -87,27 +95,28 @@ impl ShardState {
         }
     }
 
-    /// Decides where the events of a bucket count. Without `tables`, its committed events are left to the store.
-    fn compare_with_commits(&mut self, start: BucketStart, tables: Option<&mut ClosedTables>) {
+    /// Decides where the events of a bucket count. Returns the bucket if it moves to the tables. Without `tables`, its committed events
+    /// are left to the store.
+    fn compare_with_commits(
+        &mut self,
+        start: BucketStart,
+        tables: Option<&ClosedTables>,
+    ) -> Option<Arc<Frame>> {
         let id = self.shard.id();
-        let Some(blocks) = self.shard.bucket(start).map(|bucket| bucket.coverage()) else { return };
+        let blocks = self.shard.bucket(start)?.coverage();
         let nothing = Coverage::default();
-        let in_tables = tables.as_ref().map(|tables| tables.blocks_of(start, id).unwrap_or(&nothing));
+        let in_tables = tables.map(|tables| tables.blocks_of(start, id).unwrap_or(&nothing));
         // A rebuilt shard may have counted blocks again that tables have.
         let in_tables = in_tables.filter(|in_tables| in_tables.is_disjoint(blocks));
         let state = match self.commits.coverage(start, id) {
             Err(_) => PartlyCommitted::Unknown,
             Ok(covered) if covered.is_disjoint(blocks) => {
                 self.partly_committed_buckets.remove(&start);
-                return;
+                return None;
             }
             Ok(covered) if covered.includes(blocks) => {
-                let can_move = in_tables.is_some();
-                if let (Some(bucket), Some(tables)) = (self.forget(start), tables.filter(|_| can_move)) {
-                    tables.add(id, bucket);
-                }
-                self.min_commit_version = self.commits.version();
-                return;
+                self.require_commits(self.commits.version());
+                return self.forget(start).filter(|_| in_tables.is_some());
             }
             Ok(covered)
                 if in_tables.is_some_and(|in_tables| blocks.includes(&covered.without(in_tables))) =>
@@ -117,7 +126,8 @@ impl ShardState {
             Ok(_) => PartlyCommitted::LacksCommits,
         };
         self.partly_committed_buckets.insert(start, state);
-        self.min_commit_version = self.commits.version();
+        self.require_commits(self.commits.version());
+        None
     }
 
     /// Returns the blocks that a rebuilt bucket may leave out. While the coverage is not loaded it keeps all, and stays [`PartlyCommitted::Unknown`].
@@ -134,6 +144,6 @@ impl ShardState {
         }
         self.catch_up();
         self.compare_with_commits(bucket, None);
-        self.min_commit_version = self.commits.version();
+        self.require_commits(self.commits.version());
     }
 }

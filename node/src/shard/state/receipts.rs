@@ -1,7 +1,7 @@
 //! Receipts of a shard's uncommitted blocks.
 //!
 //! Owns: collecting receipts from memory, and from the journal for partly committed buckets.
-//! Does not own: receipts of commits (`crate::query`), reading the journal without the shard's lock (`shared`).
+//! Does not own: receipts of commits (`crate::query`), reading the journal without the shard's lock (`journal_read`).
 
 use super::ShardState;
 use crate::committed::commit_snapshot::{CommitSnapshot, UnloadedDay};
@@ -10,8 +10,8 @@ use crate::shard::rebuild::UncommittedBlocks;
 use std::collections::BTreeMap;
 use tidemark_history::day::DayStart;
 use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::shard::Shard;
-use tidemark_model::data::table::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 
 type BySite = BTreeMap<(BucketStart, String), SiteFacts>;

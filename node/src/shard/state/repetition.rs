@@ -20,8 +20,8 @@ pub(super) enum Repetition {
     Unknown,
     /// These commits tell the buckets in which it is covered.
     SameTimes(Arc<CommitSnapshot>),
-    /// No event of this copy counts, whatever its buckets are.
-    OtherTimes,
+    /// These commits have the events, so none of this copy counts, whatever its buckets are.
+    OtherTimes(Arc<CommitSnapshot>),
 }
 
 impl ShardState {
@@ -35,10 +35,9 @@ impl ShardState {
     }
 
     pub(super) fn find_repetition(&self, id: BlockId, block: &v1::Block, origin: BlockOrigin) -> Repetition {
-        if !self.resources.committed_blocks.contains(id) {
+        let Some(committed) = self.resources.committed_blocks.find(id, &self.resources.committed) else {
             return Repetition::Unknown;
-        }
-        let committed = Arc::clone(&self.resources.committed.borrow());
+        };
         let mut decoded = DecodedBlock::default();
         if decoded.read(block, self.resources.rules.shards).is_err() {
             // Counting reports the error.
@@ -46,10 +45,9 @@ impl ShardState {
         }
         // Copies from other members may be the first one, of which a commit has only a part.
         let has_new_times = decoded.is_timed_by_receiver() && origin == BlockOrigin::Producer;
-        let is_covered_elsewhere =
-            self.resources.committed_blocks.is_covered_elsewhere(id, &decoded.buckets(), &committed);
+        let is_covered_elsewhere = committed.covers_in_none(&decoded.buckets(), id);
         if id.producer.has_single_events() || has_new_times || is_covered_elsewhere {
-            Repetition::OtherTimes
+            Repetition::OtherTimes(committed)
         } else {
             Repetition::SameTimes(committed)
         }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_history::day::DayStart;
 use tidemark_model::data::active;
-use tidemark_model::data::bucket::Bucket;
 use tidemark_model::data::event::{GRACE, MAX_AHEAD};
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{
     ScanResult, is_near_limit, needs_bucket, ranges_of, scan_active, scan_without_active,
@@ -33,7 +33,7 @@ impl ShardState {
     /// Returns the view without changing the shard; `None` if its actor must do work first.
     pub(in crate::shard) fn try_view(&self, ctx: &QueryContext, pass: &ReadPass) -> Option<ShardView> {
         let is_current = self.commits.version() >= ctx.committed.version();
-        if self.is_rebuilding || !is_current || self.must_drop_lost_blocks().is_some() {
+        if self.is_rebuilding || !is_current || self.must_drop_lost_blocks() {
             return None;
         }
         self.view(ctx, pass).ok()
@@ -70,7 +70,7 @@ impl ShardState {
         &self,
         ctx: &QueryContext,
         view: &mut ShardView,
-    ) -> Result<Vec<&Arc<Bucket>>, ViewError> {
+    ) -> Result<Vec<&Arc<Frame>>, ViewError> {
         let QueryContext { query, committed, days, unreadable_days, .. } = ctx;
         let unloaded_day =
             |start: BucketStart| committed.coverage(start, self.shard.id()).err().map(|day| day.0);
@@ -109,7 +109,7 @@ impl ShardState {
         mut view: ShardView,
         ctx: &QueryContext,
         pass: &ReadPass,
-        buckets: &[&Arc<Bucket>],
+        buckets: &[&Arc<Frame>],
     ) -> ShardView {
         let open = add_closed(&mut view, buckets, ctx.now);
         let gap = self.active_gap(ctx, &view);
@@ -127,12 +127,12 @@ impl ShardState {
         mut view: ShardView,
         ctx: &QueryContext,
         previous: Option<&OpenPositions>,
-        buckets: &[&Arc<Bucket>],
+        buckets: &[&Arc<Frame>],
     ) -> ShardView {
         let QueryContext { query, scan_context, .. } = ctx;
         let open = add_closed(&mut view, buckets, ctx.now);
         let site = query.site.only();
-        let changes = |positions: &OpenPositions| -> Option<Vec<Bucket>> {
+        let changes = |positions: &OpenPositions| -> Option<Vec<Frame>> {
             let is_same = positions.len() == open.len();
             let since = open.iter().map(|bucket| bucket.changes_since(positions.get(&bucket.start())?, site));
             since.collect::<Option<_>>().filter(|_| is_same)
@@ -141,7 +141,7 @@ impl ShardState {
         let previous = previous.filter(|_| !is_near_limit(&open, query, scan_context));
         let since = previous.and_then(changes).map(|mut changes| {
             changes.retain(|bucket| !bucket.is_empty());
-            let changes: Vec<&Bucket> = changes.iter().collect();
+            let changes: Vec<&Frame> = changes.iter().collect();
             let scan = (!changes.is_empty()).then(|| scan_without_active(&changes, query, scan_context));
             scan.into_iter().collect::<Vec<ScanResult>>()
         });
@@ -150,7 +150,7 @@ impl ShardState {
         let positions = open.iter().map(|bucket| (bucket.start(), bucket.position(site)));
         view.live = Some(LiveView { positions: Arc::new(positions.collect()), since });
         view.active = query.active_from().map(|_| {
-            let all: Vec<&Bucket> = buckets.iter().map(|bucket| bucket.as_ref()).collect();
+            let all: Vec<&Frame> = buckets.iter().map(|bucket| bucket.as_ref()).collect();
             let mut active = scan_active(&all, query, scan_context);
             if let Some(gap) = self.active_gap(ctx, &view) {
                 active.partial.facts.note_unreadable(gap);
@@ -184,7 +184,7 @@ impl ShardState {
 }
 
 /// Adds the closed ones of these buckets to the view. Returns the open ones: buckets that have not ended, or still wait for stragglers.
-fn add_closed<'a>(view: &mut ShardView, buckets: &[&'a Arc<Bucket>], now: EventTime) -> Vec<&'a Bucket> {
+fn add_closed<'a>(view: &mut ShardView, buckets: &[&'a Arc<Frame>], now: EventTime) -> Vec<&'a Frame> {
     let closed_before = now.minus(GRACE);
     let (closed, open) =
         buckets.split_at(buckets.partition_point(|bucket| bucket.start().end() <= closed_before));

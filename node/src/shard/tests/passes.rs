@@ -120,7 +120,7 @@ async fn evicted_buckets_are_answered_from_history_at_once() {
 async fn committed_buckets_stay_in_memory_when_their_shards_are_rebuilt() {
     let cluster = filled(Duration::from_secs(86_400)).await;
 
-    for shard in &cluster.nodes[0].shards {
+    for shard in &cluster.nodes[0].context.shards {
         shard.panic();
     }
     cluster.views_become(3 * 1_830).await;
@@ -220,7 +220,7 @@ async fn groups_in_many_shards_are_truncated_only_if_the_node_answers_for_all_sh
 #[tokio::test]
 async fn nothing_is_truncated_if_a_shard_does_not_respond() {
     for cluster in both_with_referrers().await {
-        let shard = cluster.nodes[0].shards[3].clone();
+        let shard = cluster.nodes[0].context.shards[3].clone();
         let deadline = tokio::time::Instant::now() + PATIENCE;
         while shard.is_up() {
             assert!(tokio::time::Instant::now() < deadline, "the shard is still up");

@@ -39,6 +39,7 @@ fn block(seq: u64) -> v1::Block {
 }
 
 async fn views(shard: &ShardHandle) -> u64 {
+    let shard = shard.reader();
     let wire = v1::Query { site: "example.com".into(), from: "-2h".into(), ..v1::Query::default() };
     let context = |version: u64| QueryContext {
         query: Query::parse(&wire, &Schema::default(), now()).unwrap(),
@@ -67,7 +68,7 @@ async fn views(shard: &ShardHandle) -> u64 {
 /// Returns a running shard with this many blocks in its mailbox. On a single thread, none is counted before the test awaits.
 async fn shard_with_queued_blocks(blocks: u64) -> (TestCluster, ShardHandle) {
     let cluster = TestCluster::of(&["a"], |_| {}).await;
-    let shard = cluster.nodes[0].shards[block(1).shard as usize].clone();
+    let shard = cluster.nodes[0].context.shards[block(1).shard as usize].clone();
     assert_eq!(views(&shard).await, 0);
     let admission = Admission::new(1 << 20, 1 << 30);
     for seq in 1..=blocks {
@@ -96,7 +97,7 @@ async fn a_query_passes_queued_blocks() {
 async fn queries_see_acknowledged_blocks() {
     let cluster = TestCluster::of(&["a"], |_| {}).await;
     let at = block(1).shard as usize;
-    let shard = cluster.nodes[0].shards[at].clone();
+    let shard = cluster.nodes[0].context.shards[at].clone();
     let admission = Admission::new(1 << 20, 1 << 30);
     for seq in 1..=20 {
         let (outcome, mut replies) = AckCollector::new(1);

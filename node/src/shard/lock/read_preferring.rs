@@ -1,7 +1,7 @@
 //! Read-write lock that prefers readers, but not without a limit.
 //!
 //! Owns: the order of readers and writers.
-//! Does not own: the locked value (`shared`).
+//! Does not own: the locked value (`super`).
 //!
 //! A fair lock admits no new reader while a writer waits. A short read would then wait for a long one because a writer arrived between them,
 //! so one slow query would delay others. A lock that always admits readers starves writers. This lock lets a few readers pass each

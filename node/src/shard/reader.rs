@@ -1,0 +1,68 @@
+//! A shard as queries reach it. No method changes what the shard has counted.
+
+use super::error::ShardError;
+use super::mailbox::Mailbox;
+use super::message::{Receipts, ShardMsg, ShardView};
+use crate::committed::commit_snapshot::CommitSnapshot;
+use crate::query::plan::ReadPass;
+use crate::query::query_context::QueryContext;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::scan::DimensionOfBucket;
+
+/// Read access to a shard. Cheap to clone. Its `async` methods fail if the actor does not answer.
+#[derive(Clone, Debug)]
+pub(crate) struct ShardReader {
+    pub(super) id: ShardId,
+    pub(super) mailbox: Mailbox,
+}
+
+impl ShardReader {
+    pub(crate) fn id(&self) -> ShardId {
+        self.id
+    }
+
+    /// Reads the shard on this thread: all blocks that were acknowledged before the call, and maybe later ones. Returns `None` if the actor
+    /// must do work first.
+    pub(crate) fn try_view(&self, ctx: &QueryContext, pass: &ReadPass) -> Option<ShardView> {
+        self.mailbox.state()?.try_view(ctx, pass)
+    }
+
+    /// Asks the actor for the view that [`try_view`](Self::try_view) could not give.
+    pub(crate) async fn view(
+        &self,
+        ctx: Arc<QueryContext>,
+        pass: ReadPass,
+        timeout: Duration,
+    ) -> Result<ShardView, ShardError> {
+        self.mailbox.call(timeout, |reply| ShardMsg::View { ctx, pass, reply }).await?
+    }
+
+    /// Returns the receipts of blocks that these commits do not cover, by bucket and site.
+    pub(crate) async fn receipts(
+        &self,
+        from: BucketStart,
+        to: BucketStart,
+        committed: Arc<CommitSnapshot>,
+        timeout: Duration,
+    ) -> Result<Receipts, ShardError> {
+        self.mailbox.call(timeout, |reply| ShardMsg::Receipts { from, to, committed, reply }).await?
+    }
+
+    /// Returns the distinct values of these dimensions.
+    pub(crate) async fn take_census(
+        &self,
+        dimensions: Arc<Vec<DimensionOfBucket>>,
+        timeout: Duration,
+    ) -> Result<Vec<BottomKSketch>, ShardError> {
+        self.mailbox.call(timeout, |reply| ShardMsg::Census { dimensions, reply }).await
+    }
+
+    /// Returns the sites that have events.
+    pub(crate) async fn sites(&self, timeout: Duration) -> Result<Vec<String>, ShardError> {
+        self.mailbox.call(timeout, |reply| ShardMsg::Sites { reply }).await
+    }
+}
