@@ -37,7 +37,7 @@ interface Days {
   scope: Scope;
   later: string;
   earlier: string;
-  /** False if the earlier day is stored only as a whole. */
+  /** False if the earlier day is queried only as a whole. */
   hasHours: boolean;
 }
 
@@ -82,7 +82,7 @@ export function DaysView(props: ViewProps) {
     later === earlier
       ? "Choose two different days."
       : later === today.date && !hasHours
-        ? `Today is not over, and ${dayName(earlier)} is stored only as a whole. Choose a day that has ended, or one of the last eight days.`
+        ? `Today is not over, and the dashboard compares ${dayName(earlier)} only as a whole day. Choose a day that has ended, or one of the last eight days.`
         : undefined;
   return (
     <div class="view" data-testid="days-view">
@@ -140,7 +140,7 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
           <div class="panel-head">
             <h2>{title} per hour</h2>
           </div>
-          {!shown.hasHours && <p class="nothing">{dayName(shown.earlier)} is stored only as a whole, without its hours.</p>}
+          {!shown.hasHours && <p class="nothing">The dashboard shows hours only for today and the eight days before.</p>}
           {series && (
             <Chart
               label={`${title} per hour on ${dayName(shown.later)} and ${dayName(shown.earlier)}`}

@@ -26,7 +26,7 @@ export interface Subject {
 
 export interface Day {
   total: number;
-  /** Undefined for a day that is stored only as a whole. */
+  /** Undefined for a day that is queried only as a whole. */
   curve: Curve | undefined;
 }
 
