@@ -10,7 +10,7 @@
 
 use crate::committed::closed_tables::{ClosedTables, SizedTable};
 use crate::committed::commit_snapshot::CommitSnapshot;
-use crate::shard::{CommitChange, ShardHandle};
+use crate::shard::{CommitChange, ShardError, ShardHandle};
 use futures::future::join_all;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -112,6 +112,9 @@ async fn collect_tables(shards: &[ShardHandle], change: &Arc<CommitChange>) -> C
         join_all(shards.iter().map(|shard| shard.hand_over(Arc::clone(change), SHARD_TIMEOUT))).await;
     let mut tables = change.tables.clone();
     for (shard, reply) in shards.iter().zip(replies) {
+        if let Err(ShardError::NoReply { waited }) = &reply {
+            tracing::warn!(shard = %shard.id(), ?waited, "a shard missed a hand-over");
+        }
         // The successor of a failed shard is built from the commits.
         for bucket in reply.unwrap_or_default() {
             tables.add(shard.id(), bucket);

@@ -4,7 +4,8 @@
 //! Does not own: what a message does (`state`), counting (`tidemark_model::data::shard`), storing blocks (`tidemark-journal`).
 //!
 //! The actor never waits. If it needs the disk, another task reads the journal and sends [`ShardMsg::ReadFinished`]. Until then the actor
-//! defers all messages but hand-overs, for which the commits of the whole node wait.
+//! defers its messages, with two exceptions. The commits of the whole node wait for a hand-over. And all blocks that are dropped meanwhile
+//! need only one rebuild.
 
 use super::error::ShardError;
 use super::journal_read::{JournalRead, ReadOutcome, RebuildCause, complete_receipts};
@@ -34,7 +35,7 @@ pub(super) struct RunningShard {
     resources: Arc<ShardResources>,
     /// The task that reads the journal, if there is one.
     reading: Option<AbortOnDropHandle<()>>,
-    /// Messages that wait for that task, oldest first. Permits bound them, as they bound the mailbox.
+    /// Messages that wait for that task, oldest first. Permits bound the blocks among them.
     deferred: VecDeque<ShardMsg>,
 }
 
@@ -61,11 +62,15 @@ impl Actor for ShardActor {
         shard: &mut RunningShard,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            ShardMsg::HandOver { .. } | ShardMsg::ReadFinished(_) => shard.handle(message),
+            ShardMsg::HandOver { .. } | ShardMsg::BlockDropped | ShardMsg::ReadFinished(_) => {
+                shard.handle(message)
+            }
             _ => shard.deferred.push_back(message),
         }
         while let Some(message) = shard.next_message() {
             shard.handle(message);
+            // Many messages may have gathered, and other tasks need this thread, too.
+            tokio::task::coop::consume_budget().await;
         }
         Ok(())
     }
@@ -167,6 +172,9 @@ impl RunningShard {
         committed: &CommitSnapshot,
         reply: RpcReplyPort<Result<Receipts, ShardError>>,
     ) {
+        if reply.is_closed() {
+            return;
+        }
         self.state.write(ShardState::catch_up);
         match self.state.read(|state| state.receipts(from, to, committed)) {
             Ok(in_memory) if in_memory.journal_only.is_empty() => {
