@@ -192,7 +192,7 @@ impl QueryService {
         let probe = query.versus_probe().map(Arc::new);
         let answering = self.collector(peers, query, &measures, deadline, None);
         let probing = probe.as_ref().map(|probe| self.collector(peers, probe, &measures, deadline, None));
-        let (collected, probed) = probe::collect(answering, probing).await?;
+        let (collected, probed) = tokio::try_join!(answering.run(), probe::collect_probe(probing))?;
         if permits.is_some() {
             let probed_rows = probed.as_ref().map_or(0, CollectedPartials::rows_scanned);
             self.quotas.charge(

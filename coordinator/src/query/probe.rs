@@ -14,18 +14,12 @@ use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tidemark_server::work;
 
-/// Collects the partials of a query and of its probe at the same time.
-pub(super) async fn collect(
-    answering: PartialCollector<'_>,
+/// Collects the partials of a probe, if the query has one.
+pub(super) async fn collect_probe(
     probing: Option<PartialCollector<'_>>,
-) -> Result<(CollectedPartials, Option<CollectedPartials>), AnswerError> {
-    let probing = async {
-        match &probing {
-            Some(probing) => Step::new("compare the open bucket").run(probing.run()).await.map(Some),
-            None => Ok(None),
-        }
-    };
-    tokio::try_join!(answering.run(), probing)
+) -> Result<Option<CollectedPartials>, AnswerError> {
+    let Some(probing) = probing else { return Ok(None) };
+    Step::new("compare the open bucket").run(probing.run()).await.map(Some)
 }
 
 impl QueryService {

@@ -4,7 +4,7 @@
 //! Does not own: the cached partials (`partial_cache`), the time of repetitions (`live`).
 
 use super::partial_cache::{PartialCache, RefreshCache};
-use super::probe::collect;
+use super::probe::collect_probe;
 use super::{AnswerError, QueryService, finish, is_from_other_region, missing};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
@@ -33,7 +33,7 @@ impl QueryService {
         let probing = probe
             .as_ref()
             .map(|probe| self.collector(&self.peers, probe, &measures, deadline, Some(&cache.probe)));
-        let (collected, probed) = collect(answering, probing).await?;
+        let (collected, probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
         let can_differ = cache.answer.update(&collected, &self.peers.routing());
         if let Some(probed) = &probed {
             cache.probe.update(probed, &self.peers.routing());
