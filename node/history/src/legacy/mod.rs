@@ -7,7 +7,8 @@
 //! | `rows` | [days of rows](crate::catalog::DayForm::Rows): of such flushes, and of rebuilds up to 0.3.0 | after that, `--keep-days` has passed, or a converter exists |
 //! | `faults`, `repeated_blocks` | faults of 0.3.0 | 0.3.0 may no longer be a member, and `--keep-raw` has passed |
 //!
-//! `flush/rows_and_raw.rs` of the node goes with the first part. The [writer of rows](crate::format::rows) stays: `tidemark segments` exports them.
+//! Two parts need the node's types, and stay there: `flush/rows_and_raw.rs` goes with the first part, and the choice of day rows in
+//! `query/segment_selection` with `rows`. The [writer of rows](crate::format::rows) stays: `tidemark segments` exports them.
 
 pub mod commit_format;
 mod faults;
