@@ -178,7 +178,7 @@ fn invalid_events_are_rejected_and_their_neighbours_count() {
     );
 }
 
-/// Pages whose hashes `docs/events.md` publishes. Clients in other languages test theirs against them.
+/// Pages whose hashes `docs/blocks.md` publishes. Clients in other languages test theirs against them.
 const PAGES: [(&str, &str); 7] = [
     ("example.com", "/"),
     ("example.com", "/a"),
@@ -191,12 +191,12 @@ const PAGES: [(&str, &str); 7] = [
 
 #[test]
 fn pages_have_the_published_hashes_and_shards() {
-    let document = include_str!("../../../docs/events.md");
+    let document = include_str!("../../../docs/blocks.md");
     let shards = ShardCount::DEFAULT;
     for (site, url) in PAGES {
         let hash = page_hash(site, url);
         let row = format!("| `{site}` | `{url}` | `{hash:016x}` | {} |", shards.shard_of(hash));
-        assert!(document.contains(&row), "docs/events.md lacks the row {row}");
+        assert!(document.contains(&row), "docs/blocks.md lacks the row {row}");
     }
 }
 

@@ -1,4 +1,4 @@
-"""Makes Tidemark's blocks from columns, as docs/events.md describes."""
+"""Makes Tidemark's blocks from columns, as docs/blocks.md describes."""
 
 import secrets
 from collections.abc import Iterator
