@@ -8,7 +8,7 @@
 //! | [`cold`] | events without ids and exact times, and totals | compaction, retention |
 //! | [`rows`] | sums by URL and dimensions | exports, and old stores |
 //!
-//! Tables and rows are Parquet files. They share their pieces ([`parquet`](self::parquet)), and the reader for queries ([`scan`]).
+//! Tables and rows are Parquet files. They share their pieces ([`parquet`]), and the reader for queries ([`scan`]).
 //!
 //! Invariants:
 //! * A read returns exactly what was written, or an error that names the segment. A checksum protects every byte that is

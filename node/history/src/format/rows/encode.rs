@@ -31,7 +31,7 @@ struct SiteRanges {
 }
 
 impl<'a> RowGroupEncoder<'a> {
-    /// Creates an encoder for a slice of rows that [`check`] has accepted.
+    /// Creates an encoder for a slice of rows that `check` has accepted.
     pub fn new(rows: &'a SegmentRows, slice: RowSlice) -> Self {
         let mut facts = slice.facts.start;
         let mut row = slice.rows.start;
