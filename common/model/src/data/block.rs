@@ -117,7 +117,7 @@ pub enum BlockError {
     /// Request the cluster's shard count.
     #[error("there is no shard {0}")]
     NoSuchShard(u32),
-    /// Request the cluster's shard count, and hash as `docs/events.md` describes.
+    /// Request the cluster's shard count, and hash as `docs/blocks.md` describes.
     #[error("the URL {url:?} of site {site:?} belongs to shard {shard}, not to the block's")]
     WrongShard {
         /// Site of the URL.
