@@ -4,67 +4,56 @@ This file installs the other systems, and starts the comparison in their virtual
 """
 
 import argparse
-import os
 import pathlib
-import subprocess
+import signal
 import sys
-import venv
+import tempfile
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
-FOLDER = ROOT / "target" / "peers"
-ENVIRONMENT = FOLDER / "python"
-PYTHON = ENVIRONMENT / "bin" / "python"
-REQUIREMENTS = pathlib.Path(__file__).resolve().with_name("requirements.txt")
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
+
+from bench.measure import positive
+from bench.peers.environment import FOLDER, PROGRAM, enter, program
+
+# Smaller comparisons are tests of the benchmark, so they run once and briefly by default.
+FULL_EVENTS = 1_000_000
 
 
-def options() -> argparse.Namespace:
+def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python3 tests/bench/peers", description="Compares Tidemark with ClickHouse and DuckDB (Linux).")
-    parser.add_argument("--events", type=int, metavar="N", help="events of the hour (default: 2000000) or of the year (12000000)")
+    parser.add_argument("--events", type=positive, metavar="N", help="events of the hour (default: 2000000) or of the year (12000000)")
     parser.add_argument("--year", action="store_true", help="ask about 30 days and a year of one site, not about an hour of 50 sites")
-    program = ROOT / "target" / "release" / "tidemark"
-    parser.add_argument("--program", type=pathlib.Path, default=program, metavar="PATH", help="default: target/release/tidemark")
-    arguments = parser.parse_args()
-    if arguments.events is None:
-        arguments.events = 12_000_000 if arguments.year else 2_000_000
-    if arguments.events < 1:
-        parser.error("--events must be at least 1")
-    if not os.access(arguments.program, os.X_OK):
-        parser.error(f"{arguments.program} is not a program: run cargo build --release, or name one with --program")
-    return arguments
-
-
-def install() -> None:
-    """Installs the required packages, unless this version of the list is installed."""
-    installed = ENVIRONMENT / "installed.txt"
-    if installed.exists() and installed.read_text() == REQUIREMENTS.read_text():
-        return
-    print("Installing ClickHouse and DuckDB: several minutes the first time.", file=sys.stderr)
-    venv.create(ENVIRONMENT, symlinks=True, with_pip=True)
-    subprocess.run([PYTHON, "-m", "pip", "install", "--quiet", "--requirement", REQUIREMENTS], check=True)
-    installed.write_text(REQUIREMENTS.read_text())
-
-
-def generate_protocol() -> None:
-    """Generates the Python code of Tidemark's .proto files, and adds it to the import path."""
-    generated, source = FOLDER / "protocol", ROOT / "proto" / "proto"
-    generated.mkdir(exist_ok=True)
-    output = [f"--python_out={generated}", f"--grpc_python_out={generated}"]
-    subprocess.run([PYTHON, "-m", "grpc_tools.protoc", f"-I{source}", *output, *source.glob("tidemark/v1/*.proto")], check=True)
-    sys.path.insert(1, str(generated))
+    parser.add_argument("--program", type=program, default=str(PROGRAM), metavar="PATH", help="default: target/release/tidemark")
+    parser.add_argument("--beside", type=program, metavar="PATH", help="another version of the program, as a further system")
+    parser.add_argument("--only", choices=["in-service", "bulk"], help="run one of the two parts")
+    parser.add_argument("--runs", type=positive, metavar="N", help="default: 5, or 1 below a million events")
+    parser.add_argument("--seconds", type=positive, metavar="N", help="duration in service (default: 15, or 1 below a million events)")
+    parser.add_argument("--rounds", type=positive, default=20, metavar="N", help="repetitions of each question in a run (default: 20)")
+    options = parser.parse_args()
+    if options.year and (options.beside or options.only or options.runs or options.seconds):
+        parser.error("--year takes only --events and --program")
+    options.events = options.events or (12_000_000 if options.year else 2_000_000)
+    options.runs = options.runs or (5 if options.events >= FULL_EVENTS else 1)
+    options.seconds = options.seconds or (15 if options.events >= FULL_EVENTS else 1)
+    return options
 
 
 def main() -> None:
-    arguments = options()
-    if pathlib.Path(sys.prefix) != ENVIRONMENT:
-        install()
-        os.execv(PYTHON, [str(PYTHON), __file__, *sys.argv[1:]])
-    # Imports begin at the root of the repository, not in this folder.
-    sys.path[0] = str(ROOT / "tests")
-    generate_protocol()
-    from bench.peers import comparison, year
+    options = parse_options()
+    enter(__file__)
+    from bench.peers import comparison, in_service, year
 
-    compare = year.compare if arguments.year else comparison.compare
-    compare(arguments.events, arguments.program.resolve(), FOLDER)
+    # A terminated comparison stops its processes and removes its files, too.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    if options.year:
+        year.compare(options.events, options.program, FOLDER)
+        return
+    programs = {"Tidemark": options.program} | ({"other version": options.beside} if options.beside else {})
+    if options.only != "bulk":
+        with tempfile.TemporaryDirectory(prefix="run-", dir=FOLDER) as folder:
+            in_service.compare(programs, pathlib.Path(folder), options.seconds, options.runs)
+    if options.only != "in-service":
+        with tempfile.TemporaryDirectory(prefix="run-", dir=FOLDER) as folder:
+            comparison.compare(programs, pathlib.Path(folder), options.events, options.runs, options.rounds)
 
 
 if __name__ == "__main__":

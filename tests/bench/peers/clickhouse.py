@@ -3,6 +3,8 @@
 import json
 import pathlib
 import time
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 import pyarrow as pa
 from chdb import session
@@ -45,13 +47,21 @@ LOAD_MS_ERROR = 0.01
 QUIET_SECONDS = 3
 
 
+def convert(file: pathlib.Path, folder: pathlib.Path) -> None:
+    """Runs `write_batches` in a process of its own, because each process can open only one database of ClickHouse."""
+    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+        pool.submit(write_batches, file, folder).result()
+
+
 def write_batches(file: pathlib.Path, folder: pathlib.Path) -> None:
     """Writes the events in ClickHouse's own format, one file per batch."""
     database = session.Session()
     for number, batch in enumerate(events.read(file).to_batches()):
         arrow = folder / "batch.arrow"
-        with pa.ipc.new_file(arrow, batch.schema) as output:
-            output.write_batch(batch)
+        # With dictionaries, each small batch would carry the URLs of all batches.
+        schema = pa.schema(field.with_type(pa.string()) if pa.types.is_dictionary(field.type) else field for field in batch.schema)
+        with pa.ipc.new_file(arrow, schema) as output:
+            output.write_batch(batch.cast(schema))
         native = folder / f"{number:04}.native"
         database.query(f"INSERT INTO FUNCTION file('{native}', Native, '{COLUMNS}') SELECT * FROM file('{arrow}', Arrow, '{COLUMNS}')")
         arrow.unlink()
@@ -75,7 +85,10 @@ class ClickHouse:
 
     def receive(self) -> None:
         for batch in self.batches:
-            self.database.query(f"INSERT INTO events SELECT * FROM file('{batch}', Native, '{COLUMNS}')")
+            self.insert(batch)
+
+    def insert(self, batch: pathlib.Path) -> None:
+        self.database.query(f"INSERT INTO events SELECT * FROM file('{batch}', Native, '{COLUMNS}')")
 
     def settle(self) -> None:
         quiet_since = time.monotonic()
@@ -103,3 +116,9 @@ class ClickHouse:
 
     def close(self) -> None:
         self.database.close()
+
+
+class PacedClickHouse(ClickHouse):
+    def receive(self) -> None:
+        for batch in events.paced(self.batches, time.monotonic()):
+            self.insert(batch)

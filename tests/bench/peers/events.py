@@ -5,6 +5,9 @@ visitors, and 30 % new ones. The same number of events gives the same file.
 """
 
 import pathlib
+import time
+from collections.abc import Iterable, Iterator
+from typing import TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -14,6 +17,9 @@ HOUR_START = 1_767_268_800
 HOUR_MS = 3_600_000
 # Events in each batch that ClickHouse and DuckDB receive.
 BATCH_EVENTS = 100_000
+# Time for which a producer in service gathers a batch.
+BATCH_SECONDS = 0.05
+T = TypeVar("T")
 
 SITES, URLS, URL_EXPONENT = 50, 200_000, 1.1
 RETURNING_VISITORS, NEW_VISITORS = 1_000_000, 0.3
@@ -47,12 +53,12 @@ def visitors(random: np.random.Generator, count: int) -> np.ndarray:
     return (spread ^ (spread >> np.uint64(32))) * np.uint64(0xD6E8FEB86659FD93)
 
 
-def generate(count: int) -> pa.Table:
+def generate(count: int, duration_ms: int = HOUR_MS) -> pa.Table:
     """Generates the events in the order of their times."""
     random = np.random.default_rng(42)
     popularity = np.cumsum(np.arange(1, URLS + 1, dtype=np.float64) ** -URL_EXPONENT)
     url = np.searchsorted(popularity, random.random(count) * popularity[-1])
-    time_ms = HOUR_START * 1000 + np.sort(random.integers(0, HOUR_MS, count))
+    time_ms = HOUR_START * 1000 + np.sort(random.integers(0, duration_ms, count))
     load_ms = random.lognormal(np.log(LOAD_MS_MEDIAN), LOAD_MS_SIGMA, count)
     return pa.table(
         {
@@ -70,13 +76,19 @@ def generate(count: int) -> pa.Table:
     )
 
 
-def write(path: pathlib.Path, count: int) -> None:
+def write(path: pathlib.Path, table: pa.Table, batch_events: int = BATCH_EVENTS) -> None:
     """Writes the events to a file."""
-    table = generate(count)
     with pa.ipc.new_file(path, table.schema) as file:
-        file.write_table(table, max_chunksize=BATCH_EVENTS)
+        file.write_table(table, max_chunksize=batch_events)
 
 
 def read(path: pathlib.Path) -> pa.Table:
     """Maps the file into memory. Each chunk of the table is a batch."""
     return pa.ipc.open_file(pa.memory_map(str(path))).read_all()
+
+
+def paced(batches: Iterable[T], start: float) -> Iterator[T]:
+    """Yields each batch at the end of its 50 ms, counted from `start` on the monotonic clock."""
+    for number, batch in enumerate(batches, 1):
+        time.sleep(max(0, start + number * BATCH_SECONDS - time.monotonic()))
+        yield batch

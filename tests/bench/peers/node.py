@@ -12,10 +12,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 
 import grpc
-import pyarrow as pa
 from tidemark.v1 import events_pb2, services_pb2, services_pb2_grpc
 
-from bench.peers.blocks import BlockMaker
+from bench.peers.blocks import Batch, unpack
 from bench.peers.events import HOUR_MS, HOUR_START
 from bench.peers.questions import STEP_SECONDS, Answer, Question, Row
 from bench.peers.system import folder_bytes
@@ -23,6 +22,7 @@ from bench.versions import free_port
 
 # Unacknowledged blocks at a time: four batches for 64 shards.
 BLOCKS_IN_FLIGHT = 256
+SHARDS = 64
 TIMEOUT_SECONDS = 600
 GRANULARITIES = {STEP_SECONDS: "5m", 86_400: "1d"}
 
@@ -48,7 +48,8 @@ class NodeProcess:
         # Stops the node if the comparison fails before it calls `close`.
         atexit.register(self.process.kill)
         self.pid = self.process.pid
-        self.channel = grpc.insecure_channel(f"127.0.0.1:{grpc_port}")
+        self.address = f"127.0.0.1:{grpc_port}"
+        self.channel = grpc.insecure_channel(self.address)
         self.admin = services_pb2_grpc.AdminStub(self.channel)
         self.coordinator = http.client.HTTPConnection("127.0.0.1", http_port, timeout=TIMEOUT_SECONDS)
         self.wait(lambda status: 0 < status.shards_owned == status.shards_ready)
@@ -133,15 +134,14 @@ def row_of(question: Question, columns: list, shift: int) -> Row:
 class Node(NodeProcess):
     """Node for the events of the hour. They are moved to the latest hour whose steps have all ended, because a node rejects old events."""
 
-    def __init__(self, program: pathlib.Path, events: pa.Table, folder: pathlib.Path) -> None:
-        super().__init__(program, folder)
+    def __init__(self, program: pathlib.Path, batches: list[Batch], folder: pathlib.Path, settings: Sequence[str] = ()) -> None:
+        super().__init__(program, folder, settings)
         now = int(time.time())
         self.shift = now - now % STEP_SECONDS - HOUR_MS // 1000 - HOUR_START
-        self.blocks = list(BlockMaker(events, self.shard_count, self.shift * 1000, now * 1000).blocks())
+        self.batches = batches
 
     def receive(self) -> None:
-        self.send(self.blocks)
-        self.blocks.clear()
+        self.send(unpack(self.batches, self.shift * 1000))
 
     def ask(self, question: Question) -> Answer:
         return self.ask_between(question, HOUR_START, HOUR_START + HOUR_MS // 1000, self.shift)

@@ -1,4 +1,4 @@
-"""Systems under test, and their use of CPU and memory.
+"""Systems under test.
 
 Each system runs in a process of its own. Tidemark is a server. ClickHouse and DuckDB are libraries, so `Worker` runs them in a process that
 does nothing else.
@@ -81,12 +81,6 @@ def serve(connection: Connection, make: Callable[..., System], arguments: tuple)
             connection.send((result, None))
         except Exception:
             connection.send((None, traceback.format_exc()))
-
-
-def memory_bytes(pid: int) -> int:
-    """Returns the resident memory of a process, without files that are mapped into it."""
-    status = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
-    return next(int(line.split()[1]) * 1024 for line in status if line.startswith("RssAnon:"))
 
 
 def folder_bytes(folder: pathlib.Path) -> int:

@@ -5,21 +5,18 @@ import math
 import os
 import pathlib
 import shutil
-import signal
 import statistics
 import sys
 import tempfile
 import time
 from collections.abc import Callable
-from concurrent.futures import ProcessPoolExecutor
-from multiprocessing import get_context
 
 import pyarrow as pa
 
+from bench.measure import cpu_seconds, number, report
 from bench.peers import events, year_events
-from bench.peers.blocks import BlockMaker
-from bench.peers.clickhouse import ClickHouse, write_batches
-from bench.peers.comparison import number, report
+from bench.peers.blocks import BlockMaker, unpack
+from bench.peers.clickhouse import ClickHouse, convert
 from bench.peers.distant_store import BUCKET, DistantStore
 from bench.peers.duck import DuckDb
 from bench.peers.node import NodeProcess
@@ -27,7 +24,6 @@ from bench.peers.questions import Answer, Question
 from bench.peers.reference import STANDARD_ERRORS
 from bench.peers.system import Worker, folder_bytes
 from bench.peers.year_events import DAY_SECONDS, DAYS, SITE
-from bench.versions import cpu_seconds
 
 # Repetitions of each question after the first one.
 ROUNDS = 3
@@ -58,7 +54,6 @@ def questions(end: int) -> list[Question]:
 
 def compare(count: int, program: pathlib.Path, folder: pathlib.Path) -> None:
     """Runs the whole comparison. Exits with 1 if an answer differs from the exact one of DuckDB."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     end = int(time.time()) // DAY_SECONDS * DAY_SECONDS
     with tempfile.TemporaryDirectory(prefix="run-", dir=folder) as name:
         run = pathlib.Path(name)
@@ -85,7 +80,7 @@ def fill(program: pathlib.Path, folder: pathlib.Path, table: pa.Table, end: int)
     with contextlib.closing(NodeProcess(program, folder, ["--accept-late", "2years", "--settle", "1s", "--keep", "0s"])) as node:
         for day in table.to_batches():
             columns = [column.dictionary_encode() if pa.types.is_string(column.type) else column for column in day.columns]
-            blocks = list(BlockMaker(pa.table(columns, names=day.schema.names), node.shard_count, 0, int(time.time() * 1000)).blocks())
+            blocks = unpack(BlockMaker(pa.table(columns, names=day.schema.names), node.shard_count).batches())
             node.wait(lambda status: status.journal_blocks < JOURNAL_BLOCKS)
             node.send(blocks)
         node.settle()
@@ -155,8 +150,7 @@ def drop_from_page_cache(folder: pathlib.Path) -> None:
 
 
 def ask_others(file: pathlib.Path, run: pathlib.Path, end: int) -> dict[str, list[tuple[Answer, str]]]:
-    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
-        pool.submit(write_batches, file, run / "batches").result()
+    convert(file, run / "batches")
     systems: dict[str, Callable[[], Worker]] = {
         "ClickHouse": lambda: Worker(ClickHouse, run / "batches", run / "table", False),
         "DuckDB": lambda: Worker(DuckDb, file, run / "duckdb"),
