@@ -1,24 +1,27 @@
 """Compares the CPU time per event of one or more versions of the program: python3 tests/bench/versions.py --help
 
-Each program in turn receives the same input: posts to an edge, with views of made-up visitors and the engaged time on each page, or an
-access log to import.
+Each program in turn receives the same input: large posts of a server to an edge, with views of made-up visitors and the engaged time on
+each page; posts of the tracker in browsers, with one view each; or an access log to import.
 """
 
 import argparse
 import contextlib
+import functools
 import http.client
 import json
 import os
 import pathlib
 import random
+import selectors
 import socket
+import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SITE = "example.com"
@@ -33,9 +36,28 @@ VARIANTS = 3_000
 REFERRERS = ["", "", "https://www.google.com/", "https://news.ycombinator.com/", "https://t.co/x"]
 PAGES, VIEWS_OF_A_VISIT = 2_000, [1, 1, 1, 2, 2, 4]
 SECONDS_OF_A_VIEW = 60
-CONNECTIONS = 8
+SERVER_CONNECTIONS, BROWSER_CONNECTIONS = 8, 200
 TIMEOUT_SECONDS = 120
 UNLIMITED = "1000000000"
+BROWSER_HEADERS = {
+    "Content-Type": "text/plain;charset=UTF-8",
+    "Accept": "*/*",
+    "Origin": f"https://{SITE}",
+    "Sec-Fetch-Site": "same-site",
+    "Sec-Fetch-Mode": "cors",
+    "Sec-Fetch-Dest": "empty",
+    "Referer": f"https://{SITE}/",
+    "Accept-Encoding": "gzip, deflate, br, zstd",
+    "Accept-Language": "en-US,en;q=0.9",
+}
+
+
+class Run(NamedTuple):
+    """CPU time of the edge or the import, and of the node; and the p99 of the edge's replies. All are in seconds."""
+
+    sender: float
+    node: float
+    p99: float | None = None
 
 
 def user_agent(numbers: random.Random) -> str:
@@ -63,6 +85,44 @@ def events(count: int) -> list[dict]:
                 found.append((moment, {**page, "userAgent": agent, "kind": "engage", "values": {"engaged_ms": 15_000}}))
     found.sort(key=lambda event: event[0])
     return [event for _, event in found]
+
+
+def http_post(post: dict, headers: dict[str, str]) -> bytes:
+    body = json.dumps(post, separators=(",", ":")).encode()
+    lines = "".join(f"{name}: {value}\r\n" for name, value in {"Host": f"stats.{SITE}", "Content-Length": len(body), **headers}.items())
+    return f"POST /v1/collect HTTP/1.1\r\n{lines}\r\n".encode() + body
+
+
+def browser_headers(numbers: random.Random) -> dict[str, str]:
+    """Returns the headers of a new visitor, as a proxy forwards them."""
+    agent = user_agent(numbers)
+    headers = {**BROWSER_HEADERS, "User-Agent": agent, "X-Forwarded-For": ".".join(str(numbers.randrange(1, 255)) for _ in range(4))}
+    if "Chrome" in agent:
+        headers["sec-ch-ua"] = '"Not/A)Brand";v="8", "Chromium";v="126", "Google Chrome";v="126"'
+        headers["sec-ch-ua-mobile"], headers["sec-ch-ua-platform"] = ("?1", '"Android"') if "Android" in agent else ("?0", '"Windows"')
+    return headers
+
+
+def tracker_posts(count: int) -> list[bytes]:
+    """Generates requests with one view of an article each, as the tracker sends them. Visits overlap."""
+    numbers, now_ms = random.Random(7), int(time.time() * 1000)
+    posts: list[tuple[float, bytes]] = []
+    while len(posts) < count:
+        moment, headers, referrer = numbers.random(), browser_headers(numbers), numbers.choice(REFERRERS)
+        for _ in range(numbers.choice(VIEWS_OF_A_VISIT)):
+            url = f"https://{SITE}{page_path(numbers)}"
+            page = int(url.rpartition("-")[2])
+            article = {
+                "title": f"Some words of a title, part {page}",
+                "author": f"Author {page % 50}",
+                "section": f"Section {page % 10}",
+                "published_at": "2026-01-05T08:30:00Z",
+            }
+            view = {"kind": "view", "url": url, "referrer": referrer, "time": now_ms, "dimensions": article, "values": {}}
+            post = {"site": SITE, "id": numbers.randbytes(8).hex(), "sent": now_ms, "events": [view]}
+            posts.append((moment, http_post(post, headers)))
+            moment, referrer = moment + numbers.random() / 50, url
+    return [post for _, post in sorted(posts)[:count]]
 
 
 def access_log(count: int, days: float) -> str:
@@ -126,32 +186,29 @@ def views(port: int, days: float = 1) -> int:
     return int(rows[0][-1]) if rows else 0
 
 
-def send(port: int, posts: list[str]) -> None:
-    lock, rest = threading.Lock(), iter(posts)
+def send(port: int, posts: list[bytes], connections: int) -> list[float]:
+    """Sends requests, each connection one at a time. Returns the seconds until each reply."""
+    unsent, sent_at, waits = iter(posts), {}, []
 
-    def taken() -> Iterator[str]:
-        while True:
-            with lock:
-                post = next(rest, None)
-            if post is None:
-                return
-            yield post
+    def send_next(connection) -> None:
+        if post := next(unsent, None):
+            sent_at[connection] = time.perf_counter()
+            connection.sendall(post)
 
-    def work() -> None:
-        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_SECONDS)
-        for post in taken():
-            connection.request("POST", "/v1/collect", post)
-            reply = connection.getresponse()
-            text = reply.read()
-            if reply.status >= 300:
-                print(f"the edge refused a post: {text.decode()}", file=sys.stderr)
-                return
-
-    threads = [threading.Thread(target=work) for _ in range(CONNECTIONS)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    with selectors.DefaultSelector() as selector, contextlib.ExitStack() as stack:
+        opened = [stack.enter_context(socket.create_connection(("127.0.0.1", port))) for _ in range(connections)]
+        for connection in opened:
+            selector.register(connection, selectors.EVENT_READ, connection)
+            send_next(connection)
+        while sent_at:
+            for key, _ in selector.select(TIMEOUT_SECONDS) or sys.exit("the edge does not reply"):
+                # A confirmation has no body, and arrives in one piece.
+                reply = key.data.recv(4096)
+                if not reply.startswith(b"HTTP/1.1 204"):
+                    sys.exit(f"the edge refused a post: {reply.decode()}")
+                waits.append(time.perf_counter() - sent_at.pop(key.data))
+                send_next(key.data)
+    return waits
 
 
 class Program:
@@ -185,24 +242,22 @@ def started(path: pathlib.Path) -> Iterator[Program]:
                 process.wait()
 
 
-def measure_posts(path: pathlib.Path, posts: list[str], expected_views: int) -> tuple[float, float]:
-    """Returns the CPU seconds of the edge and of the node."""
+def measure_posts(path: pathlib.Path, posts: list[bytes], connections: int, expected_views: int) -> Run:
     with started(path) as program:
         edge_port = free_port()
-        limits = ["--address-rate", UNLIMITED, "--site-rate", UNLIMITED]
+        limits = ["--address-rate", UNLIMITED, "--site-rate", UNLIMITED, "--trusted-proxies", "1"]
         to = ["--to", f"http://127.0.0.1:{program.grpc_port}", "--listen", f"127.0.0.1:{edge_port}"]
         edge = program.start("edge", *to, "--sites", SITE, "--spool", f"{program.folder}/spool", *limits)
         first = json.dumps({"site": SITE, "events": [{"url": "/"}]})
         wait(lambda: request(edge_port, "POST", "/v1/collect", first) is not None, "the edge accepts no events")
         wait(lambda: views(program.http_port) == 1, "the node has not counted the first event")
         before = cpu_seconds(edge.pid), cpu_seconds(program.node.pid)
-        send(edge_port, posts)
+        waits = send(edge_port, posts, connections)
         wait(lambda: views(program.http_port) == expected_views + 1, f"the node has not counted all {expected_views} views")
-        return cpu_seconds(edge.pid) - before[0], cpu_seconds(program.node.pid) - before[1]
+        return Run(cpu_seconds(edge.pid) - before[0], cpu_seconds(program.node.pid) - before[1], sorted(waits)[len(waits) * 99 // 100])
 
 
-def measure_import(path: pathlib.Path, log: str, days: float) -> tuple[float, float]:
-    """Returns the CPU seconds of the import and of the node."""
+def measure_import(path: pathlib.Path, log: str, days: float) -> Run:
     with started(path) as program:
         wait(lambda: request(program.http_port, "GET", "/readyz") is not None, "the node is not ready")
         file = pathlib.Path(program.folder, "access.log")
@@ -215,7 +270,20 @@ def measure_import(path: pathlib.Path, log: str, days: float) -> tuple[float, fl
         expected, counted = log.count("\n"), views(program.http_port, days)
         if process.returncode or counted != expected:
             sys.exit(f"{path} counted {counted} of {expected} views: {pathlib.Path(program.folder, 'log').read_text()[-500:]}")
-        return usage.ru_utime + usage.ru_stime, cpu_seconds(program.node.pid) - before
+        return Run(usage.ru_utime + usage.ru_stime, cpu_seconds(program.node.pid) - before)
+
+
+def report(runs: dict[pathlib.Path, list[Run]], sender: str, count: int) -> None:
+    print(f"{sender:>8} {'range':>15} {'ratio':>6} {'node':>8} {'both':>8} {'ratio':>6} {'p99 ms':>7}  program")
+    first = None
+    for program, its_runs in runs.items():
+        costs = [run.sender * 1e6 / count for run in its_runs]
+        cost, node = statistics.median(costs), statistics.median(run.node * 1e6 / count for run in its_runs)
+        first = first or Run(cost, node)
+        p99s = [run.p99 * 1e3 for run in its_runs if run.p99]
+        spread, p99 = f"{min(costs):.2f}-{max(costs):.2f}", f"{statistics.median(p99s):.1f}" if p99s else "-"
+        both = f"{cost + node:8.2f} {(cost + node) / (first.sender + first.node):6.2f}"
+        print(f"{cost:8.2f} {spread:>15} {cost / first.sender:6.2f} {node:8.2f} {both} {p99:>7}  {program}")
 
 
 def main() -> None:
@@ -225,38 +293,35 @@ def main() -> None:
     parser.add_argument(
         "programs", type=pathlib.Path, nargs="*", default=[program], help="versions to compare (default: target/release/tidemark)"
     )
-    parser.add_argument("--log-days", type=float, metavar="N", help="import an access log of N days instead of posts to an edge")
+    load = parser.add_mutually_exclusive_group()
+    load.add_argument("--browsers", action="store_true", help=f"post one view at a time over {BROWSER_CONNECTIONS} connections")
+    load.add_argument("--log-days", type=float, metavar="N", help="import an access log of N days instead of posts to an edge")
+    load.add_argument("--per-post", type=int, default=500, metavar="N", help="events in each post (default: 500)")
     parser.add_argument("--events", type=int, default=500_000, metavar="N", help="default: 500000")
-    parser.add_argument("--per-post", type=int, default=500, metavar="N", help="events in each post (default: 500)")
-    parser.add_argument("--rounds", type=int, default=4, metavar="N", help="runs of each program; the fastest counts (default: 4)")
+    parser.add_argument("--rounds", type=int, default=5, metavar="N", help="runs of each program; the median counts (default: 5)")
     options = parser.parse_args()
-    measure: Callable[[pathlib.Path], tuple[float, float]]
     if options.log_days:
         log = access_log(options.events, options.log_days)
         sender, count, text = "import", log.count("\n"), f"lines ({options.log_days * 24:g} hours)"
-
-        def measure(path: pathlib.Path) -> tuple[float, float]:
-            return measure_import(path, log, options.log_days)
+        measure = functools.partial(measure_import, log=log, days=options.log_days)
+    elif options.browsers:
+        posts = tracker_posts(options.events)
+        sender, count, text = "edge", len(posts), "posts with one view"
+        measure = functools.partial(measure_posts, posts=posts, connections=BROWSER_CONNECTIONS, expected_views=count)
     else:
         sent = events(options.events)
         groups = [sent[at : at + options.per_post] for at in range(0, len(sent), options.per_post)]
-        posts = [json.dumps({"site": SITE, "events": group}) for group in groups]
+        posts = [http_post({"site": SITE, "events": group}, {}) for group in groups]
         expected = sum("kind" not in event for event in sent)
         sender, count, text = "edge", len(sent), f"events in {len(posts)} posts"
+        measure = functools.partial(measure_posts, posts=posts, connections=SERVER_CONNECTIONS, expected_views=expected)
 
-        def measure(path: pathlib.Path) -> tuple[float, float]:
-            return measure_posts(path, posts, expected)
-
-    fastest: dict[pathlib.Path, tuple[float, float]] = {}
+    runs: dict[pathlib.Path, list[Run]] = {program: [] for program in options.programs}
     for _ in range(options.rounds):
         for program in options.programs:
-            took = measure(program)
-            fastest[program] = min(took, fastest.get(program, took), key=sum)
+            runs[program].append(measure(program))
     print(f"{count} {text}: CPU time per event in µs, and the ratio to the first program")
-    print(f"{sender:>8} {'node':>8} {'both':>8} {'ratio':>6}  program")
-    for program, took in fastest.items():
-        values = [seconds * 1e6 / count for seconds in (*took, sum(took))]
-        print(f"{values[0]:8.2f} {values[1]:8.2f} {values[2]:8.2f} {sum(took) / sum(fastest[options.programs[0]]):6.2f}  {program}")
+    report(runs, sender, count)
 
 
 if __name__ == "__main__":
