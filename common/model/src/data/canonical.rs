@@ -11,17 +11,20 @@
 //! previous ones for batches from before the upgrade, as the module `earlier` has them.
 
 mod earlier;
+mod plain;
 mod session;
 mod site;
 pub(crate) mod spelling;
 
 pub use earlier::EarlierRelease;
 pub(crate) use earlier::names_of;
+pub use plain::PlainAddress;
 pub use site::{
     MAX_SITE_BYTES, has_site, is_same_site, site, site_name, site_spelling, site_spellings, spellings_in,
 };
 
 use crate::data::enrich::{LinkTags, Sources};
+use plain::is_plain_path;
 use spelling::{Part, parameters, without_html};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,6 +158,16 @@ pub fn url<'a>(site: &str, raw: &'a str, keep: &KeepParams) -> Result<CanonicalU
     if raw.len() <= MAX_URL_BYTES && is_plain_path(raw) {
         return Ok(CanonicalUrl::plain(Cow::Borrowed(raw)));
     }
+    if let Some(PlainAddress { host, path }) = PlainAddress::split(raw)
+        && (1..=MAX_URL_BYTES).contains(&path.len())
+        && is_host_of(host, site)
+    {
+        return Ok(CanonicalUrl::plain(Cow::Borrowed(path)));
+    }
+    parsed_url(site, raw, keep)
+}
+
+fn parsed_url(site: &str, raw: &str, keep: &KeepParams) -> Result<CanonicalUrl<'static>, Reason> {
     let parsed = parse(site, &without_html(raw)).map_err(|_| Reason::BadUrl)?;
     let mut canonical = origin_of(&parsed, site)?;
     canonical.push_str(&Part::Path.normal(parsed.path()));
@@ -182,12 +195,6 @@ fn origin_of(url: &Url, site: &str) -> Result<String, Reason> {
         None => format!("{}://{host}", url.scheme()),
         Some(port) => format!("{}://{host}:{port}", url.scheme()),
     })
-}
-
-/// Returns true if a path is certainly canonical. Most paths are, and parsing takes a microsecond.
-fn is_plain_path(raw: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'_' | b'.' | b'~');
-    raw.starts_with('/') && raw.bytes().all(plain) && !raw.contains("/.")
 }
 
 fn parse(site: &str, raw: &str) -> Result<Url, ParseError> {

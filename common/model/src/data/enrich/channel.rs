@@ -5,7 +5,7 @@
 use super::link::LinkTags;
 use super::referrer::{Referrer, host_of};
 use super::source::{self, Source, Sources};
-use crate::data::canonical::is_host_of;
+use crate::data::canonical::{PlainAddress, is_host_of};
 use std::borrow::Cow;
 
 /// Channels by `utm_medium`, in lower case. [`is_paid`] recognizes paid channels first.
@@ -121,7 +121,7 @@ impl Sources {
             Cow::Borrowed(address) => host_of(address),
             Cow::Owned(address) => Cow::Owned(host_of(address).into_owned()),
         };
-        let text = String::from_utf8_lossy(&host).into_owned();
+        let text = String::from_utf8_lossy(&host);
         if is_host_of(&text, site) {
             return TrafficSource::without_page("internal");
         }
@@ -207,7 +207,11 @@ fn paid_channel(source: Option<Source<'_>>, medium: &str) -> &'static str {
 
 /// Returns the URL of a page without user information, query and fragment.
 fn page_of(referrer: &[u8]) -> Option<Vec<u8>> {
-    let mut page = url::Url::parse(std::str::from_utf8(referrer).ok()?).ok().filter(url::Url::has_host)?;
+    let address = std::str::from_utf8(referrer).ok()?;
+    if PlainAddress::split(address).is_some_and(|plain| !plain.path.is_empty()) {
+        return Some(referrer.to_vec());
+    }
+    let mut page = url::Url::parse(address).ok().filter(url::Url::has_host)?;
     page.set_query(None);
     page.set_fragment(None);
     page.set_username("").ok()?;

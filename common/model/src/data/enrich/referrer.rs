@@ -13,11 +13,6 @@ use std::sync::LazyLock;
 /// Host of a referrer that has none, such as `about:blank`.
 pub const NO_HOST: &str = "(other)";
 
-/// Matches the scheme and the user information, and captures the host up to the port, path, query or fragment.
-static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
-    constant_pattern(r"(?-u)^[A-Za-z][A-Za-z0-9+.-]*://(?:[^/?#@]*@)?(\[[0-9A-Fa-f:.]+\]|[^/?#:]+)")
-});
-
 /// Matches an address without its scheme: `www.example.com/a`, `192.0.2.1:8080`.
 static WITHOUT_SCHEME: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"(?:[^\s/?#:@.]+\.)+(?:[a-z][a-z0-9-]+|[^\s/?#:@.]*[\x80-\xFF][^\s/?#:@.]*)\.?";
@@ -55,13 +50,13 @@ impl<'a> Referrer<'a> {
     pub(super) fn of(text: &'a [u8]) -> Self {
         let text = text.trim_ascii();
         let is_web = text.get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"http"));
-        if is_web && ADDRESS.is_match(text) {
+        if is_web && find_host(text).is_some() {
             return Self::Address(Cow::Borrowed(text));
         }
         if NOTHING.iter().any(|nothing| text.eq_ignore_ascii_case(nothing)) || WITHOUT_PAGE.is_match(text) {
             return Self::Nothing;
         }
-        if ADDRESS.is_match(text) {
+        if find_host(text).is_some() {
             return Self::Address(Cow::Borrowed(text));
         }
         if let Some(rest) = text.strip_prefix(b"//").filter(|rest| !rest.starts_with(b"/")) {
@@ -76,7 +71,7 @@ impl<'a> Referrer<'a> {
         // Some senders escape the whole address. What follows a separator belongs to its query.
         let plain =
             url::form_urlencoded::parse(text).next().map(|(plain, _)| plain.into_owned().into_bytes());
-        match plain.filter(|plain| is_web && ADDRESS.is_match(plain)) {
+        match plain.filter(|plain| is_web && find_host(plain).is_some()) {
             Some(plain) => Self::Address(Cow::Owned(plain)),
             None => Self::Name(text),
         }
@@ -108,8 +103,28 @@ pub fn previous_url(referrer: &[u8], page: &str, site: &str, keep: &KeepParams) 
 
 /// Returns the host of a complete address in lower case.
 pub(super) fn host_of(address: &[u8]) -> Cow<'_, [u8]> {
-    let host = ADDRESS.captures(address).and_then(|captures| captures.get(1));
-    host.map_or(Cow::Borrowed(NO_HOST.as_bytes()), |host| lower_case(host.as_bytes()))
+    find_host(address).map_or(Cow::Borrowed(NO_HOST.as_bytes()), lower_case)
+}
+
+/// Returns the host after a scheme and any user information; `None` if the text is not a complete address.
+fn find_host(address: &[u8]) -> Option<&[u8]> {
+    let scheme_end =
+        address.iter().position(|byte| !byte.is_ascii_alphanumeric() && !b"+.-".contains(byte))?;
+    let rest = address[scheme_end..].strip_prefix(b"://").filter(|_| address[0].is_ascii_alphabetic())?;
+    let authority = rest.split(|byte| matches!(byte, b'/' | b'?' | b'#')).next()?;
+    let after_user = authority.splitn(2, |&byte| byte == b'@').nth(1);
+    after_user.and_then(without_port).or_else(|| without_port(authority))
+}
+
+fn without_port(host: &[u8]) -> Option<&[u8]> {
+    if let Some(ipv6) = host.strip_prefix(b"[")
+        && let Some(end @ 1..) =
+            ipv6.iter().position(|byte| !byte.is_ascii_hexdigit() && !b":.".contains(byte))
+        && ipv6[end] == b']'
+    {
+        return Some(&host[..end + 2]);
+    }
+    host.split(|&byte| byte == b':').next().filter(|name| !name.is_empty())
 }
 
 /// Converts valid UTF-8 to lower case, and keeps all other bytes.
@@ -128,6 +143,18 @@ fn lower_case(text: &[u8]) -> Cow<'_, [u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn hosts_follow_the_grammar_of_addresses() {
+        let grammar =
+            constant_pattern(r"(?-u)^[A-Za-z][A-Za-z0-9+.-]*://(?:[^/?#@]*@)?(\[[0-9A-Fa-f:.]+\]|[^/?#:]+)");
+        let addresses = r"(http|[aZ1+_]{0,2})(://|://|:/)([a1gü.\n]|[@:]|[\[\]]|\[[:1f]{0,2}\]|[/?#]){0,7}";
+        proptest!(ProptestConfig::with_cases(10_000), |(address in addresses)| {
+            let expected = grammar.captures(address.as_bytes()).and_then(|captures| captures.get(1));
+            prop_assert_eq!(find_host(address.as_bytes()), expected.map(|host| host.as_bytes()));
+        });
+    }
 
     #[test]
     fn only_another_page_of_the_site_is_a_previous_url() {
