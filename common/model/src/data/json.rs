@@ -196,6 +196,8 @@ fn time_of_number(number: &serde_json::Number) -> Option<i64> {
     match (number.as_i64(), number.as_f64()) {
         // Days since 1900, from 1954 to 2173, and dates without separators.
         (Some(20_000..=99_999 | 19_000_101..=21_001_231), _) => None,
+        // Milliseconds from 2001 to 2286, as browsers send them.
+        (Some(ms @ 1_000_000_000_000..10_000_000_000_000), _) => Some(ms),
         (_, Some(float)) if float >= FIRST_SECONDS => timestamp::parse_unix_ms(number.to_string().as_bytes()),
         (Some(whole), _) => Some(whole),
         (None, Some(float)) if float.fract() == 0.0 => rounded(float).map(|number| number.whole),

@@ -8,11 +8,12 @@
 use crate::data::derived_id::DerivedId;
 use crate::data::time::EventTime;
 use sha2::{Digest as _, Sha256};
-use std::collections::BTreeMap;
+use smallvec::SmallVec;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 /// Identity of a post: 128 bits of a hash of its sender, and of its idempotency key or body.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PostHash([u8; 16]);
 
 impl PostHash {
@@ -52,16 +53,17 @@ pub fn idempotency_key(header: &[u8]) -> &[u8] {
 pub struct RecentPosts<T> {
     capacity: usize,
     ttl: Duration,
-    /// Value and time of insertion, by hash and number of the insertion.
-    by_hash: BTreeMap<(PostHash, u64), (T, EventTime)>,
-    by_age: BTreeMap<u64, PostHash>,
+    /// Values of equal posts with the numbers of their insertions, oldest first. No list is empty.
+    by_hash: HashMap<PostHash, SmallVec<[(u64, T); 1]>>,
+    /// Post and time of each insertion, by its number.
+    by_age: BTreeMap<u64, (PostHash, EventTime)>,
     next_number: u64,
 }
 
 impl<T> RecentPosts<T> {
     /// Creates an empty memory.
-    pub const fn new(capacity: usize, ttl: Duration) -> Self {
-        Self { capacity, ttl, by_hash: BTreeMap::new(), by_age: BTreeMap::new(), next_number: 0 }
+    pub fn new(capacity: usize, ttl: Duration) -> Self {
+        Self { capacity, ttl, by_hash: HashMap::new(), by_age: BTreeMap::new(), next_number: 0 }
     }
 
     /// Returns true if there is no entry, so that the caller need not hash a body.
@@ -71,8 +73,8 @@ impl<T> RecentPosts<T> {
 
     /// Adds an entry behind those of equal posts.
     pub fn insert(&mut self, hash: PostHash, value: T, now: EventTime) {
-        self.by_hash.insert((hash, self.next_number), (value, now));
-        self.by_age.insert(self.next_number, hash);
+        self.by_hash.entry(hash).or_default().push((self.next_number, value));
+        self.by_age.insert(self.next_number, (hash, now));
         self.next_number += 1;
         self.evict(now);
     }
@@ -80,30 +82,32 @@ impl<T> RecentPosts<T> {
     /// Returns the values of equal posts, oldest first.
     pub fn get(&mut self, hash: PostHash, now: EventTime) -> impl Iterator<Item = &T> {
         self.evict(now);
-        self.by_hash.range((hash, 0)..=(hash, u64::MAX)).map(|(_, (value, _))| value)
+        self.by_hash.get(&hash).into_iter().flatten().map(|(_, value)| value)
     }
 
     /// Removes and returns the oldest value of an equal post that matches.
     pub fn take(&mut self, hash: PostHash, now: EventTime, matches: impl Fn(&T) -> bool) -> Option<T> {
         self.evict(now);
-        let mut equal = self.by_hash.range((hash, 0)..=(hash, u64::MAX));
-        let (&(_, number), _) = equal.find(|(_, (value, _))| matches(value))?;
-        self.remove(hash, number)
+        self.remove_oldest(hash, matches)
     }
 
     fn evict(&mut self, now: EventTime) {
-        while let Some((&number, &hash)) = self.by_age.first_key_value() {
-            let is_expired = now.since(self.by_hash[&(hash, number)].1) > self.ttl;
-            if !is_expired && self.by_age.len() <= self.capacity {
-                return;
-            }
-            self.remove(hash, number);
+        while let Some((_, &(hash, inserted))) = self.by_age.first_key_value()
+            && (now.since(inserted) > self.ttl || self.by_age.len() > self.capacity)
+        {
+            let evicted = self.remove_oldest(hash, |_| true);
+            assert!(evicted.is_some(), "both maps have every entry");
         }
     }
 
-    fn remove(&mut self, hash: PostHash, number: u64) -> Option<T> {
+    fn remove_oldest(&mut self, hash: PostHash, matches: impl Fn(&T) -> bool) -> Option<T> {
+        let equal = self.by_hash.get_mut(&hash)?;
+        let (number, value) = equal.remove(equal.iter().position(|(_, value)| matches(value))?);
+        if equal.is_empty() {
+            self.by_hash.remove(&hash);
+        }
         self.by_age.remove(&number);
-        self.by_hash.remove(&(hash, number)).map(|(value, _)| value)
+        Some(value)
     }
 }
 
