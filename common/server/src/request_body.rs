@@ -63,12 +63,17 @@ impl<S: Sync> FromRequest<S> for RequestBody {
     type Rejection = Infallible;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Infallible> {
-        let encoding = encoding(request.headers());
-        Ok(Self { body: request.into_body(), encoding })
+        let (head, body) = request.into_parts();
+        Ok(Self::new(&head.headers, body))
     }
 }
 
 impl RequestBody {
+    /// Wraps the body of a request with these headers.
+    pub fn new(headers: &HeaderMap, body: Body) -> Self {
+        Self { body, encoding: encoding(headers) }
+    }
+
     /// Reads and decompresses the body.
     ///
     /// # Errors
@@ -103,6 +108,7 @@ impl ReceivedBody {
     pub async fn decompress(&self, max_bytes: usize) -> Result<Bytes, RequestBodyError> {
         let encoding = match self.encoding.as_str() {
             _ if self.bytes.is_empty() => return Ok(Bytes::new()),
+            "" if !self.bytes.starts_with(&GZIP_MAGIC) => return Ok(self.bytes.clone()),
             // A short stream of deflate may have no control character.
             "deflate" if str::from_utf8(&self.bytes).is_err() => "deflate",
             // Some senders name a character set in the header, and some proxies decompress a body and keep the header.
@@ -110,8 +116,7 @@ impl ReceivedBody {
             "gzip" | "x-gzip" => "gzip",
             "deflate" => "deflate",
             // A file that was compressed before, and sent without the header.
-            "" if self.bytes.starts_with(&GZIP_MAGIC) => "gzip",
-            "" => return Ok(self.bytes.clone()),
+            "" => "gzip",
             other => return Err(RequestBodyError::UnknownEncoding(other.to_owned())),
         };
         let bytes = self.bytes.clone();

@@ -8,10 +8,11 @@
 //! [`RequestConnection::open_stream`]). A quarter as many are accepted beyond that; when half of these are taken, the connections that
 //! have been idle longest are closed.
 //!
-//! Each request has its peer ([`PeerInfo`](crate::net::maybe_tls_stream::PeerInfo)) and its connection ([`RequestConnection`]) in its extensions.
+//! Each request to the router has its peer ([`PeerInfo`](crate::net::maybe_tls_stream::PeerInfo)) and its connection ([`RequestConnection`]) in its extensions.
 
 mod body;
 mod connection;
+mod handlers;
 mod monitored;
 mod rest_of_body;
 mod streams;
@@ -19,13 +20,13 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub use handlers::{Handlers, Shortcut, ShortcutFuture};
 pub use streams::{RequestConnection, limit_streams};
 pub use table::{OpenStream, TooManyStreams};
 
 use crate::log_throttle::LogThrottle;
 use crate::metrics::Raised;
 use crate::net::tls::MemberTls;
-use axum::Router;
 use connection::ConnectionServer;
 use rustix::io::Errno;
 use std::net::SocketAddr;
@@ -95,18 +96,18 @@ const fn reserve(connections: NonZeroUsize) -> usize {
     if quarter < 8 { 8 } else { quarter }
 }
 
-/// Serves `router` on `listener` until `shutdown`; then lets requests finish. `opened` is called for each connection, and its result is
+/// Serves `handlers` on `listener` until `shutdown`; then lets requests finish. `opened` is called for each connection, and its result is
 /// dropped when the connection closes.
 pub fn serve(
     listener: TcpListener,
-    router: Router,
+    handlers: impl Into<Handlers>,
     limits: Limits,
     tls: Option<MemberTls>,
     opened: OnOpen,
     shutdown: CancellationToken,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     // Each caller's crate would otherwise compile the whole HTTP server again.
-    Box::pin(accept(listener, router, limits, tls, opened, shutdown))
+    Box::pin(accept(listener, handlers.into(), limits, tls, opened, shutdown))
 }
 
 /// Counts a connection in the metrics.
@@ -114,7 +115,7 @@ pub type OnOpen = Box<dyn Fn() -> Option<Raised> + Send + Sync>;
 
 async fn accept(
     listener: TcpListener,
-    router: Router,
+    handlers: Handlers,
     limits: Limits,
     tls: Option<MemberTls>,
     opened: OnOpen,
@@ -123,7 +124,8 @@ async fn accept(
     let mut acceptor = Acceptor::new(listener, limits.connections);
     let mut connections = JoinSet::new();
     let grace = limits.grace;
-    let server = Arc::new(ConnectionServer { router, limits, tls, shutdown: shutdown.clone() });
+    let server =
+        Arc::new(ConnectionServer { handlers: Arc::new(handlers), limits, tls, shutdown: shutdown.clone() });
     while let Some((stream, peer, open)) = shutdown.run_until_cancelled(acceptor.next()).await {
         let server = Arc::clone(&server);
         let held = opened();
@@ -134,6 +136,7 @@ async fn accept(
         // Frees the memory of tasks that ended.
         while connections.try_join_next().is_some() {}
     }
+    acceptor.table.close_all();
     drop(acceptor);
     let all_closed = async { while connections.join_next().await.is_some() {} };
     if timeout(grace, all_closed).await.is_err() {

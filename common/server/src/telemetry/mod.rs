@@ -13,22 +13,25 @@ pub mod otlp;
 mod outgoing;
 pub mod process;
 mod requests;
+mod route;
 mod server_kind;
 pub mod standard_services;
 pub mod trace;
 
 pub use requests::{CallMetrics, HttpMetrics};
+pub use route::RouteTelemetry;
 pub use server_kind::ServerKind;
 
 use crate::metrics::Raised;
 use crate::net::link::Connect;
 use axum::Router;
 use axum::middleware;
+use http::StatusCode;
 use incoming::InstrumentedServer;
 use methods::MethodTable;
 use outgoing::TracingConnect;
 use prometheus_client::registry::Registry;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use trace::Tracing;
 
 /// Metrics and traces of a process's servers. Cheap to clone. The default value exports nothing.
@@ -79,6 +82,11 @@ impl Telemetry {
     /// Counts the requests of all other routes in `router`. To be the outermost layer. It ignores gRPC calls.
     pub fn http(&self, server: ServerKind, router: Router) -> Router {
         router.layer(middleware::from_fn_with_state(self.instrumented(server), incoming::http))
+    }
+
+    /// Counts the requests of a route that bypass the router. Responses with the `usual` status cost least.
+    pub fn route(&self, server: ServerKind, route: &'static str, usual: StatusCode) -> RouteTelemetry {
+        RouteTelemetry { server: self.instrumented(server), route, usual, usual_series: OnceLock::new() }
     }
 
     /// Counts an accepted connection as open until the value is dropped.

@@ -56,8 +56,14 @@ impl CallMetrics {
 
 impl HttpMetrics {
     pub(crate) fn answered(&self, server: ServerKind, route: &str, status: u16, began: Instant) {
-        self.http_request_seconds.with([server.name(), route]).observe(began.elapsed());
-        self.http_requests.with([server.name(), route, &status.to_string()]).inc();
+        let (seconds, count) = self.series(server, route, status);
+        seconds.observe(began.elapsed());
+        count.inc();
+    }
+
+    pub(crate) fn series(&self, server: ServerKind, route: &str, status: u16) -> (Histogram, Counter) {
+        let seconds = self.http_request_seconds.with([server.name(), route]);
+        (seconds, self.http_requests.with([server.name(), route, &status.to_string()]))
     }
 }
 

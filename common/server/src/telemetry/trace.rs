@@ -34,7 +34,10 @@ pub struct Tracing {
 /// Returns whether a request is a periodic one of machines. Such requests start no trace.
 fn is_routine(name: &str) -> bool {
     name.starts_with("Health/")
-        || matches!(name, "Cluster/Status" | "Cluster/WatchChanges" | "Cluster/CompareCoverage")
+        || matches!(
+            name,
+            "Cluster/Status" | "Cluster/WatchChanges" | "Cluster/ApplyEach" | "Cluster/CompareCoverage"
+        )
         || matches!(name, "/metrics" | "/healthz" | "/readyz")
 }
 

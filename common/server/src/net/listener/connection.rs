@@ -5,6 +5,7 @@
 
 use super::Limits;
 use super::body::HeldBody;
+use super::handlers::{Handlers, ShortcutFuture};
 use super::monitored::MonitoredStream;
 use super::rest_of_body::{ReadToEnd, RequestBody};
 use super::streams::RequestConnection;
@@ -12,7 +13,6 @@ use super::table::{Activity, OpenConnection, RequestInFlight};
 use crate::http_error::ApiError;
 use crate::net::maybe_tls_stream::{MaybeTlsStream, PeerInfo};
 use crate::net::tls::MemberTls;
-use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
 use axum::routing::future::RouteFuture;
@@ -37,7 +37,7 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
 /// Settings that all connections of a port share.
 pub(super) struct ConnectionServer {
-    pub(super) router: Router,
+    pub(super) handlers: Arc<Handlers>,
     pub(super) limits: Limits,
     pub(super) tls: Option<MemberTls>,
     pub(super) shutdown: CancellationToken,
@@ -48,28 +48,25 @@ impl ConnectionServer {
     pub(super) async fn serve(&self, stream: TcpStream, peer: SocketAddr, open: &OpenConnection) {
         let activity = open.activity();
         let Some(stream) = self.accept(stream, peer, activity).await else { return };
-        let service = ConnectionService {
-            router: self.router.clone(),
+        let service = ConnectionService(Arc::new(ConnectionContext {
+            handlers: Arc::clone(&self.handlers),
             peer: stream.peer(),
             activity: Arc::clone(activity),
             head_bytes: self.limits.head_bytes as usize,
-        };
+        }));
         let stream = TokioIo::new(MonitoredStream::new(stream, self.limits.head, Arc::clone(activity)));
         let builder = self.builder();
         let mut connection = pin!(builder.serve_connection(stream, TowerToHyperService::new(service)));
         let served = tokio::select! {
             biased;
             served = connection.as_mut() => served,
-            () = self.shutdown.cancelled() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
+            // A shutdown arrives this way too, because each poll of its token takes a lock that all connections share.
             () = activity.close_requested() => {
                 connection.as_mut().graceful_shutdown();
                 loop {
                     match timeout(CLOSE_WITHIN, connection.as_mut()).await {
                         Ok(served) => break served,
-                        Err(_) if activity.is_closable() => return,
+                        Err(_) if activity.is_closable() && !self.shutdown.is_cancelled() => return,
                         // A request came before the peer knew; its answer goes out first.
                         Err(_) => {}
                     }
@@ -125,6 +122,8 @@ impl ConnectionServer {
         }
         if let Some((stream, connection)) = windows {
             http2.initial_stream_window_size(stream).initial_connection_window_size(connection);
+            // Each frame costs its sender a system call, and its receiver two.
+            http2.max_frame_size(256 << 10);
         }
         builder
     }
@@ -133,8 +132,11 @@ impl ConnectionServer {
 /// The port's routes as one connection sees them: each request carries its peer and its connection, and counts as in flight until its
 /// response is sent. A layer of the router would box every route for every connection.
 #[derive(Clone)]
-struct ConnectionService {
-    router: Router,
+struct ConnectionService(Arc<ConnectionContext>);
+
+/// Hyper clones its service for each request. Behind a pointer of the connection, that writes no counter which all threads share.
+struct ConnectionContext {
+    handlers: Arc<Handlers>,
     peer: PeerInfo,
     activity: Arc<Activity>,
     /// Largest head of a request.
@@ -156,15 +158,19 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> ResponseFuture {
-        let in_flight = Some(self.activity.begin_request());
-        if size_of_head(&request) > self.head_bytes {
-            return ResponseFuture { response: None, head_bytes: self.head_bytes, in_flight };
-        }
-        let extensions = request.extensions_mut();
-        extensions.insert(self.peer);
-        extensions.insert(RequestConnection(Arc::clone(&self.activity)));
-        let response = Some(self.router.call(ReadToEnd::wrap(request)));
-        ResponseFuture { response, head_bytes: self.head_bytes, in_flight }
+        let ConnectionContext { handlers, peer, activity, head_bytes } = &*self.0;
+        let in_flight = Some(activity.begin_request());
+        let responder = if size_of_head(&request) > *head_bytes {
+            Responder::Direct(Box::pin(std::future::ready(head_too_large(*head_bytes))))
+        } else if let Some(shortcut) = handlers.shortcut(&request) {
+            Responder::Direct((shortcut.handler)(ReadToEnd::wrap(request).map(Body::new), *peer))
+        } else {
+            let extensions = request.extensions_mut();
+            extensions.insert(*peer);
+            extensions.insert(RequestConnection(Arc::clone(activity)));
+            Responder::Router(Box::new(handlers.router.clone().call(ReadToEnd::wrap(request))))
+        };
+        ResponseFuture { responder, in_flight }
     }
 }
 
@@ -181,11 +187,14 @@ fn head_too_large(most_bytes: usize) -> Response<Body> {
     ApiError::invalid(message).with_status(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE).into_response()
 }
 
-/// The response of a router, which keeps its request in flight.
+enum Responder {
+    Direct(ShortcutFuture),
+    Router(Box<RouteFuture<Infallible>>),
+}
+
+/// The response of a handler, which keeps its request in flight.
 struct ResponseFuture {
-    /// `None` if the head of the request is too large.
-    response: Option<RouteFuture<Infallible>>,
-    head_bytes: usize,
+    responder: Responder,
     in_flight: Option<RequestInFlight>,
 }
 
@@ -193,9 +202,9 @@ impl Future for ResponseFuture {
     type Output = Result<Response<HeldBody<Option<RequestInFlight>>>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let response = match &mut self.response {
-            Some(response) => ready!(Pin::new(response).poll(context))?,
-            None => head_too_large(self.head_bytes),
+        let response = match &mut self.responder {
+            Responder::Direct(response) => ready!(response.as_mut().poll(context)),
+            Responder::Router(response) => ready!(Pin::new(response).poll(context))?,
         };
         let in_flight = self.in_flight.take();
         Poll::Ready(Ok(response.map(|body| HeldBody::new(body, in_flight))))

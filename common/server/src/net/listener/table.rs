@@ -95,6 +95,13 @@ impl ConnectionTable {
         open.connections.len() - staying + excess
     }
 
+    /// Asks every connection to close after its requests.
+    pub(super) fn close_all(&self) {
+        for activity in self.open.lock().unwrap_or_else(PoisonError::into_inner).connections.values() {
+            activity.request_close();
+        }
+    }
+
     /// Milliseconds since the port was opened, and never 0.
     fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64 + 1

@@ -2,6 +2,7 @@
 
 use super::*;
 use axum::Extension;
+use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{any, get};
