@@ -50,7 +50,7 @@ impl Default for Collector {
 impl Collector {
     /// Returns the events of `POST /v1/collect`; `None` if the body is not a post.
     pub fn body(&self, body: &[u8]) -> Option<Vec<CollectedEvent>> {
-        self.events(post::from_json(&crate::api::json::readable(body)).ok()?)
+        self.events(post::from_body(body).ok()?)
     }
 
     /// Returns the event of `GET /t.gif`.

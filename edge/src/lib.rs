@@ -8,7 +8,7 @@
 //! ```text
 //! browsers, servers ──> http.rs: site, origin, rate     sites.rs, address.rs
 //!                          │ post.rs ──> event.rs: canonical URL, device, country, visitor
-//!                       intake.rs: batches ──> tidemark-client: blocks ──> disk, nodes
+//!                       intake: batches ──> tidemark-client: blocks ──> disk, nodes
 //! ```
 #![forbid(unsafe_code)]
 
@@ -53,7 +53,7 @@ use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Access;
 use tidemark_server::net::link::Connect;
-use tidemark_server::net::listener::{self, Limits};
+use tidemark_server::net::listener::{self, Handlers, Limits};
 use tidemark_server::net::port::Port;
 use tidemark_server::net::tls::MemberTls;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
@@ -204,7 +204,9 @@ impl Edge {
             metrics: parts.metrics,
             registry: parts.registry,
         };
-        let router = api::routes::router(Arc::new(app), &parts.access);
+        let app = Arc::new(app);
+        let shortcuts = api::collect::shortcuts(&app, &parts.telemetry);
+        let router = api::routes::router(app, &parts.access);
         let router = parts.telemetry.http(ServerKind::edge, router);
         tracing::info!(%address, "the edge is listening");
         // Browsers open connections in advance, so heads may arrive late. Headers are most of a `GET /t.gif`.
@@ -213,7 +215,8 @@ impl Edge {
         let opened = Box::new(move || Some(connections.raise()));
         let serving = match port {
             OpenPort::Listening(listener) => {
-                Either::Left(listener::serve(listener, router, limits, parts.tls, opened, shutdown.clone()))
+                let handlers = Handlers { router, shortcuts };
+                Either::Left(listener::serve(listener, handlers, limits, parts.tls, opened, shutdown.clone()))
             }
             OpenPort::Handed(take) => {
                 take(router);

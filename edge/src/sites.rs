@@ -3,9 +3,10 @@
 //! Owns: the known sites, and the origins whose pages may send their events.
 //! Does not own: rate limits, replies to refused requests (`http`).
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use tidemark_model::data::canonical;
+use tidemark_model::data::canonical::{self, PlainAddress};
 use url::Url;
 
 /// Accepted sites by name.
@@ -113,14 +114,17 @@ impl AllowedOrigins {
 }
 
 /// Returns the host of an origin with HTTP or HTTPS.
-fn web_host(origin: &str) -> Option<String> {
+fn web_host(origin: &str) -> Option<Cow<'_, str>> {
     // The host is compared with every site. A real one has at most 253 bytes.
     const MAX_ORIGIN_BYTES: usize = 512;
     if origin.len() > MAX_ORIGIN_BYTES {
         return None;
     }
+    if let Some(plain) = PlainAddress::split(origin) {
+        return Some(plain.host.into());
+    }
     let url = Url::parse(origin).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
-    url.host_str().map(str::to_owned)
+    url.host_str().map(|host| host.to_owned().into())
 }
 
 /// Returns the origin of a URL in the form of browsers: the part before the path.

@@ -20,8 +20,7 @@ pub(crate) fn client(connected: IpAddr, headers: &HeaderMap, proxies: u32) -> Ip
     let connected = connected.to_canonical();
     let Some(from_end) = (proxies as usize).checked_sub(1) else { return connected };
     let values = headers.get_all(FORWARDED_FOR).iter().filter_map(|value| value.to_str().ok());
-    let entries: Vec<&str> = values.flat_map(|value| value.split(',')).collect();
-    entries.iter().rev().nth(from_end).and_then(|entry| parse(entry)).unwrap_or(connected)
+    values.flat_map(|value| value.split(',')).nth_back(from_end).and_then(parse).unwrap_or(connected)
 }
 
 /// Address of requests without a connection.

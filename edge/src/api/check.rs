@@ -49,7 +49,7 @@ fn admit(app: &AppState, site: &str, origin: Option<&str>) -> Result<(), ApiErro
     if origin.is_some_and(|origin| !app.sites.allow(site, origin)) {
         return Err(refusal::origin());
     }
-    app.check_deliverable(site)?;
+    app.intake.rules().check_deliverable(site)?;
     app.intake.check().map(|_| ()).map_err(refusal::unavailable)
 }
 

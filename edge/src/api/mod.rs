@@ -1,7 +1,9 @@
 //! The port of an edge: its routes, their handlers, and the refusals.
 
+mod accept;
 pub(crate) mod address;
 pub(crate) mod check;
+pub(crate) mod collect;
 pub(crate) mod http;
 pub(crate) mod json;
 pub(crate) mod refusal;

@@ -2,8 +2,8 @@
 //!
 //! Browsers cannot keep a secret, so only the metrics require a token. The sites that an edge accepts are in its settings.
 
-use crate::api::check;
 use crate::api::http::{self, AppState};
+use crate::api::{check, collect};
 use crate::trackers;
 use axum::Router;
 use std::sync::Arc;
@@ -81,7 +81,7 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
     for path in ["/tidemark.js", "/s.js"] {
         routes = routes.route(script(path, "The tracker").manual("tracker.md"), http::tracker);
     }
-    for path in ["/v1/collect", "/e"] {
+    for path in collect::PATHS {
         let collect = Route::post(path, Open, "Send events")
             .manual("edge.md#from-a-server")
             .header(Field::optional("Idempotency-Key", Text).about("The same as the `id` of the post."))
@@ -89,7 +89,7 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
             .reply(204, &[])
             .reply(200, &[Json(ACKNOWLEDGEMENT)])
             .errors(http::REFUSALS);
-        routes = routes.route(collect, http::collect).route(Route::preflight(path), http::preflight);
+        routes = routes.route(collect, collect::post).route(Route::preflight(path), http::preflight);
     }
     routes
         .route(

@@ -11,9 +11,8 @@ pub(crate) mod visitor;
 use crate::api::address;
 use crate::post::{PostedEvent, PostedVisit};
 use crate::visits::{DeviceVisit, VisitOf};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use geo::CountryDatabase;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
@@ -32,6 +31,30 @@ use visitor::Visitors;
 
 /// Largest number of dimensions that an event gets here.
 const DIMENSIONS: usize = 11;
+
+/// Buffer that the texts of an event share. The thread that seals the batch then reads and frees one allocation instead of twenty.
+struct EventTexts(BytesMut);
+
+impl EventTexts {
+    /// Size of the texts of most views.
+    const USUAL_BYTES: usize = 384;
+
+    fn new() -> Self {
+        Self(BytesMut::with_capacity(Self::USUAL_BYTES))
+    }
+
+    fn add(&mut self, text: &str) -> Bytes {
+        if text.is_empty() {
+            return Bytes::new();
+        }
+        self.0.extend_from_slice(text.as_bytes());
+        self.0.split().freeze()
+    }
+
+    fn add_lossy(&mut self, text: Option<impl AsRef<[u8]>>) -> Option<Bytes> {
+        text.map(|text| self.add(&String::from_utf8_lossy(text.as_ref())))
+    }
+}
 
 /// Properties of a request besides its body.
 #[derive(Clone, Copy, Debug)]
@@ -106,16 +129,16 @@ impl EventBuilder {
         };
         let is_of_person = purpose == enrich::PAGE;
         set("request", constant(purpose).filter(|_| is_page || !is_of_person));
-        let text = |bytes: Cow<'_, [u8]>| Bytes::from(String::from_utf8_lossy(&bytes).into_owned());
-        set("channel", Some(origin.channel.into_owned().into()));
+        let mut texts = EventTexts::new();
+        set("channel", Some(texts.add(&origin.channel)));
         set("campaign", origin.campaign.map(Bytes::from));
-        set("source", origin.source.map(text));
-        set("referrer", origin.referrer.map(text));
-        set("referrer_url", origin.referrer_url.map(|url| text(url.into())));
+        set("source", texts.add_lossy(origin.source));
+        set("referrer", texts.add_lossy(origin.referrer));
+        set("referrer_url", texts.add_lossy(origin.referrer_url));
         if let Ok(page) = &url {
             let previous =
                 enrich::previous_url(posted.referrer.as_bytes(), &page.url, context.site, &self.keep_params);
-            set(PREVIOUS_URL, previous.map(Bytes::from));
+            set(PREVIOUS_URL, previous.map(|url| texts.add(&url)));
         }
         if let Some(first) = posted.visit.as_ref().and_then(|visit| visit.url.as_deref()) {
             // The device remembers where its visit came from, so this edge need not have seen the first view.
@@ -124,24 +147,21 @@ impl EventBuilder {
             let query = first.split_once('?').map_or("", |(_, query)| query);
             let tags = LinkTags::in_query(query.as_bytes());
             let origin = sources.origin(referrer.as_bytes(), tags, context.site);
-            set(visits::VISIT_SOURCE, origin.source.map(text));
+            set(visits::VISIT_SOURCE, texts.add_lossy(origin.source));
             set(visits::VISIT_CAMPAIGN, origin.campaign.map(Bytes::from));
         }
-        let posted_dimensions = posted.dimensions.into_iter();
-        dimensions.extend(
-            posted_dimensions.map(|(key, value)| DimensionsEntry { key: key.into(), value: value.into() }),
-        );
-        let kind = posted.kind.trim().to_owned();
+        for (name, value) in &posted.dimensions {
+            dimensions.push(DimensionsEntry { key: texts.add(name), value: texts.add(value) });
+        }
         let mut posted_values = posted.values;
         if !is_of_person && !is_page {
             // Bots are not engaged.
             posted_values.clear();
         }
-        let kind = if is_of_person { kind } else { OTHER_REQUEST.to_owned() };
+        let kind = if is_of_person { posted.kind.trim() } else { OTHER_REQUEST };
         let time_ms = time_by_receiver(posted.time_ms, context.sent_ms, context.now);
         let wrong_url = url.as_ref().err().copied();
-        let rejected = wrong_url.or_else(|| reason(&kind, time_ms, &posted_values, context));
-        let url = url.map_or_else(|_| posted.url.to_string(), |canonical| canonical.url.into_owned());
+        let rejected = wrong_url.or_else(|| reason(kind, time_ms, &posted_values, context));
         let visitor_hash = if posted.visitor.is_empty() && !context.is_retry {
             self.visitors.hash(context.site, address, agent, context.now)?
         } else {
@@ -150,15 +170,15 @@ impl EventBuilder {
         let mut values = Vec::with_capacity(posted_values.len() + visits::VALUES);
         values.extend(posted_values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value }));
         let event = v1::Event {
-            site: context.site.to_owned().into(),
-            url: url.into(),
+            site: texts.add(context.site),
+            url: texts.add(url.as_ref().map_or(&posted.url, |canonical| &canonical.url)),
             time_ms,
-            kind: kind.into(),
-            visitor: posted.visitor.into_owned().into(),
+            kind: texts.add(kind),
+            visitor: texts.add(&posted.visitor),
             visitor_hash,
             dimensions,
             values,
-            properties: posted.properties.into_owned().into(),
+            properties: texts.add(&posted.properties),
             ..v1::Event::default()
         };
         let bot = (!client.bot_class.is_empty()).then_some(client.browser);
@@ -209,6 +229,7 @@ fn reason(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::borrow::Cow;
     use std::path::Path;
     use tidemark_model::data::sharding::ShardCount;
     use tidemark_model::data::split::{SplitRules, split};
@@ -338,8 +359,7 @@ mod tests {
 
     #[test]
     fn dimensions_of_the_event_override_derived_ones() {
-        let said =
-            [("device", "fridge"), ("country", "XX")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let said = [("device", "fridge"), ("country", "XX")].map(|(key, value)| (key.into(), value.into()));
         let posted = PostedEvent { visitor: "ann".into(), dimensions: said.into(), ..posted("/a") };
         let made = builder().event(posted, &context()).unwrap();
         assert_eq!((dimensions(&made.event)["device"], dimensions(&made.event)["country"]), ("fridge", "XX"));

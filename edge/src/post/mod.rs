@@ -9,7 +9,9 @@
 pub(crate) mod post_result;
 pub(crate) mod refused_events;
 pub(crate) mod retries;
+mod strict;
 
+use crate::api::json::readable;
 use crate::config::EdgeConfig;
 use serde::Deserialize;
 use serde_json::Value;
@@ -30,17 +32,20 @@ pub(crate) struct Post<'a> {
     /// Id from the client, so that a retry counts once.
     pub(crate) id: Option<Cow<'a, str>>,
     /// Events, and an error for each element that is not an event.
-    pub(crate) events: Vec<Result<PostedEvent<'a>, UnreadableEvent<'a>>>,
+    pub(crate) events: Vec<Result<PostedEvent<'a>, UnreadableEvent>>,
 }
 
 /// Element that is not an event.
 #[derive(Debug, PartialEq)]
-pub(crate) struct UnreadableEvent<'a> {
+pub(crate) struct UnreadableEvent {
     /// The element, as the client sent it.
-    pub(crate) text: &'a str,
+    pub(crate) text: String,
     /// Names the field, its value and the valid values.
     pub(crate) message: String,
 }
+
+/// Texts by the name of their dimension.
+type Dimensions<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 
 /// An event as the client sent it.
 #[derive(Debug, Default, PartialEq)]
@@ -53,7 +58,7 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) visitor: Cow<'a, str>,
     pub(crate) user_agent: Cow<'a, str>,
     pub(crate) address: Cow<'a, str>,
-    pub(crate) dimensions: BTreeMap<String, String>,
+    pub(crate) dimensions: Dimensions<'a>,
     pub(crate) values: BTreeMap<String, i64>,
     /// JSON as it was sent; empty if the event has none.
     pub(crate) properties: Cow<'a, str>,
@@ -94,7 +99,12 @@ pub(crate) enum PostError {
 }
 
 /// Parses the body of `POST /v1/collect`. An invalid event does not affect the others, even if it is not JSON.
-pub(crate) fn from_json(body: &str) -> Result<Post<'_>, PostError> {
+pub(crate) fn from_body(body: &[u8]) -> Result<Post<'_>, PostError> {
+    strict::parse(body).map_or_else(|| from_json(&readable(body)), Ok)
+}
+
+/// Parses a post in any accepted form, element by element.
+fn from_json<'a>(body: &str) -> Result<Post<'a>, PostError> {
     let Some(post) = JsonPost::of_post(body, EdgeConfig::MAX_EVENTS) else {
         let fields = json::fields(body, "an object").map_err(PostError::NoPost)?;
         let has_events = fields.contains_key("events");
@@ -110,7 +120,8 @@ pub(crate) fn from_json(body: &str) -> Result<Post<'_>, PostError> {
         count if count > EdgeConfig::MAX_EVENTS => return Err(PostError::TooMany(count)),
         _ => {}
     }
-    let parse = |text| posted(text, clock).map_err(|message| UnreadableEvent { text, message });
+    let parse =
+        |text| posted(text, clock).map_err(|message| UnreadableEvent { text: text.to_owned(), message });
     let events = elements.into_iter().map(parse).collect();
     Ok(Post { site: site.into(), sent_ms: clock.sent_ms(), id: id.map(Cow::Owned), events })
 }
@@ -128,7 +139,7 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             url: json.url.into(),
             time_ms: json.time_ms,
             visitor: json.visitor.into(),
-            dimensions: json.dimensions,
+            dimensions: json.dimensions.into_iter().map(|(name, text)| (name.into(), text.into())).collect(),
             values: json.values,
             properties: json.properties.to_owned().into(),
         })
@@ -151,7 +162,7 @@ pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'
             "referrer" => posted.referrer = value,
             "visitor" => posted.visitor = value,
             name => match name.split_once('.') {
-                Some(("d", name)) => _ = posted.dimensions.insert(name.to_owned(), value.into_owned()),
+                Some(("d", name)) => _ = posted.dimensions.insert(name.to_owned().into(), value),
                 Some(("v", short)) => {
                     // A query string has no other form for numbers, so a point is always that of a decimal.
                     let number = value.parse().map(Value::Number);
@@ -168,7 +179,7 @@ pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'
     if posted.url.is_empty() {
         posted.url = Cow::Borrowed(referer.unwrap_or_default());
     }
-    let unreadable = wrong.map(|message| UnreadableEvent { text: query, message });
+    let unreadable = wrong.map(|message| UnreadableEvent { text: query.to_owned(), message });
     post.events = vec![unreadable.map_or(Ok(posted), Err)];
     post
 }
@@ -192,7 +203,7 @@ mod tests {
         assert_eq!((&*posted.kind, &*posted.url, &*posted.referrer), ("share", "/é", "https://x.example/"));
         assert_eq!(posted.time_ms, Some(1_431_857_100_000));
         assert_eq!((&*posted.visitor, &*posted.user_agent, &*posted.address), ("v", "u", "1.2.3.4"));
-        assert_eq!(posted.dimensions, [("section".to_owned(), "news".to_owned())].into());
+        assert_eq!(posted.dimensions, [("section".into(), "news".into())].into());
         assert_eq!(posted.values, [("load_ms".to_owned(), 12)].into());
         assert_eq!(posted.properties, "[1.0]");
     }
@@ -267,13 +278,13 @@ mod tests {
         assert_eq!(post.events[0].as_ref().unwrap().url, "https://a.example/p");
         let text = "site=a.example&v.load_ms=soon";
         let message = r#"v.load_ms is "soon": give a number"#.to_owned();
-        assert_eq!(from_query(text, None).events, [Err(UnreadableEvent { text, message })]);
+        assert_eq!(from_query(text, None).events, [Err(UnreadableEvent { text: text.to_owned(), message })]);
     }
 
     proptest! {
         #[test]
         fn any_bytes_are_parsed_or_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = from_json(&json::utf8(&bytes));
+            let _ = from_body(&bytes);
         }
 
         #[test]

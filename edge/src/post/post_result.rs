@@ -30,21 +30,21 @@ const MAX_IGNORED_NAMES: usize = 16;
 
 /// Elements of a post, as the edge has judged them.
 #[derive(Default)]
-pub(crate) struct JudgedPost<'a> {
+pub(crate) struct JudgedPost {
     pub(crate) result: PostResult,
     /// Rejected events are among them, so that receipts list them.
     pub(crate) events: Vec<v1::Event>,
     /// By event.
     pub(crate) visits: Vec<VisitOf>,
     /// Rejected elements with their positions.
-    pub(crate) refused: Vec<(u32, RefusedElement<'a>)>,
+    pub(crate) refused: Vec<(u32, RefusedElement)>,
     /// Name of the bot that sent the post.
     pub(crate) bot: Option<&'static str>,
 }
 
-impl<'a> JudgedPost<'a> {
+impl JudgedPost {
     pub(crate) fn new(
-        posted: Vec<Result<PostedEvent<'_>, UnreadableEvent<'a>>>,
+        posted: Vec<Result<PostedEvent<'_>, UnreadableEvent>>,
         context: &RequestContext<'_>,
         builder: &EventBuilder,
         schema: Option<&Schema>,
@@ -124,6 +124,9 @@ impl PostResult {
 
 /// Adds a header with some of the ignored names, for developers who look at the reply.
 pub(crate) fn name_ignored(ignored: &BTreeSet<String>, mut reply: Response) -> Response {
+    if ignored.is_empty() {
+        return reply;
+    }
     let names: Vec<&str> = ignored.iter().take(MAX_IGNORED_NAMES).map(String::as_str).collect();
     if let Ok(names) = HeaderValue::from_str(&names.join(", "))
         && !names.is_empty()
@@ -140,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_reply_names_what_the_schema_lacks() {
-        let names = ["desk", " Über ", "section", "device"].map(|name| (name.to_owned(), "x".to_owned()));
+        let names = ["desk", " Über ", "section", "device"].map(|name| (name.into(), "x".into()));
         let values = [("price".to_owned(), 1), ("load_ms".to_owned(), 5)].into();
         let event = PostedEvent { dimensions: names.into(), values, ..PostedEvent::default() };
         let mut result = PostResult::default();

@@ -22,11 +22,11 @@ pub(crate) struct RefusedEvents {
     next_post: AtomicU64,
 }
 
-pub(crate) enum RefusedElement<'a> {
+pub(crate) enum RefusedElement {
     /// Event that was built from the post, encoded.
     Event(Reason, Vec<u8>),
     /// JSON that is not an event, with the error.
-    Unreadable(&'a str, String),
+    Unreadable(String, String),
 }
 
 impl RefusedEvents {
@@ -51,7 +51,7 @@ impl RefusedEvents {
     }
 
     /// Copies refused elements of a post, each with its position.
-    pub(crate) fn add(&self, site: &str, elements: Vec<(u32, RefusedElement<'_>)>, now: EventTime) {
+    pub(crate) fn add(&self, site: &str, elements: Vec<(u32, RefusedElement)>, now: EventTime) {
         if elements.is_empty() {
             return;
         }

@@ -16,7 +16,8 @@ const MAX_PROPERTIES: usize = 16;
 const MAX_ENGAGED: Duration = Duration::from_secs(30 * 86_400);
 
 pub(super) fn parse_json(body: &[u8]) -> Result<Value, String> {
-    serde_json::from_str(&crate::api::json::readable(body))
+    serde_json::from_slice(body)
+        .or_else(|_| serde_json::from_str(&crate::api::json::readable(body)))
         .map_err(|error| format!("the body is not valid JSON: {error}"))
 }
 
@@ -93,14 +94,14 @@ pub(super) fn add_properties(event: &mut PostedEvent<'_>, properties: &Map<Strin
     let texts = properties.iter().filter_map(|(name, value)| Some((name, scalar(value)?)));
     let texts = texts.filter(|(name, value)| !name.is_empty() && !value.is_empty());
     for (name, value) in texts.take(MAX_PROPERTIES) {
-        event.dimensions.entry(name.clone()).or_insert(value);
+        event.dimensions.entry(name.clone().into()).or_insert(value.into());
     }
 }
 
 /// Adds a dimension, unless it is empty.
 pub(super) fn add_dimension(event: &mut PostedEvent<'_>, name: &str, value: String) {
     if !value.is_empty() {
-        event.dimensions.insert(name.to_owned(), value);
+        event.dimensions.insert(name.to_owned().into(), value.into());
     }
 }
 

@@ -213,7 +213,7 @@ async fn accept(
     (method, uri, headers): (Method, Uri, HeaderMap),
     body: RequestBody,
 ) -> Response {
-    let address = app.address(peer, &headers);
+    let address = app.address(peer.as_deref(), &headers);
     let received = match app.receive(body).await {
         Ok(received) => received,
         Err(refusal) => return with_credentials(app.allowing(app.refuse(refusal), &headers)),
@@ -312,7 +312,7 @@ async fn take(
             let has_content = post.id.is_none() && !request.body.is_empty();
             let content =
                 if has_content { [post.site.as_bytes(), b"\n", request.body].concat() } else { Vec::new() };
-            app.take(post, address, headers, content.into()).await
+            app.take(post, address, headers, content.into())?.stored().await
         };
         (events, taken.await)
     });

@@ -288,7 +288,7 @@ fn described(event: Result<TrackedEvent, String>) -> String {
         add(&name, value.to_string());
     }
     for (name, value) in event.dimensions {
-        add(&name, value);
+        add(&name, value.into_owned());
     }
     text
 }

@@ -1,0 +1,172 @@
+//! Acceptance of a parsed post, in any format.
+//!
+//! Owns: the order of its steps: retries, rates, events, visits, the queue; and undoing them if the events are not stored.
+//! Does not own: the steps themselves, replies (`collect`, `http`, `trackers`).
+//!
+//! All steps run before the only wait, so a waiting post needs nothing of its request.
+
+use crate::api::http::AppState;
+use crate::api::refusal::{self, RefusalReason};
+use crate::event::RequestContext;
+use crate::intake::{Confirmation, IntakeRules, TakeError};
+use crate::post::post_result::{JudgedPost, PostResult};
+use crate::post::refused_events::RefusedElement;
+use crate::post::retries::{Arrival, Attempt, Earlier, PostKey};
+use crate::post::{Post, PostedEvent, UnreadableEvent};
+use axum::http::header::USER_AGENT;
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use bytes::Bytes;
+use std::net::IpAddr;
+use tidemark_model::data::enrich::ClientHints;
+use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::post::recent::PostHash;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::data::visits::VisitChange;
+use tidemark_server::http_error::ApiError;
+use tokio::time::Instant;
+
+const BRANDS: HeaderName = HeaderName::from_static("sec-ch-ua");
+const PLATFORM: HeaderName = HeaderName::from_static("sec-ch-ua-platform");
+
+/// Post whose result holds as soon as its events are stored.
+#[must_use]
+pub(crate) struct TakenPost<'a> {
+    result: PostResult,
+    /// `None` if the post is ignored, or has counted before.
+    queued: Option<Box<QueuedEvents<'a>>>,
+}
+
+struct QueuedEvents<'a> {
+    app: &'a AppState,
+    site: &'a str,
+    now: EventTime,
+    started: Instant,
+    confirmation: Confirmation,
+    attempt: Attempt<'a>,
+    changes: Vec<VisitChange>,
+    refused: Vec<(u32, RefusedElement)>,
+}
+
+impl TakenPost<'_> {
+    /// Waits until the events are stored.
+    pub(crate) async fn stored(self) -> Result<PostResult, ApiError> {
+        let Some(queued) = self.queued else { return Ok(self.result) };
+        let app = queued.app;
+        if let Err(error) = queued.confirmation.stored().await {
+            return Err(app.not_stored(error, queued.changes));
+        }
+        app.refused.add(queued.site, queued.refused, queued.now);
+        app.metrics.events_taken.add(self.result.accepted as u64);
+        app.metrics.safe_seconds.observe(queued.started.elapsed());
+        queued.attempt.succeed();
+        Ok(self.result)
+    }
+}
+
+impl AppState {
+    /// Accepts a post, unless it is a retry of one that counts. A post without an id is recognised by `content`, if there is any.
+    pub(crate) fn take(
+        &self,
+        post: Post<'_>,
+        address: IpAddr,
+        headers: &HeaderMap,
+        content: Bytes,
+    ) -> Result<TakenPost<'_>, ApiError> {
+        let Post { site, sent_ms, id, events } = post;
+        if self.is_not_tracked(headers) {
+            return Ok(self.ignore(RefusalReason::DO_NOT_TRACK, PostResult::default()));
+        }
+        let site = self.site(&site)?;
+        let agent = headers.get(USER_AGENT).map_or(&b""[..], HeaderValue::as_bytes);
+        let hints = ClientHints { brands: hint(headers, &BRANDS), platform: hint(headers, &PLATFORM) };
+        let now = self.clock.now();
+        let rules = self.intake.rules();
+        // Without the rules of nodes, the events are not accepted anyway.
+        let times = rules.status.clone().unwrap_or_else(|_| TimeRules::of_producers());
+        let context = RequestContext { site, address, agent, hints, sent_ms, now, times, is_retry: false };
+        let key = post_key(id.as_deref(), content, &context);
+        // An early return drops `counted` first, so that the attempt knows that it has failed.
+        let (attempt, counted) = match self.retries.begin(key, Arrival { now, times }) {
+            Ok(begun) => begun,
+            Err(Earlier::Counted(Arrival { now, times })) => {
+                let first = RequestContext { now, times, is_retry: true, ..context };
+                let judged = JudgedPost::new(events, &first, &self.builder, rules.schema.as_deref())?;
+                return Ok(self.ignore(RefusalReason::REPEATED, judged.result));
+            }
+            Err(Earlier::InProgress) => return Err(self.in_progress()),
+        };
+        let started = Instant::now();
+        let JudgedPost { result, mut events, visits, refused, .. } = self.admit(events, &context, &rules)?;
+        let changes = self.visits.place(&mut events, &visits, now);
+        let confirmation = match self.intake.take(events, &rules, started, counted) {
+            Ok(confirmation) => confirmation,
+            Err(error) => return Err(self.not_stored(error, changes)),
+        };
+        let queued = QueuedEvents { app: self, site, now, started, confirmation, attempt, changes, refused };
+        Ok(TakenPost { result, queued: Some(Box::new(queued)) })
+    }
+
+    /// Checks the site and the rates, and builds the events.
+    fn admit(
+        &self,
+        posted: Vec<Result<PostedEvent<'_>, UnreadableEvent>>,
+        context: &RequestContext<'_>,
+        rules: &IntakeRules,
+    ) -> Result<JudgedPost, ApiError> {
+        rules.check_deliverable(context.site)?;
+        self.admit_address(context.address, posted.len())?;
+        let site_rate = self.site_rates.take(context.site, posted.len() as f64, context.now);
+        site_rate.map_err(|after| refusal::over_rate(RefusalReason::SITE_RATE, "site", after))?;
+        let mut judged = JudgedPost::new(posted, context, &self.builder, rules.schema.as_deref())?;
+        for (_, element) in &judged.refused {
+            if matches!(element, RefusedElement::Unreadable(..)) {
+                self.metrics.events_unreadable.inc();
+            }
+        }
+        // Copies go to the first nodes only.
+        judged.refused.retain(|_| !rules.foreign.is_bound(context.site));
+        if let Some(name) = judged.bot {
+            self.warnings.bot(name);
+        }
+        Ok(judged)
+    }
+
+    fn ignore(&self, reason: RefusalReason, result: PostResult) -> TakenPost<'_> {
+        self.metrics.requests_refused.with([reason.name]).inc();
+        TakenPost { result, queued: None }
+    }
+
+    /// Refuses a retry while the outcome of the first attempt is unknown, which may wait for a full spool.
+    fn in_progress(&self) -> ApiError {
+        match self.intake.check() {
+            Ok(_) => refusal::unavailable("an equal post is still in progress: post again in a moment"),
+            Err(error) => refusal::unavailable(error),
+        }
+    }
+
+    fn not_stored(&self, error: TakeError, changes: Vec<VisitChange>) -> ApiError {
+        // The sender posts the same events again.
+        self.visits.undo(changes);
+        match error {
+            TakeError::Lost(_) => RefusalReason::LOST.refuse(error),
+            TakeError::Busy | TakeError::Full(_) | TakeError::NotReady | TakeError::Late(_) => {
+                refusal::unavailable(error)
+            }
+        }
+    }
+}
+
+fn post_key(id: Option<&str>, content: Bytes, context: &RequestContext<'_>) -> PostKey {
+    let RequestContext { site, address, agent, .. } = context;
+    match id {
+        Some(id) => PostKey::Id(PostHash::of_key(site.as_bytes(), id.as_bytes())),
+        None if content.is_empty() => PostKey::None,
+        None => {
+            PostKey::Content { sender: [format!("{address} ").as_bytes(), agent].concat(), body: content }
+        }
+    }
+}
+
+fn hint<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}

@@ -1,0 +1,113 @@
+//! The collector: posts of the tracker and of servers.
+//!
+//! Owns: the way from a request to its reply.
+//! Does not own: parsing (`post`), accepting the post (`accept`).
+//!
+//! These posts are nearly all requests of an edge, so a listening port passes them here without the router.
+
+use crate::api::accept::TakenPost;
+use crate::api::http::{AppState, allow_origin, text};
+use crate::api::refusal;
+use crate::post;
+use crate::post::post_result::{PostResult, name_ignored};
+use axum::extract::{Request, State};
+use axum::http::header::ORIGIN;
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use serde_json::json;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tidemark_model::data::post::recent::idempotency_key;
+use tidemark_server::http_error::ApiError;
+use tidemark_server::net::listener::Shortcut;
+use tidemark_server::net::maybe_tls_stream::PeerInfo;
+use tidemark_server::request_body::RequestBody;
+use tidemark_server::telemetry::{RouteTelemetry, ServerKind, Telemetry};
+
+pub(super) const PATHS: [&str; 2] = ["/v1/collect", "/e"];
+/// Header that identifies a post, like its `id`.
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+/// Answers a post that came through the router, as those of a port in memory do.
+pub(super) async fn post(State(app): State<Arc<AppState>>, request: Request) -> Response {
+    let peer = request.extensions().get().copied();
+    answer(&app, Box::new(request), peer).await
+}
+
+pub(crate) fn shortcuts(app: &Arc<AppState>, telemetry: &Telemetry) -> Vec<Shortcut> {
+    let mut shortcuts = Vec::new();
+    for path in PATHS {
+        let telemetry = telemetry.route(ServerKind::edge, path, StatusCode::NO_CONTENT);
+        let route = Arc::new(DirectRoute { app: Arc::clone(app), telemetry });
+        shortcuts.push(Shortcut {
+            path,
+            handler: Box::new(move |request, peer| {
+                Box::pin(Arc::clone(&route).answer(Box::new(request), peer))
+            }),
+        });
+    }
+    shortcuts
+}
+
+struct DirectRoute {
+    app: Arc<AppState>,
+    telemetry: RouteTelemetry,
+}
+
+impl DirectRoute {
+    async fn answer(self: Arc<Self>, request: Box<Request>, peer: PeerInfo) -> Response {
+        self.telemetry.observe(request, |request| answer(&self.app, request, Some(peer))).await
+    }
+}
+
+async fn answer(app: &AppState, request: Box<Request>, peer: Option<PeerInfo>) -> Response {
+    let origin = app.allowed_origin(request.headers());
+    // The request and the state of reading it are freed before the wait, so the next request finds their memory in the cache.
+    let taken = Box::pin(receive(app, request, peer)).await;
+    let result = match taken {
+        Ok(post) => post.stored().await,
+        Err(refusal) => Err(refusal),
+    };
+    allow_origin(result.map_or_else(|refusal| app.refuse(refusal), confirm), origin)
+}
+
+async fn receive(
+    app: &AppState,
+    mut request: Box<Request>,
+    peer: Option<PeerInfo>,
+) -> Result<TakenPost<'_>, ApiError> {
+    let body = std::mem::take(request.body_mut());
+    let headers = request.headers();
+    let address = app.address(peer.as_ref(), headers);
+    // A client over its rate is refused before its body is read.
+    app.admit_address(address, 0)?;
+    let body = app.read(RequestBody::new(headers, body)).await?;
+    take(app, &body, address, headers)
+}
+
+fn take<'a>(
+    app: &'a AppState,
+    body: &Bytes,
+    address: IpAddr,
+    headers: &HeaderMap,
+) -> Result<TakenPost<'a>, ApiError> {
+    let mut post =
+        post::from_body(body).map_err(|error| app.copied(body, headers, refusal::malformed(error)))?;
+    app.origin_may(&post.site, text(headers, &ORIGIN))
+        .map_err(|refusal| app.copied(body, headers, refusal))?;
+    if post.id.is_none() {
+        let key = headers.get(IDEMPOTENCY_KEY).map(|header| idempotency_key(header.as_bytes()));
+        post.id = key.filter(|key| !key.is_empty()).map(String::from_utf8_lossy);
+    }
+    app.take(post, address, headers, body.clone())
+}
+
+fn confirm(result: PostResult) -> Response {
+    let reply = if result.rejected.is_empty() {
+        StatusCode::NO_CONTENT.into_response()
+    } else {
+        axum::Json(json!({ "accepted": result.accepted, "rejected": result.rejected })).into_response()
+    };
+    name_ignored(&result.ignored, reply)
+}

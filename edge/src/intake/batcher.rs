@@ -1,0 +1,231 @@
+//! Task that sends the events of many requests as one batch.
+//!
+//! Owns: the producer, the size and time of batches, and publishing the rules.
+//! Does not own: replies (`waiter`).
+//!
+//! Only the first request of a batch and large ones wake the task. It collects the others when the batch is due.
+
+use super::{IncomingEvents, IntakeParts, IntakeRules, PeriodicWork, TakeError, waiter};
+use crate::config::EdgeConfig;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_client::Producer;
+use tidemark_model::data::block::MAX_BLOCK_EVENTS;
+use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::time::EventTime;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+
+/// Size at which a batch is sent before its time.
+const BATCH_BYTES: usize = 1 << 20;
+/// Pause before a batch is sent again that the producer had no space for.
+const RETRY_AFTER: Duration = Duration::from_millis(20);
+/// Limit for undelivered blocks on disk, even if the disk has space. The blocks of an edge are small, and each has an entry in memory: a
+/// million entries take a few hundred megabytes.
+const MAX_SPOOLED_BLOCKS: u64 = 1_000_000;
+/// Interval between updates of metrics and checks for a new day.
+const TICK: Duration = Duration::from_secs(1);
+/// Time limit for the last acknowledgements at the end. Unacknowledged events stay on disk.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) struct EventBatcher {
+    producer: Producer,
+    /// Reason for which the producer can neither deliver events nor write them to disk.
+    blocked_by: watch::Receiver<Option<Arc<str>>>,
+    work: IntakeParts,
+    age: Duration,
+    /// Unsent requests, oldest first.
+    requests: VecDeque<IncomingEvents>,
+    /// Time of the next attempt, if the producer had no space.
+    retry_at: Option<Instant>,
+    /// Tasks that wait until a batch is stored. Their number is limited by the blocks in memory.
+    notifying: JoinSet<()>,
+    forget: PeriodicWork,
+    rules: watch::Sender<Arc<IntakeRules>>,
+    /// Oldest accepted time of an event, as a node reported it last, and the rules that follow from it.
+    accepted_since: Option<EventTime>,
+    times: TimeRules,
+}
+
+#[derive(Default)]
+struct BatchSize {
+    requests: usize,
+    events: usize,
+    bytes: usize,
+}
+
+impl BatchSize {
+    /// Returns true if the batch takes no further post, which has up to one mark of a visit per event.
+    fn is_full(&self) -> bool {
+        self.bytes >= BATCH_BYTES || self.events + 2 * EdgeConfig::MAX_EVENTS > MAX_BLOCK_EVENTS
+    }
+}
+
+impl EventBatcher {
+    pub(super) fn new(
+        producer: Producer,
+        work: IntakeParts,
+        age: Duration,
+        forget: PeriodicWork,
+        rules: watch::Sender<Arc<IntakeRules>>,
+    ) -> Self {
+        Self {
+            blocked_by: producer.blocked_by(),
+            producer,
+            work,
+            age,
+            requests: VecDeque::new(),
+            retry_at: None,
+            notifying: JoinSet::new(),
+            forget,
+            rules,
+            accepted_since: None,
+            times: TimeRules::of_producers(),
+        }
+    }
+
+    /// Runs until no request can add events. Then it stores the remaining ones.
+    pub(super) async fn run(
+        mut self,
+        mut arrivals: mpsc::UnboundedReceiver<IncomingEvents>,
+        large_arrival: &Notify,
+    ) {
+        self.update_status();
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let due = self.due();
+            tokio::select! {
+                biased;
+                Ok(()) = self.blocked_by.changed() => self.update_status(),
+                _ = ticks.tick() => self.tick().await,
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+                first = arrivals.recv(), if due.is_none() => self.requests.extend(first),
+                () = large_arrival.notified() => {}
+            }
+            let is_last_round = arrivals.is_closed();
+            while let Ok(request) = arrivals.try_recv() {
+                self.requests.push_back(request);
+            }
+            if is_last_round {
+                return self.close().await;
+            }
+            if self.due().is_some_and(|due| due <= Instant::now()) {
+                self.send();
+            }
+            while self.notifying.try_join_next().is_some() {}
+        }
+    }
+
+    /// Returns the time at which the next batch is sent; `None` without requests.
+    fn due(&self) -> Option<Instant> {
+        let oldest = self.requests.front()?.waiter.arrived;
+        let wait = if self.next_batch().is_full() { Duration::ZERO } else { self.age };
+        Some(self.retry_at.unwrap_or(oldest + wait))
+    }
+
+    fn next_batch(&self) -> BatchSize {
+        let mut size = BatchSize::default();
+        for request in &self.requests {
+            if size.is_full() {
+                break;
+            }
+            size.requests += 1;
+            size.events += request.events.len();
+            size.bytes += request.bytes;
+        }
+        size
+    }
+
+    /// Sends the next batch. Returns false if the producer has no space, so that the batch waits.
+    fn send(&mut self) -> bool {
+        let size = self.next_batch();
+        let mut counts = Vec::with_capacity(size.requests);
+        let mut events = Vec::with_capacity(size.events);
+        for request in self.requests.range_mut(..size.requests) {
+            counts.push(request.events.len());
+            events.append(&mut request.events);
+        }
+        match self.producer.try_send(events, self.work.clock.now()) {
+            Ok(mut ticket) => {
+                let waiters = self.requests.drain(..size.requests).map(|request| request.waiter).collect();
+                let stored =
+                    async move { ticket.safe().await.map_err(|why| TakeError::Lost(why.to_string())) };
+                self.notifying.spawn(waiter::answer(waiters, stored, self.rules.subscribe()));
+                self.retry_at = None;
+                true
+            }
+            Err(error) => {
+                let mut events = error.into_events().into_iter();
+                for (request, count) in self.requests.iter_mut().zip(counts) {
+                    request.events.extend(events.by_ref().take(count));
+                }
+                self.drop_ended_requests();
+                self.retry_at = (!self.requests.is_empty()).then(|| Instant::now() + RETRY_AFTER);
+                false
+            }
+        }
+    }
+
+    /// Drops the events of requests that are late or have ended. Their clients retry.
+    fn drop_ended_requests(&mut self) {
+        let rules = self.rules.borrow();
+        self.requests.retain_mut(|request| {
+            request.waiter.reply_if_late(&rules);
+            request.waiter.is_waiting()
+        });
+    }
+
+    async fn tick(&mut self) {
+        (self.forget)();
+        if let Err(error) = self.producer.settle_ready().await {
+            tracing::error!(%error, "some events of this edge do not count");
+        }
+        self.update_status();
+        self.work.metrics.show_totals(self.producer.totals());
+        self.work.metrics.show_copies(self.producer.copies());
+    }
+
+    /// Tells requests which events are accepted, and logs when the spool becomes full.
+    fn update_status(&mut self) {
+        let has_too_many_blocks = self.producer.totals().spooled_blocks >= MAX_SPOOLED_BLOCKS;
+        let too_many_blocks = || Arc::from(format!("the spool is full ({MAX_SPOOLED_BLOCKS} blocks)"));
+        let blocked_by = self.blocked_by.borrow_and_update().clone();
+        let full = blocked_by.or_else(|| has_too_many_blocks.then(too_many_blocks));
+        let was_full = self.rules.borrow().full().is_some();
+        match &full {
+            Some(why) if !was_full => tracing::warn!(%why, "the edge accepts no events"),
+            None if was_full => tracing::info!("the edge accepts events again"),
+            _ => {}
+        }
+        self.work.metrics.spool_full.set(full.is_some());
+        let accepted_since = self.producer.accepted_since();
+        if accepted_since != self.accepted_since {
+            self.accepted_since = accepted_since;
+            self.times.accept_late =
+                accepted_since.map_or(Duration::MAX, |since| self.work.clock.now().since(since));
+        }
+        self.rules.send_replace(Arc::new(IntakeRules {
+            status: full.map_or(Ok(self.times), |why| Err(TakeError::Full(why))),
+            schema: self.producer.schema(),
+            foreign: self.producer.foreign_sites(),
+            unreachable: self.producer.unreachable_sites(),
+            token_sites: self.producer.token_sites(),
+        }));
+    }
+
+    async fn close(mut self) {
+        while !self.requests.is_empty() && self.send() {}
+        let totals = self.producer.close(CLOSE_TIMEOUT).await;
+        self.work.metrics.show_totals(&totals);
+        // All blocks are on disk or acknowledged now, so these tasks end at once.
+        while self.notifying.join_next().await.is_some() {}
+        tracing::info!(
+            delivered = totals.accepted,
+            left_in_spool = totals.spooled,
+            "the edge has stopped accepting events"
+        );
+    }
+}

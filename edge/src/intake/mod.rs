@@ -1,0 +1,238 @@
+//! Intake of events.
+//!
+//! Owns: the queue of requests, its limit, and the start of the producer.
+//! Does not own: batches (`batcher`), blocks, disk and delivery (`tidemark_client`), replies (`http`).
+//!
+//! Invariants:
+//! * A request is confirmed only after its events are on disk, or acknowledged by nodes. A crash does not lose them.
+//! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`].
+
+mod batcher;
+mod rules;
+mod waiter;
+
+pub(crate) use rules::IntakeRules;
+
+use crate::config::EdgeConfig;
+use crate::event::visitor::Visitors;
+use crate::metrics::EdgeMetrics;
+use crate::post::retries::OutcomeSender;
+use crate::visits::Visits;
+use batcher::EventBatcher;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_client::{ClientError, Producer, ProducerConfig, ProducerParts, SpoolConfig};
+use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::time::Clock;
+use tidemark_proto::v1;
+use tidemark_server::net::link::Connect;
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use waiter::Waiter;
+
+/// Limit for accepted events that are not stored yet. Beyond it senders have to retry.
+const IN_FLIGHT_BYTES: usize = 64 << 20;
+/// Memory of an event besides its texts.
+const EVENT_OVERHEAD_BYTES: usize = 256;
+/// Size from which a request wakes the batcher, because a few hundred of them fill a batch before its time.
+const LARGE_REQUEST_BYTES: usize = 4 << 10;
+/// Time limit for storing the events of a request.
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause between attempts to reach a first node, which a new spool needs.
+const RECONNECT_AFTER: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TakeError {
+    /// Nothing was accepted. Retry later.
+    #[error("too many events are being stored: post again in a moment")]
+    Busy,
+    /// Nothing was accepted. Retry later. If the spool stays full, start the nodes or raise `--spool-limit`.
+    #[error("{0}, and no node acknowledges events: post again later")]
+    Full(Arc<str>),
+    /// Nothing was accepted: a new edge needs a node to learn the cluster's settings.
+    #[error("the edge has not reached a node yet: post again in a moment")]
+    NotReady,
+    /// The events may count or not. Retry with the same `id`, so that they count once.
+    #[error("{0}, and the events may not be stored: post again in a moment")]
+    Late(Arc<str>),
+    /// The events do not count.
+    #[error("the events are lost: {0}")]
+    Lost(String),
+}
+
+/// Events of one request.
+struct IncomingEvents {
+    events: Vec<v1::Event>,
+    bytes: usize,
+    waiter: Waiter,
+}
+
+/// Outcome of queued events. It arrives within [`STORE_TIMEOUT`].
+pub(crate) struct Confirmation(oneshot::Receiver<Result<(), TakeError>>);
+
+impl Confirmation {
+    /// Waits until the events are stored.
+    pub(crate) async fn stored(self) -> Result<(), TakeError> {
+        self.0.await.unwrap_or_else(|_| Err(TakeError::Late("the edge is stopping".into())))
+    }
+}
+
+/// Accepts events.
+pub(crate) struct Intake {
+    /// Bounded by `room`.
+    arrivals: mpsc::UnboundedSender<IncomingEvents>,
+    large_arrival: Arc<Notify>,
+    room: Arc<Semaphore>,
+    rules: watch::Receiver<Arc<IntakeRules>>,
+}
+
+pub(crate) struct IntakeParts {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) connect: Arc<dyn Connect>,
+    pub(crate) producer: ProducerId,
+    pub(crate) metrics: EdgeMetrics,
+}
+
+impl Intake {
+    /// Creates the intake and its task. The task runs until the intake is dropped. If it has not reached a node yet, it ends
+    /// at `shutdown`.
+    pub(crate) fn new(
+        config: &EdgeConfig,
+        work: IntakeParts,
+        forget: PeriodicWork,
+        shutdown: CancellationToken,
+    ) -> (Self, impl Future<Output = Result<(), ClientError>> + Send + use<>) {
+        let (arrivals, receiver) = mpsc::unbounded_channel();
+        let large_arrival = Arc::new(Notify::new());
+        let rules = watch::Sender::default();
+        let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
+        let intake =
+            Self { arrivals, large_arrival: Arc::clone(&large_arrival), room, rules: rules.subscribe() };
+        let producer_config = producer_config(config);
+        let age = config.batch_age.min(STORE_TIMEOUT);
+        let task = async move {
+            let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
+            let spooled = producer.found();
+            tracing::info!(
+                events = spooled.events,
+                blocks = spooled.blocks,
+                "the edge accepts events and sends its spool"
+            );
+            for damage in &spooled.damaged {
+                tracing::error!(?damage, "spool is damaged: some events are lost");
+            }
+            EventBatcher::new(producer, work, age, forget, rules).run(receiver, &large_arrival).await;
+            Ok(())
+        };
+        (intake, task)
+    }
+
+    pub(crate) fn rules(&self) -> Arc<IntakeRules> {
+        Arc::clone(&self.rules.borrow())
+    }
+
+    /// Returns the accepted times of events.
+    ///
+    /// # Errors
+    /// If no events are accepted.
+    pub(crate) fn check(&self) -> Result<TimeRules, TakeError> {
+        self.rules.borrow().status.clone()
+    }
+
+    /// Queues events, if there are any. `counted` receives their outcome, even if the confirmation fails or is dropped before.
+    pub(crate) fn take(
+        &self,
+        events: Vec<v1::Event>,
+        rules: &IntakeRules,
+        arrived: Instant,
+        counted: OutcomeSender,
+    ) -> Result<Confirmation, TakeError> {
+        let (reply, outcome) = oneshot::channel();
+        if events.is_empty() {
+            _ = reply.send(Ok(()));
+            return Ok(Confirmation(outcome));
+        }
+        rules.status.clone()?;
+        let bytes = events.iter().map(bytes_of).sum::<usize>().min(IN_FLIGHT_BYTES);
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let permit = Arc::clone(&self.room).try_acquire_many_owned(permits).map_err(|_| TakeError::Busy)?;
+        let waiter = Waiter { arrived, counted, permit, reply: Some(reply) };
+        self.arrivals.send(IncomingEvents { events, bytes, waiter }).map_err(|_| TakeError::Busy)?;
+        if bytes >= LARGE_REQUEST_BYTES {
+            self.large_arrival.notify_one();
+        }
+        Ok(Confirmation(outcome))
+    }
+}
+
+pub(crate) type PeriodicWork = Box<dyn Fn() + Send>;
+
+/// Returns the work that deletes the salt of a past day, and visits that have ended.
+pub(crate) fn forgetting(
+    visitors: Arc<Visitors>,
+    visits: Arc<Visits>,
+    clock: Arc<dyn Clock>,
+) -> PeriodicWork {
+    Box::new(move || {
+        let now = clock.now();
+        visitors.rotate(now);
+        visits.forget_ended(now);
+    })
+}
+
+fn bytes_of(event: &v1::Event) -> usize {
+    let texts = event.site.len() + event.url.len() + event.kind.len() + event.visitor.len();
+    let texts = texts + event.properties.len();
+    let dimensions: usize = event.dimensions.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
+    let values: usize = event.values.iter().map(|entry| entry.key.len() + 8).sum();
+    EVENT_OVERHEAD_BYTES + texts + dimensions + values
+}
+
+fn producer_config(config: &EdgeConfig) -> ProducerConfig {
+    let spool = SpoolConfig {
+        limit_bytes: config.spool_limit_bytes,
+        sync: config.sync,
+        // Every block is written at once: requests are answered when it is on disk, even if the cluster is unavailable.
+        spool_after: Duration::ZERO,
+        // The blocks are small.
+        window: 256,
+        ..SpoolConfig::new(config.spool.join("blocks"))
+    };
+    let (first, more) =
+        config.nodes.split_first().map_or((String::new(), &[][..]), |(first, more)| (first.clone(), more));
+    ProducerConfig {
+        more_addresses: more.to_vec(),
+        other_regions: config.other_regions.clone(),
+        keep_params: config.keep_params.clone(),
+        spool: Some(spool),
+        ..ProducerConfig::new(first)
+    }
+}
+
+/// Creates the producer as soon as a node answers, or if the spool knows the cluster from before. Returns `None` at `shutdown`.
+async fn begin(
+    config: &ProducerConfig,
+    work: &IntakeParts,
+    shutdown: &CancellationToken,
+) -> Result<Option<Producer>, ClientError> {
+    let mut is_logged = false;
+    loop {
+        let parts = ProducerParts { connect: Arc::clone(&work.connect), ..ProducerParts::of(work.producer) };
+        let connecting = Producer::connect_with(config.clone(), work.producer, parts);
+        let Some(connected) = shutdown.run_until_cancelled(connecting).await else { return Ok(None) };
+        match connected {
+            Ok(producer) => return Ok(Some(producer)),
+            Err(error @ (ClientError::Spool(_) | ClientError::Address { .. })) => return Err(error),
+            Err(error) => {
+                if !std::mem::replace(&mut is_logged, true) {
+                    tracing::warn!(%error, "new spool: waiting for a first node");
+                }
+            }
+        }
+        if shutdown.run_until_cancelled(sleep(RECONNECT_AFTER)).await.is_none() {
+            return Ok(None);
+        }
+    }
+}
