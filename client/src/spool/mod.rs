@@ -4,6 +4,7 @@
 //! Does not own: choosing the blocks to write and to send again (`scheduler`).
 
 pub(crate) mod sequence_file;
+mod store;
 
 use crate::config::SpoolConfig;
 use crate::delivery::block::BlockKey;
@@ -11,9 +12,10 @@ use crate::error::SpoolError;
 use sequence_file::{RESERVED_NUMBERS, SequenceFile};
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
+use store::BlockStore;
 use tidemark_journal::{AppendError, Damage, Entry, Full, Journal, JournalConfig};
 use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
@@ -22,6 +24,9 @@ use tidemark_proto::v1;
 /// one. That bounds the number of entries in which a block is searched.
 const BLOCKS_PER_BUCKET: u64 = 64;
 const BUCKETS: u64 = u32::MAX as u64 / tidemark_model::data::time::BUCKET_SECONDS as u64;
+/// Number of files that share the limit, unless they would be too small or too large.
+const FILES: u64 = 8;
+const MIN_FILE_BYTES: u64 = 64 << 10;
 
 /// Content of a spool when its producer started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +42,7 @@ pub struct SpoolRecovery {
 #[derive(Clone)]
 pub(crate) struct Spool {
     dir: PathBuf,
-    journal: Journal,
+    store: Arc<BlockStore>,
     producer: ProducerId,
     shards: ShardCount,
 }
@@ -84,7 +89,7 @@ impl Spool {
             sync: config.sync,
             limit_bytes: Some(limit),
             // The journal deletes a file once all its blocks are delivered. Small files free space in a small spool too.
-            segment_bytes: (limit / 8).clamp(64 << 10, 16 << 20),
+            segment_bytes: (limit / FILES).clamp(MIN_FILE_BYTES, 16 << 20),
             ..JournalConfig::new(dir.join("blocks"))
         };
         let (journal, recovered) = Journal::open(journal, shards)?;
@@ -111,7 +116,8 @@ impl Spool {
             recovery.events += u64::from(events);
             blocks.push((BlockKey { batch, shard: entry.id.shard.get(), seq: entry.id.seq }, events));
         }
-        let spool = Self { dir, journal, producer, shards };
+        let keeps_file = config.spool_after.is_zero() && limit >= FILES * MIN_FILE_BYTES;
+        let spool = Self { dir, store: BlockStore::new(journal, keeps_file), producer, shards };
         let reserved = spool.reserve(next_seq)?;
         Ok(OpenedSpool { spool, producer, next_seq, reserved, blocks, recovery })
     }
@@ -130,31 +136,28 @@ impl Spool {
             return done(Err(format!("invalid shard {}", block.shard)));
         };
         let id = BlockId { producer: self.producer, shard, seq: block.seq };
-        let callback =
-            move |outcome: Result<(), AppendError>| done(outcome.map_err(|error| describe(&error)));
-        self.journal.append(id, vec![bucket(id.seq)], block, Box::new(callback));
+        self.store.append(id, block, move |outcome| done(outcome.map_err(|error| describe(&error))));
     }
 
     /// Reads a block. Blocks the thread.
     pub(crate) fn read(&self, key: BlockKey) -> Result<v1::Block, String> {
         let shard = self.shard(key).ok_or("invalid shard")?;
-        let entries = self.journal.blocks_of(shard, bucket(key.seq));
+        let entries = self.store.journal.blocks_of(shard, bucket(key.seq));
         let entry =
             entries.iter().find(|entry| entry.id.seq == key.seq).ok_or("the block is not in the spool")?;
-        self.journal.read(entry).map_err(|error| error.to_string())
+        self.store.journal.read(entry).map_err(|error| error.to_string())
     }
 
     pub(crate) fn remove(&self, key: BlockKey) {
         if let Some(shard) = self.shard(key) {
-            let mut covered = Coverage::default();
-            covered.insert(self.producer, key.seq);
-            self.journal.trim(shard, bucket(key.seq), &covered);
+            self.store.remove(BlockId { producer: self.producer, shard, seq: key.seq });
         }
     }
 
     /// Unlocks the folder. Blocks the thread.
     pub(crate) fn close(&self) {
-        self.journal.close();
+        self.store.remove_lingering();
+        self.store.journal.close();
     }
 
     fn shard(&self, key: BlockKey) -> Option<ShardId> {
