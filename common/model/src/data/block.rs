@@ -5,6 +5,8 @@
 //!
 //! Invariant: a [`DecodedBlock`] holds only valid ids and positions, so code that counts it needs no further checks.
 
+mod columns_ref;
+
 use crate::data::canonical::{MAX_SITE_BYTES, MAX_URL_BYTES, is_same_site, site_spelling};
 use crate::data::dictionary::hash_text;
 use crate::data::event::{MAX_KIND_BYTES, MAX_VALUE};
@@ -15,7 +17,8 @@ use crate::data::time::{BucketStart, EventTime};
 use crate::data::visits::is_mark;
 use crate::data::wire::UintColumn;
 use bytes::Bytes;
-use prost::Message as _;
+pub(crate) use columns_ref::ColumnsRef;
+use columns_ref::NamedColumns;
 use std::collections::BTreeSet;
 use std::fmt;
 use tidemark_proto::v1;
@@ -27,6 +30,9 @@ pub const MAX_BLOCK_EVENTS: usize = 65_536;
 pub const MAX_BLOCK_COLUMNS: usize = 64;
 /// Longest name of a dimension or value, in bytes: also that of a schema. Events lose longer ones.
 pub const MAX_NAME_BYTES: usize = 64;
+
+/// Slots for the ids of sites whose spelling was checked.
+const CHECKED_SITES: usize = 128;
 
 /// First half of the ids of producers whose sequence numbers are hashes. A random id has it with a probability of 2^-64.
 const DERIVED: u64 = u64::from_be_bytes(*b"tidemark");
@@ -160,8 +166,6 @@ pub struct DecodedBlock {
     pub(crate) rejected: Vec<RejectedEvents>,
     is_reduced: bool,
     is_timed_by_receiver: bool,
-    /// Per event: milliseconds since the block's base time. A reused buffer.
-    offsets: Vec<u64>,
 }
 
 /// Distinct pair of site and URL in a block.
@@ -213,16 +217,18 @@ impl DecodedBlock {
         if len > MAX_BLOCK_EVENTS {
             return Err(BlockError::TooManyEvents(block.event_count));
         }
-        let columns =
-            v1::Columns::decode(block.columns.clone()).map_err(|_| BlockError::Malformed("columns"))?;
+        let mut columns = ColumnsRef::default();
+        columns.merge(&block.columns).ok_or(BlockError::Malformed("columns"))?;
         self.sealed_at_ms = block.sealed_at_ms;
         self.is_reduced = columns.is_reduced;
         self.is_timed_by_receiver = columns.is_timed_by_receiver;
         self.read_dictionary(&columns)?;
         self.read_pages(&columns, block.shard, shards)?;
         self.read_events(&columns, len)?;
-        self.properties.read(&columns, len).ok_or(BlockError::Malformed("properties"))?;
-        self.read_dimensions_and_values(columns.dimensions, columns.values, len)?;
+        self.properties
+            .read(columns.properties, columns.property_lengths, len)
+            .ok_or(BlockError::Malformed("properties"))?;
+        self.read_dimensions_and_values(&mut columns.dimensions, &mut columns.values, len)?;
         self.read_rejected(columns.rejected)
     }
 
@@ -373,60 +379,57 @@ impl DecodedBlock {
         EventTime::from_unix_ms(self.time_ms[at])
     }
 
-    fn read_dictionary(&mut self, columns: &v1::Columns) -> Result<(), BlockError> {
-        let error = BlockError::Malformed("dictionary");
-        let text = std::str::from_utf8(&columns.dictionary).map_err(|_| error.clone())?;
+    fn read_dictionary(&mut self, columns: &ColumnsRef<'_>) -> Result<(), BlockError> {
+        const ERROR: BlockError = BlockError::Malformed("dictionary");
+        let text = std::str::from_utf8(columns.dictionary).map_err(|_| ERROR)?;
         self.text.clear();
         self.text.push_str(text);
         self.ends.clear();
         self.text_hashes.clear();
         // The column of lengths defines the number of strings. A column of zeros means the empty string alone.
-        let lengths = read_lengths(&columns.dictionary_lengths).ok_or(error.clone())?;
+        let lengths = read_lengths(columns.dictionary_lengths).ok_or(ERROR)?;
         let mut end = 0_usize;
         for length in lengths {
             let start = end;
-            end = usize::try_from(length)
-                .ok()
-                .and_then(|length| start.checked_add(length))
-                .ok_or(error.clone())?;
-            let string = text.get(start..end).ok_or(error.clone())?;
+            end = usize::try_from(length).ok().and_then(|length| start.checked_add(length)).ok_or(ERROR)?;
+            let string = text.get(start..end).ok_or(ERROR)?;
             self.ends.push(end as u32);
             self.text_hashes.push(hash_text(string));
         }
         let first_is_empty = self.ends.first() == Some(&0);
-        (end == text.len() && first_is_empty).then_some(()).ok_or(error)
+        (end == text.len() && first_is_empty).then_some(()).ok_or(ERROR)
     }
 
     fn read_pages(
         &mut self,
-        columns: &v1::Columns,
+        columns: &ColumnsRef<'_>,
         shard: u32,
         shards: ShardCount,
     ) -> Result<(), BlockError> {
-        let error = BlockError::Malformed("pages");
-        let sites = read_lengths(&columns.page_site).ok_or(error.clone())?;
-        let urls = read_lengths(&columns.page_url).ok_or(error.clone())?;
+        const ERROR: BlockError = BlockError::Malformed("pages");
+        let sites = read_lengths(columns.page_site).ok_or(ERROR)?;
+        let urls = read_lengths(columns.page_url).ok_or(ERROR)?;
         self.pages.clear();
         if columns.page_site.is_empty() && columns.page_url.is_empty() {
             return Ok(());
         }
         if sites.len() != urls.len() {
-            return Err(error);
+            return Err(ERROR);
         }
-        // Blocks have few sites, so each is checked once.
-        let mut known_site = None;
-        for (site, url) in sites.into_iter().zip(urls) {
+        // Blocks have few sites, so most are checked once.
+        let mut checked_sites = [u32::MAX; CHECKED_SITES];
+        for (site, url) in sites.zip(urls) {
             let text_id = |id: u64| u32::try_from(id).ok().filter(|&id| (id as usize) < self.ends.len());
-            let site = text_id(site).ok_or(error.clone())?;
-            let url = text_id(url).ok_or(error.clone())?;
+            let site = text_id(site).ok_or(ERROR)?;
+            let url = text_id(url).ok_or(ERROR)?;
             let site_text = self.text(site);
             let url_text = self.text(url);
             let fits = |text: &str, max| (1..=max).contains(&text.len());
-            let canonical = || site_spelling(site_text).is_ok_and(|canonical| canonical == site_text);
-            if !fits(url_text, MAX_URL_BYTES) || (known_site != Some(site) && !canonical()) {
-                return Err(error);
+            let is_checked =
+                std::mem::replace(&mut checked_sites[site as usize % CHECKED_SITES], site) == site;
+            if !fits(url_text, MAX_URL_BYTES) || !(is_checked || is_spelling(site_text)) {
+                return Err(ERROR);
             }
-            known_site = Some(site);
             let hash = page_hash(site_text, url_text);
             let belongs = shards.shard_of(hash);
             if belongs.get() != shard {
@@ -439,13 +442,13 @@ impl DecodedBlock {
         Ok(())
     }
 
-    fn read_events(&mut self, columns: &v1::Columns, len: usize) -> Result<(), BlockError> {
+    fn read_events(&mut self, columns: &ColumnsRef<'_>, len: usize) -> Result<(), BlockError> {
         let texts = self.ends.len() as u32;
         let pages = self.pages.len() as u32;
-        column(&columns.page, len, "pages of events")?
+        column(columns.page, len, "pages of events")?
             .read_ids(len, pages, &mut self.page)
             .ok_or(BlockError::Malformed("pages of events"))?;
-        column(&columns.kind, len, "kinds")?
+        column(columns.kind, len, "kinds")?
             .read_ids(len, texts, &mut self.kind)
             .ok_or(BlockError::Malformed("kinds"))?;
         let is_kind = |kind: u32| (1..=MAX_KIND_BYTES).contains(&self.text(kind).len());
@@ -453,37 +456,35 @@ impl DecodedBlock {
         if !self.kind.chunk_by(|a, b| a == b).all(|run| is_kind(run[0])) {
             return Err(BlockError::Malformed("kinds"));
         }
-        column(&columns.visitor, len, "visitors")?.read_into(len, &mut self.visitor);
-        column(&columns.time, len, "times")?.read_into(len, &mut self.offsets);
-        let base = columns.base_time_ms;
-        self.time_ms.clear();
-        self.time_ms.extend(self.offsets.iter().map(|&offset| base.saturating_add_unsigned(offset)));
+        column(columns.visitor, len, "visitors")?.read_into(len, &mut self.visitor);
+        column(columns.time, len, "times")?
+            .read_as(len, &mut self.time_ms, |offset| columns.base_time_ms.saturating_add_unsigned(offset));
         Ok(())
     }
 
     fn read_dimensions_and_values(
         &mut self,
-        dimensions: Vec<v1::Column>,
-        values: Vec<v1::Column>,
+        dimensions: &mut NamedColumns<'_>,
+        values: &mut NamedColumns<'_>,
         len: usize,
     ) -> Result<(), BlockError> {
         if dimensions.len() > MAX_BLOCK_COLUMNS || values.len() > MAX_BLOCK_COLUMNS {
             return Err(BlockError::Malformed("number of dimensions and values"));
         }
-        let dimensions = usable_columns(dimensions);
-        let values = usable_columns(values);
+        remove_unusable(dimensions);
+        remove_unusable(values);
         let texts = self.ends.len() as u32;
         self.dimensions.resize_with(dimensions.len(), DimensionColumn::default);
         for (mine, wire) in self.dimensions.iter_mut().zip(dimensions) {
-            column(&wire.data, len, "dimensions")?
+            column(wire.data, len, "dimensions")?
                 .read_ids(len, texts, &mut mine.ids)
                 .ok_or(BlockError::Malformed("dimensions"))?;
-            mine.name = wire.name;
+            wire.copy_name(&mut mine.name);
         }
         self.values.resize_with(values.len(), ValueColumn::default);
         for (mine, wire) in self.values.iter_mut().zip(values) {
-            column(&wire.data, len, "values")?.read_into(len, &mut mine.plus_one);
-            mine.name = wire.name;
+            column(wire.data, len, "values")?.read_into(len, &mut mine.plus_one);
+            wire.copy_name(&mut mine.name);
         }
         let highest = self
             .values
@@ -516,37 +517,43 @@ impl DecodedBlock {
     }
 }
 
+/// Returns true if a site is written as [`site_spelling`] returns it.
+fn is_spelling(site: &str) -> bool {
+    let is_host_name = (1..=MAX_SITE_BYTES).contains(&site.len())
+        && site.bytes().fold(true, |all, byte| all & matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-'));
+    is_host_name || site_spelling(site).is_ok_and(|canonical| canonical == site)
+}
+
 /// Returns true if a value is larger than events may have. It is given plus one, as in blocks.
 pub(crate) fn is_too_large(plus_one: u64) -> bool {
     plus_one > MAX_VALUE as u64 + 1
 }
 
 /// Removes columns with a name that is too long, which earlier versions allowed, or with the name of an earlier one.
-fn usable_columns(mut columns: Vec<v1::Column>) -> Vec<v1::Column> {
+fn remove_unusable(columns: &mut NamedColumns<'_>) {
     columns.retain(|column| column.name.len() <= MAX_NAME_BYTES);
     for at in (1..columns.len()).rev() {
         if columns[..at].iter().any(|earlier| earlier.name == columns[at].name) {
             columns.remove(at);
         }
     }
-    columns
 }
 
-fn column(data: &Bytes, len: usize, what: &'static str) -> Result<UintColumn, BlockError> {
-    UintColumn::of(data.clone(), len).ok_or(BlockError::Malformed(what))
+fn column<'a>(data: &'a [u8], len: usize, what: &'static str) -> Result<UintColumn<&'a [u8]>, BlockError> {
+    UintColumn::of(data, len).ok_or(BlockError::Malformed(what))
 }
 
 /// Reads a column that contains its own number of entries: the first byte is their width.
-pub(crate) fn read_lengths(data: &Bytes) -> Option<Vec<u64>> {
-    let Some(&width) = data.first() else { return Some(Vec::new()) };
-    let data = data.slice(1..);
-    if !matches!(width, 1 | 2 | 4 | 8) {
+pub(crate) fn read_lengths(data: &[u8]) -> Option<impl ExactSizeIterator<Item = u64>> {
+    let (&width, data) = data.split_first().unwrap_or((&1, data));
+    if !matches!(width, 1 | 2 | 4 | 8) || !data.len().is_multiple_of(width.into()) {
         return None;
     }
-    let len = data.len() / usize::from(width);
-    let mut values = Vec::new();
-    UintColumn::of(data, len)?.read_into(len, &mut values);
-    Some(values)
+    Some(data.chunks_exact(width.into()).map(|entry| match *entry {
+        [byte] => byte.into(),
+        [low, high] => u16::from_le_bytes([low, high]).into(),
+        _ => entry.iter().rfold(0, |value, &byte| value << 8 | u64::from(byte)),
+    }))
 }
 
 /// Writes a column that contains its own number of entries.

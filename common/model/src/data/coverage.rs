@@ -74,6 +74,17 @@ impl Coverage {
         Self { producers: left.collect() }
     }
 
+    /// Removes the blocks of `other`. Unlike [`without`](Self::without), it does not visit the other producers.
+    pub fn subtract(&mut self, other: &Self) {
+        for (producer, theirs) in &other.producers {
+            let Some(mine) = self.producers.get_mut(producer) else { continue };
+            *mine = mine.without(theirs);
+            if mine.is_empty() {
+                self.producers.remove(producer);
+            }
+        }
+    }
+
     /// Returns the blocks that both cover.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
@@ -181,6 +192,9 @@ mod tests {
             union.merge(&theirs);
             prop_assert_eq!(&union, &coverage(&a.union(&b).copied().collect()));
             prop_assert_eq!(mine.without(&theirs), coverage(&a.difference(&b).copied().collect()));
+            let mut rest = mine.clone();
+            rest.subtract(&theirs);
+            prop_assert_eq!(rest, mine.without(&theirs));
             prop_assert_eq!(mine.intersection(&theirs), coverage(&a.intersection(&b).copied().collect()));
             prop_assert_eq!(Coverage::from_wire(&union.to_wire()), Some(union));
         }

@@ -3,9 +3,9 @@
 //! Owns: decoding an `Event` without copies, with the same result as a protobuf decoder, and removing white space around its names.
 //! Does not own: validation of the fields (`split`), including UTF-8.
 
-use crate::data::wire::take_varint;
+use crate::data::wire::{key, skip, take_bytes, take_varint};
 use bytes::Bytes;
-use prost::encoding::{DecodeContext, WireType, skip_field};
+use prost::encoding::WireType;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 
@@ -104,11 +104,6 @@ fn trimmed(text: &[u8]) -> &[u8] {
     std::str::from_utf8(text).map_or(text, |text| text.trim().as_bytes())
 }
 
-/// Returns the key that precedes an encoded field: its number and wire type.
-const fn key(field: u64, wire_type: WireType) -> u64 {
-    field << 3 | wire_type as u64
-}
-
 const SITE: u64 = key(1, WireType::LengthDelimited);
 const URL: u64 = key(2, WireType::LengthDelimited);
 const TIME_MS: u64 = key(3, WireType::Varint);
@@ -189,21 +184,6 @@ fn value(mut input: &[u8]) -> Option<(&[u8], i64)> {
         }
     }
     Some((trimmed(name), value))
-}
-
-#[inline]
-fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = usize::try_from(take_varint(input)?).ok()?;
-    let (bytes, rest) = input.split_at_checked(length)?;
-    *input = rest;
-    Some(bytes)
-}
-
-/// Skips a field with a number above `last_field`. A known number with another wire type is an error.
-fn skip(key: u64, last_field: u32, input: &mut &[u8]) -> Option<()> {
-    let field = u32::try_from(key).ok()? >> 3;
-    let wire_type = WireType::try_from(key & 7).ok()?;
-    (field > last_field).then(|| skip_field(wire_type, field, input, DecodeContext::default()).ok())?
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use crate::data::wire::{UintColumn, uint_column};
 use bytes::Bytes;
 use serde_json::Value;
-use tidemark_proto::v1::{Columns, IgnoredWhy};
+use tidemark_proto::v1::IgnoredWhy;
 
 /// Longest properties of an event, in bytes.
 pub const MAX_PROPERTIES_BYTES: usize = 4096;
@@ -54,15 +54,15 @@ impl PropertiesColumn {
     }
 
     /// Replaces the column by that of an encoded block of `len` events; `None` if it is malformed.
-    pub(crate) fn read(&mut self, columns: &Columns, len: usize) -> Option<()> {
+    pub(crate) fn read(&mut self, all: &[u8], encoded_lengths: &[u8], len: usize) -> Option<()> {
         self.text.clear();
         self.ends.clear();
-        if columns.properties.is_empty() && columns.property_lengths.is_empty() {
+        if all.is_empty() && encoded_lengths.is_empty() {
             return Some(());
         }
         let mut lengths = Vec::new();
-        UintColumn::of(columns.property_lengths.clone(), len)?.read_into(len, &mut lengths);
-        let mut rest = &columns.properties[..];
+        UintColumn::of(encoded_lengths, len)?.read_into(len, &mut lengths);
+        let mut rest = all;
         for (at, length) in lengths.into_iter().enumerate().filter(|&(_, length)| length > 0) {
             let (properties, others) = rest.split_at_checked(usize::try_from(length).ok()?)?;
             self.set(at, check(properties).ok()?);
@@ -107,10 +107,9 @@ mod tests {
             for (at, properties) in all.iter().enumerate() { column.set(at, properties); }
             let (properties, property_lengths) = column.to_wire(all.len());
             prop_assert_eq!(column.is_empty(), property_lengths.is_empty());
-            let columns = Columns { properties, property_lengths, ..Columns::default() };
             let mut column = PropertiesColumn::default();
             column.set(3, "\"of the previous block\"");
-            prop_assert_eq!(column.read(&columns, all.len()), Some(()));
+            prop_assert_eq!(column.read(&properties, &property_lengths, all.len()), Some(()));
             let texts: Vec<&str> = (0..all.len()).map(|at| column.get(at)).collect();
             prop_assert_eq!(texts, all);
         }
@@ -119,9 +118,8 @@ mod tests {
         fn arbitrary_bytes_are_a_column_or_malformed(
             properties in prop::collection::vec(0_u8..128, 0..9), lengths in prop::collection::vec(0_u8..9, 0..9), len in 0..9_usize,
         ) {
-            let columns = Columns { properties: properties.into(), property_lengths: lengths.into(), ..Columns::default() };
             let mut column = PropertiesColumn::default();
-            if column.read(&columns, len).is_some() {
+            if column.read(&properties, &lengths, len).is_some() {
                 prop_assert!((0..len).all(|at| column.get(at).is_empty() || check(column.get(at).as_bytes()).is_ok()));
             }
         }

@@ -25,6 +25,7 @@ use crate::data::time::{BucketStart, EventTime};
 #[allow(deprecated, reason = "its released path")]
 pub use crate::released::CommitOverlap;
 use scratch_pool::{ApplyScratch, BlockScratch};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -63,6 +64,21 @@ pub struct ApplyOutcome {
     pub rejected: BTreeMap<Reason, u32>,
     /// Dimensions and values that the schema lacks, with the number of events that count without them.
     pub ignored: BTreeMap<(IgnoredWhy, String), u32>,
+}
+
+impl ApplyOutcome {
+    /// Returns the outcome of a block that is certainly new, without counting it; `None` if the block is empty or has rejected events.
+    pub fn predict(block: &DecodedBlock, schema: &Schema) -> Option<Self> {
+        let all_count = (0..block.len()).all(|event| assign_bucket(block, event).is_ok());
+        if block.is_empty() || !all_count || !block.rejected.is_empty() {
+            return None;
+        }
+        let mut outcome = Self { buckets: block.buckets(), counted: block.len() as u32, ..Self::default() };
+        for missed in block.missed_columns(schema).into_iter().filter(|missed| !missed.events.is_empty()) {
+            outcome.ignored.insert((missed.why, missed.name.to_owned()), missed.events.len() as u32);
+        }
+        Some(outcome)
+    }
 }
 
 /// Origin of a block.
@@ -355,8 +371,10 @@ impl Shard {
         if !placed.is_sorted_by_key(|&(bucket, _)| bucket) {
             placed.sort_by_key(|&(bucket, _)| bucket);
         }
-        let mut starts: BTreeSet<BucketStart> = rejections.iter().map(|&(bucket, ..)| bucket).collect();
+        let mut starts: SmallVec<[BucketStart; 4]> = rejections.iter().map(|&(bucket, ..)| bucket).collect();
         starts.extend(placed.chunk_by(|a, b| a.0 == b.0).map(|chunk| chunk[0].0));
+        starts.sort_unstable();
+        starts.dedup();
 
         let missed_columns = block.missed_columns(&self.rules.schema);
         let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);

@@ -22,7 +22,7 @@ impl SiteEvents {
     pub fn of(block: &v1::Block) -> Option<Self> {
         let columns = v1::Columns::decode(block.columns.clone()).ok()?;
         let events = Some(block.event_count as usize).filter(|&events| events <= MAX_BLOCK_EVENTS)?;
-        let page_sites = read_lengths(&columns.page_site)?;
+        let page_sites: Vec<u64> = read_lengths(&columns.page_site)?.collect();
         let mut starts = vec![0_usize];
         for length in read_lengths(&columns.dictionary_lengths)? {
             let start = *starts.last()?;

@@ -7,13 +7,12 @@
 //! owners, journals and other regions count it as it is. Rejected events are listed at the seal time. In their own buckets, an event of 2028 would
 //! keep its part of the journal until 2028, and events of two thousand days would cause two thousand commits.
 
-use crate::data::block::{DecodedBlock, MAX_BLOCK_EVENTS};
+use crate::data::block::{ColumnsRef, DecodedBlock, MAX_BLOCK_EVENTS};
 use crate::data::event::TimeRules;
 use crate::data::sharding::ShardCount;
 use crate::data::slice::Slicer;
 use crate::data::time::{BucketStart, EventTime};
 use crate::data::wire::UintColumn;
-use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use tidemark_proto::v1;
@@ -96,26 +95,14 @@ pub(crate) struct TimeColumns {
     pub(crate) is_timed_by_receiver: bool,
 }
 
-/// Fields of `Columns` that are read. The others are skipped.
-#[derive(Clone, PartialEq, prost::Message)]
-struct WireColumns {
-    #[prost(int64, tag = "6")]
-    base_time_ms: i64,
-    #[prost(bytes = "bytes", tag = "7")]
-    time: Bytes,
-    #[prost(message, repeated, tag = "12")]
-    rejected: Vec<v1::Rejected>,
-    #[prost(bool, tag = "16")]
-    is_timed_by_receiver: bool,
-}
-
 impl TimeColumns {
     /// Reads them. Returns `None` if the block is malformed.
     pub(crate) fn of(block: &v1::Block) -> Option<Self> {
         let len = block.event_count as usize;
-        let columns = WireColumns::decode(block.columns.clone()).ok()?;
+        let mut columns = ColumnsRef::default();
+        columns.merge(&block.columns)?;
         let offsets = UintColumn::of(columns.time, len).filter(|_| len <= MAX_BLOCK_EVENTS)?;
-        let last_ms = columns.base_time_ms.saturating_add_unsigned(offsets.highest(len));
+        let last_ms = columns.base_time_ms.saturating_add_unsigned(offsets.highest());
         let range_ms = (len > 0).then_some((columns.base_time_ms, last_ms));
         Some(Self {
             range_ms,

@@ -1,22 +1,24 @@
 //! Encodings that blocks, partials and sketches share.
 //!
-//! Owns: columns of little-endian integers of one width, and varints.
+//! Owns: columns of little-endian integers of one width, varints, and the fields of protobuf messages.
 //! Does not own: the meaning of the numbers.
 
 use bytes::Bytes;
+use prost::encoding::{DecodeContext, WireType, skip_field};
+use std::ops::Deref;
 
 /// Column of unsigned integers of equal width: 0, 1, 2, 4 or 8 bytes each.
 ///
 /// A column of width 0 consists of zeros. The width is the length in bytes divided by the number of entries.
 #[derive(Clone, Debug)]
-pub(crate) struct UintColumn {
-    data: Bytes,
+pub(crate) struct UintColumn<D = Bytes> {
+    data: D,
     width: usize,
 }
 
-impl UintColumn {
+impl<D: Deref<Target = [u8]>> UintColumn<D> {
     /// Wraps the column of `len` entries in `data`; `None` if the length in bytes is invalid.
-    pub(crate) fn of(data: Bytes, len: usize) -> Option<Self> {
+    pub(crate) fn of(data: D, len: usize) -> Option<Self> {
         if data.is_empty() {
             return Some(Self { data, width: 0 });
         }
@@ -26,61 +28,36 @@ impl UintColumn {
 
     /// Replaces `out` by the `len` entries.
     pub(crate) fn read_into(&self, len: usize, out: &mut Vec<u64>) {
-        out.clear();
-        self.for_each(len, |value| out.push(value));
+        self.read_as(len, out, |value| value);
     }
 
     /// Replaces `out` by the `len` entries, as 32-bit ids.
     ///
     /// Returns `None` if an entry is not below `bound`.
     pub(crate) fn read_ids(&self, len: usize, bound: u32, out: &mut Vec<u32>) -> Option<()> {
+        self.read_as(len, out, |value| value as u32);
+        (len == 0 || self.highest() < u64::from(bound)).then_some(())
+    }
+
+    /// Replaces `out` by the `len` converted entries. There is one loop per width, so that each compiles to vector instructions.
+    pub(crate) fn read_as<T>(&self, len: usize, out: &mut Vec<T>, convert: impl Fn(u64) -> T) {
         out.clear();
-        let mut highest = 0;
-        self.for_each(len, |value| {
-            highest = highest.max(value);
-            out.push(value as u32);
-        });
-        (len == 0 || highest < u64::from(bound)).then_some(())
-    }
-
-    /// Returns the highest of `len` entries.
-    pub(crate) fn highest(&self, len: usize) -> u64 {
-        let mut highest = 0;
-        // A column of zeros has no bytes that would limit `len`.
-        if self.width > 0 {
-            self.for_each(len, |value| highest = highest.max(value));
-        }
-        highest
-    }
-
-    // There is one loop per width, so that each compiles to plain loads.
-    fn for_each(&self, len: usize, mut each: impl FnMut(u64)) {
         match self.width {
-            0 => {
-                for _ in 0..len {
-                    each(0);
-                }
-            }
-            1 => {
-                for &byte in &self.data {
-                    each(u64::from(byte));
-                }
-            }
-            2 => {
-                for bytes in chunks::<2>(&self.data) {
-                    each(u64::from(u16::from_le_bytes(bytes)));
-                }
-            }
-            4 => {
-                for bytes in chunks::<4>(&self.data) {
-                    each(u64::from(u32::from_le_bytes(bytes)));
-                }
-            }
-            _ => {
-                for bytes in chunks::<8>(&self.data) {
-                    each(u64::from_le_bytes(bytes));
-                }
-            }
+            0 => out.resize_with(len, || convert(0)),
+            1 => out.extend(self.data.iter().map(|&byte| convert(byte.into()))),
+            2 => out.extend(chunks(&self.data).map(|bytes| convert(u16::from_le_bytes(bytes).into()))),
+            4 => out.extend(chunks(&self.data).map(|bytes| convert(u32::from_le_bytes(bytes).into()))),
+            _ => out.extend(chunks(&self.data).map(|bytes| convert(u64::from_le_bytes(bytes)))),
+        }
+    }
+
+    /// Returns the highest entry, or 0 if there are none.
+    pub(crate) fn highest(&self) -> u64 {
+        match self.width {
+            0 | 1 => self.data.iter().copied().fold(0, u8::max).into(),
+            2 => chunks(&self.data).map(u16::from_le_bytes).fold(0, u16::max).into(),
+            4 => chunks(&self.data).map(u32::from_le_bytes).fold(0, u32::max).into(),
+            _ => chunks(&self.data).map(u64::from_le_bytes).fold(0, u64::max),
         }
     }
 }
@@ -138,6 +115,27 @@ pub(crate) fn take_varint(input: &mut &[u8]) -> Option<u64> {
     }
 }
 
+/// Returns the key that precedes an encoded field: its number and wire type.
+pub(crate) const fn key(field: u64, wire_type: WireType) -> u64 {
+    field << 3 | wire_type as u64
+}
+
+/// Reads a length-delimited field, and removes it from the input.
+#[inline]
+pub(crate) fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(take_varint(input)?).ok()?;
+    let (bytes, rest) = input.split_at_checked(length)?;
+    *input = rest;
+    Some(bytes)
+}
+
+/// Skips a field with a number above `last_field`. A known number with another wire type is an error.
+pub(crate) fn skip(key: u64, last_field: u32, input: &mut &[u8]) -> Option<()> {
+    let field = u32::try_from(key).ok()? >> 3;
+    let wire_type = WireType::try_from(key & 7).ok()?;
+    (field > last_field).then(|| skip_field(wire_type, field, input, DecodeContext::default()).ok())?
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,7 +151,7 @@ mod tests {
             let column = UintColumn::of(uint_column(&values), values.len()).unwrap();
             let mut decoded = Vec::new();
             column.read_into(values.len(), &mut decoded);
-            prop_assert_eq!(Some(column.highest(values.len())), values.iter().copied().max());
+            prop_assert_eq!(Some(column.highest()), values.iter().copied().max());
             prop_assert_eq!(decoded, values);
         }
     }

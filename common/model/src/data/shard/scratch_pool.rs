@@ -39,6 +39,14 @@ impl ScratchPool {
         Self { idle: Arc::default(), max_idle: threads }
     }
 
+    /// Lends buffers for decoding blocks.
+    pub fn with_decoder<T>(&self, decode: impl FnOnce(&mut DecodedBlock) -> T) -> T {
+        let mut scratch = self.take();
+        let result = decode(&mut scratch.decoded);
+        self.give_back(scratch);
+        result
+    }
+
     /// Takes the buffers that were given back last, because they are in the CPU caches. Never blocks: if another thread holds the lock, it returns new
     /// buffers.
     pub(super) fn take(&self) -> Box<BlockScratch> {

@@ -70,3 +70,35 @@ fn names_that_the_schema_lacks_are_reported_and_remembered_by_site() {
     assert_eq!(missed("a.example"), ["desk"]);
     assert_eq!((missed("b.example").len(), missed("b.example")[15].as_str()), (MAX_MISSED_NAMES, "n25"));
 }
+
+proptest::proptest! {
+    #[test]
+    fn a_predicted_outcome_is_that_of_counting(
+        events in proptest::collection::vec((-3..3_i64, "device|desk", "load_ms|price"), 1..6),
+        sealed_earlier in 0..2_i64,
+    ) {
+        let shards = ShardCount::new(1).unwrap();
+        let times = TimeRules::default();
+        let events = events.into_iter().map(|(minutes, dimension, value)| v1::Event {
+            site: "a.example".into(),
+            url: "/".into(),
+            time_ms: START_MS + minutes * 60_000,
+            dimensions: vec![v1::event::DimensionsEntry { key: dimension.into(), value: "x".into() }],
+            values: vec![v1::event::ValuesEntry { key: value.into(), value: 5 }],
+            ..v1::Event::default()
+        });
+        let sealed_at_ms = START_MS + BUCKET_MS;
+        let batch = v1::EventBatch { producer: vec![1; 16].into(), seq: 1, sealed_at_ms, events: events.collect() };
+        let rules = SplitRules { schema: None, keep_params: &KeepParams::default(), times, shards };
+        let mut block = split(&batch, &rules, EventTime::from_unix_ms(sealed_at_ms)).unwrap().blocks.remove(0);
+        // This puts events into the future.
+        block.sealed_at_ms -= sealed_earlier * 1_000 * BUCKET_MS;
+        let mut decoded = DecodedBlock::default();
+        decoded.read(&block, shards).unwrap();
+
+        let rules = ShardRules { schema: Arc::default(), shards, times, dimension_values: 100 };
+        let predicted = ApplyOutcome::predict(&decoded, &rules.schema);
+        let applied = Shard::new(shards.shards().next().unwrap(), rules).apply(&block).unwrap();
+        proptest::prop_assert_eq!(predicted, applied.rejected.is_empty().then_some(applied));
+    }
+}

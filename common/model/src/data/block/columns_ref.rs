@@ -1,0 +1,189 @@
+//! The columns of a block, borrowed from its bytes.
+//!
+//! Owns: decoding `Columns` with the same result as a protobuf decoder. That one allocates a name and counts a reference for each column, which
+//! takes longer than counting the events of a small block.
+//! Does not own: the contents of the columns (`super`).
+
+use crate::data::wire::{key, skip, take_bytes, take_varint};
+use prost::Message as _;
+use prost::encoding::WireType;
+use smallvec::SmallVec;
+use tidemark_proto::v1;
+
+const DICTIONARY: u64 = key(1, WireType::LengthDelimited);
+const DICTIONARY_LENGTHS: u64 = key(2, WireType::LengthDelimited);
+const PAGE_SITE: u64 = key(3, WireType::LengthDelimited);
+const PAGE_URL: u64 = key(4, WireType::LengthDelimited);
+const PAGE: u64 = key(5, WireType::LengthDelimited);
+const BASE_TIME_MS: u64 = key(6, WireType::Varint);
+const TIME: u64 = key(7, WireType::LengthDelimited);
+const KIND: u64 = key(8, WireType::LengthDelimited);
+const VISITOR: u64 = key(9, WireType::LengthDelimited);
+const DIMENSIONS: u64 = key(10, WireType::LengthDelimited);
+const VALUES: u64 = key(11, WireType::LengthDelimited);
+const REJECTED: u64 = key(12, WireType::LengthDelimited);
+const PROPERTIES: u64 = key(13, WireType::LengthDelimited);
+const PROPERTY_LENGTHS: u64 = key(14, WireType::LengthDelimited);
+const IS_REDUCED: u64 = key(15, WireType::Varint);
+const IS_TIMED_BY_RECEIVER: u64 = key(16, WireType::Varint);
+/// Fields of a dimension or value.
+const NAME: u64 = key(1, WireType::LengthDelimited);
+const DATA: u64 = key(2, WireType::LengthDelimited);
+
+/// Fields of [`v1::Columns`].
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct ColumnsRef<'a> {
+    pub(crate) dictionary: &'a [u8],
+    pub(crate) dictionary_lengths: &'a [u8],
+    pub(crate) page_site: &'a [u8],
+    pub(crate) page_url: &'a [u8],
+    pub(crate) page: &'a [u8],
+    pub(crate) time: &'a [u8],
+    pub(crate) kind: &'a [u8],
+    pub(crate) visitor: &'a [u8],
+    pub(crate) properties: &'a [u8],
+    pub(crate) property_lengths: &'a [u8],
+    pub(crate) base_time_ms: i64,
+    pub(crate) dimensions: NamedColumns<'a>,
+    pub(crate) values: NamedColumns<'a>,
+    pub(crate) rejected: Vec<v1::Rejected>,
+    pub(crate) is_reduced: bool,
+    pub(crate) is_timed_by_receiver: bool,
+}
+
+pub(crate) type NamedColumns<'a> = SmallVec<[NamedColumn<'a>; 16]>;
+
+/// Dimension or value.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct NamedColumn<'a> {
+    /// Valid UTF-8. Most blocks have the names of the block before, so they are only compared.
+    pub(crate) name: &'a [u8],
+    pub(crate) data: &'a [u8],
+}
+
+impl<'a> ColumnsRef<'a> {
+    /// Adds the fields of a message, in place because the value is large. Returns `None` if the message is malformed.
+    pub(crate) fn merge(&mut self, mut input: &'a [u8]) -> Option<()> {
+        let input = &mut input;
+        while !input.is_empty() {
+            match take_varint(input)? {
+                DICTIONARY => self.dictionary = take_bytes(input)?,
+                DICTIONARY_LENGTHS => self.dictionary_lengths = take_bytes(input)?,
+                PAGE_SITE => self.page_site = take_bytes(input)?,
+                PAGE_URL => self.page_url = take_bytes(input)?,
+                PAGE => self.page = take_bytes(input)?,
+                TIME => self.time = take_bytes(input)?,
+                KIND => self.kind = take_bytes(input)?,
+                VISITOR => self.visitor = take_bytes(input)?,
+                PROPERTIES => self.properties = take_bytes(input)?,
+                PROPERTY_LENGTHS => self.property_lengths = take_bytes(input)?,
+                BASE_TIME_MS => self.base_time_ms = take_varint(input)? as i64,
+                DIMENSIONS => self.dimensions.push(NamedColumn::decode(take_bytes(input)?)?),
+                VALUES => self.values.push(NamedColumn::decode(take_bytes(input)?)?),
+                REJECTED => self.rejected.push(v1::Rejected::decode(take_bytes(input)?).ok()?),
+                IS_REDUCED => self.is_reduced = take_varint(input)? != 0,
+                IS_TIMED_BY_RECEIVER => self.is_timed_by_receiver = take_varint(input)? != 0,
+                other => skip(other, 16, input)?,
+            }
+        }
+        Some(())
+    }
+}
+
+impl<'a> NamedColumn<'a> {
+    pub(crate) fn copy_name(&self, to: &mut String) {
+        if to.as_bytes() != self.name {
+            to.clear();
+            to.push_str(&String::from_utf8_lossy(self.name));
+        }
+    }
+
+    fn decode(mut input: &'a [u8]) -> Option<Self> {
+        let mut column = Self::default();
+        while !input.is_empty() {
+            match take_varint(&mut input)? {
+                NAME => {
+                    column.name = take_bytes(&mut input)
+                        .filter(|name| name.is_ascii() || std::str::from_utf8(name).is_ok())?
+                }
+                DATA => column.data = take_bytes(&mut input)?,
+                other => skip(other, 2, &mut input)?,
+            }
+        }
+        Some(column)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn named(columns: &[v1::Column]) -> NamedColumns<'_> {
+        columns
+            .iter()
+            .map(|column| NamedColumn { name: column.name.as_bytes(), data: &column.data })
+            .collect()
+    }
+
+    fn borrowed(columns: &v1::Columns) -> ColumnsRef<'_> {
+        ColumnsRef {
+            dictionary: &columns.dictionary,
+            dictionary_lengths: &columns.dictionary_lengths,
+            page_site: &columns.page_site,
+            page_url: &columns.page_url,
+            page: &columns.page,
+            time: &columns.time,
+            kind: &columns.kind,
+            visitor: &columns.visitor,
+            properties: &columns.properties,
+            property_lengths: &columns.property_lengths,
+            base_time_ms: columns.base_time_ms,
+            dimensions: named(&columns.dimensions),
+            values: named(&columns.values),
+            rejected: columns.rejected.clone(),
+            is_reduced: columns.is_reduced,
+            is_timed_by_receiver: columns.is_timed_by_receiver,
+        }
+    }
+
+    /// Has all fields, so that a new one fails to compile here.
+    fn encoded(dimensions: usize) -> Vec<u8> {
+        let columns = v1::Columns {
+            dictionary: vec![1].into(),
+            dictionary_lengths: vec![2].into(),
+            page_site: vec![3].into(),
+            page_url: vec![4].into(),
+            page: vec![5].into(),
+            time: vec![7].into(),
+            kind: vec![8].into(),
+            visitor: vec![9].into(),
+            properties: vec![13].into(),
+            property_lengths: vec![14].into(),
+            base_time_ms: -6,
+            dimensions: vec![v1::Column { name: "é".to_owned(), data: vec![10].into() }; dimensions],
+            values: vec![v1::Column { name: "v".to_owned(), data: vec![11].into() }],
+            rejected: vec![v1::Rejected { site: "s".to_owned(), bucket_start_s: 300, reason: 1, events: 12 }],
+            is_reduced: dimensions.is_multiple_of(2),
+            is_timed_by_receiver: true,
+        };
+        columns.encode_to_vec()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(4_000))]
+        #[test]
+        fn whole_and_damaged_columns_decode_as_with_prost(
+            dimensions in 0..18_usize,
+            damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..3),
+        ) {
+            let mut bytes = encoded(dimensions);
+            for (at, byte) in damage {
+                *at.get_mut(&mut bytes) = byte;
+            }
+            let expected = v1::Columns::decode(&bytes[..]).ok();
+            let mut columns = ColumnsRef::default();
+            prop_assert_eq!(columns.merge(&bytes).map(|()| columns), expected.as_ref().map(borrowed));
+        }
+    }
+}
