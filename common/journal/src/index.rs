@@ -8,9 +8,7 @@
 //! * A list is in append order. File numbers and the offsets in a file only grow, so that is the order of (file, offset) too.
 
 use crate::disk::FileNumber;
-use hashbrown::HashTable;
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, RandomState};
 use tidemark_model::data::block::{BlockId, ProducerId};
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
@@ -92,8 +90,8 @@ pub(crate) struct Trimmed {
 pub(crate) struct Index {
     slots: Vec<LiveBlock>,
     unused: Vec<u32>,
-    by_id: HashTable<u32>,
-    hasher: RandomState,
+    /// By shard: the identities of its live blocks, as ranges.
+    live: Vec<Coverage>,
     lists: BTreeMap<(ShardId, BucketStart), Vec<u32>>,
     files: BTreeMap<FileNumber, FileUsage>,
     /// File that is being written. It is not deleted.
@@ -113,7 +111,10 @@ impl Index {
 
     /// Adds a block. Returns `false` without a change if the block is live already or has no buckets.
     pub(crate) fn insert(&mut self, id: BlockId, at: RecordLocation, buckets: &[BucketStart]) -> bool {
-        if buckets.is_empty() || self.contains(&id) {
+        if self.live.len() <= id.shard.index() {
+            self.live.resize_with(id.shard.index() + 1, Coverage::default);
+        }
+        if buckets.is_empty() || !self.live[id.shard.index()].insert(id.producer, id.seq) {
             return false;
         }
         let slot = LiveBlock {
@@ -124,10 +125,6 @@ impl Index {
             at,
         };
         let number = self.put(slot);
-        let slots = &self.slots;
-        let hasher = &self.hasher;
-        self.by_id
-            .insert_unique(hasher.hash_one(id), number, |&other| hasher.hash_one(slots[other as usize].id()));
         for &bucket in buckets {
             self.lists.entry((id.shard, bucket)).or_default().push(number);
         }
@@ -152,7 +149,11 @@ impl Index {
 
     /// Returns `true` if the block is live.
     pub(crate) fn contains(&self, id: &BlockId) -> bool {
-        self.by_id.find(self.hasher.hash_one(id), |&slot| self.slots[slot as usize].id() == *id).is_some()
+        self.live.get(id.shard.index()).is_some_and(|live| live.contains(id.producer, id.seq))
+    }
+
+    pub(crate) fn coverage(&self, shard: ShardId) -> Coverage {
+        self.live.get(shard.index()).cloned().unwrap_or_default()
     }
 
     /// Returns `true` if a file has live blocks or is open for writing.
@@ -245,6 +246,10 @@ impl Index {
         if list.is_empty() {
             self.lists.remove(&(shard, bucket));
         }
+        let mut ids: Vec<BlockId> = emptied.iter().map(|&number| self.slots[number as usize].id()).collect();
+        // Event ids are hashes. In any other order, collecting them would take quadratic time.
+        ids.sort_unstable_by_key(|id| id.seq);
+        self.live[shard.index()].subtract(&ids.into_iter().collect());
         for number in emptied {
             trimmed.files.extend(self.remove(number));
         }
@@ -254,12 +259,7 @@ impl Index {
 
     /// Removes a block that is in no list. Returns its file if that has no other live block.
     fn remove(&mut self, number: u32) -> Option<FileNumber> {
-        let slot = &self.slots[number as usize];
-        let id = slot.id();
-        let at = slot.at;
-        if let Ok(entry) = self.by_id.find_entry(self.hasher.hash_one(id), |&other| other == number) {
-            entry.remove();
-        }
+        let at = self.slots[number as usize].at;
         self.unused.push(number);
         self.totals.live_bytes -= u64::from(at.bytes);
         self.totals.blocks -= 1;

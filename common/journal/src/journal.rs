@@ -3,6 +3,8 @@
 //! Owns: admission of blocks, and the lifetime of the writer.
 //! Does not own: writing (`writer`), reading files at the start (`recovery`).
 
+mod reader;
+
 use crate::config::JournalConfig;
 use crate::disk::disk_budget::{DiskBudget, DiskLoad, REFRESH_INTERVAL};
 use crate::disk::{Disk, LOCK, RealDisk, file_path};
@@ -12,6 +14,7 @@ use crate::inner::JournalInner;
 use crate::record::{Record, record_bytes};
 use crate::recovery::{self, Recovered};
 use crate::writer::Writer;
+use crate::writer::plug::Plug;
 use crate::writer::queue::{AppendCallback, AppendJob};
 use bytes::Bytes;
 use prost::Message as _;
@@ -95,6 +98,11 @@ pub struct Reservation {
 }
 
 impl Reservation {
+    /// Returns `true` if the block was neither live nor in flight.
+    pub fn is_for_new_block(&self) -> bool {
+        self.bytes > 0
+    }
+
     /// Ends the reservation while the queue is locked. Returns its bytes.
     fn end(mut self) -> u64 {
         std::mem::take(&mut self.bytes)
@@ -172,7 +180,15 @@ impl Journal {
     /// outcome of its first copy. A block that failed is tried again. A block without buckets is reported as kept and not
     /// written, because no commit could ever cover it.
     pub fn append(&self, id: BlockId, buckets: Vec<BucketStart>, block: v1::Block, done: AppendCallback) {
+        self.refresh_budget();
         self.append_in(None, id, buckets, block, done);
+        let inner = &self.handle.inner;
+        inner.queue.submit(inner.disk.now());
+    }
+
+    /// Returns a plug for blocks that shall share one write.
+    pub fn plug(&self) -> Plug {
+        Plug::new(Arc::clone(&self.handle.inner))
     }
 
     /// Reserves space for a block. So the caller can count the block before it appends it, and the journal is not full then. A
@@ -204,9 +220,10 @@ impl Journal {
         Ok(reservation(bytes))
     }
 
-    /// Queues a block like [`append`](Self::append), in space that was reserved for it.
+    /// Queues a block like [`append`](Self::append), in space that was reserved for it. The block may wait until the plug is dropped.
     pub fn append_reserved(
         &self,
+        _: &Plug,
         reservation: Reservation,
         id: BlockId,
         buckets: Vec<BucketStart>,
@@ -227,8 +244,7 @@ impl Journal {
         buckets.sort_unstable();
         buckets.dedup();
         let bytes = record_bytes(&block, buckets.len());
-        let queued_at = self.handle.inner.disk.now();
-        match self.enqueue(AppendJob { id, buckets, block, bytes, queued_at, done }, reservation) {
+        match self.enqueue(AppendJob { id, buckets, block, bytes, done }, reservation) {
             Ok(()) => {}
             Err((done, outcome)) => done(outcome),
         }
@@ -247,11 +263,10 @@ impl Journal {
         if u32::try_from(job.bytes).is_err() {
             return Err((job.done, Err(AppendError::TooLarge { bytes: job.bytes })));
         }
-        self.refresh_budget();
         let is_reserved = reservation.is_some();
         let mut state = inner.queue.lock();
         state.release(reservation.map_or(0, Reservation::end));
-        let AppendJob { id, buckets, block, bytes, queued_at, done } = job;
+        let AppendJob { id, buckets, block, bytes, done } = job;
         let Err(done) = state.wait_for(&id, done) else { return Ok(()) };
         if state.closing() {
             return Err((done, Err(AppendError::Closed)));
@@ -270,7 +285,7 @@ impl Journal {
             }
             inner.budget.reserve(bytes);
         }
-        inner.queue.push(state, AppendJob { id, buckets, block, bytes, queued_at, done });
+        state.push(AppendJob { id, buckets, block, bytes, done });
         Ok(())
     }
 
@@ -296,6 +311,11 @@ impl Journal {
     /// Returns each live block of a shard once, in append order.
     pub fn blocks(&self, shard: ShardId) -> Vec<Entry> {
         self.handle.inner.index().blocks(shard)
+    }
+
+    /// Returns the identities of the live blocks of a shard.
+    pub fn coverage(&self, shard: ShardId) -> Coverage {
+        self.handle.inner.index().coverage(shard)
     }
 
     /// Returns the place of the live block that was appended last; `None` if there are no live blocks.

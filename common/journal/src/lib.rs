@@ -42,4 +42,5 @@ pub use journal::{Journal, Progress, Reservation, Usage};
 pub use recovery::{Damage, Recovered, TornTail};
 #[cfg(feature = "test-util")]
 pub use writer::manual_driver::ManualDriver;
+pub use writer::plug::Plug;
 pub use writer::queue::AppendCallback;

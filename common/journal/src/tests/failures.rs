@@ -201,7 +201,7 @@ fn a_block_fits_into_its_reservation_whatever_is_appended_meanwhile() {
     assert!(is_full(reserve(4).unwrap_err()) && is_full(append(&journal, 5, &[1], 100).unwrap_err()));
     let _live_block = reserve(0).expect("a live block needs no space");
     let (done, outcome) = done();
-    journal.append_reserved(space, id(1, 2, 3), vec![bucket(1)], block(1, 2, 3, 100), done);
+    journal.append_reserved(&journal.plug(), space, id(1, 2, 3), vec![bucket(1)], block(1, 2, 3, 100), done);
     outcome.recv_timeout(PATIENCE).unwrap().unwrap();
     assert_eq!(live(&journal), [0, 1, 2, 3]);
     assert_eq!(journal.usage().queued_bytes, 0);

@@ -305,3 +305,26 @@ fn a_callback_that_panics_leaves_no_caller_waiting() {
     assert!(matches!(queued.recv_timeout(PATIENCE).unwrap(), Err(AppendError::Closed)));
     assert!(matches!(append(&journal, 3, &[1], 10), Err(AppendError::Closed)));
 }
+
+#[test]
+fn plugged_blocks_are_written_when_the_plug_is_dropped_or_with_another_block() {
+    let dir = tempfile::tempdir().unwrap();
+    let (journal, _) = open(config(dir.path(), 1 << 20));
+    let plug = journal.plug();
+    let append_plugged = |seq| {
+        let (done, outcome) = done();
+        let space = journal.reserve(id(1, 2, seq), &block(1, 2, seq, 100)).unwrap();
+        journal.append_reserved(&plug, space, id(1, 2, seq), vec![bucket(1)], block(1, 2, seq, 100), done);
+        outcome
+    };
+    let first = append_plugged(1);
+    assert_eq!(journal.progress(), Progress { kept: 0, lag: Duration::ZERO }, "the disk is not behind");
+    append(&journal, 2, &[1], 100).unwrap();
+    first.try_recv().unwrap().unwrap();
+
+    let third = append_plugged(3);
+    assert_eq!(journal.coverage(shard(2)), covering(&[(1, 1), (1, 2)]));
+    drop(plug);
+    third.recv_timeout(PATIENCE).unwrap().unwrap();
+    assert_eq!(live(&journal), [1, 2, 3]);
+}

@@ -45,7 +45,7 @@ impl ManualWriter {
             }
         };
         let Some(mut writer) = taken else { return false };
-        let was_last = writer.run_round(self.inner.queue.take_now());
+        let was_last = writer.run_round(self.inner.queue.take(self.inner.disk.now()));
         let mut slot = self.slot();
         // A callback may have dropped the last handle.
         let is_over = was_last || matches!(*slot, WriterSlot::Gone);

@@ -10,6 +10,7 @@
 pub(crate) mod active_file;
 #[cfg(feature = "test-util")]
 pub(crate) mod manual_driver;
+pub(crate) mod plug;
 pub(crate) mod queue;
 
 use crate::config::SyncPolicy;
@@ -85,17 +86,19 @@ impl Writer {
 
     /// Writes until the journal is closed.
     pub(crate) fn run(mut self) {
+        let mut not_before = Instant::now();
         loop {
-            let due = self.sync_due().into_iter().chain(self.probe_at).min();
-            let batch = self.inner.queue.take(due);
-            let began = Instant::now();
-            let has_many = batch.jobs.len() > 1;
+            self.inner.queue.wait(self.sync_due().into_iter().chain(self.probe_at).min());
+            if let Some(pause) = not_before.checked_duration_since(Instant::now()) {
+                std::thread::sleep(pause);
+            }
+            let batch = self.inner.queue.take(self.inner.disk.now());
+            // A single block usually means that its sender waits for it before it sends the next. Waiting would gather nothing.
+            if batch.jobs.len() > 1 {
+                not_before = Instant::now() + MIN_BATCH_INTERVAL;
+            }
             if self.run_round(batch) {
                 return;
-            }
-            // A single block usually means that its sender waits for it before it sends the next. Waiting would gather nothing.
-            if has_many {
-                std::thread::sleep(MIN_BATCH_INTERVAL.saturating_sub(began.elapsed()));
             }
         }
     }
@@ -315,7 +318,7 @@ impl Drop for Writer {
     fn drop(&mut self) {
         self.inner.queue.close();
         self.fail_all(AppendError::Closed);
-        self.jobs = self.inner.queue.take(None).jobs;
+        self.jobs = self.inner.queue.take(self.inner.disk.now()).jobs;
         self.fail_all(AppendError::Closed);
     }
 }

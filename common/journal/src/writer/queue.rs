@@ -26,7 +26,6 @@ pub(crate) struct AppendJob {
     pub(crate) block: v1::Block,
     /// Size of the record.
     pub(crate) bytes: u64,
-    pub(crate) queued_at: Instant,
     pub(crate) done: AppendCallback,
 }
 
@@ -48,7 +47,9 @@ pub(crate) struct QueueState {
     open: HashMap<BlockId, Vec<AppendCallback>>,
     /// Last queued block of each shard. Outcomes come in the order of the queue.
     newest: HashMap<ShardId, BlockId>,
-    /// Time at which the oldest block that the writer has was queued.
+    /// Time since which `jobs` wait for the writer; `None` if there are none, or all are behind a plug.
+    submitted: Option<Instant>,
+    /// The same time for the blocks that the writer has.
     taken: Option<Instant>,
     /// Time of the last outcome.
     settled_at: Option<Instant>,
@@ -81,9 +82,9 @@ impl QueueState {
         self.open.contains_key(id)
     }
 
-    /// Returns the time at which the oldest open block was queued.
+    /// Returns the time at which the oldest open block was submitted.
     pub(crate) fn oldest(&self) -> Option<Instant> {
-        self.taken.or_else(|| Some(self.jobs.front()?.queued_at))
+        self.taken.or(self.submitted)
     }
 
     /// Time since the last outcome, while a block waits for one.
@@ -119,14 +120,13 @@ impl QueueState {
         }
     }
 
-    fn take(&mut self) -> WriterBatch {
-        self.nudged = false;
-        self.taken = self.oldest();
-        WriterBatch {
-            jobs: std::mem::take(&mut self.jobs),
-            dead_files: std::mem::take(&mut self.dead_files),
-            closing: self.closing,
-        }
+    /// Queues a block that is not open. [`Queue::submit`] must follow.
+    pub(crate) fn push(&mut self, job: AppendJob) {
+        debug_assert!(!self.is_open(&job.id), "a copy waits for the outcome of the first one");
+        self.queued_bytes += job.bytes;
+        self.open.insert(job.id, Vec::new());
+        self.newest.insert(job.id.shard, job.id);
+        self.jobs.push_back(job);
     }
 }
 
@@ -135,17 +135,13 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a block that is not open.
-    pub(crate) fn push(&self, mut state: MutexGuard<'_, QueueState>, job: AppendJob) {
-        debug_assert!(!state.is_open(&job.id), "a copy waits for the outcome of the first one");
-        state.queued_bytes += job.bytes;
-        state.open.insert(job.id, Vec::new());
-        state.newest.insert(job.id.shard, job.id);
-        // The writer only waits while the queue is empty. Waking it costs a system call even if it does not wait.
-        let may_wait = state.jobs.is_empty();
-        state.jobs.push_back(job);
-        drop(state);
-        if may_wait {
+    /// Wakes the writer for the queued blocks.
+    pub(crate) fn submit(&self, now: Instant) {
+        let mut state = self.lock();
+        // Waking the writer costs a system call even if it does not wait.
+        if !state.jobs.is_empty() && state.submitted.is_none() {
+            state.submitted = Some(now);
+            drop(state);
             self.wake.notify_one();
         }
     }
@@ -170,10 +166,10 @@ impl Queue {
         self.wake.notify_one();
     }
 
-    /// Waits for work, at most until `due` if that is given, and takes all of it.
-    pub(crate) fn take(&self, due: Option<Instant>) -> WriterBatch {
+    /// Waits for work, at most until `due` if that is given.
+    pub(crate) fn wait(&self, due: Option<Instant>) {
         let mut state = self.lock();
-        while state.jobs.is_empty() && !state.closing && !state.nudged {
+        while state.submitted.is_none() && !state.closing && !state.nudged {
             let Some(due) = due else {
                 state = self.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
@@ -184,13 +180,20 @@ impl Queue {
             }
             state = self.wake.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
         }
-        state.take()
     }
 
-    /// Takes all work without waiting.
-    #[cfg(feature = "test-util")]
-    pub(crate) fn take_now(&self) -> WriterBatch {
-        self.lock().take()
+    /// Takes all work.
+    pub(crate) fn take(&self, now: Instant) -> WriterBatch {
+        let mut state = self.lock();
+        state.nudged = false;
+        if !state.jobs.is_empty() {
+            state.taken = state.submitted.take().or(Some(now));
+        }
+        WriterBatch {
+            jobs: std::mem::take(&mut state.jobs),
+            dead_files: std::mem::take(&mut state.dead_files),
+            closing: state.closing,
+        }
     }
 
     /// Calls all callbacks that wait for these blocks.
