@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tidemark_model::cluster::member::MemberState;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::schema::{Measure, Schema, SchemaError};
 use tidemark_model::data::sharding::ShardCount;
@@ -25,6 +26,8 @@ pub(crate) struct Routes {
     addresses: Vec<Arc<str>>,
     /// Positions in `addresses` for each shard, in the order in which nodes are tried. Empty without a placement.
     orders: Vec<Vec<u32>>,
+    /// Addresses of the nodes that are active and not suspect.
+    healthy: Vec<Arc<str>>,
     shards: u32,
     /// Oldest time of an event that nodes accepted when they sent the placement.
     accepted_since: Option<EventTime>,
@@ -94,8 +97,11 @@ impl Routes {
         });
         let orders = orders.collect();
         let accepted_since = Some(reply.accepted_since_ms).filter(|&ms| ms > 0).map(EventTime::from_unix_ms);
+        let healthy =
+            reply.nodes.iter().filter(|node| node.state == MemberState::Active.name() && !node.doubtful);
         Ok(Self {
             addresses,
+            healthy: healthy.map(|node| Arc::from(node.address.as_str())).collect(),
             orders,
             shards: shards.get(),
             accepted_since,
@@ -134,6 +140,10 @@ impl Routes {
 
     pub(crate) fn addresses(&self) -> &[Arc<str>] {
         &self.addresses
+    }
+
+    pub(crate) fn healthy(&self) -> &[Arc<str>] {
+        &self.healthy
     }
 
     /// Number of nodes to which a block can be sent.

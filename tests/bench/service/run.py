@@ -125,7 +125,7 @@ def measure_service(options: argparse.Namespace) -> None:
         report(f"sending for {options.seconds} s; processes: {','.join(map(str, nodes + coordinator))}")
         roles = [Role("three nodes", nodes), Role("coordinator", coordinator), Role("this benchmark", [os.getpid()])]
         start, clock = time.monotonic(), event_clock(options)
-        producers = [Producer(members.nodes[at % 3].address, batches, clock) for at, batches in enumerate(traffic.batches)]
+        producers = [Producer(members.nodes[0].address, batches, clock) for batches in traffic.batches]
         journal_bytes = send(members, producers, [start + offset for offset in traffic.offsets], roles)
         seconds = time.monotonic() - start
         load = f"{options.rate:,} events a second for {options.seconds} s from {options.producers} producers"

@@ -9,6 +9,7 @@
 //!   its room.
 //! * A block in memory is in exactly one of `ready`, `delayed`, a stream's `parked`, and `ack_deadlines`.
 
+mod relay;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use crate::producer::ticket::DeliveryError;
 use rand::RngExt as _;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
+use relay::{QUOTA_PAUSE, Relay};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,6 +140,7 @@ pub(crate) struct DeliveryScheduler {
     random: StdRng,
     routes: RegionRoutes,
     streams: Streams,
+    relay: Relay,
     pending: BTreeMap<BlockKey, PendingBlock>,
     /// Batch of each block by shard and sequence number, which are all that an acknowledgement has.
     batches: BTreeMap<(u32, u64), u64>,
@@ -175,6 +178,7 @@ impl DeliveryScheduler {
     ) -> Self {
         Self {
             config,
+            relay: Relay::new(StdRng::seed_from_u64(seed).random()),
             random: StdRng::seed_from_u64(seed),
             routes: routes.into(),
             streams: Streams::new(config.stream),
@@ -353,6 +357,9 @@ impl DeliveryScheduler {
             return self.complete(key, BlockOutcome::Undelivered(error));
         }
         if self.pending.get(&key).is_some_and(|pending| pending.is_in_flight_to(from)) {
+            if refusal.reason() == RefusalReason::OverQuota {
+                self.relay.pause(now + QUOTA_PAUSE);
+            }
             // An overloaded node will have room again, so the block stays with it. A node that cannot reach the owners is skipped.
             let same_node = matches!(
                 refusal.reason(),

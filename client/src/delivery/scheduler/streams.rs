@@ -54,7 +54,7 @@ impl StreamState {
     }
 
     /// Returns the number of further blocks that the stream accepts.
-    fn room(&self, limits: StreamLimits) -> usize {
+    pub(super) fn room(&self, limits: StreamLimits) -> usize {
         if self.failures > 0 {
             usize::from(self.blocks == 0)
         } else if self.bytes >= limits.bytes {

@@ -143,13 +143,77 @@ fn blocks_that_can_neither_be_delivered_nor_written_to_disk_are_reported_until_o
 }
 
 #[test]
-fn blocks_go_to_the_first_owner_of_their_shard() {
+fn without_a_relay_blocks_go_to_the_first_owner_of_their_shard() {
     let mut fixture = Fixture::new(config());
     fixture.add(block(0, 0));
     fixture.add(block(0, 1));
     assert_eq!(fixture.after(MS), ["send 0/0 a:1", "send 0/1 b:1"]);
     fixture.acknowledge("a:1", 0, 0);
     assert_eq!(fixture.after(MS), ["acknowledged 0/0"]);
+}
+
+/// Returns a scheduler whose relay is `b`, because `a` is suspect. `c` owns both shards.
+fn with_relay() -> Fixture {
+    let nodes = ["a:1", "b:1", "c:1"].map(|address| v1::Member {
+        address: address.to_owned(),
+        state: "active".to_owned(),
+        doubtful: address == "a:1",
+        ..Default::default()
+    });
+    let owners = vec![v1::Owners { writers: vec![2], settled: 1 }; 2];
+    let reply = v1::PlacementReply { shard_count: 2, nodes: nodes.to_vec(), owners, ..Default::default() };
+    let mut fixture = Fixture::new(config());
+    fixture.scheduler.set_routes(Arc::new(Routes::of(&reply, &[], None).unwrap()));
+    fixture
+}
+
+#[test]
+fn small_blocks_go_through_the_relay_until_its_stream_is_full() {
+    let mut fixture = with_relay();
+    for block in [block(0, 0), block(0, 1), block(1, 0)] {
+        fixture.add(block);
+    }
+    assert_eq!(fixture.after(MS), ["send 0/0 b:1", "send 0/1 b:1", "send 1/0 c:1"]);
+}
+
+#[test]
+fn bytes_beyond_the_limit_of_the_relay_go_to_their_owners() {
+    let mut fixture = with_relay();
+    for (seq, bytes) in (0..).zip([relay::RELAY_BYTES - 1, 2, 1]) {
+        fixture.scheduler.add(seq, block(seq, 0), bytes, fixture.now);
+    }
+    assert_eq!(fixture.after(MS), ["send 0/0 b:1", "send 1/0 c:1", "send 2/0 b:1"]);
+}
+
+#[test]
+fn a_slow_relay_gets_no_further_blocks_for_a_while() {
+    let mut fixture = with_relay();
+    fixture.add(block(0, 0));
+    fixture.after(MS);
+    fixture.add(block(1, 0));
+    assert_eq!(fixture.after(relay::SLOW_AFTER), ["send 1/0 c:1"]);
+    fixture.acknowledge("b:1", 0, 0);
+    fixture.acknowledge("c:1", 1, 0);
+    fixture.after(relay::RELAY_PAUSE - 2 * MS);
+    for (seq, expected) in [(2, "send 2/0 c:1"), (3, "send 3/0 b:1")] {
+        fixture.add(block(seq, 0));
+        assert_eq!(fixture.after(MS), [expected]);
+    }
+}
+
+#[test]
+fn over_a_quota_blocks_go_to_their_owners_for_a_while() {
+    let mut fixture = with_relay();
+    fixture.add(block(0, 0));
+    fixture.after(MS);
+    fixture.refuse("b:1", 0, 0, RefusalReason::OverQuota, 100);
+    fixture.add(block(1, 0));
+    assert_eq!(fixture.after(100 * MS), ["send 0/0 c:1 again", "send 1/0 c:1"]);
+    fixture.acknowledge("c:1", 0, 0);
+    fixture.acknowledge("c:1", 1, 0);
+    fixture.after(relay::QUOTA_PAUSE);
+    fixture.add(block(2, 0));
+    assert_eq!(fixture.after(MS), ["send 2/0 b:1"]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Owns: keeping a block's state and the sets that contain the block consistent.
 //! Does not own: the events that cause transitions (`super`).
 
+use super::relay::RELAY_PAUSE;
 use super::streams::Choice;
 use super::{Action, BlockState, CHECK_INTERVAL, DeliveryScheduler, OnDisk};
 use crate::delivery::block::{BlockKey, BlockOutcome};
@@ -159,6 +160,7 @@ impl DeliveryScheduler {
         now: Instant,
     ) {
         let Some(pending) = self.pending.get_mut(&key) else { return };
+        self.relay.pause(now + RELAY_PAUSE);
         pending.last_error = Arc::clone(error);
         pending.failures = pending.failures.saturating_add(1);
         pending.skipped_nodes = pending.skipped_nodes.wrapping_add(u32::from(next_node));
@@ -199,12 +201,14 @@ impl DeliveryScheduler {
             return;
         }
         let Some(pending) = self.pending.get(&key) else { return };
-        match self.streams.choose(
-            &self.routes.for_block(&pending.block),
-            key.shard,
-            pending.skipped_nodes,
-            now,
-        ) {
+        let regions = self.routes.for_block(&pending.block);
+        let nearest = regions.first().filter(|_| pending.sends == 0);
+        let choice =
+            match nearest.and_then(|routes| self.relay.choose(routes, &self.streams, pending.bytes, now)) {
+                Some(relay) => Choice::Send(relay),
+                None => self.streams.choose(&regions, key.shard, pending.skipped_nodes, now),
+            };
+        match choice {
             Choice::Send(address) => {
                 let bytes = pending.bytes;
                 let is_retry = pending.sends > 0;
