@@ -20,8 +20,10 @@ use tidemark_model::query::scan::ScanResult;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Cached queries.
-const MAX_QUERIES: usize = 512;
+/// Cached queries. The dashboard of one site has about twenty.
+const MAX_QUERIES: usize = 4_096;
+/// Lookups after which the rows of all entries are added up again, because entries grow.
+const CHECK_EVERY: u64 = 64;
 /// Cached rows of all queries together.
 const MAX_ROWS: u64 = 2_000_000;
 /// Time after which an unused entry is dropped.
@@ -51,6 +53,7 @@ pub(super) struct PartialCache {
     entries: Mutex<HashMap<CacheKey, Arc<CacheEntry>>>,
     /// Next version. Versions are unique, even across restarts of this node.
     versions: AtomicU64,
+    lookups: AtomicU64,
 }
 
 pub(super) struct CacheEntry {
@@ -131,7 +134,11 @@ impl PartialCache {
     pub(super) fn new(now: EventTime) -> Arc<Self> {
         // Milliseconds since the epoch, with a million versions in each.
         let first = (now.as_unix_ms().max(1) as u64) << 20;
-        Arc::new(Self { entries: Mutex::default(), versions: AtomicU64::new(first) })
+        Arc::new(Self {
+            entries: Mutex::default(),
+            versions: AtomicU64::new(first),
+            lookups: AtomicU64::new(0),
+        })
     }
 
     pub(super) fn next_version(&self) -> u64 {
@@ -145,6 +152,7 @@ impl PartialCache {
             tokio::spawn(drop_idle(Arc::downgrade(self)));
         }
         let now = Instant::now();
+        let is_new = !entries.contains_key(&key);
         let entry = Arc::clone(entries.entry(key).or_insert_with(|| {
             Arc::new(CacheEntry {
                 partial: Default::default(),
@@ -154,7 +162,9 @@ impl PartialCache {
             })
         }));
         *entry.used.lock().unwrap_or_else(PoisonError::into_inner) = now;
-        evict(&mut entries);
+        if is_new || self.lookups.fetch_add(1, Ordering::Relaxed).is_multiple_of(CHECK_EVERY) {
+            evict(&mut entries);
+        }
         entry
     }
 }
@@ -192,5 +202,32 @@ pub(super) fn merge_active(all: &mut Option<ScanResult>, more: Option<ScanResult
         (Some(all), Some(more)) => all.merge(&more),
         (all @ None, more) => *all = more,
         (Some(_), None) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(query: usize) -> CacheKey {
+        CacheKey { query: query as u128, shards: Vec::new() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_query_or_row_past_a_limit_evicts_the_oldest_entry() {
+        for (queries, rows) in [(MAX_QUERIES + 1, 0), (2, MAX_ROWS + 1)] {
+            let cache = PartialCache::new(EventTime::EPOCH);
+            let oldest = cache.entry(key(0));
+            tokio::time::advance(Duration::from_secs(1)).await;
+            for query in 1..queries {
+                cache.entry(key(query));
+            }
+            oldest.rows.store(rows, Ordering::Relaxed);
+            for _ in 0..CHECK_EVERY {
+                cache.entry(key(1));
+            }
+            let entries = cache.entries.lock().unwrap();
+            assert_eq!((entries.len(), entries.contains_key(&key(0))), (queries - 1, false));
+        }
     }
 }
