@@ -198,6 +198,7 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
         ("RefusedEvents/Resend", code(all_refused.resend(v1::ListRefusedRequest::default()).await)),
         ("Cluster/Apply", code(cluster.apply(v1::ApplyRequest::default()).await)),
         ("Cluster/QueryPartial", code(cluster.query_partial(v1::PartialRequest::default()).await)),
+        ("Cluster/ApplyEach", code(cluster.apply_each(futures::stream::empty()).await)),
         ("Cluster/WatchChanges", code(cluster.watch_changes(v1::ChangesRequest::default()).await)),
         ("Cluster/TakeCensus", code(cluster.take_census(v1::CensusRequest::default()).await)),
         ("Cluster/LocalSites", code(cluster.local_sites(v1::SitesRequest {}).await)),

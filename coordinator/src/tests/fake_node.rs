@@ -241,6 +241,15 @@ impl Cluster for FakeNodeState {
         not_for_coordinators()
     }
 
+    type ApplyEachStream = BoxStream<'static, Result<v1::ApplyReply, Status>>;
+
+    async fn apply_each(
+        &self,
+        _: Request<tonic::Streaming<v1::ApplyRequest>>,
+    ) -> Result<Response<Self::ApplyEachStream>, Status> {
+        not_for_coordinators()
+    }
+
     async fn compare_coverage(
         &self,
         _: Request<v1::CompareRequest>,

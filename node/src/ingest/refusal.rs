@@ -26,21 +26,15 @@ pub(crate) fn refusal(reason: RefusalReason, message: String) -> v1::Refusal {
     v1::Refusal { reason: reason.into(), retry_after_ms, message, limit: None }
 }
 
-/// Acknowledges a counted block.
-pub(crate) fn accept(block: &v1::Block, outcome: &ApplyOutcome) -> v1::BlockAck {
-    let reasons = outcome.rejected.iter();
-    v1::BlockAck {
-        accepted: outcome.counted + outcome.duplicate,
-        duplicate: outcome.duplicate,
-        rejected: reasons
-            .map(|(&reason, &events)| v1::ReasonCount { reason: reason.into(), events })
-            .collect(),
-        ignored: outcome
-            .ignored
-            .iter()
-            .map(|((why, name), &events)| v1::Ignored { name: name.clone(), why: (*why).into(), events })
-            .collect(),
-        ..empty_ack(block)
+/// Fills in the acknowledgement of a counted block.
+pub(crate) fn accept(ack: &mut v1::BlockAck, outcome: ApplyOutcome) {
+    ack.accepted = outcome.counted + outcome.duplicate;
+    ack.duplicate = outcome.duplicate;
+    for (reason, events) in outcome.rejected {
+        ack.rejected.push(v1::ReasonCount { reason: reason.into(), events });
+    }
+    for ((why, name), events) in outcome.ignored {
+        ack.ignored.push(v1::Ignored { name, why: why.into(), events });
     }
 }
 
@@ -48,7 +42,7 @@ pub(crate) fn refuse(block: &v1::Block, refusal: impl Into<v1::Refusal>) -> v1::
     v1::BlockAck { refused: Some(refusal.into()), ..empty_ack(block) }
 }
 
-fn empty_ack(block: &v1::Block) -> v1::BlockAck {
+pub(crate) fn empty_ack(block: &v1::Block) -> v1::BlockAck {
     v1::BlockAck {
         producer: block.producer.clone(),
         shard: block.shard,

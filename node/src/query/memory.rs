@@ -118,6 +118,10 @@ impl QueryExecutor {
         ctx: &Arc<QueryContext>,
         pass: &ReadPass,
     ) -> Vec<Option<ShardView>> {
+        let backlogs = join_all(shards.iter().filter_map(|shard| shard.count_backlog(&self.resources)));
+        if tokio::time::timeout(self.timeout, backlogs).await.is_err() {
+            return shards.iter().map(|_| None).collect();
+        }
         let parts = shards.chunks(shards.len().div_ceil(self.cores).max(1)).map(|part| {
             let part = part.to_vec();
             let ctx = Arc::clone(ctx);

@@ -220,7 +220,7 @@ impl Exchange {
             .admit(bytes)
             .map_err(|refused| ExchangeError::Refused(refused.to_string()))?;
         let refused = |refusal: v1::Refusal| ExchangeError::Refused(refusal.message);
-        self.node.router.check_room(&blocks.iter().collect::<Vec<_>>()).map_err(refused)?;
+        self.node.router.check_room(blocks).map_err(refused)?;
         let admitted =
             blocks.iter().map(|block| AdmittedBlock { block: block.clone(), permit: permit.clone() });
         let mut events = 0;

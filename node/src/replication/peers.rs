@@ -5,6 +5,7 @@
 //!
 //! Queues have a size limit in bytes, and each has a sender task of its own. So a slow node delays only the blocks that are sent to it.
 
+mod apply_streams;
 mod circuit_breaker;
 mod error;
 mod full_journal;
@@ -12,10 +13,9 @@ mod send_queue;
 pub(crate) mod store_discovery;
 
 use crate::metrics::NodeMeter;
-use crate::shard::WriteTargets;
 pub(crate) use error::PeerError;
-pub(crate) use send_queue::SendSettings;
-use send_queue::{OutgoingBlock, SendQueue};
+use send_queue::SendQueue;
+pub(crate) use send_queue::{OutgoingBlocks, SendSettings};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidemark_model::cluster::member::{Member, View};
@@ -58,18 +58,17 @@ impl Peers {
         Ok(AcceptanceClient::new(self.links.to(&node.address)?))
     }
 
-    /// Sends a block to a node. Returns its acknowledgement.
+    /// Queues blocks for a node at once. The future returns their acknowledgements in order.
     ///
     /// # Errors
-    /// If the queue to the node is full, or the node does not acknowledge the block.
-    pub(crate) async fn send_block(
+    /// If the queue to the node is full, or the node does not acknowledge the blocks.
+    pub(crate) fn send(
         &self,
         node: &Member,
-        block: v1::Block,
-        targets: WriteTargets,
-    ) -> Result<v1::BlockAck, PeerError> {
-        let send_queue = self.send_queue(node)?;
-        send_queue.send(OutgoingBlock::new(block, targets)).await
+        blocks: OutgoingBlocks,
+    ) -> impl Future<Output = Result<Vec<v1::BlockAck>, PeerError>> + use<> {
+        let queued = self.send_queue(node).map_err(PeerError::from).and_then(|queue| queue.push(blocks));
+        async move { queued?.await }
     }
 
     /// Returns the refusal of a node if its journal was full a moment ago. The node then gets no blocks.

@@ -1,43 +1,46 @@
 //! Replicates blocks to the owners of their shards.
 //!
-//! Owns: the owners that receive a block under the current placement, the moment of its acknowledgement, and merging the replies of all
-//! owners into one.
-//! Does not own: creating blocks (`grpc`), counting them (`shard`), connections to other nodes (`peers`).
+//! Owns: the owners that receive a block under the current placement, and handing blocks to the shards of this node.
+//! Does not own: waiting for the owners (`batch`), counting blocks (`shard`), connections to other nodes (`peers`).
 //!
 //! A block is forwarded as the bytes that arrived; nothing on the way decodes it. It is acknowledged when all present owners have it, so
 //! that each of them can answer for it. An owner refuses a block if it knows of another owner that the sender does not write to. Views
 //! differ for a moment when members come and go; the router sends the block again until they agree.
 
+mod batch;
+mod pacing;
+mod rounds;
+
 use crate::ingest::admission::Permit;
-use crate::ingest::refusal::{accept, refusal, refuse};
+use crate::ingest::refusal::{accept, empty_ack, refusal};
 use crate::metrics::NodeMeter;
-use crate::replication::peers::{PeerError, Peers};
+use crate::replication::peers::Peers;
 use crate::replication::routing::ShardRouting;
-use crate::shard::{AckCollector, ApplyError, ShardHandle, WriteTargets};
-use futures::future::{join, join_all};
-use std::collections::BTreeSet;
+use crate::shard::{
+    AckCollector, ApplyError, IncomingBlock, ShardHandle, ShardResources, WriteTargets, backlog,
+};
+pub(crate) use batch::{BatchInFlight, SettledBlock};
+pub(crate) use pacing::SenderPace;
+pub(crate) use rounds::Rounds;
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_journal::Journal;
-use tidemark_model::cluster::member::Member;
+use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::BlockError;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
 use tidemark_proto::v1::RefusalReason;
 use tokio::sync::watch;
-use tokio::time::Instant;
-
-/// Pause before a block is sent again because views differ.
-const VIEWS_DIFFER_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) struct Router {
     pub(crate) shards: ShardCount,
     pub(crate) routing: watch::Receiver<Arc<ShardRouting>>,
     /// Handles of this node's shards, by shard number.
     pub(crate) local_shards: Vec<ShardHandle>,
-    pub(crate) journal: Journal,
+    pub(crate) resources: Arc<ShardResources>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) rounds: Rounds,
     pub(crate) min_owners: NonZeroUsize,
     /// Timeout for each owner to acknowledge a block.
     pub(crate) timeout: Duration,
@@ -45,7 +48,6 @@ pub(crate) struct Router {
 }
 
 /// Block, and the memory that is reserved for it.
-#[derive(Clone)]
 pub(crate) struct AdmittedBlock {
     pub(crate) block: v1::Block,
     pub(crate) permit: Permit,
@@ -59,117 +61,66 @@ pub(crate) struct LocalBlock {
     pub(crate) permit: Permit,
 }
 
+/// Owners whose journals have no space for a batch.
+pub(crate) struct FullOwners {
+    shards: ShardCount,
+    routing: Arc<ShardRouting>,
+    refusals: BTreeMap<NodeId, v1::Refusal>,
+}
+
+impl FullOwners {
+    /// Returns the refusal of a block that one of them owns.
+    pub(crate) fn refusal(&self, block: &v1::Block) -> Option<&v1::Refusal> {
+        let shard = self.shards.shard(block.shard)?;
+        self.routing.placement.writers(shard).find_map(|owner| self.refusals.get(&owner.id))
+    }
+}
+
 impl Router {
-    /// Groups blocks by their owners, so that a slow owner delays no blocks of others.
-    pub(crate) fn group_by_owners(&self, blocks: Vec<v1::Block>) -> Vec<Vec<v1::Block>> {
+    /// Returns the owners that have no space for blocks that arrived together, as far as this node knows. This must be checked before the
+    /// first block counts. Otherwise the other owners would count blocks that a full one refuses.
+    pub(crate) fn full_owners<'a>(&self, blocks: impl Iterator<Item = &'a v1::Block>) -> FullOwners {
         let routing = Arc::clone(&self.routing.borrow());
-        let mut groups: Vec<(Arc<[u64]>, Vec<v1::Block>)> = Vec::new();
-        for block in blocks {
-            // A block of an unknown shard is refused later.
-            let writers =
-                self.shards.shard(block.shard).map(|shard| routing.writers(shard)).unwrap_or_default();
-            match groups.iter_mut().find(|(group_writers, _)| *group_writers == writers) {
-                Some((_, group)) => group.push(block),
-                None => groups.push((writers, vec![block])),
-            }
+        let mut refusals = BTreeMap::new();
+        let own_blocks: Vec<&v1::Block> = blocks
+            .filter(|block| {
+                self.shards
+                    .shard(block.shard)
+                    .is_some_and(|shard| routing.placement.is_writer(shard, &routing.me))
+            })
+            .collect();
+        if !own_blocks.is_empty()
+            && let Err(full) = self.resources.journal.has_space_for(&own_blocks)
+        {
+            refusals.insert(routing.me.clone(), (&ApplyError::Journal(full.into())).into());
         }
-        groups.into_iter().map(|(_, group)| group).collect()
+        for node in routing.view.nodes() {
+            refusals.extend(self.peers.full_journal(node).map(|refusal| (node.id.clone(), refusal)));
+        }
+        FullOwners { shards: self.shards, routing, refusals }
     }
 
-    /// Checks that the journals of all owners have space for blocks that arrived together, before the first of them counts. Otherwise the
-    /// other owners would count blocks that a full one refuses.
+    /// Checks that none of these blocks has a [full owner](Self::full_owners).
     ///
     /// # Errors
-    /// The refusal of an owner whose journal is full, as far as this node knows.
-    pub(crate) fn check_room(&self, blocks: &[&v1::Block]) -> Result<(), v1::Refusal> {
-        let routing = Arc::clone(&self.routing.borrow());
-        let shard_of = |block: &v1::Block| self.shards.shard(block.shard);
-        let is_own = |block: &&v1::Block| {
-            shard_of(block).is_some_and(|shard| routing.placement.is_writer(shard, &routing.me))
-        };
-        let own_blocks: Vec<&v1::Block> = blocks.iter().copied().filter(is_own).collect();
-        if !own_blocks.is_empty() {
-            let room = self.journal.has_space_for(&own_blocks);
-            room.map_err(|full| v1::Refusal::from(&ApplyError::Journal(full.into())))?;
-        }
-        let shards: BTreeSet<ShardId> = blocks.iter().filter_map(|block| shard_of(block)).collect();
-        let mut owners = shards.into_iter().flat_map(|shard| routing.placement.writers(shard));
-        owners.find_map(|owner| self.peers.full_journal(owner)).map_or(Ok(()), Err)
+    /// The refusal of such an owner.
+    pub(crate) fn check_room(&self, blocks: &[v1::Block]) -> Result<(), v1::Refusal> {
+        let full = self.full_owners(blocks.iter());
+        blocks.iter().find_map(|block| full.refusal(block)).cloned().map_or(Ok(()), Err)
     }
 
-    /// Replicates blocks to their owners. Returns the acknowledgements in the order of the blocks. Blocks are sent again until the timeout
-    /// if views differ.
-    pub(crate) async fn replicate(&self, blocks: Vec<AdmittedBlock>) -> Vec<v1::BlockAck> {
-        self.replicate_as(blocks, false).await
+    /// Sends blocks to their owners.
+    pub(crate) fn replicate(&self, blocks: Vec<AdmittedBlock>) -> BatchInFlight {
+        BatchInFlight::start(self, blocks, false)
     }
 
-    /// Like [`replicate`](Self::replicate), for blocks from another region. Receipts do not list their repetitions as duplicates.
+    /// Replicates blocks from another region. Receipts do not list their repetitions as duplicates.
     pub(crate) async fn replicate_copies(&self, blocks: Vec<AdmittedBlock>) -> Vec<v1::BlockAck> {
-        self.replicate_as(blocks, true).await
-    }
-
-    async fn replicate_as(&self, blocks: Vec<AdmittedBlock>, is_retry: bool) -> Vec<v1::BlockAck> {
-        let deadline = Instant::now() + self.timeout;
-        let mut acks = self.send_to_owners(&blocks, is_retry).await;
-        loop {
-            let differs = |ack: &v1::BlockAck| {
-                ack.refused.as_ref().is_some_and(|refusal| refusal.reason() == RefusalReason::OwnersDiffer)
-            };
-            let refused: Vec<usize> = (0..acks.len()).filter(|&at| differs(&acks[at])).collect();
-            if refused.is_empty() || Instant::now() + VIEWS_DIFFER_PAUSE >= deadline {
-                return acks;
-            }
-            for _ in &refused {
-                self.metrics.owners_differed.inc();
-            }
-            tokio::time::sleep(VIEWS_DIFFER_PAUSE).await;
-            let again: Vec<AdmittedBlock> = refused.iter().map(|&at| blocks[at].clone()).collect();
-            for (at, ack) in refused.into_iter().zip(self.send_to_owners(&again, true).await) {
-                acks[at] = ack;
-            }
-        }
-    }
-
-    /// Sends blocks to their current owners, and merges the acknowledgements of each block.
-    async fn send_to_owners(&self, blocks: &[AdmittedBlock], is_retry: bool) -> Vec<v1::BlockAck> {
-        let routing = Arc::clone(&self.routing.borrow());
-        let mut acks: Vec<Option<v1::BlockAck>> = vec![None; blocks.len()];
-        let mut local_positions = Vec::new();
-        let mut local_blocks = Vec::new();
-        let mut sent = Vec::new();
-        for (at, AdmittedBlock { block, permit }) in blocks.iter().enumerate() {
-            let (shard, targets) = match self.targets_of(&routing, block, is_retry) {
-                Ok(targets) => targets,
-                Err(refused) => {
-                    acks[at] = Some(refuse(block, refused));
-                    continue;
-                }
-            };
-            for writer in routing.placement.writers(shard) {
-                let targets = targets.clone();
-                if writer.id == routing.me {
-                    local_positions.push(at);
-                    let block = block.clone();
-                    let permit = permit.clone();
-                    local_blocks.push(LocalBlock { block, targets: Some(targets), permit });
-                } else {
-                    sent.push(async move { (at, self.send_to_peer(writer, block.clone(), targets).await) });
-                }
-            }
-        }
-        let local = async { local_positions.into_iter().zip(self.apply_all(local_blocks).await).collect() };
-        let (local_acks, peer_acks): (Vec<_>, Vec<_>) = join(local, join_all(sent)).await;
-        for (at, ack) in local_acks.into_iter().chain(peer_acks) {
-            acks[at] = Some(match acks[at].take() {
-                Some(other) => merge(other, ack),
-                None => ack,
-            });
-        }
-        acks.into_iter().map(Option::unwrap_or_default).collect()
+        BatchInFlight::start(self, blocks, true).finish(self).await
     }
 
     /// Returns a block's shard and the nodes to write it to.
-    fn targets_of(
+    fn targets(
         &self,
         routing: &ShardRouting,
         block: &v1::Block,
@@ -193,80 +144,35 @@ impl Router {
         Ok((shard, WriteTargets { writers: routing.writers(shard), is_retry }))
     }
 
-    async fn send_to_peer(&self, peer: &Member, block: v1::Block, targets: WriteTargets) -> v1::BlockAck {
-        let header = without_columns(&block);
-        let reply = self.peers.send_block(peer, block, targets).await;
-        reply.unwrap_or_else(|error| {
-            let reason = match error {
-                PeerError::Full { .. } => RefusalReason::Overloaded,
-                _ => RefusalReason::OwnerUnavailable,
-            };
-            refuse(&header, refusal(reason, error.to_string()))
-        })
-    }
-
-    /// Counts blocks in shards of this node. Returns the acknowledgements in the order of the blocks.
-    pub(crate) async fn apply_all(&self, blocks: Vec<LocalBlock>) -> Vec<v1::BlockAck> {
+    /// Hands blocks to the shards of this node at once. The future returns the acknowledgements in the order of the blocks.
+    pub(crate) fn apply_all(
+        &self,
+        blocks: Vec<LocalBlock>,
+    ) -> impl Future<Output = Vec<v1::BlockAck>> + use<> {
         let (collector, replies) = AckCollector::new(blocks.len());
-        let mut headers = Vec::with_capacity(blocks.len());
-        for (LocalBlock { block, targets, permit }, reply) in blocks.into_iter().zip(replies) {
-            headers.push(without_columns(&block));
-            match self.local_shards.get(block.shard as usize) {
-                Some(shard) => shard.apply(block, targets, permit, reply),
-                None => reply.send(Err(BlockError::NoSuchShard(block.shard).into())),
+        let plug = self.resources.journal.plug();
+        let mut acks: Vec<v1::BlockAck> = blocks.iter().map(|local| empty_ack(&local.block)).collect();
+        self.resources.scratch_pool.with_decoder(|decoded| {
+            for (LocalBlock { block, targets, permit }, reply) in blocks.into_iter().zip(replies) {
+                let Some(shard) = self.local_shards.get(block.shard as usize) else {
+                    reply.send(Err(BlockError::NoSuchShard(block.shard).into()));
+                    continue;
+                };
+                let incoming = IncomingBlock { block, targets, permit, plug: plug.clone(), reply };
+                if let Some(incoming) = backlog::offer(incoming, &self.resources, decoded) {
+                    shard.apply(incoming);
+                }
             }
-        }
-        let outcomes = collector.wait(self.timeout).await;
-        let acks = headers.iter().zip(outcomes).map(|(header, outcome)| match outcome {
-            Ok(outcome) => accept(header, &outcome),
-            Err(error) => refuse(header, &error),
         });
-        acks.collect()
-    }
-}
-
-/// Merges the acknowledgements of two owners of a block. Events are duplicates only if both had them: what one owner counts for the first
-/// time was never acknowledged.
-fn merge(one: v1::BlockAck, other: v1::BlockAck) -> v1::BlockAck {
-    // A refusal precedes a count, and a final refusal precedes one that ends.
-    let order = |ack: &v1::BlockAck| match &ack.refused {
-        Some(refused) if refused.retry_after_ms == 0 => (0, 0, 0),
-        Some(_) => (1, 0, 0),
-        // An owner of an earlier release rejects events by its own settings. The sender must not take them for accepted.
-        None => (2, ack.accepted, ack.duplicate),
-    };
-    if order(&other) < order(&one) { other } else { one }
-}
-
-/// Copies the identity of a block that is sent away.
-fn without_columns(block: &v1::Block) -> v1::Block {
-    v1::Block { columns: bytes::Bytes::new(), ..block.clone() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn ack(duplicate: u32, refused: Option<RefusalReason>) -> v1::BlockAck {
-        let refused = refused.map(|reason| refusal(reason, String::new()));
-        v1::BlockAck { accepted: 5, duplicate, refused, ..v1::BlockAck::default() }
-    }
-
-    fn reason(one: v1::BlockAck, other: v1::BlockAck) -> Option<RefusalReason> {
-        merge(one, other).refused.map(|refused| refused.reason())
-    }
-
-    #[test]
-    fn a_block_is_a_duplicate_only_if_all_owners_had_it() {
-        assert_eq!(merge(ack(5, None), ack(0, None)).duplicate, 0);
-        assert_eq!(merge(ack(5, None), ack(5, None)).duplicate, 5);
-    }
-
-    #[test]
-    fn one_owner_without_the_block_makes_a_refusal_and_a_final_refusal_wins() {
-        use RefusalReason::{Malformed, Overloaded};
-        assert_eq!(reason(ack(0, None), ack(0, Some(Overloaded))), Some(Overloaded));
-        assert_eq!(reason(ack(0, Some(Overloaded)), ack(0, Some(Malformed))), Some(Malformed));
-        assert_eq!(reason(ack(0, None), ack(0, None)), None);
+        let outcomes = collector.wait(self.timeout);
+        async move {
+            for (outcome, ack) in outcomes.await.into_iter().zip(&mut acks) {
+                match outcome {
+                    Ok(outcome) => accept(ack, outcome),
+                    Err(error) => ack.refused = Some((&error).into()),
+                }
+            }
+            acks
+        }
     }
 }

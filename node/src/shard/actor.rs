@@ -61,6 +61,7 @@ impl Actor for ShardActor {
         message: ShardMsg,
         shard: &mut RunningShard,
     ) -> Result<(), ActorProcessingErr> {
+        shard.close_backlog();
         match message {
             ShardMsg::HandOver { .. } | ShardMsg::BlockDropped | ShardMsg::ReadFinished(_) => {
                 shard.handle(message)
@@ -72,6 +73,22 @@ impl Actor for ShardActor {
             // Many messages may have gathered, and other tasks need this thread, too.
             tokio::task::coop::consume_budget().await;
         }
+        // The other blocks of its batch must not wait for this shard.
+        if let Some(ShardMsg::Apply(incoming)) = shard.deferred.back_mut() {
+            incoming.plug = shard.resources.journal.plug();
+        }
+        if shard.reading.is_none() {
+            shard.state.read(ShardState::open_backlog);
+        }
+        Ok(())
+    }
+
+    async fn post_stop(
+        &self,
+        _: ActorRef<ShardMsg>,
+        shard: &mut RunningShard,
+    ) -> Result<(), ActorProcessingErr> {
+        shard.close_backlog();
         Ok(())
     }
 }
@@ -81,9 +98,8 @@ impl RunningShard {
     fn handle(&mut self, message: ShardMsg) {
         let state = &mut self.state;
         match message {
-            ShardMsg::Apply { block, targets, permit, reply } => {
-                state.write(|state| state.apply(block, targets, permit, reply));
-            }
+            ShardMsg::Apply(incoming) => state.write(|state| state.apply(incoming)),
+            ShardMsg::CountBacklog => {}
             ShardMsg::BeginFlush { bucket, reply } => {
                 _ = reply.send(state.write(|state| state.begin_flush(bucket)));
             }
@@ -120,6 +136,12 @@ impl RunningShard {
             ShardMsg::ReadFinished(Err(panic)) => resume_unwind(panic),
             #[cfg(test)]
             ShardMsg::Panic => state.write(|_| panic!("asked to")),
+        }
+    }
+
+    fn close_backlog(&mut self) {
+        if self.resources.backlog(self.id).close() {
+            self.state.write(ShardState::count_backlog);
         }
     }
 

@@ -1,13 +1,11 @@
 //! A shard as ingest, flushing and upkeep reach it. Each method sends one message, which [`ShardMsg`] describes.
 
-use super::ack_collector::ApplyReply;
 use super::error::ShardError;
+use super::incoming::IncomingBlock;
 use super::mailbox::Mailbox;
 use super::message::{BucketToFlush, Eviction, ShardMsg, ShardUsage};
 use super::reader::ShardReader;
 use super::state::commits::CommitChange;
-use super::write_targets::WriteTargets;
-use crate::ingest::admission::Permit;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +14,6 @@ use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use tidemark_proto::v1;
 
 /// Handle of a shard. Cheap to clone. Its `async` methods fail if the actor does not answer.
 #[derive(Clone, Debug)]
@@ -40,17 +37,11 @@ impl ShardHandle {
         ShardReader { id: self.id, mailbox: self.mailbox.clone() }
     }
 
-    pub(crate) fn apply(
-        &self,
-        block: v1::Block,
-        targets: Option<WriteTargets>,
-        permit: Permit,
-        reply: ApplyReply,
-    ) {
+    pub(crate) fn apply(&self, incoming: IncomingBlock) {
         if self.is_up() {
-            self.mailbox.cast(ShardMsg::Apply { block, targets, permit, reply });
+            self.mailbox.cast(ShardMsg::Apply(incoming));
         } else {
-            reply.send(Err(ShardError::Down.into()));
+            incoming.reply.send(Err(ShardError::Down.into()));
         }
     }
 

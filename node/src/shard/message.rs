@@ -1,12 +1,10 @@
 //! The protocol of a shard: every message to its actor, and the replies.
 
-use super::ack_collector::ApplyReply;
 use super::error::ShardError;
+use super::incoming::IncomingBlock;
 use super::journal_read::ReadOutcome;
 use super::state::commits::CommitChange;
-use super::write_targets::WriteTargets;
 use crate::committed::commit_snapshot::CommitSnapshot;
-use crate::ingest::admission::Permit;
 use crate::ingest::quotas::SiteUsage;
 use crate::query::plan::ReadPass;
 use crate::query::query_context::{OpenPositions, QueryContext};
@@ -20,15 +18,15 @@ use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{DimensionOfBucket, ScanResult};
-use tidemark_proto::v1;
 
 pub(super) enum ShardMsg {
     // The life of a bucket.
-    /// Counts a block, and replies once the journal has it. `targets` is `None` for a block that was pulled from another owner.
+    /// Counts a block, and replies once the journal has it.
     ///
-    /// The permit is part of the message, so a sender that gives up does not free memory that is still in use. The actor checks here, and
-    /// nowhere earlier, that the sender writes to all owners: [`JournaledBlocks`](Self::JournaledBlocks) relies on that.
-    Apply { block: v1::Block, targets: Option<WriteTargets>, permit: Permit, reply: ApplyReply },
+    /// The actor checks here, and nowhere earlier, that the sender writes to all owners: [`JournaledBlocks`](Self::JournaledBlocks) relies on that.
+    Apply(IncomingBlock),
+    /// Only wakes the actor, which counts its backlog before each message.
+    CountBacklog,
     /// Returns a bucket for its flush, and takes the duplicates that were recorded since the last flush.
     BeginFlush { bucket: BucketStart, reply: RpcReplyPort<BucketToFlush> },
     /// Records these duplicates again after a failed flush. A restart loses them, like all duplicates that are not flushed.

@@ -2,14 +2,17 @@
 //!
 //! * `message` is the protocol. `handle` sends its messages.
 //! * `actor` receives them, and is the only writer. `state` does the work, and `journal_read` the part of it that needs the disk.
+//! * `backlog` gathers small blocks, so that the actor counts many in one turn.
 //! * `reader` is all that queries get. They read the state on their own threads, under `lock`.
 //! * `supervisor` starts the actors, and restarts them after a failure.
 //! * `resources` has what all shards of a node use.
 
 mod ack_collector;
 mod actor;
+pub(crate) mod backlog;
 mod error;
 mod handle;
+mod incoming;
 mod journal_read;
 mod lock;
 mod mailbox;
@@ -26,6 +29,7 @@ mod write_targets;
 pub(crate) use ack_collector::AckCollector;
 pub use error::{ApplyError, ShardError};
 pub use handle::ShardHandle;
+pub(crate) use incoming::IncomingBlock;
 pub use message::{BucketToFlush, Eviction, LiveView, Receipts, ShardUsage, ShardView};
 pub(crate) use reader::ShardReader;
 pub use resources::ShardResources;

@@ -32,6 +32,16 @@ impl Quarantine {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns `true` if no block is quarantined.
+    pub fn is_empty(&self) -> bool {
+        self.state().blocks.is_empty()
+    }
+
+    /// Returns `true` if the block is quarantined.
+    pub fn contains(&self, id: BlockId) -> bool {
+        self.state().blocks.contains(&id)
+    }
+
     /// Records that a block is about to be counted. Returns `false` if the block is quarantined.
     pub fn begin(&self, id: BlockId) -> bool {
         let mut state = self.state();

@@ -1,8 +1,9 @@
-//! A shard as queries reach it. No method changes what the shard has counted.
+//! A shard as queries reach it. No method changes what the shard has accepted.
 
 use super::error::ShardError;
 use super::mailbox::Mailbox;
 use super::message::{Receipts, ShardMsg, ShardView};
+use super::resources::ShardResources;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
@@ -12,6 +13,7 @@ use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::DimensionOfBucket;
+use tokio::sync::oneshot;
 
 /// Read access to a shard. Cheap to clone. Its `async` methods fail if the actor does not answer.
 #[derive(Clone, Debug)]
@@ -25,8 +27,15 @@ impl ShardReader {
         self.id
     }
 
-    /// Reads the shard on this thread: all blocks that were acknowledged before the call, and maybe later ones. Returns `None` if the actor
-    /// must do work first.
+    /// Wakes the actor if blocks wait in its backlog. The channel closes when these are counted.
+    pub(crate) fn count_backlog(&self, resources: &ShardResources) -> Option<oneshot::Receiver<()>> {
+        let counted = resources.backlog(self.id).watch()?;
+        self.mailbox.cast(ShardMsg::CountBacklog);
+        Some(counted)
+    }
+
+    /// Reads the shard on this thread: all blocks that were acknowledged before [`count_backlog`](Self::count_backlog), and maybe later ones.
+    /// Returns `None` if the actor must do work first.
     pub(crate) fn try_view(&self, ctx: &QueryContext, pass: &ReadPass) -> Option<ShardView> {
         self.mailbox.state()?.try_view(ctx, pass)
     }

@@ -64,6 +64,8 @@ struct UnreadableBlock;
 /// Reads a block; `None` if commits cover it meanwhile.
 fn read_block(resources: &ShardResources, entry: &Entry) -> Option<Result<v1::Block, UnreadableBlock>> {
     match resources.journal.read(entry) {
+        // It may have been acknowledged, so answers must say that they lack it.
+        Ok(_) if resources.quarantine(entry.id.shard).contains(entry.id) => Some(Err(UnreadableBlock)),
         Ok(block) => Some(Ok(block)),
         Err(ReadError::Trimmed { .. }) => None,
         Err(error) => {

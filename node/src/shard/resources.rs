@@ -5,6 +5,7 @@ use crate::committed::committed_blocks::CommittedBlocks;
 use crate::metrics::NodeMeter;
 use crate::query::change_notifier::ChangeNotifier;
 use crate::replication::routing::ShardRouting;
+use crate::shard::backlog::Backlog;
 use crate::shard::quarantine::Quarantine;
 use crate::shard::unreadable::UnreadableBlocks;
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub struct ShardResources {
     pub journal: Journal,
     /// Quarantined blocks, one entry per shard of the cluster.
     pub quarantines: Vec<Quarantine>,
+    /// Blocks that wait to be counted, by shard.
+    pub(crate) backlogs: Vec<Backlog>,
     /// Known commits. An unknown commit costs work, but never leads to a wrong number.
     pub committed: watch::Receiver<Arc<CommitSnapshot>>,
     /// Blocks that recent commits cover in any bucket.
@@ -49,6 +52,10 @@ pub struct ShardResources {
 }
 
 impl ShardResources {
+    pub(crate) fn backlog(&self, id: ShardId) -> &Backlog {
+        &self.backlogs[id.index()]
+    }
+
     /// Returns the quarantined blocks of a shard. They outlive its actor.
     pub fn quarantine(&self, id: ShardId) -> &Quarantine {
         &self.quarantines[id.index()]

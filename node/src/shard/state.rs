@@ -15,15 +15,13 @@ pub(super) mod receipts;
 mod repetition;
 pub(super) mod view;
 
-use super::ack_collector::ApplyReply;
 use super::error::ApplyError;
+use super::incoming::{AcceptedBlock, IncomingBlock, JournalOutcomes};
 use super::message::{BucketToFlush, Eviction, ShardUsage};
 use super::resources::ShardResources;
 use super::write_targets::WriteTargets;
 use crate::committed::commit_snapshot::CommitSnapshot;
-use crate::ingest::admission::Permit;
 use crate::ingest::quotas::SiteUsage;
-use crate::metrics::NodeMeter;
 use crate::shard::rebuild::RebuiltShard;
 use commits::PartlyCommitted;
 use ractor::RpcReplyPort;
@@ -32,7 +30,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tidemark_journal::{Journal, Reservation};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::cardinality::BottomKSketch;
@@ -51,8 +48,6 @@ const REBUILD_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct ShardState {
     shard: Shard,
     resources: Arc<ShardResources>,
-    /// Shared with the journal's callbacks. They must not keep `resources`, which have the journal.
-    metrics: Arc<NodeMeter>,
     /// Rows and size of each bucket at the last measurement.
     bucket_sizes: BTreeMap<BucketStart, (usize, u64)>,
     /// Evicted buckets with uncommitted blocks: only the journal has these blocks.
@@ -63,9 +58,8 @@ pub(super) struct ShardState {
     partly_committed_buckets: BTreeMap<BucketStart, PartlyCommitted>,
     /// Version of the commits at the last change of these buckets. A query that knows older commits would miss events, or count them twice.
     min_commit_version: u64,
-    /// Counted blocks that the journal failed to store, or has dropped as repetitions.
-    lost_blocks: Arc<AtomicU64>,
-    /// Part of `lost_blocks` that the last rebuild removed, and the time of that rebuild.
+    outcomes: Arc<JournalOutcomes>,
+    /// Part of the lost blocks that the last rebuild removed, and the time of that rebuild.
     handled_lost_blocks: u64,
     lost_blocks_handled_at: Option<Instant>,
     /// The shard lacks blocks until the rebuild is complete. Queries cannot read it.
@@ -74,29 +68,21 @@ pub(super) struct ShardState {
     is_released: bool,
 }
 
-/// Block that is counted in memory, and has yet to be journaled.
-struct CountedBlock {
-    id: BlockId,
-    applied: ApplyOutcome,
-    /// Space in the journal.
-    space: Reservation,
-}
-
 impl ShardState {
     pub(super) fn new(id: ShardId, resources: Arc<ShardResources>) -> Self {
         let shard = Shard::new(id, resources.rules.clone()).with_scratch(&resources.scratch_pool);
-        let metrics = Arc::new(resources.metrics.clone());
+        let outcomes =
+            Arc::new(JournalOutcomes { lost_blocks: AtomicU64::new(0), metrics: resources.metrics.clone() });
         Self {
             shard,
             resources,
-            metrics,
+            outcomes,
             is_rebuilding: true,
             bucket_sizes: BTreeMap::new(),
             journal_only: BTreeSet::new(),
             commits: Arc::default(),
             partly_committed_buckets: BTreeMap::new(),
             min_commit_version: 0,
-            lost_blocks: Arc::default(),
             handled_lost_blocks: 0,
             lost_blocks_handled_at: None,
             is_released: false,
@@ -108,45 +94,39 @@ impl ShardState {
     }
 
     /// Counts a block at once. Replies when the journal has it: many blocks share one write.
-    pub(super) fn apply(
-        &mut self,
-        block: v1::Block,
-        targets: Option<WriteTargets>,
-        permit: Permit,
-        reply: ApplyReply,
-    ) {
-        let CountedBlock { id, applied, space } = match self.check_and_count(&block, targets) {
-            Ok(counted) => counted,
-            Err(error) => return reply.send(Err(error)),
+    pub(super) fn apply(&mut self, incoming: IncomingBlock) {
+        let accepted = match self.check_and_count(&incoming) {
+            Ok(accepted) => accepted,
+            Err(error) => return incoming.reply.send(Err(error)),
         };
         if self.resources.changes.has_subscribers() {
             self.resources.changes.mark(self.shard.last_sites());
         }
-        let lost_blocks = Arc::clone(&self.lost_blocks);
-        let metrics = Arc::clone(&self.metrics);
-        let buckets = applied.buckets.clone();
-        let on_journaled = move |stored: Result<(), tidemark_journal::AppendError>| {
-            match &stored {
-                Ok(()) => metrics.applied(&applied),
-                // Before the reply: the sender's next copy must find the shard rebuilt.
-                Err(_) => _ = lost_blocks.fetch_add(1, Ordering::SeqCst),
-            }
-            reply.send(stored.map(|()| applied).map_err(ApplyError::Journal));
-            drop(permit);
-        };
         // Repeated blocks as well: the first copy may still be in the queue, or have failed.
-        self.resources.journal.append_reserved(space, id, buckets, block, Box::new(on_journaled));
+        incoming.journal(accepted, &self.resources.journal, &self.outcomes);
     }
 
-    fn check_and_count(
-        &mut self,
-        block: &v1::Block,
-        targets: Option<WriteTargets>,
-    ) -> Result<CountedBlock, ApplyError> {
-        let knows_all = |write_targets: &WriteTargets| {
-            self.resources.routing.borrow().are_all_writers_among(self.shard.id(), &write_targets.writers)
-        };
-        if !targets.as_ref().is_none_or(knows_all) {
+    /// Opens the backlog, if a block that neither the journal nor recent commits have would simply count.
+    pub(super) fn open_backlog(&self) {
+        let id = self.shard.id();
+        if !self.has_lost_blocks() && self.resources.quarantine(id).is_empty() {
+            self.resources.backlog(id).open(Arc::clone(&self.outcomes));
+        }
+    }
+
+    pub(super) fn count_backlog(&mut self) {
+        let mut waiting = self.resources.backlog(self.shard.id()).take();
+        for block in waiting.drain() {
+            // The block was new when it arrived. A commit that has it by now is not handed over yet.
+            let id = BlockId::of(&block, self.resources.rules.shards);
+            let counted = id.map(|id| self.count(id, &block, BlockOrigin::Replica, Repetition::Unknown));
+            assert!(matches!(counted, Ok(Ok(_))), "the backlog has checked its blocks");
+        }
+    }
+
+    fn check_and_count(&mut self, incoming: &IncomingBlock) -> Result<AcceptedBlock, ApplyError> {
+        let IncomingBlock { block, targets, .. } = incoming;
+        if !incoming.reaches_all_owners(self.shard.id(), &self.resources) {
             return Err(ApplyError::OwnersDiffer);
         }
         let id = BlockId::of(block, self.resources.rules.shards)?;
@@ -160,8 +140,8 @@ impl ShardState {
             Some(WriteTargets { is_retry: false, .. }) => BlockOrigin::Producer,
             _ => BlockOrigin::Replica,
         };
-        let applied = self.count(id, block, origin)?;
-        Ok(CountedBlock { id, applied, space })
+        let applied = self.count(id, block, origin, self.find_repetition(id, block, origin))?;
+        Ok(AcceptedBlock { id, applied, space })
     }
 
     fn count(
@@ -169,11 +149,11 @@ impl ShardState {
         id: BlockId,
         block: &v1::Block,
         origin: BlockOrigin,
+        repetition: Repetition,
     ) -> Result<ApplyOutcome, ApplyError> {
         if !self.resources.quarantine(id.shard).begin(id) {
             return Err(ApplyError::Quarantined);
         }
-        let repetition = self.find_repetition(id, block, origin);
         let applied = match &repetition {
             Repetition::Unknown => self.shard.apply_uncommitted(block, origin, &|_| false),
             Repetition::SameTimes(committed) => {
@@ -233,7 +213,7 @@ impl ShardState {
             return;
         }
         let journal = self.resources.journal.clone();
-        let call = move || _ = reply.send(Some(blocks_of(&journal, id)));
+        let call = move || _ = reply.send(Some(journal.coverage(id)));
         self.resources.journal.barrier_for_shard(id, Box::new(move |_| call()));
     }
 
@@ -267,23 +247,26 @@ impl ShardState {
     }
 
     pub(super) fn note_dropped_block(&mut self) {
-        self.lost_blocks.fetch_add(1, Ordering::SeqCst);
+        self.outcomes.lost_blocks.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Returns true if the shard has counted blocks that the journal failed to store, so that it must be rebuilt. Returns false
     /// while the disk fails, because the journal could not be read for the rebuild, and soon after the last such rebuild: a disk that fails
     /// again and again would otherwise cause one for each block.
     pub(super) fn must_drop_lost_blocks(&self) -> bool {
-        let has_lost = self.lost_blocks.load(Ordering::SeqCst) != self.handled_lost_blocks;
         let is_due = || self.lost_blocks_handled_at.is_none_or(|at| at.elapsed() >= REBUILD_INTERVAL);
-        has_lost && is_due() && !self.resources.journal.is_failing()
+        self.has_lost_blocks() && is_due() && !self.resources.journal.is_failing()
+    }
+
+    fn has_lost_blocks(&self) -> bool {
+        self.outcomes.lost_blocks.load(Ordering::SeqCst) != self.handled_lost_blocks
     }
 
     /// Marks the start of a rebuild, and quarantines the block that made the last actor fail.
     pub(super) fn begin_rebuild(&mut self) {
         let id = self.shard.id();
         self.is_rebuilding = true;
-        let lost_blocks = self.lost_blocks.load(Ordering::SeqCst);
+        let lost_blocks = self.outcomes.lost_blocks.load(Ordering::SeqCst);
         if std::mem::replace(&mut self.handled_lost_blocks, lost_blocks) != lost_blocks {
             self.lost_blocks_handled_at = Some(Instant::now());
         }
@@ -381,7 +364,7 @@ impl ShardState {
             "an evicted bucket receives no counts"
         );
         let id = self.shard.id();
-        self.shard.forget_blocks(eviction.now, || blocks_of(&self.resources.journal, id));
+        self.shard.forget_blocks(eviction.now, || self.resources.journal.coverage(id));
         for start in self.bucket_starts().into_iter().take_while(|&start| start < eviction.any_before) {
             self.forget(start);
             self.journal_only.insert(start);
@@ -395,9 +378,4 @@ impl ShardState {
             self.require_commits(published);
         }
     }
-}
-
-/// Returns the journal's blocks of a shard.
-fn blocks_of(journal: &Journal, shard: ShardId) -> Coverage {
-    journal.blocks(shard).iter().map(|entry| entry.id).collect()
 }

@@ -1,6 +1,7 @@
 //! Failing shards, and handling of invalid input.
 
 mod active;
+mod backlog;
 mod hand_over;
 mod owners;
 mod passes;

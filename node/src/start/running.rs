@@ -16,8 +16,9 @@ use crate::query::stored_events::EventFinder;
 use crate::regions::{Exchange, ExchangeParts};
 use crate::replication::anti_entropy::{AntiEntropy, AntiEntropyParts};
 use crate::replication::peers::{Peers, SendSettings};
-use crate::replication::router::Router;
+use crate::replication::router::{Rounds, Router};
 use crate::replication::routing::ShardRouting;
+use crate::shard::backlog::Backlog;
 use crate::shard::quarantine::Quarantine;
 use crate::shard::unreadable::UnreadableBlocks;
 use crate::shard::{ShardHandle, ShardResources, Supervisor};
@@ -258,6 +259,7 @@ fn shard_resources(
             times: config.times,
             dimension_values: config.dimension_values.max(1),
         },
+        backlogs: config.shards.shards().map(|_| Backlog::default()).collect(),
         quarantines: config.shards.shards().map(|_| Quarantine::default()).collect(),
         journal: storage.journal.clone(),
         committed: storage.history.watch(),
@@ -276,7 +278,7 @@ fn shard_resources(
 fn router(
     config: &NodeConfig,
     parts: &NodeParts,
-    resources: &ShardResources,
+    resources: &Arc<ShardResources>,
     shards: &[ShardHandle],
 ) -> Router {
     let settings =
@@ -286,8 +288,9 @@ fn router(
         shards: config.shards,
         routing: resources.routing.clone(),
         local_shards: shards.to_vec(),
-        journal: resources.journal.clone(),
+        resources: Arc::clone(resources),
         peers: Arc::new(Peers::new(settings, connect, resources.metrics.clone())),
+        rounds: Rounds::default(),
         min_owners: config.min_owners,
         timeout: config.forward_timeout,
         metrics: resources.metrics.clone(),

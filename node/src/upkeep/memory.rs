@@ -22,6 +22,8 @@ use tokio_util::sync::CancellationToken;
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// Interval of reading the resident memory of the process.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Free part of the budget that lasts until the next measurement even under a bulk load.
+const AMPLE_BYTES: u64 = 2 << 30;
 /// Memory of the process beyond frames, batches and caches: code, stacks, connections, and free memory of the allocator.
 const BESIDE_BYTES: u64 = 64 << 20;
 
@@ -85,7 +87,8 @@ impl MemoryMonitor {
 
     /// Updates the used memory from the process until then: frames grow faster than shards can be measured.
     async fn poll_until(&self, until: Instant) {
-        while self.resident_bytes.is_some() && Instant::now() + LOOK_EVERY < until {
+        let is_tight = self.budget_bytes.saturating_sub(self.admission.memory_used_bytes()) < AMPLE_BYTES;
+        while is_tight && self.resident_bytes.is_some() && Instant::now() + LOOK_EVERY < until {
             tokio::time::sleep(LOOK_EVERY).await;
             self.update_used(self.frame_bytes.load(Ordering::Relaxed));
         }

@@ -10,6 +10,7 @@ use crate::replication::anti_entropy::serve::BlockBatchStream;
 use crate::replication::router::LocalBlock;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardReader, WriteTargets};
+use futures::StreamExt as _;
 use futures::future::join_all;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -24,7 +25,7 @@ use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tidemark_server::work;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 /// Dimensions in one census: more than any query needs whose answer is small enough.
 const MAX_CENSUS: usize = 100_000;
@@ -39,6 +40,21 @@ impl Inner {
                 self.rules.shards.get()
             )))
         }
+    }
+
+    async fn apply(&self, request: v1::ApplyRequest) -> Result<v1::ApplyReply, Status> {
+        self.check_count(request.shard_count)?;
+        if request.blocks.len() != request.writers.len() {
+            return Err(Status::invalid_argument("writers: needs one entry for each block"));
+        }
+        let bytes = request.blocks.iter().map(|block| block.columns.len()).sum();
+        let permit = self.admission.admit(bytes);
+        let permit = permit.map_err(|refused| Status::resource_exhausted(refused.to_string()))?;
+        let blocks = request.blocks.into_iter().zip(request.writers).map(|(block, writers)| {
+            let targets = Some(WriteTargets::from_wire(writers));
+            LocalBlock { block, targets, permit: permit.clone() }
+        });
+        Ok(v1::ApplyReply { acks: self.router.apply_all(blocks.collect()).await })
     }
 
     /// Splits the requested shards into those that this node answers for, and the others. If the caller sees a node that this one is not
@@ -220,19 +236,22 @@ fn read_folds(wire: Vec<v1::Fold>) -> Result<CardinalityCutoffs, Status> {
 #[tonic::async_trait]
 impl v1::cluster_server::Cluster for Services {
     async fn apply(&self, request: Request<v1::ApplyRequest>) -> Result<Response<v1::ApplyReply>, Status> {
-        let request = request.into_inner();
-        self.0.check_count(request.shard_count)?;
-        if request.blocks.len() != request.writers.len() {
-            return Err(Status::invalid_argument("writers: needs one entry for each block"));
-        }
-        let bytes = request.blocks.iter().map(|block| block.columns.len()).sum();
-        let permit = self.0.admission.admit(bytes);
-        let permit = permit.map_err(|refused| Status::resource_exhausted(refused.to_string()))?;
-        let blocks = request.blocks.into_iter().zip(request.writers).map(|(block, writers)| {
-            let targets = Some(WriteTargets::from_wire(writers));
-            LocalBlock { block, targets, permit: permit.clone() }
+        self.0.apply(request.into_inner()).await.map(Response::new)
+    }
+
+    type ApplyEachStream = futures::stream::BoxStream<'static, Result<v1::ApplyReply, Status>>;
+
+    async fn apply_each(
+        &self,
+        request: Request<Streaming<v1::ApplyRequest>>,
+    ) -> Result<Response<Self::ApplyEachStream>, Status> {
+        let inner = Arc::clone(&self.0);
+        let requests = request.into_inner().take_until(inner.shutdown.clone().cancelled_owned());
+        let replies = requests.then(move |request| {
+            let inner = Arc::clone(&inner);
+            async move { inner.apply(request?).await }
         });
-        Ok(Response::new(v1::ApplyReply { acks: self.0.router.apply_all(blocks.collect()).await }))
+        Ok(Response::new(replies.boxed()))
     }
 
     async fn query_partial(

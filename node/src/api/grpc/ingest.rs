@@ -1,19 +1,20 @@
 //! `Ingest`: receives events.
 //!
-//! Owns: accepting batches of rows and blocks, and acknowledging them.
-//! Does not own: splitting batches into blocks (`tidemark_model::data::split`), replicating blocks (`router`).
+//! Owns: the streams, and accepting batches of rows.
+//! Does not own: accepting blocks (`blocks`), splitting batches into blocks (`tidemark_model::data::split`), replicating blocks (`router`).
 
+mod blocks;
 pub(crate) mod earlier_releases;
 mod permitted_events;
 mod repetitions;
 
 use super::{Inner, Services};
 use crate::ingest::admission::Permit;
-use crate::ingest::refusal::{refusal, refuse};
+use crate::ingest::refusal::refusal;
 use crate::replication::router::AdmittedBlock;
-use crate::shard::ApplyError;
-use futures::StreamExt as _;
-use futures::stream::{self, BoxStream, Stream};
+use blocks::accept_groups;
+use futures::stream::{self, BoxStream, Stream, TryReadyChunksError};
+use futures::{StreamExt as _, TryStreamExt as _};
 use permitted_events::{PermittedEvents, RefusedRows};
 use prost::Message as _;
 use std::borrow::Cow;
@@ -21,16 +22,12 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::canonical;
-use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::event_ref::{EventRef, site_of};
 use tidemark_model::data::rejection::{self, MAX_EXPLAINED};
 use tidemark_model::data::sender_clock::ReceiverClock;
-use tidemark_model::data::site_events::SiteEvents;
 use tidemark_model::data::split::{BatchError, ReceivedBatch, SplitBatch, SplitRules};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::time_filter::{FilteredBlock, filter_by_time};
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::{IgnoredWhy, Reason, RefusalReason};
@@ -44,8 +41,6 @@ use tonic::{Request, Response, Status, Streaming};
 const IDLE: Duration = Duration::from_secs(10 * 60);
 /// Concurrent batches of rows per stream. They are acknowledged in order.
 const BATCHES_PER_STREAM: usize = 64;
-/// Concurrent groups of blocks per stream. More than the queue of one slow owner accepts, so that it does not delay the other owners.
-const GROUPS_PER_STREAM: usize = 512;
 /// Blocks that are handled together if they arrive together. A client sends one block for each shard at a time.
 const BLOCKS_PER_GROUP: usize = 256;
 /// Concurrent blocks of one batch of rows. Without event ids a batch has at most one block per shard. Each event with an id is a block of
@@ -120,7 +115,7 @@ impl Inner {
         explain(&mut rejected, &batch);
         let refused_rows = permitted.with_rejected(&batch, &rejected);
         drop(batch);
-        if let Err(refusal) = self.router.check_room(&blocks.iter().collect::<Vec<_>>()) {
+        if let Err(refusal) = self.router.check_room(&blocks) {
             return refuse_batch(refusal);
         }
         let acks = match self.replicate_all(blocks, &permit).await {
@@ -164,143 +159,12 @@ impl Inner {
         while blocks.len() > 0 {
             let some = blocks.by_ref().take(BLOCKS_AT_A_TIME);
             let some = some.map(|block| AdmittedBlock { block, permit: permit.clone() }).collect();
-            acks.extend(self.router.replicate(some).await);
+            acks.extend(self.router.replicate(some).finish(&self.router).await);
             if let Some(refused) = acks.iter_mut().find_map(|ack| ack.refused.take()) {
                 return Err(refused);
             }
         }
         Ok(acks)
-    }
-
-    /// Replicates blocks. Returns an acknowledgement for each, in any order. Events with unacceptable times are removed here, and
-    /// nowhere else.
-    async fn accept_blocks(&self, blocks: Vec<v1::Block>, caller: &Caller) -> Vec<v1::BlockAck> {
-        let mut acks = Vec::new();
-        let mut admitted = Vec::new();
-        let mut removed = Vec::new();
-        let times = self.acceptance.rules().times_for_block(self.clock.now());
-        for block in blocks {
-            let event_count = block.event_count;
-            match self.admit(&block, times, caller) {
-                Err(refusal) if refusal.reason() == RefusalReason::BadSealTime => {
-                    acks.push((event_count, self.acknowledge_if_committed(&block, refusal).await));
-                }
-                Err(refusal) => acks.push((event_count, refuse(&block, refusal))),
-                Ok(permit) => match filter_by_time(&block, times, self.rules.shards) {
-                    None => {
-                        admitted.push(AdmittedBlock { block, permit });
-                        removed.push((event_count, None));
-                    }
-                    Some(FilteredBlock { block: filtered, rejected }) => {
-                        admitted.push(AdmittedBlock { block: filtered, permit });
-                        removed.push((event_count, Some((block, rejected))));
-                    }
-                },
-            }
-        }
-        let room =
-            self.router.check_room(&admitted.iter().map(|admitted| &admitted.block).collect::<Vec<_>>());
-        let replicated = match room {
-            Ok(()) => self.router.replicate(admitted).await,
-            Err(refusal) => {
-                admitted.iter().map(|admitted| refuse(&admitted.block, refusal.clone())).collect()
-            }
-        };
-        for (ack, (event_count, removed)) in replicated.into_iter().zip(removed) {
-            let Some((block, rejected)) = removed else {
-                acks.push((event_count, ack));
-                continue;
-            };
-            if let Some(refused) = self.refused.as_ref().filter(|_| ack.refused.is_none()) {
-                refused.add_block(&block, times, self.rules.shards);
-            }
-            acks.push((event_count, self.with_rejected(ack, rejected)));
-        }
-        for (event_count, ack) in &acks {
-            if !ack.ignored.is_empty() {
-                self.count_fields(&[], &ack.ignored);
-            }
-            if let Some(refused) = &ack.refused {
-                self.metrics.batches_refused.with([&refused.reason().name()]).inc();
-            }
-            self.metrics.flow().block(*event_count, ack);
-        }
-        acks.into_iter().map(|(_, ack)| ack).collect()
-    }
-
-    /// Adds the events that were removed from a block to its acknowledgement.
-    fn with_rejected(&self, mut ack: v1::BlockAck, rejected: BTreeMap<Reason, u32>) -> v1::BlockAck {
-        if ack.refused.is_none() {
-            for (&reason, &events) in &rejected {
-                self.metrics.events_rejected.with([&reason.name()]).add(events.into());
-            }
-            let counts = rejected.into_iter();
-            ack.rejected
-                .extend(counts.map(|(reason, events)| v1::ReasonCount { reason: reason.into(), events }));
-        }
-        ack
-    }
-
-    /// Checks size, seal time, identity, sites and quotas of a block, and reserves memory for it.
-    fn admit(&self, block: &v1::Block, times: TimeRules, caller: &Caller) -> Result<Permit, v1::Refusal> {
-        let size_bytes = block.encoded_len();
-        if size_bytes > MAX_BATCH_BYTES {
-            let message = format!("the block has {size_bytes} bytes; at most {MAX_BATCH_BYTES} are possible");
-            return Err(refusal(RefusalReason::TooLarge, message));
-        }
-        let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
-        if let Err(wrong) = times.check_seal_time(sealed_at, self.clock.now()) {
-            return Err(refusal(RefusalReason::BadSealTime, wrong.to_owned()));
-        }
-        BlockId::of(block, self.rules.shards).map_err(|error| v1::Refusal::from(&ApplyError::from(error)))?;
-        self.check_sites(block, caller)?;
-        // Blocks are forwarded without being read. An owner refuses a block that cannot be read.
-        if self.quotas.are_set()
-            && let Some(site_events) = SiteEvents::of(block)
-        {
-            let mut by_site = BTreeMap::new();
-            for (site, events) in site_events.iter() {
-                *by_site.entry(canonical::site_name(site)).or_default() += events;
-            }
-            self.quotas.take(&by_site, size_bytes, self.clock.now()).map_err(|over| {
-                self.log_refusal(&over);
-                v1::Refusal::from(over)
-            })?;
-        }
-        self.admission.admit(size_bytes).map_err(|refused| {
-            self.log_refusal(&refused);
-            refused.into()
-        })
-    }
-
-    /// Checks that the sender may write all sites of a block, and that this region may have them. Reads the block only if a token has a
-    /// list of sites, or sites are bound to other regions.
-    fn check_sites(&self, block: &v1::Block, caller: &Caller) -> Result<(), v1::Refusal> {
-        if caller.only_sites().is_none() && self.regions.foreign_sites().is_empty() {
-            return Ok(());
-        }
-        let mut decoded = DecodedBlock::default();
-        if let Err(error) = decoded.read(block, self.rules.shards) {
-            return Err(refusal(RefusalReason::Malformed, error.to_string()));
-        }
-        if caller
-            .only_sites()
-            .is_some_and(|sites| !decoded.sites().all(|site| sites.contains(&*canonical::site_name(site))))
-        {
-            let message = "the block has events of a site that the token is not for".to_owned();
-            return Err(refusal(RefusalReason::SiteNotAllowed, message));
-        }
-        // A spool may have events that its edge acknowledged before their site was bound. The site's region pulls them from here.
-        let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
-        let mut foreign = Vec::new();
-        for site in decoded.sites().filter(|site| self.regions.foreign_sites().is_bound(site)) {
-            let is_earlier = self.regions.was_bound_after(site, sealed_at).ok_or_else(|| {
-                let message = "the node has not read the bindings of sites yet; send the same again";
-                refusal(RefusalReason::OwnerUnavailable, message.to_owned())
-            })?;
-            foreign.extend((!is_earlier).then_some(site));
-        }
-        self.check_region(foreign.into_iter())
     }
 
     /// Refuses events of sites that are bound to another region. Rejecting them would keep copies and receipts here, and give the same
@@ -404,33 +268,6 @@ fn until_idle<T>(stream: impl Stream<Item = T>) -> impl Stream<Item = T> {
     StreamExt::map_while(StreamExt::timeout(stream, IDLE), Result::ok)
 }
 
-/// Accepts groups of blocks that arrived together. Returns their acknowledgements in any order.
-fn accept_groups(
-    inner: Arc<Inner>,
-    caller: Caller,
-    groups: impl Stream<Item = Vec<Result<v1::Block, Status>>>,
-) -> impl Stream<Item = Result<Vec<v1::BlockAck>, Status>> {
-    let receiver = Arc::clone(&inner);
-    let by_owners = groups.flat_map(move |received| {
-        let mut blocks = Vec::with_capacity(received.len());
-        let mut failed = None;
-        for block in received {
-            match block {
-                Ok(block) => blocks.push(block),
-                Err(status) => failed = Some(Err(status)),
-            }
-        }
-        let groups = receiver.router.group_by_owners(blocks).into_iter().map(Ok);
-        stream::iter(groups.chain(failed).collect::<Vec<_>>())
-    });
-    let acks = by_owners.map(move |blocks| {
-        let inner = Arc::clone(&inner);
-        let caller = caller.clone();
-        async move { Ok(inner.accept_blocks(blocks?, &caller).await) }
-    });
-    acks.buffer_unordered(GROUPS_PER_STREAM)
-}
-
 type AckStream<T> = BoxStream<'static, Result<T, Status>>;
 
 #[tonic::async_trait]
@@ -473,7 +310,11 @@ impl v1::ingest_server::Ingest for Services {
         let caller = Caller::of(request.extensions());
         // On shutdown, accepted blocks are acknowledged and the stream ends. The sender opens another one elsewhere.
         let blocks = request.into_inner().take_until(self.0.shutdown.clone().cancelled_owned());
-        let groups = caller.while_allowed(until_idle(blocks)).ready_chunks(BLOCKS_PER_GROUP);
+        let groups = caller.while_allowed(until_idle(blocks)).try_ready_chunks(BLOCKS_PER_GROUP);
+        let groups = groups.flat_map(|group| match group {
+            Ok(blocks) => stream::iter(vec![Ok(blocks)]),
+            Err(TryReadyChunksError(blocks, status)) => stream::iter(vec![Ok(blocks), Err(status)]),
+        });
         let acks = accept_groups(inner, caller, groups).flat_map(|acks| match acks {
             Ok(acks) => stream::iter(acks.into_iter().map(Ok).collect::<Vec<_>>()),
             Err(status) => stream::iter(vec![Err(status)]),
@@ -489,10 +330,7 @@ impl v1::ingest_server::Ingest for Services {
     ) -> Result<Response<AckStream<v1::BlockAcks>>, Status> {
         let caller = Caller::of(request.extensions());
         let batches = request.into_inner().take_until(self.0.shutdown.clone().cancelled_owned());
-        let groups = caller.while_allowed(until_idle(batches)).map(|batch| match batch {
-            Ok(batch) => batch.blocks.into_iter().map(Ok).collect(),
-            Err(status) => vec![Err(status)],
-        });
+        let groups = caller.while_allowed(until_idle(batches)).map_ok(|batch| batch.blocks);
         let acks = accept_groups(Arc::clone(&self.0), caller, groups);
         Ok(Response::new(acks.map(|acks| Ok(v1::BlockAcks { acks: acks? })).boxed()))
     }

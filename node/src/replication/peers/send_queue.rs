@@ -1,10 +1,11 @@
 //! Queue of blocks to one node.
 //!
-//! Owns: the order of the blocks, the size and number of calls, and the reply for each block.
+//! Owns: the order of the blocks, the size and number of calls, and the reply for each batch.
 //! Does not own: the decision to call a failing node (`circuit_breaker`).
 //!
-//! Blocks gather during a call and are sent together in the next one: a call costs tens of microseconds, however many blocks it has.
+//! Batches gather during a call and are sent together in the next one: a call costs tens of microseconds, however many blocks it has.
 
+use super::apply_streams::ApplyStreams;
 use super::circuit_breaker::CircuitBreaker;
 use super::error::PeerError;
 use super::full_journal::FullJournal;
@@ -26,8 +27,8 @@ use tokio::time::Instant;
 const CALLS: usize = 4;
 /// Blocks in one call.
 const BLOCKS: usize = 512;
-/// Blocks in the queue.
-const WAITING: usize = 4096;
+/// Blocks in the queue and in calls.
+const UNACKNOWLEDGED: usize = 4096 + CALLS * BLOCKS;
 
 #[derive(Clone, Debug)]
 pub(crate) struct SendSettings {
@@ -38,36 +39,60 @@ pub(crate) struct SendSettings {
     pub(crate) bytes: usize,
 }
 
-type Reply = Result<v1::BlockAck, PeerError>;
+type Reply = Result<Vec<v1::BlockAck>, PeerError>;
 
-pub(super) struct OutgoingBlock {
-    block: v1::Block,
-    targets: WriteTargets,
+/// Blocks for one node that fit into one call.
+#[derive(Default)]
+pub(crate) struct OutgoingBlocks {
+    blocks: Vec<v1::Block>,
+    writers: Vec<v1::Writers>,
     bytes: usize,
-    /// Trace of the request that the block belongs to.
-    trace: TraceContext,
 }
 
-impl OutgoingBlock {
-    pub(super) fn new(block: v1::Block, targets: WriteTargets) -> Self {
-        let bytes = block.encoded_len();
-        Self { block, targets, bytes, trace: TraceContext::current() }
+impl OutgoingBlocks {
+    pub(crate) fn has_room_for(&self, block: &v1::Block) -> bool {
+        self.fits(1, block.encoded_len())
+    }
+
+    pub(crate) fn push(&mut self, block: v1::Block, targets: &WriteTargets) {
+        self.bytes += block.encoded_len();
+        self.blocks.push(block);
+        self.writers.push(targets.to_wire());
+    }
+
+    fn fits(&self, blocks: usize, bytes: usize) -> bool {
+        self.blocks.len() + blocks <= BLOCKS && self.bytes + bytes <= MAX_BATCH_BYTES
+    }
+
+    fn append(&mut self, other: Self) {
+        self.blocks.extend(other.blocks);
+        self.writers.extend(other.writers);
+        self.bytes += other.bytes;
     }
 }
 
-struct QueuedBlock {
-    outgoing: OutgoingBlock,
+/// Sender of some consecutive blocks of a call.
+struct Waiter {
+    blocks: usize,
+    /// Trace of the request that the blocks belong to.
+    trace: TraceContext,
     reply: oneshot::Sender<Reply>,
-    /// Reserves the block's bytes until the node replies.
-    _permit: OwnedSemaphorePermit,
+    /// Reserve the blocks and their bytes until the node replies.
+    _permits: [OwnedSemaphorePermit; 2],
+}
+
+struct QueuedBlocks {
+    outgoing: OutgoingBlocks,
+    waiter: Waiter,
 }
 
 /// Queue to one node. Cheap to clone. Its task ends with the last clone.
 #[derive(Clone, Debug)]
 pub(super) struct SendQueue {
     address: Arc<str>,
-    blocks: mpsc::Sender<QueuedBlock>,
-    budget: Arc<Semaphore>,
+    blocks: mpsc::Sender<QueuedBlocks>,
+    free_blocks: Arc<Semaphore>,
+    free_bytes: Arc<Semaphore>,
     bytes: usize,
     breaker: Arc<Mutex<CircuitBreaker>>,
     full_journal: Arc<Mutex<FullJournal>>,
@@ -80,20 +105,21 @@ impl SendQueue {
         settings: SendSettings,
         metrics: NodeMeter,
     ) -> Self {
-        let (blocks, waiting) = mpsc::channel(WAITING);
+        let (blocks, waiting) = mpsc::channel(UNACKNOWLEDGED);
         // The largest block must fit.
         let bytes = settings.bytes.clamp(2 * MAX_BATCH_BYTES, Semaphore::MAX_PERMITS);
         let send_queue = Self {
             address: address.into(),
             blocks,
-            budget: Arc::new(Semaphore::new(bytes)),
+            free_blocks: Arc::new(Semaphore::new(UNACKNOWLEDGED)),
+            free_bytes: Arc::new(Semaphore::new(bytes)),
             bytes,
             breaker: Arc::default(),
             full_journal: Arc::default(),
         };
         let sender = BatchSender {
             address: Arc::clone(&send_queue.address),
-            client,
+            streams: ApplyStreams::new(client),
             settings,
             breaker: Arc::clone(&send_queue.breaker),
             full_journal: Arc::clone(&send_queue.full_journal),
@@ -109,26 +135,38 @@ impl SendQueue {
         full_journal.refusal(Instant::now()).cloned()
     }
 
-    /// Queues a block, and returns the reply for it.
-    pub(super) async fn send(&self, outgoing: OutgoingBlock) -> Reply {
-        let address = || self.address.to_string();
+    /// Queues blocks. The future returns the reply for them.
+    pub(super) fn push(self, outgoing: OutgoingBlocks) -> Result<impl Future<Output = Reply>, PeerError> {
         if self.breaker.lock().unwrap_or_else(PoisonError::into_inner).is_open(Instant::now()) {
-            return Err(PeerError::CircuitOpen { address: address() });
+            return Err(PeerError::CircuitOpen { address: self.address.to_string() });
         }
-        let full = || PeerError::Full { address: address(), bytes: self.bytes };
-        let permits = u32::try_from(outgoing.bytes).unwrap_or(u32::MAX);
-        let permit = Arc::clone(&self.budget).try_acquire_many_owned(permits).map_err(|_| full())?;
+        let blocks = outgoing.blocks.len();
+        let permits =
+            [self.reserve(&self.free_blocks, blocks)?, self.reserve(&self.free_bytes, outgoing.bytes)?];
         let (reply, replied) = oneshot::channel();
-        let queued = QueuedBlock { outgoing, reply, _permit: permit };
-        self.blocks.try_send(queued).map_err(|_| full())?;
-        let left = |_| PeerError::Unreachable { address: address(), message: "the node left".to_owned() };
-        replied.await.map_err(left)?
+        let waiter = Waiter { blocks, trace: TraceContext::current(), reply, _permits: permits };
+        self.blocks.try_send(QueuedBlocks { outgoing, waiter }).map_err(|_| self.full())?;
+        Ok(async move {
+            replied.await.map_err(|_| PeerError::Unreachable {
+                address: self.address.to_string(),
+                message: "the node left".to_owned(),
+            })?
+        })
+    }
+
+    fn reserve(&self, free: &Arc<Semaphore>, count: usize) -> Result<OwnedSemaphorePermit, PeerError> {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        Arc::clone(free).try_acquire_many_owned(count).map_err(|_| self.full())
+    }
+
+    fn full(&self) -> PeerError {
+        PeerError::Full { address: self.address.to_string(), bytes: self.bytes }
     }
 }
 
 struct BatchSender {
     address: Arc<str>,
-    client: ClusterClient<Link>,
+    streams: ApplyStreams,
     settings: SendSettings,
     breaker: Arc<Mutex<CircuitBreaker>>,
     full_journal: Arc<Mutex<FullJournal>>,
@@ -136,11 +174,11 @@ struct BatchSender {
 }
 
 impl BatchSender {
-    async fn run(self, mut waiting: mpsc::Receiver<QueuedBlock>) {
+    async fn run(self, mut waiting: mpsc::Receiver<QueuedBlocks>) {
         let sender = Arc::new(self);
         let calls = Arc::new(Semaphore::new(CALLS));
-        // First block that did not fit into the last call.
-        let mut next: Option<QueuedBlock> = None;
+        // First batch that did not fit into the last call.
+        let mut next: Option<QueuedBlocks> = None;
         loop {
             let first = match next.take() {
                 Some(first) => first,
@@ -151,64 +189,51 @@ impl BatchSender {
             };
             // The semaphore is never closed.
             let Ok(call) = Arc::clone(&calls).acquire_owned().await else { return };
-            let mut bytes = first.outgoing.bytes;
-            let mut batch = vec![first];
-            while batch.len() < BLOCKS {
-                let Ok(more) = waiting.try_recv() else { break };
-                if bytes + more.outgoing.bytes > MAX_BATCH_BYTES {
+            let mut outgoing = first.outgoing;
+            let mut waiters = vec![first.waiter];
+            while let Ok(more) = waiting.try_recv() {
+                if !outgoing.fits(more.outgoing.blocks.len(), more.outgoing.bytes) {
                     next = Some(more);
                     break;
                 }
-                bytes += more.outgoing.bytes;
-                batch.push(more);
+                outgoing.append(more.outgoing);
+                waiters.push(more.waiter);
             }
             let sender = Arc::clone(&sender);
             tokio::spawn(async move {
-                sender.deliver(batch).await;
+                sender.deliver(outgoing, waiters).await;
                 drop(call);
             });
         }
     }
 
-    async fn deliver(&self, batch: Vec<QueuedBlock>) {
+    async fn deliver(&self, OutgoingBlocks { blocks, writers, .. }: OutgoingBlocks, waiters: Vec<Waiter>) {
         // A call belongs to one trace: the first sampled one of its blocks.
-        let traced = batch.iter().map(|queued| &queued.outgoing.trace).find(|trace| trace.is_sampled());
+        let traced = waiters.iter().map(|waiter| &waiter.trace).find(|trace| trace.is_sampled());
         let trace = traced.cloned().unwrap_or_default();
-        let mut request = v1::ApplyRequest::default();
-        let mut senders = Vec::with_capacity(batch.len());
-        request.shard_count = self.settings.shards.get();
-        for QueuedBlock { outgoing, reply, _permit } in batch {
-            request.blocks.push(outgoing.block);
-            request.writers.push(outgoing.targets.to_wire());
-            senders.push((reply, _permit));
-        }
-        self.metrics.blocks_forwarded.add(senders.len() as u64);
-        let replies = trace.attach(self.call(request, senders.len())).await;
+        self.metrics.blocks_forwarded.add(blocks.len() as u64);
+        let request = v1::ApplyRequest { shard_count: self.settings.shards.get(), blocks, writers };
+        let replies = self.call(request, trace).await;
         self.update_breaker(&replies);
         if let Ok(acks) = &replies {
             let mut full_journal = self.full_journal.lock().unwrap_or_else(PoisonError::into_inner);
             full_journal.note(acks, Instant::now());
         }
-        match replies {
+        let mut replies = replies.map(Vec::into_iter);
+        for waiter in waiters {
             // A reply fails if the sender has stopped waiting.
-            Ok(acks) => {
-                for ((reply, _), ack) in senders.into_iter().zip(acks) {
-                    let _ = reply.send(Ok(ack));
-                }
-            }
-            Err(error) => {
-                for (reply, _) in senders {
-                    let _ = reply.send(Err(error.clone()));
-                }
-            }
+            _ = waiter.reply.send(match &mut replies {
+                Ok(acks) => Ok(acks.take(waiter.blocks).collect()),
+                Err(error) => Err(error.clone()),
+            });
         }
     }
 
-    async fn call(&self, request: v1::ApplyRequest, blocks: usize) -> Result<Vec<v1::BlockAck>, PeerError> {
+    async fn call(&self, request: v1::ApplyRequest, trace: TraceContext) -> Reply {
+        let blocks = request.blocks.len();
         let address = || self.address.to_string();
-        let mut client = self.client.clone();
-        match tokio::time::timeout(self.settings.timeout, client.apply(request)).await {
-            Ok(Ok(reply)) if reply.get_ref().acks.len() == blocks => Ok(reply.into_inner().acks),
+        match tokio::time::timeout(self.settings.timeout, self.streams.apply(request, trace)).await {
+            Ok(Ok(reply)) if reply.acks.len() == blocks => Ok(reply.acks),
             Ok(Ok(_)) => {
                 let message = "not all blocks were acknowledged".to_owned();
                 Err(PeerError::Unreachable { address: address(), message })

@@ -6,7 +6,7 @@ use crate::ingest::admission::Admission;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
-use crate::shard::{AckCollector, ShardHandle};
+use crate::shard::{AckCollector, IncomingBlock, ShardHandle};
 use futures::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ fn now() -> EventTime {
     EventTime::from_unix_ms(NOW_MS)
 }
 
-fn block(seq: u64) -> v1::Block {
+pub(super) fn block(seq: u64) -> v1::Block {
     let keep_params = KeepParams::default();
     let shards = ShardCount::new(SHARDS).unwrap();
     let times = TimeRules { accept_late: Duration::MAX, ..TimeRules::default() };
@@ -73,7 +73,15 @@ async fn shard_with_queued_blocks(blocks: u64) -> (TestCluster, ShardHandle) {
     let admission = Admission::new(1 << 20, 1 << 30);
     for seq in 1..=blocks {
         let (outcome, mut replies) = AckCollector::new(1);
-        shard.apply(block(seq), None, admission.admit(1).unwrap(), replies.next().unwrap());
+        let plug = cluster.nodes[0].context.resources.journal.plug();
+        let permit = admission.admit(1).unwrap();
+        shard.apply(IncomingBlock {
+            block: block(seq),
+            targets: None,
+            permit,
+            plug,
+            reply: replies.next().unwrap(),
+        });
         drop(replies);
         assert!(outcome.wait(PATIENCE).now_or_never().is_none());
     }
@@ -101,7 +109,15 @@ async fn queries_see_acknowledged_blocks() {
     let admission = Admission::new(1 << 20, 1 << 30);
     for seq in 1..=20 {
         let (outcome, mut replies) = AckCollector::new(1);
-        shard.apply(block(seq), None, admission.admit(1).unwrap(), replies.next().unwrap());
+        let plug = cluster.nodes[0].context.resources.journal.plug();
+        let permit = admission.admit(1).unwrap();
+        shard.apply(IncomingBlock {
+            block: block(seq),
+            targets: None,
+            permit,
+            plug,
+            reply: replies.next().unwrap(),
+        });
         assert!(outcome.wait(PATIENCE).await.remove(0).is_ok());
         assert_eq!(views(&shard).await, seq);
     }

@@ -8,7 +8,7 @@
 
 use super::Inner;
 use crate::api::grpc::acceptance::{read_blocks, write_blocks};
-use crate::ingest::refusal::{accept, refusal, refuse};
+use crate::ingest::refusal::{empty_ack, refusal, refuse};
 use futures::StreamExt as _;
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, HashSet};
@@ -20,7 +20,6 @@ use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::sender_clock::ReceiverClock;
-use tidemark_model::data::shard::ApplyOutcome;
 use tidemark_model::data::split::{
     KnownBlockSizes, KnownParts, ReceivedBatch, SplitBatch, SplitRules, choose_split,
 };
@@ -83,7 +82,7 @@ impl Inner {
     ) -> v1::BlockAck {
         match tokio::time::timeout(self.router.timeout, self.is_committed(block)).await {
             Ok(true) => {
-                accept(block, &ApplyOutcome { duplicate: block.event_count, ..ApplyOutcome::default() })
+                v1::BlockAck { accepted: block.event_count, duplicate: block.event_count, ..empty_ack(block) }
             }
             Ok(false) | Err(_) => refuse(block, refused),
         }

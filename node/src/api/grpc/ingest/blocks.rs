@@ -1,0 +1,241 @@
+//! Accepts the blocks of producers.
+//!
+//! Owns: the checks of a block at the node that receives it, and completing its acknowledgement.
+//! Does not own: the streams (`super`), replicating blocks (`router`).
+
+use super::Inner;
+use crate::ingest::admission::Permit;
+use crate::ingest::refusal::{refusal, refuse};
+use crate::replication::router::{AdmittedBlock, SenderPace, SettledBlock};
+use crate::shard::ApplyError;
+use futures::StreamExt as _;
+use futures::future::ready;
+use futures::stream::{self, Stream};
+use prost::Message as _;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::canonical;
+use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::site_events::SiteEvents;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time_filter::{FilteredBlock, filter_by_time};
+use tidemark_proto::v1::{Reason, RefusalReason};
+use tidemark_proto::{MAX_BATCH_BYTES, v1};
+use tidemark_server::access::Caller;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::Status;
+
+/// Concurrent groups of blocks per stream. More than the queue of one slow owner accepts, so that it does not delay the other owners.
+const GROUPS_PER_STREAM: usize = 512;
+
+/// Accepts groups of blocks that arrived together. Returns their acknowledgements in any order.
+pub(super) fn accept_groups(
+    inner: Arc<Inner>,
+    caller: Caller,
+    groups: impl Stream<Item = Result<Vec<v1::Block>, Status>>,
+) -> impl Stream<Item = Result<Vec<v1::BlockAck>, Status>> {
+    let (acks, acknowledged) = mpsc::unbounded_channel();
+    let sender = BlockSender { inner, caller, pace: SenderPace::default(), acks };
+    let failure = stream::once(sender.accept_all(groups)).filter_map(|ended| ready(ended.err().map(Err)));
+    stream::select(UnboundedReceiverStream::new(acknowledged).map(|group| Ok(group.acks)), failure)
+}
+
+/// The sender on one stream.
+struct BlockSender {
+    inner: Arc<Inner>,
+    caller: Caller,
+    pace: SenderPace,
+    /// Sending fails if the stream has closed.
+    acks: mpsc::UnboundedSender<GroupAcks>,
+}
+
+/// Some acknowledgements of a group.
+struct GroupAcks {
+    acks: Vec<v1::BlockAck>,
+    /// A group keeps its slot until the stream has taken all its acknowledgements, which bounds their channel.
+    _slot: Arc<OwnedSemaphorePermit>,
+}
+
+/// Block as it arrived.
+struct ReceivedBlock {
+    event_count: u32,
+    /// The block and its events with unacceptable times, if it had to be filtered.
+    unfiltered: Option<Box<(v1::Block, BTreeMap<Reason, u32>)>>,
+}
+
+impl BlockSender {
+    async fn accept_all(
+        mut self,
+        groups: impl Stream<Item = Result<Vec<v1::Block>, Status>>,
+    ) -> Result<(), Status> {
+        let mut groups = std::pin::pin!(groups);
+        let slots = Arc::new(Semaphore::new(GROUPS_PER_STREAM));
+        while let Ok(slot) = Arc::clone(&slots).acquire_owned().await
+            && let Some(blocks) = groups.next().await
+        {
+            self.accept(blocks?, Arc::new(slot));
+        }
+        Ok(())
+    }
+
+    /// Checks blocks and sends them to their owners. Events with unacceptable times are removed here, and nowhere else.
+    fn accept(&mut self, blocks: Vec<v1::Block>, slot: Arc<OwnedSemaphorePermit>) {
+        let inner = Arc::clone(&self.inner);
+        let times = inner.acceptance.rules().times_for_block(inner.clock.now());
+        let full_owners = inner.router.full_owners(blocks.iter());
+        let mut outdated = Vec::new();
+        let mut early_acks = Vec::new();
+        let mut admitted = Vec::with_capacity(blocks.len());
+        let mut received = Vec::with_capacity(blocks.len());
+        for block in blocks {
+            let event_count = block.event_count;
+            let ack = match (inner.admit(&block, times, &self.caller), full_owners.refusal(&block)) {
+                (Err(refusal), _) if refusal.reason() == RefusalReason::BadSealTime => {
+                    outdated.push((block, refusal));
+                    continue;
+                }
+                (Err(refusal), _) => refuse(&block, refusal),
+                (Ok(_), Some(refusal)) => refuse(&block, refusal.clone()),
+                (Ok(permit), None) => {
+                    let (block, unfiltered) = match filter_by_time(&block, times, inner.rules.shards) {
+                        None => (block, None),
+                        Some(FilteredBlock { block: filtered, rejected }) => {
+                            (filtered, Some(Box::new((block, rejected))))
+                        }
+                    };
+                    admitted.push(AdmittedBlock { block, permit });
+                    received.push(ReceivedBlock { event_count, unfiltered });
+                    continue;
+                }
+            };
+            inner.count_ack(event_count, &ack);
+            early_acks.push(ack);
+        }
+        if !early_acks.is_empty() {
+            _ = self.acks.send(GroupAcks { acks: early_acks, _slot: Arc::clone(&slot) });
+        }
+        if !outdated.is_empty() {
+            self.answer_outdated(outdated, Arc::clone(&slot));
+        }
+        if admitted.is_empty() {
+            return;
+        }
+        let stream = self.acks.clone();
+        let on_settled = Box::new(move |settled: Vec<SettledBlock>| {
+            let acks = settled
+                .into_iter()
+                .map(|settled| received[settled.position].complete(settled.ack, &inner, times));
+            _ = stream.send(GroupAcks { acks: acks.collect(), _slot: Arc::clone(&slot) });
+        });
+        self.inner.router.join_round(&mut self.pace, admitted, on_settled);
+    }
+
+    /// Answers for blocks that are too old to count. Their commits may have to be loaded, and the stream must not wait for the store.
+    fn answer_outdated(&self, blocks: Vec<(v1::Block, v1::Refusal)>, slot: Arc<OwnedSemaphorePermit>) {
+        let inner = Arc::clone(&self.inner);
+        let stream = self.acks.clone();
+        tokio::spawn(async move {
+            for (block, refusal) in blocks {
+                let ack = inner.acknowledge_if_committed(&block, refusal).await;
+                inner.count_ack(block.event_count, &ack);
+                if stream.send(GroupAcks { acks: vec![ack], _slot: Arc::clone(&slot) }).is_err() {
+                    return;
+                }
+            }
+        });
+    }
+}
+
+impl ReceivedBlock {
+    /// Adds the events that were removed from the block to its acknowledgement, and keeps copies of them.
+    fn complete(&self, mut ack: v1::BlockAck, inner: &Inner, times: TimeRules) -> v1::BlockAck {
+        let Self { event_count, unfiltered } = self;
+        if let Some((block, rejected)) = unfiltered.as_deref().filter(|_| ack.refused.is_none()) {
+            if let Some(refused) = &inner.refused {
+                refused.add_block(block, times, inner.rules.shards);
+            }
+            for (&reason, &events) in rejected {
+                inner.metrics.events_rejected.with([&reason.name()]).add(events.into());
+                ack.rejected.push(v1::ReasonCount { reason: reason.into(), events });
+            }
+        }
+        inner.count_ack(*event_count, &ack);
+        ack
+    }
+}
+
+impl Inner {
+    /// Checks size, seal time, identity, sites and quotas of a block, and reserves memory for it.
+    fn admit(&self, block: &v1::Block, times: TimeRules, caller: &Caller) -> Result<Permit, v1::Refusal> {
+        let size_bytes = block.encoded_len();
+        if size_bytes > MAX_BATCH_BYTES {
+            let message = format!("the block has {size_bytes} bytes; at most {MAX_BATCH_BYTES} are possible");
+            return Err(refusal(RefusalReason::TooLarge, message));
+        }
+        let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
+        if let Err(wrong) = times.check_seal_time(sealed_at, self.clock.now()) {
+            return Err(refusal(RefusalReason::BadSealTime, wrong.to_owned()));
+        }
+        BlockId::of(block, self.rules.shards).map_err(|error| v1::Refusal::from(&ApplyError::from(error)))?;
+        self.check_sites(block, caller)?;
+        // Blocks are forwarded without being read. An owner refuses a block that cannot be read.
+        if self.quotas.are_set()
+            && let Some(site_events) = SiteEvents::of(block)
+        {
+            let mut by_site = BTreeMap::new();
+            for (site, events) in site_events.iter() {
+                *by_site.entry(canonical::site_name(site)).or_default() += events;
+            }
+            self.quotas.take(&by_site, size_bytes, self.clock.now()).map_err(|over| {
+                self.log_refusal(&over);
+                v1::Refusal::from(over)
+            })?;
+        }
+        self.admission.admit(size_bytes).map_err(|refused| {
+            self.log_refusal(&refused);
+            refused.into()
+        })
+    }
+
+    /// Checks that the sender may write all sites of a block, and that this region may have them. Reads the block only if a token has a
+    /// list of sites, or sites are bound to other regions.
+    fn check_sites(&self, block: &v1::Block, caller: &Caller) -> Result<(), v1::Refusal> {
+        if caller.only_sites().is_none() && self.regions.foreign_sites().is_empty() {
+            return Ok(());
+        }
+        let mut decoded = DecodedBlock::default();
+        if let Err(error) = decoded.read(block, self.rules.shards) {
+            return Err(refusal(RefusalReason::Malformed, error.to_string()));
+        }
+        if caller
+            .only_sites()
+            .is_some_and(|sites| !decoded.sites().all(|site| sites.contains(&*canonical::site_name(site))))
+        {
+            let message = "the block has events of a site that the token is not for".to_owned();
+            return Err(refusal(RefusalReason::SiteNotAllowed, message));
+        }
+        // A spool may have events that its edge acknowledged before their site was bound. The site's region pulls them from here.
+        let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
+        let mut foreign = Vec::new();
+        for site in decoded.sites().filter(|site| self.regions.foreign_sites().is_bound(site)) {
+            let is_earlier = self.regions.was_bound_after(site, sealed_at).ok_or_else(|| {
+                let message = "the node has not read the bindings of sites yet; send the same again";
+                refusal(RefusalReason::OwnerUnavailable, message.to_owned())
+            })?;
+            foreign.extend((!is_earlier).then_some(site));
+        }
+        self.check_region(foreign.into_iter())
+    }
+
+    fn count_ack(&self, event_count: u32, ack: &v1::BlockAck) {
+        if !ack.ignored.is_empty() {
+            self.count_fields(&[], &ack.ignored);
+        }
+        if let Some(refused) = &ack.refused {
+            self.metrics.batches_refused.with([&refused.reason().name()]).inc();
+        }
+        self.metrics.flow().block(event_count, ack);
+    }
+}

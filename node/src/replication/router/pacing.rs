@@ -1,0 +1,83 @@
+//! Time for which a small batch waits for those of other senders. Pure: times are arguments.
+//!
+//! A round of replication costs a message and a sync for each node, however many batches it has. So the number of rounds must not grow
+//! with the number of senders. A batch waits only if the last round began a moment ago, and its own sender is not in a hurry.
+
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Interval of rounds as a multiple of their duration. With fast disks and idle cores, batches therefore hardly wait.
+const INTERVAL_FACTOR: u32 = 4;
+/// Longest interval of rounds: half the default age of a batch.
+pub(super) const MAX_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Time of the last batch of one sender.
+#[derive(Debug, Default)]
+pub(crate) struct SenderPace(Option<Instant>);
+
+#[derive(Debug, Default)]
+pub(super) struct Pacing {
+    last_arrival: Option<Instant>,
+    last_round: Option<Instant>,
+    round_duration: Duration,
+}
+
+impl Pacing {
+    /// Notes a batch, and returns the time at which its round must begin.
+    pub(super) fn arrive(&mut self, sender: &mut SenderPace, now: Instant) -> Instant {
+        let is_alone = self.last_arrival.replace(now) == sender.0;
+        let (Some(previous), Some(last_round)) = (sender.0.replace(now), self.last_round) else { return now };
+        // A sender that waits for each acknowledgement, and then sends at once, has no such pause.
+        let pause = (now - previous).saturating_sub(self.round_duration);
+        let next_round = last_round + (self.round_duration * INTERVAL_FACTOR).min(MAX_INTERVAL);
+        if is_alone { now } else { next_round.clamp(now, now + pause * 2 / 3) }
+    }
+
+    pub(super) fn begin_round(&mut self, now: Instant) {
+        self.last_round = Some(now);
+    }
+
+    pub(super) fn end_round(&mut self, duration: Duration) {
+        self.round_duration = duration.min(MAX_INTERVAL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Returns the wait of a batch that comes `gap` after the last one of its sender, and 1 ms after a round began.
+    fn wait(gap: Duration, round: Duration, has_company: bool) -> Duration {
+        let start = Instant::now();
+        let mut pacing = Pacing::default();
+        let mut sender = SenderPace::default();
+        assert_eq!(pacing.arrive(&mut sender, start), start, "a first batch");
+        let now = start + gap;
+        if has_company {
+            pacing.arrive(&mut SenderPace::default(), now - MS);
+        }
+        pacing.begin_round(now - MS);
+        pacing.end_round(round);
+        pacing.arrive(&mut sender, now) - now
+    }
+
+    #[test]
+    fn a_batch_waits_in_proportion_to_the_last_round_up_to_the_limit() {
+        assert_eq!(wait(50 * MS, MS / 4, true), Duration::ZERO);
+        assert_eq!(wait(50 * MS, 2 * MS, true), 7 * MS);
+        assert_eq!(wait(1_000 * MS, 500 * MS, true), MAX_INTERVAL - MS);
+    }
+
+    #[test]
+    fn the_only_sender_never_waits() {
+        assert_eq!(wait(50 * MS, 5 * MS, false), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_sender_waits_for_less_than_its_own_pause() {
+        assert_eq!(wait(5 * MS, 5 * MS, true), Duration::ZERO);
+        assert_eq!(wait(8 * MS, 5 * MS, true), 2 * MS);
+    }
+}

@@ -1,0 +1,128 @@
+//! Small blocks that are journaled at once, and counted later in one turn of their shard.
+//!
+//! Owns: the conditions under which a block passes the actor, and the blocks until the actor takes them.
+//! Does not own: counting (`state`), the moments at which the backlog opens and closes (`actor`).
+//!
+//! Between two batches a shard leaves the CPU caches. Waking its actor and loading its dictionaries costs many times as much as counting a
+//! few events. So the caller checks such a block itself, and the shard pays once for many.
+//!
+//! Invariants:
+//! * The backlog is open only between two messages of the actor, which counts it before the next one. So the result is the same as if the
+//!   actor had handled each block when it arrived.
+//! * A reader waits until the backlog is counted. So an acknowledged event is in the next answer.
+//! * The journal has all blocks of the backlog, or is writing them. A shard that fails gets them back from there.
+
+use super::incoming::{AcceptedBlock, IncomingBlock, JournalOutcomes};
+use super::resources::ShardResources;
+use bytes::BytesMut;
+use parking_lot::Mutex;
+use prost::Message as _;
+use std::sync::Arc;
+use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::shard::ApplyOutcome;
+use tidemark_proto::v1;
+use tokio::sync::oneshot;
+
+/// Largest block that waits. It is decoded twice, which for larger ones costs more than waiting saves.
+pub(super) const SMALL_BLOCK_BYTES: usize = 4 << 10;
+/// Size from which a backlog is full: some hundred events, which a query may have to wait for. The next block goes to the actor.
+pub(super) const BACKLOG_BYTES: usize = 48 << 10;
+
+/// Backlog of one shard. It outlives the shard's actor.
+#[derive(Default)]
+pub(crate) struct Backlog(Mutex<BacklogState>);
+
+#[derive(Default)]
+struct BacklogState {
+    /// `None` while the backlog is closed.
+    outcomes: Option<Arc<JournalOutcomes>>,
+    waiting: WaitingBlocks,
+}
+
+/// Contents of a backlog. Dropping them wakes the readers.
+#[derive(Default)]
+pub(super) struct WaitingBlocks {
+    /// Length-delimited copies. The originals would keep their whole messages in memory.
+    encoded: BytesMut,
+    readers: Vec<oneshot::Sender<()>>,
+}
+
+impl WaitingBlocks {
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = v1::Block> + use<> {
+        let mut encoded = std::mem::take(&mut self.encoded).freeze();
+        std::iter::from_fn(move || v1::Block::decode_length_delimited(&mut encoded).ok())
+    }
+}
+
+impl Backlog {
+    pub(super) fn open(&self, outcomes: Arc<JournalOutcomes>) {
+        self.0.lock().outcomes = Some(outcomes);
+    }
+
+    /// Accepts no more blocks. Returns true if some are waiting.
+    pub(super) fn close(&self) -> bool {
+        let mut backlog = self.0.lock();
+        backlog.outcomes = None;
+        !backlog.waiting.encoded.is_empty()
+    }
+
+    /// Takes the blocks. The caller must keep readers out of the shard until it has counted them.
+    pub(super) fn take(&self) -> WaitingBlocks {
+        let waiting = &mut self.0.lock().waiting;
+        WaitingBlocks { encoded: waiting.encoded.split(), readers: std::mem::take(&mut waiting.readers) }
+    }
+
+    /// Returns a channel that closes once the blocks that wait now are counted; `None` if there are none.
+    pub(super) fn watch(&self) -> Option<oneshot::Receiver<()>> {
+        let waiting = &mut self.0.lock().waiting;
+        if waiting.encoded.is_empty() {
+            return None;
+        }
+        let (reader, counted) = oneshot::channel();
+        waiting.readers.retain(|reader| !reader.is_closed());
+        waiting.readers.push(reader);
+        Some(counted)
+    }
+}
+
+/// Journals a small and certainly new block, and adds it to the backlog of its shard. Returns any other block: the actor decides about
+/// those, and makes all refusals.
+pub(crate) fn offer(
+    incoming: IncomingBlock,
+    resources: &ShardResources,
+    decoded: &mut DecodedBlock,
+) -> Option<IncomingBlock> {
+    let Some((id, applied)) = predict(&incoming.block, resources, decoded) else { return Some(incoming) };
+    let mut backlog = resources.backlog(id.shard).0.lock();
+    let BacklogState { outcomes: Some(outcomes), waiting } = &mut *backlog else { return Some(incoming) };
+    if waiting.encoded.len() >= BACKLOG_BYTES || !incoming.reaches_all_owners(id.shard, resources) {
+        return Some(incoming);
+    }
+    let Ok(space) = resources.journal.reserve(id, &incoming.block) else { return Some(incoming) };
+    // In this order: a block is among the committed ones before it leaves the journal.
+    if !space.is_for_new_block() || resources.committed_blocks.contains(id) {
+        return Some(incoming);
+    }
+    // Encoding cannot fail, because the buffer grows.
+    _ = incoming.block.encode_length_delimited(&mut waiting.encoded);
+    if resources.changes.has_subscribers() {
+        resources.changes.mark(decoded.sites());
+    }
+    incoming.journal(AcceptedBlock { id, applied, space }, &resources.journal, outcomes);
+    None
+}
+
+/// Returns the outcome that a small block has if it is new.
+fn predict(
+    block: &v1::Block,
+    resources: &ShardResources,
+    decoded: &mut DecodedBlock,
+) -> Option<(BlockId, ApplyOutcome)> {
+    let id = BlockId::of(block, resources.rules.shards).ok()?;
+    // Repetitions of keys and event ids may have other times. Only the shard recognises all of them.
+    if block.columns.len() > SMALL_BLOCK_BYTES || id.producer.has_derived_ids() {
+        return None;
+    }
+    decoded.read(block, resources.rules.shards).ok()?;
+    Some((id, ApplyOutcome::predict(decoded, &resources.rules.schema)?))
+}
