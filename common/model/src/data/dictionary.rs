@@ -6,6 +6,7 @@
 //! Invariant: equal strings have equal ids. Ids count up from 0 in the order of insertion, and never change.
 
 pub(crate) mod id_index;
+mod order;
 
 use crate::data::measure::{extend, push_text};
 use id_index::IdIndex;
@@ -20,6 +21,7 @@ pub fn hash_text(text: &str) -> u64 {
 }
 
 /// Spreads the bits of a small integer key over all 64 (a folded multiplication, as in wyhash).
+#[inline]
 pub fn mix(key: u64) -> u64 {
     let product = u128::from(key ^ 0x9E37_79B9_7F4A_7C15) * u128::from(0xD6E8_FEB8_6659_FD93_u64);
     (product as u64) ^ ((product >> 64) as u64)
@@ -107,6 +109,7 @@ impl Dictionary {
     ///
     /// # Panics
     /// If the dictionary does not have the id.
+    #[inline]
     pub fn get(&self, id: u32) -> &str {
         &self.text[self.position(id)]
     }
@@ -146,8 +149,7 @@ impl Dictionary {
 
     /// Returns the strings in ascending order, and by id the position of each.
     pub(crate) fn ranked(&self) -> (Vec<String>, Vec<u32>) {
-        let mut ids: Vec<u32> = (0..self.len() as u32).collect();
-        ids.sort_unstable_by(|&a, &b| self.get(a).cmp(self.get(b)));
+        let ids = self.sorted_ids();
         let mut ranks = vec![0; ids.len()];
         for (&id, position) in ids.iter().zip(0..) {
             ranks[id as usize] = position;
@@ -156,6 +158,7 @@ impl Dictionary {
     }
 
     /// Returns the position of a string in `text`.
+    #[inline]
     fn position(&self, id: u32) -> Range<usize> {
         let id = id as usize;
         let start = if id == 0 { 0 } else { self.entries[id - 1].end as usize };

@@ -80,8 +80,19 @@ pub struct EventTableBuilder {
     block: DecodedBlock,
     /// By text of the block: the id in `texts`.
     ids: Vec<u32>,
+    /// By page of the block.
+    pages: Vec<TablePage>,
+    /// Columns end early if the remaining events have nothing in them.
     table: EventTable,
     property_bytes: usize,
+}
+
+/// Page of a block, in the form of the table's columns.
+#[derive(Clone, Copy, Debug)]
+struct TablePage {
+    site: u32,
+    url: u32,
+    salt: u64,
 }
 
 impl EventTableBuilder {
@@ -91,7 +102,7 @@ impl EventTableBuilder {
         let ids = Vec::new();
         let texts = Dictionary::default();
         let table = EventTable::default();
-        let mut builder = Self { schema, texts, block, ids, table, property_bytes: 0 };
+        let mut builder = Self { schema, texts, block, ids, pages: Vec::new(), table, property_bytes: 0 };
         builder.clear();
         builder
     }
@@ -105,6 +116,16 @@ impl EventTableBuilder {
             values: vec![Vec::new(); self.schema.values().len()],
             ..EventTable::default()
         };
+    }
+
+    /// Makes room for more events, so that the columns do not move while they grow.
+    pub fn reserve(&mut self, events: usize) {
+        let EventTable { site, url, kind, time_ms, visitor, .. } = &mut self.table;
+        for column in [site, url, kind] {
+            column.reserve(events);
+        }
+        time_ms.reserve(events);
+        visitor.reserve(events);
     }
 
     /// Returns the number of events.
@@ -139,64 +160,56 @@ impl EventTableBuilder {
 
     /// Adds some events of a block after the previous ones.
     pub fn push_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) {
-        let Self { schema, texts, ids, table, property_bytes, .. } = self;
+        let Self { schema, texts, ids, pages, table, property_bytes, .. } = self;
         let BlockPart { events, rejected } = part;
         ids.clear();
         ids.resize(block.text_count(), UNKNOWN);
-        let mut id_of = |texts: &mut Dictionary, text: u32| {
-            let id = &mut ids[text as usize];
-            if *id == UNKNOWN {
-                *id = texts.intern_hashed(block.text(text), block.text_hashes[text as usize]);
-            }
-            *id
-        };
+        let mut ids = BlockTexts { block, ids, texts };
         let before = table.site.len();
-        let end = table.site.len() + events.len();
-        // By page of the block: site, URL and salt.
-        let mut pages = vec![(UNKNOWN, 0, 0); block.pages.len()];
-        for &at in &events {
-            let page = block.page[at as usize] as usize;
-            if pages[page].0 == UNKNOWN {
-                let Page { site, url, .. } = block.pages[page];
-                let name = block.text(url);
-                let (url, salt) = match unsalted_url(name) {
-                    None => (id_of(texts, url), 0),
-                    Some(url) => (texts.intern(url), salt_of(name, url)),
-                };
-                pages[page] = (id_of(texts, site), url, salt);
-            }
-            let (site, url, salt) = pages[page];
-            table.site.push(site);
-            table.url.push(url);
-            table.salt.push(salt);
-            table.kind.push(id_of(texts, block.kind[at as usize]));
-            table.time_ms.push(block.time_ms[at as usize]);
-            table.visitor.push(block.visitor[at as usize]);
-        }
-        for (name, column) in schema.dimensions().iter().zip(&mut table.dimensions) {
-            if let Some(dimension) = block.dimensions.iter().find(|dimension| dimension.name == *name) {
-                column.resize(before, 0);
-                column.extend(events.iter().map(|&at| id_of(texts, dimension.ids[at as usize])));
+        let capacity = table.site.capacity();
+        pages.clear();
+        pages.resize(block.pages.len(), TablePage { site: UNKNOWN, url: 0, salt: 0 });
+        let mut has_salts = false;
+        for page in pick(&block.page, &events).map(|page| page as usize) {
+            if pages[page].site == UNKNOWN {
+                pages[page] = ids.page(block.pages[page]);
+                has_salts |= pages[page].salt != 0;
             }
         }
-        for (name, column) in schema.values().iter().zip(&mut table.values) {
-            if let Some(value) = block.values.iter().find(|value| value.name == *name) {
-                column.resize(before, 0);
-                column.extend(events.iter().map(|&at| value.plus_one[at as usize]));
-            }
+        let event_pages = pick(&block.page, &events).map(|page| pages[page as usize]);
+        table.site.extend(event_pages.clone().map(|page| page.site));
+        table.url.extend(event_pages.clone().map(|page| page.url));
+        if has_salts {
+            padded(&mut table.salt, before, capacity).extend(event_pages.map(|page| page.salt));
         }
-        table.more.resize(end, 0);
-        for (at, object) in more_of(block, &events, schema) {
-            table.more[before + at] = texts.intern(&Value::Object(object).to_string());
+        table.kind.extend(pick(&block.kind, &events).map(|text| ids.id(text)));
+        table.time_ms.extend(pick(&block.time_ms, &events));
+        table.visitor.extend(pick(&block.visitor, &events));
+        let mut known_columns = 0;
+        for dimension in &block.dimensions {
+            let Some(at) = schema.dimension_index(&dimension.name) else { continue };
+            padded(&mut table.dimensions[at], before, capacity)
+                .extend(pick(&dimension.ids, &events).map(|text| ids.id(text)));
+            known_columns += 1;
+        }
+        for value in &block.values {
+            let Some(at) = schema.values().iter().position(|name| *name == value.name) else { continue };
+            padded(&mut table.values[at], before, capacity).extend(pick(&value.plus_one, &events));
+            known_columns += 1;
+        }
+        if known_columns < block.dimensions.len() + block.values.len() {
+            for (at, object) in more_of(block, &events, schema) {
+                padded(&mut table.more, before + at, capacity)
+                    .push(texts.intern(&Value::Object(object).to_string()));
+            }
         }
         if !block.properties.is_empty() {
-            table.properties.extend(events.iter().map(|&at| {
+            padded(&mut table.properties, before, capacity).extend(events.iter().map(|&at| {
                 let properties = block.properties.get(at as usize);
                 *property_bytes += properties.len();
                 texts.intern(properties)
             }));
         }
-        table.properties.resize(end, 0);
         table.blocks.push(TableBlock {
             producer: id.producer,
             shard: id.shard.get(),
@@ -211,17 +224,16 @@ impl EventTableBuilder {
     pub fn push_table(&mut self, mut other: EventTable) {
         let ids: Vec<u32> = other.texts.iter().map(|text| self.texts.intern(text)).collect();
         let before = self.len();
+        let capacity = self.table.site.capacity();
         let (texts, numbers) = self.table.columns_mut();
 
         let (their_texts, their_numbers) = other.columns_mut();
         for (mine, theirs) in texts.into_iter().zip(their_texts).filter(|(_, theirs)| !theirs.is_empty()) {
-            mine.resize(before, 0);
-            mine.extend(theirs.iter().map(|&text| ids[text as usize]));
+            padded(mine, before, capacity).extend(theirs.iter().map(|&text| ids[text as usize]));
         }
         for (mine, theirs) in numbers.into_iter().zip(their_numbers).filter(|(_, theirs)| !theirs.is_empty())
         {
-            mine.resize(before, 0);
-            mine.append(theirs);
+            padded(mine, before, capacity).append(theirs);
         }
         self.table.time_ms.append(&mut other.time_ms);
         self.table.blocks.append(&mut other.blocks);
@@ -243,9 +255,51 @@ impl EventTableBuilder {
         for column in numbers.into_iter().filter(|column| !column.is_empty()) {
             column.resize(len, 0);
         }
+        table.salt.resize(len, 0);
+        table.more.resize(len, 0);
+        table.properties.resize(len, 0);
         table.texts = texts;
         table
     }
+}
+
+/// Translator of a block's texts to those of a table. It interns each text when an event first uses it.
+struct BlockTexts<'a> {
+    block: &'a DecodedBlock,
+    /// By text of the block: the id in `texts`, or [`UNKNOWN`].
+    ids: &'a mut [u32],
+    texts: &'a mut Dictionary,
+}
+
+impl BlockTexts<'_> {
+    #[inline]
+    fn id(&mut self, text: u32) -> u32 {
+        let id = &mut self.ids[text as usize];
+        if *id == UNKNOWN {
+            *id = self.texts.intern_hashed(self.block.text(text), self.block.text_hashes[text as usize]);
+        }
+        *id
+    }
+
+    fn page(&mut self, Page { site, url, .. }: Page) -> TablePage {
+        let site = self.id(site);
+        let name = self.block.text(url);
+        match unsalted_url(name) {
+            None => TablePage { site, url: self.id(url), salt: 0 },
+            Some(url) => TablePage { site, url: self.texts.intern(url), salt: salt_of(name, url) },
+        }
+    }
+}
+
+fn pick<T: Copy>(column: &[T], events: &[u32]) -> impl Iterator<Item = T> + Clone {
+    events.iter().map(move |&at| column[at as usize])
+}
+
+/// Fills a column with zeros up to `len` events, and gives it room for `capacity`.
+fn padded<T: Copy + Default>(column: &mut Vec<T>, len: usize, capacity: usize) -> &mut Vec<T> {
+    column.reserve(capacity.saturating_sub(column.len()));
+    column.resize(len, T::default());
+    column
 }
 
 /// Returns the salt of a page plus one.
@@ -492,6 +546,7 @@ mod tests {
     use crate::data::canonical::KeepParams;
     use crate::data::event::TimeRules;
     use crate::data::hot_keys::HotKeySplitting;
+    use crate::data::shard::assign_bucket;
     use crate::data::split::{SplitRules, split_with};
     use crate::data::time::EventTime;
     use bytes::Bytes;
@@ -563,6 +618,19 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
+        #[test]
+        fn a_part_has_the_events_of_its_bucket(events in prop::collection::vec(any_event(), 1..12), earlier_ms in 0..400_000_i64) {
+            for block in blocks(events) {
+                let mut decoded = DecodedBlock::default();
+                // An earlier seal puts some events into the future.
+                decoded.read(&v1::Block { sealed_at_ms: NOW_MS - earlier_ms, ..block }, ShardCount::new(4).unwrap()).unwrap();
+                for bucket in decoded.buckets() {
+                    let expected = (0..decoded.len() as u32).filter(|&event| assign_bucket(&decoded, event as usize) == Ok(bucket));
+                    prop_assert_eq!(BlockPart::in_bucket(&decoded, bucket).events, expected.collect::<Vec<_>>());
+                }
+            }
+        }
+
         #[test]
         fn blocks_of_a_table_say_what_they_said_before(events in prop::collection::vec(any_event(), 1..60)) {
             let (blocks, schema) = (blocks(events), Arc::new(Schema::default()));

@@ -59,9 +59,10 @@ pub fn pages_of(url: &str) -> impl Iterator<Item = String> + '_ {
 
 /// Returns the URL of a salted page; `None` if the page has no salt.
 pub fn unsalted_url(page: &str) -> Option<&str> {
-    let (url, salt) = page.rsplit_once('#')?;
-    let is_salt = matches!(salt.as_bytes(), [b'0'..=b'9'] | [b'1', b'0'..=b'5']);
-    is_salt.then_some(url)
+    match page.as_bytes() {
+        [url @ .., b'#', b'0'..=b'9'] | [url @ .., b'#', b'1', b'0'..=b'5'] => Some(&page[..url.len()]),
+        _ => None,
+    }
 }
 
 /// Returns the URL of a page, salted or not.

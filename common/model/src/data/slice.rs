@@ -27,9 +27,23 @@ pub struct BlockPart {
     pub rejected: Vec<v1::Rejected>,
 }
 
+/// Returns true if a block has no rejections, and all of its events count in this bucket.
+fn is_all_in_bucket(block: &DecodedBlock, bucket: BucketStart) -> bool {
+    if block.has_too_large_value || !block.rejected.is_empty() {
+        return false;
+    }
+    // The accepted times of a bucket have no gaps, so the oldest and the newest event decide.
+    let oldest = (0..block.len()).min_by_key(|&event| block.time_ms[event]);
+    let newest = (0..block.len()).max_by_key(|&event| block.time_ms[event]);
+    oldest.into_iter().chain(newest).all(|event| assign_bucket(block, event) == Ok(bucket))
+}
+
 impl BlockPart {
     /// Returns the part of a block that belongs to a bucket.
     pub fn in_bucket(block: &DecodedBlock, bucket: BucketStart) -> Self {
+        if is_all_in_bucket(block, bucket) {
+            return Self::whole(block);
+        }
         let mut events = Vec::new();
         let mut rejected: BTreeMap<(&str, i32), u32> = BTreeMap::new();
         for part in block.rejected.iter().filter(|rejected| rejected.bucket == bucket) {

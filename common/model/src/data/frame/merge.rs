@@ -29,13 +29,13 @@ struct SourceSite<'a> {
 
 /// URL of a [`SourceSite`].
 #[derive(Clone, Copy)]
-struct SourcePage {
-    /// Id of the site in the new table.
-    site: u32,
+struct SourcePage<'a> {
     hash: u64,
     /// Position of the [`SourceSite`].
     source: u32,
     url: u32,
+    /// Looked up frame by frame: in the order of the new table, each lookup would miss the CPU caches.
+    name: &'a str,
 }
 
 /// Rows of all frames, and their places in the new table.
@@ -101,30 +101,34 @@ fn source_sites<'a>(frames: &[&'a Frame], merged: &mut Frame) -> Vec<SourceSite<
 
 /// Adds the URLs of all sources, and determines the places of their rows. Returns by site the first row of each URL, and the end of the last one.
 fn add_pages(sources: &mut [SourceSite<'_>], merged: &mut Frame) -> Vec<Vec<u32>> {
-    let mut pages: Vec<SourcePage> = Vec::with_capacity(sources.iter().map(|source| source.urls.len()).sum());
-    for (at, SourceSite { id, urls, .. }) in (0..).zip(&*sources) {
-        let page = |url: u32| SourcePage { site: *id, hash: urls.hash_of(url), source: at, url };
-        pages.extend((0..urls.len() as u32).map(page));
+    let mut by_site: Vec<Vec<SourcePage<'_>>> = vec![Vec::new(); merged.sites.len()];
+    for (source, SourceSite { id, urls, .. }) in (0..).zip(&*sources) {
+        let pages = (0..urls.len() as u32).map(|url| SourcePage {
+            hash: urls.hash_of(url),
+            source,
+            url,
+            name: urls.get(url),
+        });
+        by_site[*id as usize].extend(pages);
     }
-    let urls: Vec<SiteUrls<'_>> = sources.iter().map(|source| source.urls).collect();
-    let name_of = |page: &SourcePage| urls[page.source as usize].get(page.url);
-    let key_of = |page: &SourcePage| (page.site, page.hash);
-    // Names are compared only if two pages share a hash.
-    pages.sort_unstable_by(|a, b| key_of(a).cmp(&key_of(b)).then_with(|| name_of(a).cmp(name_of(b))));
     let mut url_starts = vec![Vec::new(); merged.sites.len()];
     let merged_pages = Arc::make_mut(&mut merged.pages);
     let mut end = 0;
-    for same in pages.chunk_by(|a, b| key_of(a) == key_of(b) && name_of(a) == name_of(b)) {
-        let SourcePage { site, hash, .. } = same[0];
-        merged_pages.add(site, name_of(&same[0]), hash);
+    for (site, mut pages) in (0..).zip(by_site).filter(|(_, pages)| !pages.is_empty()) {
+        pages.sort_unstable_by_key(|page| page.hash);
+        for same_hash in pages.chunk_by_mut(|a, b| a.hash == b.hash) {
+            same_hash.sort_unstable_by_key(|page| page.name);
+        }
         let starts: &mut Vec<u32> = &mut url_starts[site as usize];
-        if starts.is_empty() {
+        starts.reserve_exact(pages.len() + 1);
+        starts.push(end);
+        for same in pages.chunk_by(|a, b| (a.hash, a.name) == (b.hash, b.name)) {
+            merged_pages.add(site, same[0].name, same[0].hash);
+            for page in same {
+                end += std::mem::replace(&mut sources[page.source as usize].places[page.url as usize], end);
+            }
             starts.push(end);
         }
-        for page in same {
-            end += std::mem::replace(&mut sources[page.source as usize].places[page.url as usize], end);
-        }
-        starts.push(end);
     }
     url_starts
 }
@@ -145,10 +149,8 @@ impl<'a> MovedRows<'a> {
     /// Merges a column of numbers.
     fn numbers(&self, column_of: impl Fn(&EventColumns) -> &Column) -> Column {
         let columns: Vec<&Column> = self.frames.iter().map(|frame| column_of(events_of(frame))).collect();
-        if columns.iter().all(|column| column.is_zero()) {
-            return Column::Zeros(self.len());
-        }
-        self.column(&columns, |_, number| number)
+        let highest = columns.iter().map(|column| highest_possible(column)).max().unwrap_or(0);
+        self.column(&columns, highest, |_, number| number)
     }
 
     /// Merges a column of ids, and adds their names to `names`.
@@ -172,23 +174,44 @@ impl<'a> MovedRows<'a> {
         if columns.iter().zip(&new_ids).all(stays_zero) {
             return Column::Zeros(self.len());
         }
-        self.column(&columns, |frame, id| new_ids[frame][id as usize].into())
+        self.column(&columns, names.len() as u64 - 1, |frame, id| new_ids[frame][id as usize].into())
     }
 
-    /// Moves the values of a column to their places. `convert` gets the position of the frame and a value.
-    fn column(&self, columns: &[&Column], convert: impl Fn(usize, u64) -> u64) -> Column {
-        let mut values = vec![0; self.len()];
+    /// Merges columns into one that is wide enough for `highest`. `convert` gets the position of the frame and a value.
+    fn column(&self, columns: &[&Column], highest: u64, convert: impl Fn(usize, u64) -> u64) -> Column {
+        match highest {
+            0 => Column::Zeros(self.len()),
+            1..=0xFF => Column::U8(self.scatter(columns, |frame, value| convert(frame, value) as u8)),
+            0x100..=0xFFFF => Column::U16(self.scatter(columns, |frame, value| convert(frame, value) as u16)),
+            0x1_0000..=0xFFFF_FFFF => {
+                Column::U32(self.scatter(columns, |frame, value| convert(frame, value) as u32))
+            }
+            _ => Column::U64(self.scatter(columns, convert)),
+        }
+    }
+
+    /// Moves the values of columns to their places.
+    fn scatter<T: Copy + Default>(&self, columns: &[&Column], convert: impl Fn(usize, u64) -> T) -> Vec<T> {
+        let mut values = vec![T::default(); self.len()];
         for (frame, (column, places)) in columns.iter().zip(&self.places).enumerate() {
             for (&place, &value) in places.iter().zip(&*column.values(&column.all())) {
                 values[place as usize] = convert(frame, value);
             }
         }
-        let mut merged = Column::default();
-        merged.extend(values.iter().copied());
-        merged
+        values
     }
 
     fn len(&self) -> usize {
         self.places.iter().map(Vec::len).sum()
+    }
+}
+
+fn highest_possible(column: &Column) -> u64 {
+    match column {
+        Column::Zeros(_) => 0,
+        Column::U8(_) => u8::MAX.into(),
+        Column::U16(_) => u16::MAX.into(),
+        Column::U32(_) => u32::MAX.into(),
+        Column::U64(_) => u64::MAX,
     }
 }
