@@ -4,6 +4,7 @@
 //! Does not own: choosing the events, and computing the cutoffs (`compact::cold_day`).
 
 use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
+use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::calendar::Calendar;
@@ -84,8 +85,8 @@ impl FieldColumn {
         for &id in &self.ids {
             is_used[id as usize] = true;
         }
-        let mut used: Vec<u32> = (0..self.texts.len() as u32).filter(|&id| is_used[id as usize]).collect();
-        used.sort_unstable_by_key(|&id| self.texts.get(id));
+        let mut used = self.texts.sorted_ids();
+        used.retain(|&id| is_used[id as usize]);
         let keys: Vec<String> = used.iter().map(|&id| self.texts.get(id).to_owned()).collect();
         if keys.len() <= 1 {
             return (keys, Vec::new());
@@ -295,7 +296,8 @@ fn count_events(
 
 /// Returns the number of each event's visitor, and the hash of each number.
 fn numbered(hashes: impl Iterator<Item = u64>) -> (Vec<u32>, Vec<u64>) {
-    let mut numbers = HashMap::from([(0, 0)]);
+    let mut numbers = HashMap::with_hasher(RandomState::default());
+    numbers.insert(0, 0);
     let mut list = Vec::new();
     let number_of = |hash| {
         *numbers.entry(hash).or_insert_with(|| {

@@ -11,7 +11,7 @@ use prost::encoding::{decode_varint, encode_varint};
 use std::io;
 use tidemark_model::data::rows::builder::PackedTexts;
 
-const LEVEL: i32 = 3;
+const LEVEL: i32 = 1;
 
 /// Largest size of a chunk before compression.
 const MAX_CHUNK_BYTES: u64 = 1 << 30;

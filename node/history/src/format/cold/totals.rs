@@ -4,6 +4,7 @@
 //! Does not own: the questions that they answer (`plan`).
 
 use super::slice::{Events, KIND, Slice, URL, Visitors};
+use foldhash::fast::RandomState;
 use std::collections::HashMap;
 use tidemark_model::data::hot_keys::url_of;
 use tidemark_model::data::measure::MeasureColumn;
@@ -33,7 +34,8 @@ impl Totals {
     /// Adds up the events of a slice, if it has them.
     pub(super) fn of(slice: &Slice, schema: &Schema) -> Option<Self> {
         let events = slice.events.as_ref()?;
-        let adder = Adder { slice, events, schema };
+        let by_visitor = order_by(&[&events.visitor], slice.head.events);
+        let adder = Adder { slice, events, schema, by_visitor };
         Some(Self(schema.measures().iter().map(|measure| adder.totals(measure)).collect()))
     }
 
@@ -48,15 +50,21 @@ struct Adder<'a> {
     slice: &'a Slice,
     events: &'a Events,
     schema: &'a Schema,
+    /// All events, sorted by visitor.
+    by_visitor: Vec<u32>,
 }
 
 impl Adder<'_> {
     fn totals(&self, measure: &Measure) -> MeasureTotals {
         let counts: Vec<bool> = self.slice.keys[KIND].iter().map(|kind| measure.counts(kind)).collect();
         let is_counted = |event: &usize| counts[self.events.key(KIND, *event)];
-        let counted = (0..self.slice.head.events).filter(is_counted);
         let value =
             self.schema.values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value());
+        // Most sites lack the kinds or values of most measures.
+        let is_unused =
+            !counts.contains(&true) || value.is_some_and(|value| self.events.values[value].is_empty());
+        let len = if is_unused { 0 } else { self.slice.head.events };
+        let counted = (0..len).filter(is_counted);
         let amount = |event: usize| {
             Some((event, value.map_or(Some(1), |value| self.events.value(value, event).checked_sub(1))?))
         };
@@ -65,8 +73,7 @@ impl Adder<'_> {
                 self.sums(&counted.filter_map(amount).collect::<Vec<_>>())
             }
             Aggregate::Unique | Aggregate::Active => {
-                let by_visitor = order_by(&[&self.events.visitor], self.slice.head.events);
-                let events = by_visitor.into_iter().map(|event| event as usize).filter(is_counted);
+                let events = self.by_visitor[..len].iter().map(|&event| event as usize).filter(is_counted);
                 self.visitors(&events.filter(|&event| self.events.visitor[event] != 0).collect::<Vec<_>>())
             }
             Aggregate::Distribution(_) => {
@@ -136,7 +143,7 @@ impl Adder<'_> {
 
     /// Returns for each page the first page of its URL.
     fn first_pages(&self) -> Vec<usize> {
-        let mut first = HashMap::new();
+        let mut first = HashMap::with_capacity_and_hasher(self.slice.keys[URL].len(), RandomState::default());
         let pages = self.slice.keys[URL].iter().enumerate();
         pages.map(|(position, page)| *first.entry(url_of(page)).or_insert(position)).collect()
     }

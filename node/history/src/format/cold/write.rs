@@ -271,8 +271,7 @@ impl SectionWriter {
     /// Sorts the texts of a field, and turns its keys into distances between their positions.
     fn close_texts(&mut self, field: usize, encoder: &mut Encoder) -> Result<(), WriteError> {
         let dictionary = &self.texts[field];
-        let mut ids: Vec<u32> = (0..dictionary.len() as u32).collect();
-        ids.sort_unstable_by_key(|&id| dictionary.get(id));
+        let ids = dictionary.sorted_ids();
         let mut positions = vec![0; ids.len()];
         for (position, &id) in (0..).zip(&ids) {
             positions[id as usize] = position;

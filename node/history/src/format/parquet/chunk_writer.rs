@@ -148,7 +148,8 @@ impl ChunkWriter {
 }
 
 fn count(present: &[bool]) -> usize {
-    present.iter().filter(|&&present| present).count()
+    // Sums of bytes take an eighth of the vector instructions that sums of words do.
+    present.chunks(128).map(|part| usize::from(part.iter().map(|&is_set| u8::from(is_set)).sum::<u8>())).sum()
 }
 
 /// Pages of a chunk, and what its footer says about them.
@@ -250,31 +251,27 @@ enum PageContent<'a> {
 impl<'a> PageContent<'a> {
     fn of(values: Values<'a>) -> Self {
         match values {
-            Values::Texts(texts, ids) => {
-                let (used, positions) = used_ids(&ids, texts.len());
+            Values::Texts(texts, mut ids) => {
+                let used = renumber(&mut ids);
                 let dictionary: Vec<&str> = used.iter().map(|&id| texts[id as usize].as_str()).collect();
                 if dictionary.iter().map(|text| text.len() + 4).sum::<usize>() > DICTIONARY_BYTES {
-                    return Self::Texts(ids.iter().map(|&id| texts[id as usize].as_str()).collect());
+                    return Self::Texts(ids.iter().map(|&id| dictionary[id as usize]).collect());
                 }
-                Self::of_ids(Dictionary::Texts(dictionary), ids, &positions)
+                Self::of_ids(Dictionary::Texts(dictionary), ids)
             }
             Values::Integers(values) => {
-                let most = values.iter().copied().max().unwrap_or_default();
-                if most >= SMALL_INTEGERS {
+                if values.iter().any(|&value| value >= SMALL_INTEGERS) {
                     return Self::Integers(values);
                 }
-                let ids: Vec<u32> = values.iter().map(|&value| value as u32).collect();
-                let (used, positions) = used_ids(&ids, most as usize + 1);
-                Self::of_ids(Dictionary::Integers(used), ids, &positions)
+                let mut ids: Vec<u32> = values.iter().map(|&value| value as u32).collect();
+                let used = renumber(&mut ids);
+                Self::of_ids(Dictionary::Integers(used), ids)
             }
             Values::Binaries(bytes, ends) => Self::Binaries(bytes, ends),
         }
     }
 
-    fn of_ids(dictionary: Dictionary<'a>, mut ids: Vec<u32>, positions: &[u32]) -> Self {
-        for id in &mut ids {
-            *id = positions[*id as usize];
-        }
+    fn of_ids(dictionary: Dictionary<'a>, ids: Vec<u32>) -> Self {
         let width = u32::BITS - (dictionary.len().saturating_sub(1) as u32).leading_zeros();
         Self::Ids { dictionary, ids, width }
     }
@@ -331,6 +328,9 @@ impl<'a> PageContent<'a> {
     /// Returns the smallest and the largest value; `None` if there is none, and for sketches, which have no order.
     fn bounds(&self, range: Range<usize>, descriptor: &ColumnDescPtr) -> Option<Bounds> {
         match self {
+            Self::Ids { dictionary, ids, .. } if range.len() == ids.len() => {
+                Some(dictionary.bounds(0, dictionary.len().checked_sub(1)?, descriptor))
+            }
             Self::Ids { dictionary, ids, .. } => {
                 let (least, most) = min_max(ids[range].iter().copied())?;
                 Some(dictionary.bounds(least as usize, most as usize, descriptor))
@@ -383,18 +383,28 @@ impl Dictionary<'_> {
     }
 }
 
-/// Returns the ids that occur, ascending, and the position of each id among them. All ids are less than `len`.
-fn used_ids(ids: &[u32], len: usize) -> (Vec<u32>, Vec<u32>) {
-    let mut positions = vec![0; len];
-    for &id in ids {
-        positions[id as usize] = 1;
+/// Returns the ids that occur, ascending, and replaces each id by its position among them.
+fn renumber(ids: &mut [u32]) -> Vec<u32> {
+    let Some((least, most)) = min_max(ids.iter().copied()) else { return Vec::new() };
+    if least == most {
+        ids.fill(0);
+        return vec![least];
+    }
+    let mut positions = vec![0; (most - least) as usize + 1];
+    for &id in &*ids {
+        positions[(id - least) as usize] = 1;
     }
     let mut used = Vec::new();
-    for (position, id) in positions.iter_mut().zip(0..).filter(|(position, _)| **position == 1) {
+    for (position, id) in positions.iter_mut().zip(least..).filter(|(position, _)| **position == 1) {
         *position = used.len() as u32;
         used.push(id);
     }
-    (used, positions)
+    if used.len() <= most as usize {
+        for id in ids {
+            *id = positions[(*id - least) as usize];
+        }
+    }
+    used
 }
 
 fn integer_bytes(value: u64, descriptor: &ColumnDescPtr) -> Vec<u8> {
@@ -408,8 +418,8 @@ fn span(ends: &[usize], range: Range<usize>) -> Range<usize> {
     end_of(range.start)..end_of(range.end)
 }
 
-fn plain<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<u8> {
-    let mut out = Vec::new();
+fn plain<'a>(texts: impl Iterator<Item = &'a str> + Clone) -> Vec<u8> {
+    let mut out = Vec::with_capacity(texts.clone().map(|text| text.len() + 4).sum());
     for text in texts {
         out.extend((text.len() as u32).to_le_bytes());
         out.extend(text.as_bytes());

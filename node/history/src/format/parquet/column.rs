@@ -27,6 +27,15 @@ struct IntegerSink<F> {
 }
 
 impl<F> IntegerSink<F> {
+    fn value(&self, values: PageValues<'_>, slot: usize) -> Option<u64> {
+        match values {
+            PageValues::Plain(values) => self.at(values, slot),
+            PageValues::Integers(values) => values.get(slot).copied(),
+            PageValues::Lengths(..) => None,
+            PageValues::Ids(ids) => self.dictionary.get(*ids.get(slot)? as usize).copied(),
+        }
+    }
+
     fn at(&self, values: &[u8], slot: usize) -> Option<u64> {
         let value = values.get(slot.checked_mul(self.width)?..)?;
         match self.width {
@@ -44,22 +53,26 @@ impl<F: FnMut(Option<u64>)> PageSink for IntegerSink<F> {
     }
 
     fn page(&mut self, page: &Page<'_>, picks: &[Range<usize>]) -> Result<(), FormatError> {
-        for row in picks.iter().cloned().flatten() {
-            let value = match page.slot(row) {
-                None => None,
-                Some(slot) => Some(
-                    match page.values {
-                        PageValues::Plain(values) => self.at(values, slot),
-                        PageValues::Integers(values) => values.get(slot).copied(),
-                        PageValues::Lengths(..) => None,
-                        PageValues::Ids(ids) => {
-                            ids.get(slot).and_then(|&id| self.dictionary.get(id as usize)).copied()
-                        }
+        const MISSING: &str = "a row has no value";
+        for rows in picks.iter().cloned() {
+            match page.values {
+                PageValues::Integers(values) if !page.has_nulls() => {
+                    for &value in values.get(rows).ok_or(MISSING)? {
+                        (self.each)(Some(value));
                     }
-                    .ok_or("a row has no value")?,
-                ),
-            };
-            (self.each)(value);
+                }
+                PageValues::Ids(ids) if !page.has_nulls() => {
+                    for &id in ids.get(rows).ok_or(MISSING)? {
+                        (self.each)(Some(*self.dictionary.get(id as usize).ok_or(MISSING)?));
+                    }
+                }
+                values => {
+                    for row in rows {
+                        let value = page.slot(row).map(|slot| self.value(values, slot).ok_or(MISSING));
+                        (self.each)(value.transpose()?);
+                    }
+                }
+            }
         }
         Ok(())
     }
@@ -118,6 +131,18 @@ impl<T: AddText> TextSink<'_, T> {
         Ok(*cached_id)
     }
 
+    /// Adds a row for each of these entries of the dictionary.
+    fn push_entries(&mut self, entries: &[u32]) -> Result<(), FormatError> {
+        for &entry in entries {
+            if self.ids.get(entry as usize).is_none_or(|&id| id == NULL) {
+                self.id_of(entry)?;
+            }
+        }
+        let ids = self.ids.as_slice();
+        self.rows.extend(entries.iter().map(|&entry| ids[entry as usize]));
+        Ok(())
+    }
+
     /// Rows are sorted, so a text often equals the previous one.
     fn read_plain(&mut self, values: PageValues<'_>, len: usize) -> Result<(), FormatError> {
         self.plain.clear();
@@ -155,6 +180,20 @@ impl<T: AddText> PageSink for TextSink<'_, T> {
     }
 
     fn page(&mut self, page: &Page<'_>, picks: &[Range<usize>]) -> Result<(), FormatError> {
+        let len: usize = picks.iter().map(Range::len).sum();
+        self.rows.reserve(len);
+        if page.present == 0 {
+            self.rows.resize(self.rows.len() + len, self.none);
+            return Ok(());
+        }
+        if let PageValues::Ids(entries) = page.values
+            && !page.has_nulls()
+        {
+            for rows in picks {
+                self.push_entries(entries.get(rows.clone()).ok_or("a row has no text")?)?;
+            }
+            return Ok(());
+        }
         if !matches!(page.values, PageValues::Ids(_)) {
             let last = picks.last().map_or(0, |pick| pick.end);
             self.read_plain(page.values, page.present.min(last))?;

@@ -31,9 +31,10 @@ pub(super) fn read<'a>(mut input: &'a [u8], len: usize, out: &mut Vec<u64>) -> O
                 break;
             }
             let bytes = (part / 8).checked_mul(usize::from(width))?;
-            let (packed, rest) = input.split_at_checked(bytes)?;
+            let rest = input.get(bytes..)?;
+            // With the bytes after the part, its last integers are read as whole words, too.
+            add_up(input, u32::from(width), part.min(end - out.len()), least, out)?;
             input = rest;
-            add_up(packed, u32::from(width), part.min(end - out.len()), least, out)?;
         }
     }
     Some(input)
@@ -48,7 +49,7 @@ fn add_up(packed: &[u8], width: u32, len: usize, least: u64, out: &mut Vec<u64>)
     }
     let mask = if width == 64 { u64::MAX } else { (1 << width) - 1 };
     let mut last = *out.last()?;
-    for at in 0..len {
+    out.extend((0..len).map(move |at| {
         let bit = at * width as usize;
         let tail = packed.get(bit / 8..).unwrap_or_default();
         // An integer has at most 64 bits and starts within a byte, so 16 bytes always contain it.
@@ -58,8 +59,8 @@ fn add_up(packed: &[u8], width: u32, len: usize, least: u64, out: &mut Vec<u64>)
         };
         let difference = (word >> (bit % 8)) as u64 & mask;
         last = last.wrapping_add(least).wrapping_add(difference);
-        out.push(last);
-    }
+        last
+    }));
     Some(())
 }
 
@@ -81,12 +82,11 @@ pub(super) fn write(values: &[u64], out: &mut Vec<u8>) {
     for number in [BLOCK as u64, (BLOCK / PART) as u64, values.len() as u64, to_zigzag(first)] {
         prost::encoding::encode_varint(number, out);
     }
-    let mut before = first;
-    for block in values.get(1..).unwrap_or_default().chunks(BLOCK) {
-        let mut differences = [0; BLOCK];
+    let mut differences = [0; BLOCK];
+    for (block, previous) in values.get(1..).unwrap_or_default().chunks(BLOCK).zip(values.chunks(BLOCK)) {
         let mut least = i64::MAX;
-        for (difference, &value) in differences.iter_mut().zip(block) {
-            *difference = value.wrapping_sub(std::mem::replace(&mut before, value));
+        for ((difference, &value), &before) in differences.iter_mut().zip(block).zip(previous) {
+            *difference = value.wrapping_sub(before);
             least = least.min(*difference as i64);
         }
         prost::encoding::encode_varint(to_zigzag(least as u64), out);
@@ -99,7 +99,7 @@ pub(super) fn write(values: &[u64], out: &mut Vec<u8>) {
             let width = u64::BITS - part.iter().fold(0, |all, &difference| all | difference).leading_zeros();
             out[widths_at + at] = width as u8;
             // A part is always whole.
-            pack(part.iter().copied(), PART, width, out);
+            pack(part, PART, width, out);
         }
     }
 }

@@ -52,50 +52,94 @@ pub(super) fn write<T: Copy + PartialEq + Into<u64>>(values: &[T], width: u32, o
     let mut packed_from = 0;
     let mut at = 0;
     while let Some(&value) = values.get(at) {
-        let run = values[at..].iter().take_while(|&&other| other == value).count();
-        if run < MIN_RUN {
+        let mut groups = values[at..].as_chunks::<MIN_RUN>().0.iter();
+        if !groups.next().is_some_and(|group| are_all(group, value)) {
             at += 8;
             continue;
         }
+        let mut run = MIN_RUN * (1 + groups.take_while(|group| are_all(group, value)).count());
+        run += values[at + run..].iter().take_while(|&&other| other == value).count();
         write_packed(&values[packed_from..at], width, out);
-        prost::encoding::encode_varint((run as u64) << 1, out);
-        out.extend(&value.into().to_le_bytes()[..width.div_ceil(8) as usize]);
+        write_run(value.into(), run, width, out);
         at += run;
         packed_from = at;
     }
     write_packed(&values[packed_from..], width, out);
 }
 
+/// Compares without branches, so that the compiler uses vector instructions.
+fn are_all<T: Copy + PartialEq>(group: &[T; MIN_RUN], value: T) -> bool {
+    group.iter().fold(true, |are_equal, &other| are_equal & (other == value))
+}
+
+fn write_run(value: u64, len: usize, width: u32, out: &mut Vec<u8>) {
+    prost::encoding::encode_varint((len as u64) << 1, out);
+    out.extend(&value.to_le_bytes()[..width.div_ceil(8) as usize]);
+}
+
 fn write_packed<T: Copy + Into<u64>>(values: &[T], width: u32, out: &mut Vec<u8>) {
     if !values.is_empty() {
         prost::encoding::encode_varint((values.len().div_ceil(8) as u64) << 1 | 1, out);
-        pack(values.iter().map(|&value| value.into()), values.len(), width, out);
+        pack(values, values.len(), width, out);
     }
 }
 
-/// Appends `len` integers of `width` bits, one directly after the other, and zeros up to a multiple of eight integers.
-pub(super) fn pack(values: impl Iterator<Item = u64>, len: usize, width: u32, out: &mut Vec<u8>) {
-    let end = out.len() + len.div_ceil(8) * width as usize;
-    out.reserve(end - out.len() + 8);
-    let mut word = 0_u128;
+/// Appends integers of `width` bits, one directly after the other. Zeros follow up to `len` integers, and then up to a multiple of eight.
+pub(super) fn pack<T: Copy + Into<u64>>(values: &[T], len: usize, width: u32, out: &mut Vec<u8>) {
+    let start = out.len();
+    let end = start + len.div_ceil(8) * width as usize;
+    // The last word may reach beyond the end.
+    out.resize(end + 8, 0);
+    let words = out[start..].as_chunks_mut().0;
+    match width {
+        0 => {}
+        1..=8 => pack_groups::<T, 8>(values, width, words),
+        9..=16 => pack_groups::<T, 4>(values, width, words),
+        17..=32 => pack_groups::<T, 2>(values, width, words),
+        64 => {
+            for (word, &value) in words.iter_mut().zip(values) {
+                *word = value.into().to_le_bytes();
+            }
+        }
+        _ => pack_groups::<T, 1>(values, width, words),
+    }
+    out.truncate(end);
+}
+
+/// Packs `N` integers at a time, which must fit into one word.
+fn pack_groups<T: Copy + Into<u64>, const N: usize>(values: &[T], width: u32, words: &mut [[u8; 8]]) {
+    let group_bits = width * N as u32;
+    let (groups, rest) = values.as_chunks::<N>();
+    let mut at = 0;
+    let mut word = 0;
     let mut bits = 0;
-    for value in values {
-        word |= u128::from(value) << bits;
-        bits += width;
+    for group in groups {
+        let group = join(group, width);
+        word |= group << bits;
+        bits += group_bits;
         if bits >= 64 {
-            out.extend((word as u64).to_le_bytes());
-            word >>= 64;
+            words[at] = word.to_le_bytes();
+            at += 1;
             bits -= 64;
+            word = group.unbounded_shr(group_bits - bits);
         }
     }
-    out.extend((word as u64).to_le_bytes());
-    out.resize(end, 0);
+    let rest = join(rest, width);
+    for (word, last) in words[at..].iter_mut().zip([word | rest << bits, rest.unbounded_shr(64 - bits)]) {
+        *word = last.to_le_bytes();
+    }
+}
+
+#[inline]
+fn join<T: Copy + Into<u64>>(values: &[T], width: u32) -> u64 {
+    values.iter().rfold(0, |joined, &value| joined << width | value.into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use tidemark_model::data::dictionary::mix;
 
     /// Encodes one bit at a time, as the format defines it.
     fn pack(values: &[u32], width: u32) -> Vec<u8> {
@@ -110,6 +154,22 @@ mod tests {
         let mut run = Vec::new();
         prost::encoding::encode_varint((groups as u64) << 1 | 1, &mut run);
         [run, bytes].concat()
+    }
+
+    #[test]
+    fn each_bit_is_packed_into_its_place_at_every_width() {
+        for width in 1..=64 {
+            for len in 0..=33 {
+                let values: Vec<u64> = (0..len).map(|at| mix(at as u64) >> (64 - width)).collect();
+                let mut bytes = Vec::new();
+                super::pack(&values, len, width as u32, &mut bytes);
+                assert_eq!(bytes.len(), len.div_ceil(8) * width);
+                for bit in 0..8 * bytes.len() {
+                    let expected = values.get(bit / width).map_or(0, |value| value >> (bit % width) & 1);
+                    assert_eq!(u64::from(bytes[bit / 8] >> (bit % 8) & 1), expected, "{len} of {width} bits");
+                }
+            }
+        }
     }
 
     proptest! {

@@ -39,6 +39,10 @@ pub(crate) struct Page<'a> {
 }
 
 impl Page<'_> {
+    pub(crate) fn has_nulls(&self) -> bool {
+        self.slots.is_some()
+    }
+
     /// Returns the position of a row's value; `None` if it is NULL.
     pub(crate) fn slot(&self, row: usize) -> Option<usize> {
         match self.slots {
@@ -136,6 +140,10 @@ impl Unpacker {
         let size = u32::from_le_bytes(*size) as usize;
         self.slots.clear();
         hybrid::read(rest.get(..size)?, 1, len, &mut self.slots)?;
+        if self.slots.iter().fold(true, |are_set, &level| are_set & (level == 1)) {
+            // A page without NULLs needs no slots.
+            return Some((4 + size, len));
+        }
         let mut present = 0;
         for slot in &mut self.slots {
             let is_set = *slot == 1;

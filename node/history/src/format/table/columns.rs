@@ -122,6 +122,14 @@ impl TableColumn {
         if self.types().0 == Physical::INT32 { 4 } else { 8 }
     }
 
+    /// Returns true if the column says where an event came from, and nothing about the event itself.
+    pub(crate) fn is_identity(self) -> bool {
+        matches!(
+            self,
+            Self::Producer | Self::Shard | Self::Seq | Self::SealedAt | Self::Position | Self::Origin
+        )
+    }
+
     /// Converts a stored integer. NULL becomes 0. If 0 is a valid number of the column as well, all numbers grow by one.
     pub(crate) fn in_memory(self, stored: Option<u64>) -> u64 {
         let plus = u64::from(matches!(self, Self::Value(_) | Self::Salt | Self::Position));
@@ -174,7 +182,7 @@ pub struct EventIds {
     /// By event: its block.
     pub(crate) block: Vec<u32>,
     /// By event: its position in the block plus one, or 0 if it is forgotten.
-    position: Vec<u64>,
+    position: Vec<u32>,
 }
 
 impl EventIds {
@@ -184,15 +192,28 @@ impl EventIds {
         distinct.dedup();
         let producers = distinct.iter().map(ToString::to_string).collect();
         let mut ids = Self { producers, origins, ..Self::default() };
+        let events = blocks.iter().map(|block| block.events as usize).sum();
+        ids.block.reserve(events);
+        ids.position.reserve(events);
         for (at, block) in (0..).zip(blocks) {
             ids.producer.push(distinct.partition_point(|&producer| producer < block.producer) as u32);
             ids.block.resize(ids.block.len() + block.events as usize, at);
-            ids.position.extend(1..=u64::from(block.events));
+            ids.position.extend(1..=block.events);
         }
         for &at in forgotten {
             ids.position[at] = 0;
         }
         ids
+    }
+
+    /// Returns for each of these events the value of its block.
+    fn spread<T: Copy + PartialEq, U: Clone + From<T>>(&self, by_block: &[T], events: &[u32]) -> Vec<U> {
+        match by_block {
+            [first, others @ ..] if others.iter().all(|other| other == first) => {
+                vec![U::from(*first); events.len()]
+            }
+            _ => events.iter().map(|&at| by_block[self.block[at as usize] as usize].into()).collect(),
+        }
     }
 
     /// Returns the origin of an event.
@@ -217,16 +238,8 @@ pub fn values_of<'a>(
         let (present, ids) = unless_zero(column, events);
         ColumnValues { present, values: Values::Texts(&table.texts, ids) }
     };
-    let optional_numbers = |column: &[u64], less: u64| {
-        let (present, mut values) = unless_zero(column, events);
-        for value in &mut values {
-            *value -= less;
-        }
-        ColumnValues { present, values: Values::Integers(values) }
-    };
-    let blocks = || events.iter().map(|&at| ids.block[at as usize] as usize);
     let of_blocks = |value: fn(&TableBlock) -> u64| {
-        required(Values::Integers(blocks().map(|at| value(&table.blocks[at])).collect()))
+        required(Values::Integers(ids.spread(&table.blocks.iter().map(value).collect::<Vec<_>>(), events)))
     };
     match column {
         TableColumn::Time => {
@@ -238,31 +251,39 @@ pub fn values_of<'a>(
         TableColumn::Dimension(at) => optional_texts(&table.dimensions[at]),
         TableColumn::More => optional_texts(&table.more),
         TableColumn::Properties => optional_texts(&table.properties),
-        TableColumn::Visitor => optional_numbers(&table.visitor, 0),
-        TableColumn::Value(at) => optional_numbers(&table.values[at], 1),
-        TableColumn::Salt => optional_numbers(&table.salt, 1),
-        TableColumn::Position => optional_numbers(&ids.position, 1),
-        TableColumn::Producer => {
-            required(Values::Texts(&ids.producers, blocks().map(|at| ids.producer[at]).collect()))
-        }
-        TableColumn::Origin => {
-            required(Values::Integers(blocks().map(|at| ids.origins[at].into()).collect()))
-        }
+        TableColumn::Visitor => optional_numbers(&table.visitor, events, 0),
+        TableColumn::Value(at) => optional_numbers(&table.values[at], events, 1),
+        TableColumn::Salt => optional_numbers(&table.salt, events, 1),
+        TableColumn::Position => optional_numbers(&ids.position, events, 1),
+        TableColumn::Producer => required(Values::Texts(&ids.producers, ids.spread(&ids.producer, events))),
+        TableColumn::Origin => required(Values::Integers(ids.spread(&ids.origins, events))),
         TableColumn::Shard => of_blocks(|block| block.shard.into()),
         TableColumn::Seq => of_blocks(|block| block.seq),
         TableColumn::SealedAt => of_blocks(|block| block.sealed_at_ms as u64),
     }
 }
 
+/// Returns the numbers of these events minus `less`, and NULL for zeros.
+fn optional_numbers<T: Copy + Into<u64>>(column: &[T], events: &[u32], less: u64) -> ColumnValues<'static> {
+    let (present, mut values) = unless_zero::<T, u64>(column, events);
+    for value in &mut values {
+        *value -= less;
+    }
+    ColumnValues { present, values: Values::Integers(values) }
+}
+
 /// Returns for each of these events whether it has a value, and these values. An empty column has none.
-fn unless_zero<T: Copy + Default + PartialEq>(column: &[T], events: &[u32]) -> (Vec<bool>, Vec<T>) {
+fn unless_zero<T: Copy + Into<U>, U: Copy + Default + PartialEq>(
+    column: &[T],
+    events: &[u32],
+) -> (Vec<bool>, Vec<U>) {
     if column.is_empty() {
         return (vec![false; events.len()], Vec::new());
     }
-    let mut values: Vec<T> = events.iter().map(|&at| column[at as usize]).collect();
-    let present: Vec<bool> = values.iter().map(|&value| value != T::default()).collect();
-    if present.contains(&false) {
-        values.retain(|&value| value != T::default());
+    let mut values: Vec<U> = events.iter().map(|&at| column[at as usize].into()).collect();
+    let present: Vec<bool> = values.iter().map(|&value| value != U::default()).collect();
+    if !present.iter().fold(true, |are_set, is_set| are_set & is_set) {
+        values.retain(|&value| value != U::default());
     }
     (present, values)
 }

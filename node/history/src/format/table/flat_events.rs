@@ -11,6 +11,7 @@ use crate::format::parquet::page::Unpacker;
 use bytes::Bytes;
 use parquet::basic::Type as Physical;
 use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::statistics::Statistics;
 use std::ops::Range;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::dictionary::Dictionary;
@@ -31,6 +32,7 @@ pub(crate) struct FlatEvents {
     /// Empty unless the file is a table, as is `origins`.
     pub(crate) positions: Vec<u64>,
     pub(crate) origins: Vec<u64>,
+    skips_identities: bool,
 }
 
 impl FlatEvents {
@@ -42,8 +44,13 @@ impl FlatEvents {
         flat
     }
 
+    /// Creates rows whose blocks and positions are not read. Only [`into_table`](Self::into_table) can use them.
+    pub(super) fn without_identities(schema: &Schema) -> Self {
+        Self { skips_identities: true, ..Self::new(schema) }
+    }
+
     pub(crate) fn len(&self) -> usize {
-        self.seqs.len()
+        self.table.time_ms.len()
     }
 
     /// Adds all rows of a row group.
@@ -69,12 +76,18 @@ impl FlatEvents {
         let before = self.len();
         let end = before + wanted.iter().map(Range::len).sum::<usize>();
         for (at, &(_, column)) in columns.iter().enumerate() {
+            let may_be_empty = matches!(column, TableColumn::Dimension(_) | TableColumn::Value(_));
+            if (may_be_empty && has_only_nulls(group, at)) || (self.skips_identities && column.is_identity())
+            {
+                continue;
+            }
             let chunk = chunk_of(group, at, body, &unpacker)?;
             let rows_read = if column.types().0 == Physical::BYTE_ARRAY {
                 let ids = read_texts(&chunk, wanted, &mut self.texts, 0)?;
                 self.add_texts(column, ids, before)
             } else {
-                let mut values = Vec::new();
+                // The times come first. Their number is proven, unlike the one that the footer declares.
+                let mut values = Vec::with_capacity(self.len() - before);
                 read_integers(&chunk, column.width(), wanted, |value| values.push(column.in_memory(value)))?;
                 self.add_numbers(column, values, before)
             };
@@ -106,9 +119,7 @@ impl FlatEvents {
             TableColumn::Properties => &mut table.properties,
             _ => &mut self.producers,
         };
-        all.resize(before, 0);
-        all.extend(&ids);
-        ids.len()
+        append(all, before, ids)
     }
 
     /// Appends numbers after `before` rows. Returns their number.
@@ -129,9 +140,7 @@ impl FlatEvents {
             TableColumn::Origin => &mut self.origins,
             _ => &mut self.sealed,
         };
-        all.resize(before, 0);
-        all.extend(&values);
-        values.len()
+        append(all, before, values)
     }
 
     /// Returns the block of a row, without events.
@@ -163,6 +172,22 @@ impl FlatEvents {
         }
         Ok(EventTable { blocks, ..self.into_table() })
     }
+}
+
+fn has_only_nulls(group: &RowGroupMetaData, column: usize) -> bool {
+    let nulls = group.column(column).statistics().and_then(Statistics::null_count_opt);
+    nulls == Some(group.num_rows() as u64)
+}
+
+/// Appends values after `before` rows. Returns their number.
+fn append<T: Copy + Default>(column: &mut Vec<T>, before: usize, values: Vec<T>) -> usize {
+    if before == 0 {
+        *column = values;
+    } else {
+        column.resize(before, T::default());
+        column.extend(values);
+    }
+    column.len() - before
 }
 
 pub(crate) fn parse_producer(text: &str) -> Result<ProducerId, FormatError> {

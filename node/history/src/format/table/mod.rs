@@ -14,6 +14,7 @@ mod search;
 mod write;
 
 pub(crate) use copy::VerifiedFlushes;
+pub(crate) use read::read_events;
 pub use read::{read_raw, read_table};
 pub use search::{RawSearch, search_raw};
 pub use write::TableWriter;

@@ -12,11 +12,13 @@ use crate::format::parquet::file::open_file;
 use crate::format::{FormatError, SegmentError};
 use crate::legacy::raw_v1::read_blocks;
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use parquet::file::metadata::ParquetMetaData;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::event_table::TableBlock;
+use tidemark_model::data::event_table::{EventTable, TableBlock};
+use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 
 const NO_ROW: u32 = u32::MAX;
@@ -28,6 +30,28 @@ const NO_ROW: u32 = u32::MAX;
 pub fn read_table(segment: &v1::Segment, bytes: &Bytes) -> Result<StoredTable, SegmentError> {
     let (metadata, body) = open_file(segment, bytes)?;
     read(segment, &metadata, &body).map_err(|error| error.unreadable(&segment.path))
+}
+
+/// Reads the events of a table in the order of its rows, without their blocks. Returns `None` if the table has another schema.
+pub(crate) fn read_events(
+    segment: &v1::Segment,
+    bytes: &Bytes,
+    schema: &Schema,
+) -> Result<Option<EventTable>, SegmentError> {
+    let (metadata, body) = open_file(segment, bytes)?;
+    let (head, columns) = read_columns(&metadata).map_err(|error| error.unreadable(&segment.path))?;
+    if *head.schema != *schema {
+        return Ok(None);
+    }
+    let mut flat = FlatEvents::without_identities(schema);
+    for group in metadata.row_groups() {
+        flat.read_all(group, &columns, &body).map_err(|error| error.unreadable(&segment.path))?;
+    }
+    if flat.len() as u64 != segment.rows {
+        return Err(FormatError::from("it has another number of events than its commit says")
+            .unreadable(&segment.path));
+    }
+    Ok(Some(flat.into_table()))
 }
 
 /// Reads the blocks of a raw segment or a table from all of its bytes, without forgotten events.
@@ -92,7 +116,7 @@ type OriginBlock = (usize, TableBlock);
 /// Returns the blocks that have events, and the block of each row.
 fn blocks_of(flat: &FlatEvents) -> Result<(Vec<OriginBlock>, Vec<u32>), FormatError> {
     let mut blocks: Vec<OriginBlock> = Vec::new();
-    let mut block_positions: HashMap<(u64, u32, u64, u64), u32> = HashMap::new();
+    let mut block_positions: HashMap<(u64, u32, u64, u64), u32, RandomState> = HashMap::default();
     let mut block_of_row = Vec::with_capacity(flat.len());
     for (row, &origin) in flat.origins.iter().enumerate() {
         let at = *block_positions

@@ -77,6 +77,11 @@ impl TableWriter {
         writer
     }
 
+    /// Makes room for more events.
+    pub fn reserve(&mut self, events: usize) {
+        self.events.reserve(events);
+    }
+
     /// Begins the flush that the following blocks belong to, with its repeated events by site.
     pub(crate) fn begin_flush(&mut self, flush: FlushId, duplicates: BTreeMap<String, u64>) {
         self.origins.push(Origin { flush, blocks: 0, checksum: EventsChecksum::default(), duplicates });
@@ -128,8 +133,18 @@ impl TableWriter {
             return Err(WriteError::Rows("a flush has no blocks"));
         }
         let Self { schema, shards, mut events, origins, forgotten } = self;
-        SortedEvents::of(&StoredTable { schema, shards, events: events.take(), origins, forgotten })
-            .write(group_rows)
+        let mut events = events.take();
+        drop_if_unset(&mut events.salt);
+        drop_if_unset(&mut events.more);
+        drop_if_unset(&mut events.properties);
+        SortedEvents::of(&StoredTable { schema, shards, events, origins, forgotten }).write(group_rows)
+    }
+}
+
+/// Empties a column of zeros, which is then written without a look at each row.
+fn drop_if_unset<T: Copy + Into<u64>>(column: &mut Vec<T>) {
+    if column.iter().fold(0, |bits, &value| bits | value.into()) == 0 {
+        *column = Vec::new();
     }
 }
 
@@ -137,6 +152,8 @@ impl TableWriter {
 struct SortedEvents<'a> {
     table: &'a StoredTable,
     ids: EventIds,
+    /// By event.
+    shard: Vec<u32>,
     /// Positions of the events, ascending by site, shard and URL.
     rows: Vec<u32>,
 }
@@ -149,7 +166,7 @@ impl<'a> SortedEvents<'a> {
         let ids = EventIds::of(&events.blocks, origins.collect(), &table.forgotten);
         let shard: Vec<u32> = ids.block.iter().map(|&block| events.blocks[block as usize].shard).collect();
         let rows = order_by(&[&events.site, &shard, &events.url], events.site.len());
-        Self { table, ids, rows }
+        Self { table, ids, shard, rows }
     }
 
     fn events(&self) -> &'a EventTable {
@@ -158,7 +175,7 @@ impl<'a> SortedEvents<'a> {
 
     fn write(&self, group_rows: usize) -> Result<(EncodedSegment, BTreeSet<String>), WriteError> {
         let StoredTable { schema, shards, events, origins, forgotten } = self.table;
-        let columns = table_columns_of(schema, events.properties.iter().any(|&text| text != 0));
+        let columns = table_columns_of(schema, !events.properties.is_empty());
         let properties = Arc::new(base_properties().build());
         let mut file = SerializedFileWriter::new(Vec::new(), parquet_schema(&columns)?, properties)?;
         let columns: Vec<TableColumn> = columns.into_iter().map(|(_, column)| column).collect();
@@ -211,15 +228,13 @@ impl<'a> SortedEvents<'a> {
         file.flush()?;
         let metadata = file.flushed_row_groups().last().ok_or(WriteError::Rows("a row group is missing"))?;
         let mut sites = Vec::new();
+        let mut shards = Vec::new();
         let mut first = 0;
         for (site, of_site) in self.by_site(rows) {
             sites.push(v1::SiteRows { site: site.to_owned(), first, facts: 0, rows: of_site.len() as u32 });
             first += of_site.len() as u32;
+            shards.extend(runs(of_site, &self.shard).map(|(shard, _)| shard));
         }
-        let mut shards: Vec<u32> = rows
-            .iter()
-            .map(|&row| self.events().blocks[self.ids.block[row as usize] as usize].shard)
-            .collect();
         shards.dedup();
         let shards = shard_runs(&self.shard_ids(shards.into_iter()));
         Ok(v1::RowGroupIndex {
@@ -263,20 +278,27 @@ impl<'a> SortedEvents<'a> {
     fn facts(&self) -> BTreeMap<&'a str, BTreeMap<u32, SiteFacts>> {
         let StoredTable { events, origins, .. } = self.table;
         let mut facts: BTreeMap<&str, BTreeMap<u32, SiteFacts>> = BTreeMap::new();
-        let origin_of = |row: &u32| self.ids.origin_of(*row);
+        // Facts of the current site by origin, and the origins that have any.
+        let mut by_origin = vec![SiteFacts::default(); origins.len()];
+        let mut used_origins = Vec::new();
+        let closed_at: Vec<EventTime> =
+            origins.iter().map(|origin| origin.flush.0.end().plus(GRACE)).collect();
         for (site, rows) in self.by_site(&self.rows) {
-            let of_site = facts.entry(site).or_default();
-            for rows in rows.chunk_by(|a, b| origin_of(a) == origin_of(b)) {
-                let origin = origin_of(&rows[0]);
-                let closed_at = origins[origin as usize].flush.0.end().plus(GRACE);
-                let facts = of_site.entry(origin).or_default();
-                for &row in rows {
-                    let sealed_at_ms = events.blocks[self.ids.block[row as usize] as usize].sealed_at_ms;
-                    facts.counted += 1;
-                    facts.late += u64::from(EventTime::from_unix_ms(sealed_at_ms) > closed_at);
-                    facts.newest_event_ms = facts.newest_event_ms.max(Some(events.time_ms[row as usize]));
+            for &row in rows {
+                let block = self.ids.block[row as usize] as usize;
+                let origin = self.ids.origins[block] as usize;
+                let facts = &mut by_origin[origin];
+                if facts.counted == 0 {
+                    used_origins.push(origin);
                 }
+                facts.counted += 1;
+                facts.late +=
+                    u64::from(EventTime::from_unix_ms(events.blocks[block].sealed_at_ms) > closed_at[origin]);
+                facts.newest_event_ms = facts.newest_event_ms.max(Some(events.time_ms[row as usize]));
             }
+            let of_site =
+                used_origins.drain(..).map(|origin| (origin as u32, std::mem::take(&mut by_origin[origin])));
+            facts.insert(site, of_site.collect());
         }
         for (block, &origin) in events.blocks.iter().zip(&self.ids.origins) {
             for rejected in &block.rejected {
@@ -317,13 +339,21 @@ impl<'a> SortedEvents<'a> {
     /// Divides sorted rows by site.
     fn by_site<'b>(&self, rows: &'b [u32]) -> impl Iterator<Item = (&'a str, &'b [u32])> + use<'a, 'b> {
         let events = self.events();
-        let sites = rows.chunk_by(move |&a, &b| events.site[a as usize] == events.site[b as usize]);
-        sites.map(move |rows| (events.texts[events.site[rows[0] as usize] as usize].as_str(), rows))
+        runs(rows, &events.site).map(move |(site, rows)| (events.texts[site as usize].as_str(), rows))
     }
 
     fn shard_ids(&self, numbers: impl Iterator<Item = u32>) -> Vec<ShardId> {
         numbers.filter_map(|number| self.table.shards.shard(number)).collect()
     }
+}
+
+/// Divides rows that ascend by a column. Returns each value with its rows.
+fn runs<'a>(mut rows: &'a [u32], column: &[u32]) -> impl Iterator<Item = (u32, &'a [u32])> {
+    std::iter::from_fn(move || {
+        let value = column[*rows.first()? as usize];
+        let len = rows.partition_point(|&row| column[row as usize] == value);
+        Some((value, rows.split_off(..len)?))
+    })
 }
 
 /// Appends a message to the file, outside of row groups.

@@ -230,10 +230,10 @@ impl Compactor {
         let rules = self.loader.rules(schema);
         let mut blocks: Vec<(BucketStart, v1::Block)> = Vec::new();
         if is_table(segment) {
-            let table = store.table(segment).await?;
-            if table.schema() == schema {
-                return Ok(table.into_events());
+            if let Some(events) = store.events(segment, Arc::clone(schema)).await? {
+                return Ok(events);
             }
+            let table = store.table(segment).await?;
             let path = segment.path.clone();
             let flushes =
                 work::run_on_own_thread(move || table.to_blocks(&path)).await.map_err(ObjectError::from)?;

@@ -9,7 +9,8 @@ use super::compactor::Compactor;
 use super::error::CompactError;
 use crate::catalog::DayRecord;
 use crate::day::DayStart;
-use crate::format::table::TableWriter;
+use crate::format::table::{TableWriter, read_table};
+use crate::jobs::files::ObjectError;
 use crate::jobs::files::inputs::SegmentInput;
 use crate::store::paths::{DaySegment, ObjectPath};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -74,25 +75,34 @@ impl Compactor {
                 remaining.extend(segments);
                 continue;
             }
-            let store = &self.loader.segment_store;
-            let reads =
-                stream::iter(segments.clone()).map(|segment| async move { store.table(&segment).await });
-            let mut reads = reads.buffered(PARALLEL);
-            let Some(first) = reads.try_next().await? else { continue };
-            let mut writer = work::run_on_own_thread(move || TableWriter::of_table(first)).await;
-            while let Some(table) = reads.try_next().await? {
-                let append = move || {
-                    writer.append(table);
-                    writer
-                };
-                writer = work::run_on_own_thread(append).await;
-            }
+            let writer = TableWriter::new(group[0].footer.schema(), self.settings.shards);
+            let writer = self.append_tables(writer, &segments).await?;
             let merged = self.put_table(record.start(), writer).await?;
             replaced.extend(segments.into_iter().map(|segment| (segment.path, merged.clone())));
             remaining.push(merged);
         }
         replace_tables(record, &replaced);
         Ok(remaining)
+    }
+
+    async fn append_tables(
+        &self,
+        mut writer: TableWriter,
+        tables: &[v1::Segment],
+    ) -> Result<TableWriter, ObjectError> {
+        writer.reserve(tables.iter().map(|table| table.rows as usize).sum());
+        let store = &self.loader.segment_store;
+        let reads = stream::iter(tables.to_vec())
+            .map(|table| async move { store.get(&table.path).await.map(|bytes| (table, bytes)) });
+        // A thread costs more than decoding a small table, so one thread gets all files. They are much smaller than their events in the writer.
+        let files: Vec<_> = reads.buffered(PARALLEL).try_collect().await?;
+        work::run_on_own_thread(move || {
+            for (table, bytes) in files {
+                writer.append(read_table(&table, &bytes)?);
+            }
+            Ok(writer)
+        })
+        .await
     }
 
     /// Writes a table of a day, and stores it under a unique name.

@@ -7,7 +7,7 @@ use crate::catalog::CatalogSettings;
 use crate::format::SegmentError;
 use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
 use crate::format::scan::{Footer, ReadPlan, Selection};
-use crate::format::table::{ArchivedBlocks, StoredTable, read_raw, read_table};
+use crate::format::table::{ArchivedBlocks, StoredTable, read_events, read_raw, read_table};
 use crate::reader::archive::ArchiveReader;
 use crate::store::retry::{Backoff, RetryError, RetryPolicy, retry};
 use crate::store::{Store, StoreError};
@@ -17,7 +17,9 @@ use std::future::pending;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::data::event_table::EventTable;
 use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -168,6 +170,17 @@ impl SegmentStore {
         let bytes = self.get(&segment.path).await?;
         let segment = segment.clone();
         Ok(work::run_on_own_thread(move || read_table(&segment, &bytes)).await?)
+    }
+
+    /// Reads the events of a table without their blocks. Returns `None` if the table has another schema.
+    pub(crate) async fn events(
+        &self,
+        segment: &v1::Segment,
+        schema: Arc<Schema>,
+    ) -> Result<Option<EventTable>, ObjectError> {
+        let bytes = self.get(&segment.path).await?;
+        let segment = segment.clone();
+        Ok(work::run_on_own_thread(move || read_events(&segment, &bytes, &schema)).await?)
     }
 
     /// Reads these segments, each once, and compares all of their bytes with their checksums.

@@ -4,6 +4,7 @@ use crate::format::cold::ColdFooter;
 use crate::jobs::files::ObjectError;
 use crate::jobs::files::cold_files::{ColdFile, ColdKind};
 use crate::jobs::files::segment_store::SegmentStore;
+use foldhash::fast::RandomState;
 use std::collections::HashMap;
 use std::time::Duration;
 use tidemark_model::data::time::BucketStart;
@@ -49,7 +50,7 @@ impl<'a> ReturningVisitors<'a> {
         let files: Vec<&mut ColdFile<'a>> = days.iter_mut().chain(&mut self.later_days).collect();
         let events: u64 = files.iter().map(|file| file.footer.count_events(Some(site))).sum();
         let one_in = events / SAMPLE_EVENTS + 1;
-        let mut lives: HashMap<u64, (BucketStart, BucketStart)> = HashMap::new();
+        let mut lives: HashMap<u64, (BucketStart, BucketStart), RandomState> = HashMap::default();
         for file in files {
             let Some(mut section) = file.section(site).await? else { continue };
             let follow = move || {
