@@ -8,77 +8,88 @@
 use super::FlushError;
 use crate::shard::ShardResources;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::fmt::Display;
 use tidemark_journal::Entry;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::slice::BlockPart;
+use tidemark_model::data::time::BucketStart;
 
 /// Maximum number of events in memory. An event takes about a hundred bytes.
 const MAX_EVENTS: usize = 1 << 19;
 
-/// Decoded block, or the reason why it cannot be read.
-type ReadBlock = Result<Arc<DecodedBlock>, String>;
-
 #[derive(Default)]
 pub(crate) struct BlockReader {
-    waiting: Mutex<WaitingBlocks>,
+    waiting: HashMap<BlockId, WaitingBlock>,
+    waiting_events: usize,
 }
 
-/// Blocks with events of further buckets.
-#[derive(Default)]
-struct WaitingBlocks {
-    blocks: HashMap<BlockId, WaitingBlock>,
-    events: usize,
-}
-
-#[derive(Default)]
+/// Block with events of further buckets.
 struct WaitingBlock {
-    /// Concurrent flushes wait for the first one that reads the block.
-    read: Arc<OnceLock<ReadBlock>>,
-    /// Number of buckets that have read it.
-    reads: usize,
+    block: DecodedBlock,
+    /// Events that its buffers have room for. They may have held a larger block before.
+    capacity: usize,
+    unread_buckets: usize,
 }
 
 impl BlockReader {
-    /// Returns a block for one of its buckets.
+    /// Calls `each` with blocks and their parts of a bucket. Stops after the block that reaches `most_events`.
     pub(super) fn read(
-        &self,
+        &mut self,
         resources: &ShardResources,
-        entry: &Entry,
-    ) -> Result<Arc<DecodedBlock>, FlushError> {
-        let cell = {
-            let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(&waiting.blocks.entry(entry.id).or_default().read)
-        };
-        let loaded = cell.get_or_init(|| {
-            let block = resources.journal.read(entry).map_err(|error| error.to_string())?;
-            let mut decoded = DecodedBlock::default();
-            decoded.read(&block, resources.rules.shards).map_err(|error| error.to_string())?;
-            Ok(Arc::new(decoded))
-        });
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).note(entry.id, loaded);
-        loaded.clone().map_err(|error| {
-            resources.metrics.journal_blocks_lost.inc();
-            tracing::error!(block = %entry.id, %error, "cannot archive a block of the journal");
-            FlushError::Failed
-        })
-    }
-}
-
-impl WaitingBlocks {
-    /// Notes that a bucket has read a block. Forgets the block if no other bucket needs it.
-    fn note(&mut self, id: BlockId, loaded: &ReadBlock) {
-        let Some(block) = self.blocks.get_mut(&id) else { return };
-        block.reads += 1;
-        let (events, buckets) = loaded.as_ref().map_or((0, 0), |block| (block.len(), block.bucket_count()));
-        if block.reads == 1 {
-            self.events += events;
+        bucket: BucketStart,
+        entries: &[Entry],
+        most_events: usize,
+        mut each: impl FnMut(BlockId, &DecodedBlock, BlockPart) -> Result<(), FlushError>,
+    ) -> Result<(), FlushError> {
+        let mut read = resources.journal.reader();
+        let mut block = DecodedBlock::default();
+        let mut capacity = 0;
+        let mut events = 0;
+        for entry in entries {
+            if events >= most_events {
+                break;
+            }
+            let mut unread_buckets = None;
+            if let Some(waiting) = self.waiting.remove(&entry.id) {
+                self.waiting_events -= waiting.capacity;
+                block = waiting.block;
+                capacity = waiting.capacity;
+                unread_buckets = Some(waiting.unread_buckets);
+            } else {
+                let encoded = read(entry).map_err(|error| report_loss(resources, entry.id, &error))?;
+                block
+                    .read(&encoded, resources.rules.shards)
+                    .map_err(|error| report_loss(resources, entry.id, &error))?;
+                capacity = block.len().max(capacity);
+            }
+            let part = BlockPart::in_bucket(&block, bucket);
+            let has_other_events = part.events.len() < block.len();
+            events += part.events.len();
+            each(entry.id, &block, part)?;
+            if has_other_events {
+                let unread_buckets = unread_buckets.unwrap_or_else(|| block.bucket_count()) - 1;
+                if unread_buckets > 0 {
+                    let block = std::mem::take(&mut block);
+                    self.keep(entry.id, WaitingBlock { block, capacity, unread_buckets });
+                    capacity = 0;
+                }
+            }
         }
-        if block.reads >= buckets {
-            self.events -= events;
-            self.blocks.remove(&id);
-        } else if self.events > MAX_EVENTS {
+        Ok(())
+    }
+
+    fn keep(&mut self, id: BlockId, waiting: WaitingBlock) {
+        if self.waiting_events + waiting.capacity > MAX_EVENTS {
             // Forgotten blocks are read again. Other nodes may have committed the remaining buckets of some of them.
             *self = Self::default();
         }
+        self.waiting_events += waiting.capacity;
+        self.waiting.insert(id, waiting);
     }
+}
+
+fn report_loss(resources: &ShardResources, block: BlockId, error: &dyn Display) -> FlushError {
+    resources.metrics.journal_blocks_lost.inc();
+    tracing::error!(%block, %error, "cannot archive a block of the journal");
+    FlushError::Failed
 }

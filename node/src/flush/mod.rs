@@ -74,7 +74,8 @@ pub(crate) struct Flusher {
     /// Additional delay if this node is not the first owner of a shard.
     pub(crate) backup_delay: Duration,
     pub(crate) metrics: NodeMeter,
-    pub(crate) reader: Arc<BlockReader>,
+    /// A flush holds the lock while it encodes its table, but not while it uploads. So each table reuses the memory of the previous one.
+    pub(crate) reader: Arc<tokio::sync::Mutex<BlockReader>>,
     pub(crate) format: Mutex<FormatChoice>,
 }
 

@@ -11,13 +11,11 @@ use tidemark_history::format::EncodedSegment;
 use tidemark_history::format::rows::{RowGroup, RowsWriter};
 use tidemark_history::legacy::raw_v2::RawWriter;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
-use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::rows::{FramePart, SegmentRows};
 use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::slice::BlockPart;
-use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
+use tidemark_model::data::time::BUCKET_SECONDS;
 use tidemark_model::query::scan::CardinalityCutoffs;
 
 /// Minimum size of a row group. It consists of whole shards. Smaller groups would be mostly headers.
@@ -25,7 +23,7 @@ const ROW_GROUP_ROWS: usize = 65_536;
 
 pub(super) fn write_rows_and_raw(
     resources: &ShardResources,
-    reader: &BlockReader,
+    reader: &mut BlockReader,
     name: BucketSegment,
     uncommitted: Vec<UncommittedShard>,
 ) -> Result<WrittenBucket, FlushError> {
@@ -34,13 +32,17 @@ pub(super) fn write_rows_and_raw(
     let mut coverage = Vec::new();
     let mut frames: Vec<(ShardId, Arc<Frame>, BTreeMap<String, u64>)> = Vec::new();
     for part in uncommitted {
-        let blocks = part.entries.iter().map(|entry| Ok((entry.id, reader.read(resources, entry)?)));
-        let blocks = blocks.collect::<Result<Vec<_>, FlushError>>()?;
-        let frame = part.bucket.or_else(|| count_blocks(resources, part.shard, name.bucket, &blocks));
+        // A bucket that is not in memory is counted again.
+        let mut recount = part.bucket.is_none().then(|| Shard::new(part.shard, rules.clone()));
+        reader.read(resources, name.bucket, &part.entries, usize::MAX, |id, block, events| {
+            if let Some(shard) = &mut recount {
+                shard.restore_decoded(id, block, &|start| start == name.bucket);
+            }
+            raw.push_part(id, block, events)?;
+            Ok(())
+        })?;
+        let frame = part.bucket.or_else(|| recount?.forget(name.bucket));
         frames.extend(frame.map(|frame| (part.shard, frame, part.duplicates)));
-        for (id, block) in blocks {
-            raw.push_part(id, &block, BlockPart::in_bucket(&block, name.bucket))?;
-        }
         coverage.push((part.shard, part.coverage));
     }
     let raw = raw.finish()?;
@@ -54,20 +56,6 @@ pub(super) fn write_rows_and_raw(
         coverage,
         sites,
     })
-}
-
-/// Counts blocks into a frame of the bucket, which is not in memory.
-fn count_blocks(
-    resources: &ShardResources,
-    shard: ShardId,
-    bucket: BucketStart,
-    blocks: &[(BlockId, Arc<DecodedBlock>)],
-) -> Option<Arc<Frame>> {
-    let mut counted = Shard::new(shard, resources.rules.clone());
-    for (id, block) in blocks {
-        counted.restore_decoded(*id, block, &|start| start == bucket);
-    }
-    counted.forget(bucket)
 }
 
 /// Shards with their frames, and duplicates by site.

@@ -42,6 +42,9 @@ impl Flusher {
             if !covered.is_empty() {
                 self.resources.journal.trim(shard, bucket, &covered);
             }
+            if bytes >= COMMIT_BYTES {
+                continue;
+            }
             let mut part = UncommittedShard {
                 shard,
                 entries: Vec::new(),

@@ -14,10 +14,10 @@ use tidemark_history::catalog::commit::listed_sites;
 use tidemark_history::format::table::TableWriter;
 use tidemark_history::legacy::commit_format::CommitFormat;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
+use tidemark_model::data::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::checksum::EventsChecksum;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
@@ -69,10 +69,11 @@ impl Flusher {
             CommitFormat::RowsAndRaw => write_rows_and_raw,
         };
         let resources = Arc::clone(&self.resources);
-        let reader = Arc::clone(&self.reader);
-        let written =
-            tidemark_server::work::run_on_own_thread(move || write(&resources, &reader, name, uncommitted))
-                .await?;
+        let mut reader = Arc::clone(&self.reader).lock_owned().await;
+        let written = tidemark_server::work::run_on_own_thread(move || {
+            write(&resources, &mut reader, name, uncommitted)
+        })
+        .await?;
         let uploads = written.objects.iter().map(|(path, bytes)| self.history.put(path, bytes.clone()));
         futures::future::try_join_all(uploads).await?;
         Ok(v1::Commit {
@@ -91,7 +92,7 @@ impl Flusher {
 
 fn write_table(
     resources: &ShardResources,
-    reader: &BlockReader,
+    reader: &mut BlockReader,
     name: BucketSegment,
     uncommitted: Vec<UncommittedShard>,
 ) -> Result<WrittenBucket, FlushError> {
@@ -102,18 +103,18 @@ fn write_table(
     }
     let mut writer =
         TableWriter::of_flush(&rules.schema, rules.shards, (name.bucket, name.attempt), duplicates);
+    let frames = uncommitted.iter().filter_map(|part| part.bucket.as_ref());
+    writer.reserve(frames.map(|frame| frame.row_count()).sum::<usize>().min(TABLE_EVENTS + MAX_BLOCK_EVENTS));
     let mut coverage = Vec::new();
     for part in uncommitted {
         let mut blocks = Coverage::default();
         let mut checksum = EventsChecksum::default();
-        for entry in &part.entries {
-            if writer.event_count() >= TABLE_EVENTS {
-                break;
-            }
-            let block = reader.read(resources, entry)?;
-            checksum += writer.push_part(entry.id, &block, BlockPart::in_bucket(&block, name.bucket));
-            blocks.insert(entry.id.producer, entry.id.seq);
-        }
+        let room = TABLE_EVENTS.saturating_sub(writer.event_count());
+        reader.read(resources, name.bucket, &part.entries, room, |id, block, events| {
+            checksum += writer.push_part(id, block, events);
+            blocks.insert(id.producer, id.seq);
+            Ok(())
+        })?;
         if part.bucket.is_some_and(|counted| *counted.coverage() == blocks && counted.checksum() != checksum)
         {
             // The journal has what was acknowledged, so the flush goes on.
