@@ -90,7 +90,7 @@ impl EventBatcher {
     pub(super) async fn run(
         mut self,
         mut arrivals: mpsc::UnboundedReceiver<IncomingEvents>,
-        large_arrival: &Notify,
+        may_be_full: &Notify,
     ) {
         self.update_status();
         let mut ticks = interval(TICK);
@@ -103,7 +103,7 @@ impl EventBatcher {
                 _ = ticks.tick() => self.tick().await,
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 first = arrivals.recv(), if due.is_none() => self.requests.extend(first),
-                () = large_arrival.notified() => {}
+                () = may_be_full.notified() => {}
             }
             let is_last_round = arrivals.is_closed();
             while let Ok(request) = arrivals.try_recv() {

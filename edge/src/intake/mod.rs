@@ -20,6 +20,7 @@ use crate::post::retries::OutcomeSender;
 use crate::visits::Visits;
 use batcher::EventBatcher;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tidemark_client::{ClientError, Producer, ProducerConfig, ProducerParts, SpoolConfig};
 use tidemark_model::data::block::ProducerId;
@@ -36,8 +37,10 @@ use waiter::Waiter;
 const IN_FLIGHT_BYTES: usize = 64 << 20;
 /// Memory of an event besides its texts.
 const EVENT_OVERHEAD_BYTES: usize = 256;
-/// Size from which a request wakes the batcher, because a few hundred of them fill a batch before its time.
-const LARGE_REQUEST_BYTES: usize = 4 << 10;
+/// Bytes of requests after which the batcher checks if a batch is full before its time.
+const WAKE_EVERY_BYTES: usize = 128 << 10;
+/// Longest age of a batch that leaves time to store it.
+const MAX_BATCH_AGE: Duration = Duration::from_secs(4);
 /// Time limit for storing the events of a request.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between attempts to reach a first node, which a new spool needs.
@@ -83,7 +86,8 @@ impl Confirmation {
 pub(crate) struct Intake {
     /// Bounded by `room`.
     arrivals: mpsc::UnboundedSender<IncomingEvents>,
-    large_arrival: Arc<Notify>,
+    arrived_bytes: AtomicUsize,
+    may_be_full: Arc<Notify>,
     room: Arc<Semaphore>,
     rules: watch::Receiver<Arc<IntakeRules>>,
 }
@@ -105,13 +109,18 @@ impl Intake {
         shutdown: CancellationToken,
     ) -> (Self, impl Future<Output = Result<(), ClientError>> + Send + use<>) {
         let (arrivals, receiver) = mpsc::unbounded_channel();
-        let large_arrival = Arc::new(Notify::new());
+        let may_be_full = Arc::new(Notify::new());
         let rules = watch::Sender::default();
         let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
-        let intake =
-            Self { arrivals, large_arrival: Arc::clone(&large_arrival), room, rules: rules.subscribe() };
+        let intake = Self {
+            arrivals,
+            arrived_bytes: AtomicUsize::new(0),
+            may_be_full: Arc::clone(&may_be_full),
+            room,
+            rules: rules.subscribe(),
+        };
         let producer_config = producer_config(config);
-        let age = config.batch_age.min(STORE_TIMEOUT);
+        let age = config.batch_age.min(MAX_BATCH_AGE);
         let task = async move {
             let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
             let spooled = producer.found();
@@ -123,7 +132,7 @@ impl Intake {
             for damage in &spooled.damaged {
                 tracing::error!(?damage, "spool is damaged: some events are lost");
             }
-            EventBatcher::new(producer, work, age, forget, rules).run(receiver, &large_arrival).await;
+            EventBatcher::new(producer, work, age, forget, rules).run(receiver, &may_be_full).await;
             Ok(())
         };
         (intake, task)
@@ -160,8 +169,10 @@ impl Intake {
         let permit = Arc::clone(&self.room).try_acquire_many_owned(permits).map_err(|_| TakeError::Busy)?;
         let waiter = Waiter { arrived, counted, permit, reply: Some(reply) };
         self.arrivals.send(IncomingEvents { events, bytes, waiter }).map_err(|_| TakeError::Busy)?;
-        if bytes >= LARGE_REQUEST_BYTES {
-            self.large_arrival.notify_one();
+        if self.arrived_bytes.fetch_add(bytes, Ordering::Relaxed) % WAKE_EVERY_BYTES + bytes
+            >= WAKE_EVERY_BYTES
+        {
+            self.may_be_full.notify_one();
         }
         Ok(Confirmation(outcome))
     }

@@ -10,6 +10,7 @@ use crate::data::time::EventTime;
 use sha2::{Digest as _, Sha256};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 /// Identity of a post: 128 bits of a hash of its sender, and of its idempotency key or body.
@@ -53,17 +54,25 @@ pub fn idempotency_key(header: &[u8]) -> &[u8] {
 pub struct RecentPosts<T> {
     capacity: usize,
     ttl: Duration,
-    /// Values of equal posts with the numbers of their insertions, oldest first. No list is empty.
-    by_hash: HashMap<PostHash, SmallVec<[(u64, T); 1]>>,
+    by_hash: HashMap<PostHash, EqualPosts<T>, BuildHasherDefault<DefaultHasher>>,
     /// Post and time of each insertion, by its number.
     by_age: BTreeMap<u64, (PostHash, EventTime)>,
     next_number: u64,
 }
 
+/// Values of equal posts with the numbers of their insertions, oldest first. Never empty.
+type EqualPosts<T> = SmallVec<[(u64, T); 1]>;
+
 impl<T> RecentPosts<T> {
     /// Creates an empty memory.
-    pub fn new(capacity: usize, ttl: Duration) -> Self {
-        Self { capacity, ttl, by_hash: HashMap::new(), by_age: BTreeMap::new(), next_number: 0 }
+    pub const fn new(capacity: usize, ttl: Duration) -> Self {
+        Self {
+            capacity,
+            ttl,
+            by_hash: HashMap::with_hasher(BuildHasherDefault::new()),
+            by_age: BTreeMap::new(),
+            next_number: 0,
+        }
     }
 
     /// Returns true if there is no entry, so that the caller need not hash a body.
