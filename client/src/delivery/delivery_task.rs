@@ -194,7 +194,12 @@ impl DeliveryTask {
                     }
                 }
                 Some((key, result)) = self.spool_results.1.recv() => {
-                    self.scheduler.spooled(key, result, Instant::now());
+                    let now = Instant::now();
+                    self.scheduler.spooled(key, result, now);
+                    // The blocks of a batch are written together.
+                    while let Ok((key, result)) = self.spool_results.1.try_recv() {
+                        self.scheduler.spooled(key, result, now);
+                    }
                 }
                 Ok(()) = self.parts.routes.changed() => self.scheduler.set_routes(self.parts.current_routes()),
                 () = self.signals.room_wanted.notified() => self.scheduler.request_room(),

@@ -3,7 +3,7 @@
 //! Owns: the moments at which the journal syncs, and at which it deletes its file.
 //! Does not own: the folder and its recovery (`spool`).
 //!
-//! Invariant: only the removal of a delivered block is ever delayed. After a crash that block is sent again, and counts once.
+//! Invariant: only the removal of a delivered block is ever delayed. After a crash the blocks of its file are sent again, and count once.
 
 use super::bucket;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -114,7 +114,7 @@ mod tests {
     }
 
     /// Writes and removes a block. Returns the number of live blocks.
-    async fn deliver(spool: &Spool, seq: u64) -> u64 {
+    async fn deliver(spool: &Spool, seq: u64) -> usize {
         let (done, written) = tokio::sync::oneshot::channel();
         let block = v1::Block { producer: spool.producer.to_wire(), seq, ..v1::Block::default() };
         spool.append(block, move |result| done.send(result).unwrap());
