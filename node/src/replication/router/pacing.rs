@@ -1,7 +1,8 @@
 //! Time for which a small batch waits for those of other senders. Pure: times are arguments.
 //!
 //! A round of replication costs a message and a sync for each node, however many batches it has. So the number of rounds must not grow
-//! with the number of senders. A batch waits only if the last round began a moment ago, and its own sender is not in a hurry.
+//! with the number of senders. A batch waits only if the last round began a moment ago, further batches will probably join it,
+//! and its own sender is not in a hurry.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -18,6 +19,8 @@ pub(crate) struct SenderPace(Option<Instant>);
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
     last_arrival: Option<Instant>,
+    /// Moving average of the time between two batches of any senders.
+    mean_gap: Duration,
     last_round: Option<Instant>,
     round_duration: Duration,
 }
@@ -25,12 +28,15 @@ pub(super) struct Pacing {
 impl Pacing {
     /// Notes a batch, and returns the time at which its round must begin.
     pub(super) fn arrive(&mut self, sender: &mut SenderPace, now: Instant) -> Instant {
-        let is_alone = self.last_arrival.replace(now) == sender.0;
+        let last_arrival = self.last_arrival.replace(now);
+        let gap = last_arrival.map_or(MAX_INTERVAL, |last| (now - last).min(2 * MAX_INTERVAL));
+        self.mean_gap = (self.mean_gap * 7 + gap) / 8;
+        let interval = (self.round_duration * INTERVAL_FACTOR).min(MAX_INTERVAL);
+        let is_alone = last_arrival == sender.0 || 2 * self.mean_gap > interval;
         let (Some(previous), Some(last_round)) = (sender.0.replace(now), self.last_round) else { return now };
         // A sender that waits for each acknowledgement, and then sends at once, has no such pause.
         let pause = (now - previous).saturating_sub(self.round_duration);
-        let next_round = last_round + (self.round_duration * INTERVAL_FACTOR).min(MAX_INTERVAL);
-        if is_alone { now } else { next_round.clamp(now, now + pause * 2 / 3) }
+        if is_alone { now } else { (last_round + interval).clamp(now, now + pause * 2 / 3) }
     }
 
     pub(super) fn begin_round(&mut self, now: Instant) {
@@ -49,13 +55,13 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     /// Returns the wait of a batch that comes `gap` after the last one of its sender, and 1 ms after a round began.
-    fn wait(gap: Duration, round: Duration, has_company: bool) -> Duration {
+    fn wait(gap: Duration, round: Duration, others: u32) -> Duration {
         let start = Instant::now();
         let mut pacing = Pacing::default();
         let mut sender = SenderPace::default();
         assert_eq!(pacing.arrive(&mut sender, start), start, "a first batch");
         let now = start + gap;
-        if has_company {
+        for _ in 0..others {
             pacing.arrive(&mut SenderPace::default(), now - MS);
         }
         pacing.begin_round(now - MS);
@@ -65,19 +71,33 @@ mod tests {
 
     #[test]
     fn a_batch_waits_in_proportion_to_the_last_round_up_to_the_limit() {
-        assert_eq!(wait(50 * MS, MS / 4, true), Duration::ZERO);
-        assert_eq!(wait(50 * MS, 2 * MS, true), 7 * MS);
-        assert_eq!(wait(1_000 * MS, 500 * MS, true), MAX_INTERVAL - MS);
+        assert_eq!(wait(50 * MS, MS / 4, 20), Duration::ZERO);
+        assert_eq!(wait(50 * MS, 2 * MS, 20), 7 * MS);
+        assert_eq!(wait(1_000 * MS, 500 * MS, 20), MAX_INTERVAL - MS);
     }
 
     #[test]
     fn the_only_sender_never_waits() {
-        assert_eq!(wait(50 * MS, 5 * MS, false), Duration::ZERO);
+        assert_eq!(wait(50 * MS, 5 * MS, 0), Duration::ZERO);
+    }
+
+    #[test]
+    fn batches_that_are_too_far_apart_to_share_a_round_do_not_wait() {
+        let mut now = Instant::now();
+        let mut pacing = Pacing::default();
+        let mut senders = [SenderPace::default(), SenderPace::default()];
+        for turn in 0..40 {
+            let due = pacing.arrive(&mut senders[turn % 2], now);
+            assert!(turn < 10 || due == now, "batch {turn} waits");
+            pacing.begin_round(now);
+            pacing.end_round(10 * MS);
+            now += 20 * MS;
+        }
     }
 
     #[test]
     fn a_sender_waits_for_less_than_its_own_pause() {
-        assert_eq!(wait(5 * MS, 5 * MS, true), Duration::ZERO);
-        assert_eq!(wait(8 * MS, 5 * MS, true), 2 * MS);
+        assert_eq!(wait(5 * MS, 5 * MS, 20), Duration::ZERO);
+        assert_eq!(wait(8 * MS, 5 * MS, 20), 2 * MS);
     }
 }
