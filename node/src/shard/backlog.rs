@@ -103,6 +103,10 @@ pub(crate) fn offer(
     if !space.is_for_new_block() || resources.committed_blocks.contains(id) {
         return Some(incoming);
     }
+    if waiting.encoded.is_empty() {
+        // Goes back to the start of the buffer, so that its other pages stay untouched.
+        _ = waiting.encoded.try_reclaim(waiting.encoded.capacity() + 1);
+    }
     // Encoding cannot fail, because the buffer grows.
     _ = incoming.block.encode_length_delimited(&mut waiting.encoded);
     if resources.changes.has_subscribers() {

@@ -110,6 +110,8 @@ pub struct ShardUsage {
     pub frame_bytes: u64,
     /// Rows of its frames.
     pub rows: u64,
+    /// True if it has evicted buckets with uncommitted blocks.
+    pub has_evicted: bool,
     /// Bytes by bucket.
     pub buckets: Vec<(BucketStart, u64)>,
     /// Usage by bucket and site, for the requested buckets.

@@ -344,6 +344,7 @@ impl ShardState {
         ShardUsage {
             frame_bytes: in_buckets + self.shard.heap_bytes_outside_buckets() as u64,
             rows: self.shard.row_count() as u64,
+            has_evicted: !self.journal_only.is_empty(),
             buckets,
             by_site: by_site.collect(),
         }

@@ -20,6 +20,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
+/// Longest interval of evictions, which also make shards forget old blocks.
+const EVICT_EVERY: Duration = Duration::from_secs(10);
 /// Interval of reading the resident memory of the process.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Free part of the budget that lasts until the next measurement even under a bulk load.
@@ -63,6 +65,7 @@ impl MemoryMonitor {
     }
 
     pub(super) async fn run(self, stop: CancellationToken) {
+        let mut evicted_at = EventTime::EPOCH;
         while !stop.is_cancelled() {
             let usages = self.measure().await;
             let used_bytes = self.admission.memory_used_bytes();
@@ -78,8 +81,14 @@ impl MemoryMonitor {
                 *sizes.entry(bucket).or_default() += bytes;
             }
             let eviction = eviction(&sizes, used_bytes, self.budget_bytes, self.keep, self.clock.now());
-            let evictions = self.shards.iter().map(|shard| shard.evict(eviction, MEASURE_EVERY));
-            join_all(evictions).await;
+            let has_work = usages.len() < self.shards.len()
+                || usages.iter().any(|usage| usage.has_evicted)
+                || sizes.range(..eviction.any_before).next().is_some();
+            if has_work || eviction.now.since(evicted_at) >= EVICT_EVERY {
+                evicted_at = eviction.now;
+                let evictions = self.shards.iter().map(|shard| shard.evict(eviction, MEASURE_EVERY));
+                join_all(evictions).await;
+            }
             self.history.hand_over.drop_tables(eviction.committed_before).await;
             self.poll_until(Instant::now() + MEASURE_EVERY).await;
         }
