@@ -14,8 +14,10 @@ use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
 
-/// Maximum number of events in memory. An event takes about a hundred bytes.
+/// Maximum number of events in memory.
 const MAX_EVENTS: usize = 1 << 19;
+/// Usual size of an event in memory. One with long texts counts as several.
+const EVENT_BYTES: usize = 100;
 
 #[derive(Default)]
 pub(crate) struct BlockReader {
@@ -60,7 +62,7 @@ impl BlockReader {
                 block
                     .read(&encoded, resources.rules.shards)
                     .map_err(|error| report_loss(resources, entry.id, &error))?;
-                capacity = block.len().max(capacity);
+                capacity = capacity.max(block.len()).max(encoded.columns.len() / EVENT_BYTES);
             }
             let part = BlockPart::in_bucket(&block, bucket);
             let has_other_events = part.events.len() < block.len();

@@ -129,6 +129,7 @@ fn add_pages(sources: &mut [SourceSite<'_>], merged: &mut Frame) -> Vec<Vec<u32>
             }
             starts.push(end);
         }
+        starts.shrink_to_fit();
     }
     url_starts
 }
