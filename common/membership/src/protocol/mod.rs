@@ -390,6 +390,12 @@ impl Protocol {
                 }
             }
             OwnedNotification::MemberDown(identity) => self.roster.down(&identity, now),
+            // A member has restarted before `foca` learned that its departed identity is down, so `MemberUp` may not follow.
+            OwnedNotification::Rename(before, identity)
+                if before.is_gone() && self.foca.iter_members().any(|member| *member.id() == identity) =>
+            {
+                self.roster.up(&identity);
+            }
             OwnedNotification::Rename(_, identity) => self.roster.renamed(&identity),
             OwnedNotification::Active => {
                 self.is_connected = true;

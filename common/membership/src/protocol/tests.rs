@@ -87,6 +87,21 @@ async fn a_member_that_falls_silent_while_the_only_other_one_changes_its_state_i
     }
 }
 
+#[tokio::test]
+async fn a_node_that_restarts_before_its_departure_has_spread_is_seen_again() {
+    let now = Instant::now();
+    let mut a = protocol("a", 1, &[], now);
+    let first = protocol("b", 2, &[], now).own().clone();
+    let departed = first.next(Phase::Gone);
+    let restarted = departed.next(Phase::Is(MemberState::Joining));
+    // No update says that the departed identity is down.
+    for (identity, members) in [(first, 2), (departed, 1), (restarted, 2)] {
+        a.foca.apply_many([foca::Member::alive(identity)].into_iter(), true, &mut a.runtime).unwrap();
+        a.process_foca_output(now);
+        assert_eq!(a.view().members().len(), members);
+    }
+}
+
 proptest::proptest! {
     #[test]
     fn arbitrary_packets_never_panic(kind in 0_u8..9, bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..300)) {
