@@ -192,5 +192,5 @@ fn an_open_stream_does_not_keep_a_node_from_stopping() {
 #[test]
 fn the_allocator_of_the_program_has_its_settings() {
     let output = tidemark(&["--version"]).env("_RJEM_MALLOC_CONF", "confirm_conf:true").output().unwrap();
-    assert!(stderr(&output).contains("dirty_decay_ms:4000"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("dirty_decay_ms:1000"), "{}", stderr(&output));
 }

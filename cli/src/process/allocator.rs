@@ -8,8 +8,8 @@ use tikv_jemallocator::Jemalloc;
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 /// jemalloc settings, which jemalloc reads under this name at the start (docs/decisions.md, decision 35):
-/// * Memory that was free for four seconds goes back to the system. A background thread returns it, because idle threads do not, and the memory
-///   of the process would look like a leak. With a shorter time, each flush would fault its pages in again.
+/// * Memory that was free for a second goes back to the system. A background thread returns it, because idle threads do not, and the memory
+///   of the process would look like a leak.
 /// * No huge pages, even if they are the system's default: the kernel would clear 2 MiB for each small use.
 ///
 /// The environment variable `_RJEM_MALLOC_CONF` overrides these settings. On platforms without jemalloc's background thread, the defaults
@@ -18,7 +18,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 #[allow(unsafe_code, reason = "jemalloc defines the name, and nothing else uses it")]
 #[used]
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static SET_UP: &[u8; 70] = b"background_thread:true,dirty_decay_ms:4000,muzzy_decay_ms:0,thp:never\0";
+static SET_UP: &[u8; 70] = b"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never\0";
 
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -42,7 +42,7 @@ mod tests {
         assert!(with_blocks > before + HALF);
         drop(blocks);
         // Other tests use memory in the meantime, so only half of the blocks is expected back.
-        // Memory goes back only after it was free for four seconds.
+        // Memory goes back only after it was free for a second.
         let deadline = Instant::now() + Duration::from_secs(60);
         while resident_bytes() > with_blocks - HALF {
             assert!(Instant::now() < deadline, "{} bytes, with the blocks {with_blocks}", resident_bytes());
