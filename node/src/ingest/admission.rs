@@ -10,10 +10,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+/// Distance from the limit of memory within which permits say that it is near.
+const NEAR_BYTES: u64 = 96 << 20;
+
 /// Reserves bytes for one batch or block. The last clone frees them when it is dropped.
 #[derive(Clone, Debug)]
 pub struct Permit {
     _bytes: Arc<OwnedSemaphorePermit>,
+    /// The blocks must count at once: the memory that they take decides whether the next ones are admitted.
+    pub(crate) is_near_limit: bool,
 }
 
 /// Reason why nothing is accepted now. Nothing was counted. Wait, then send the same again.
@@ -70,7 +75,8 @@ impl Admission {
         // Bytes in flight will soon be used. Before the first measurement there is no limit. The last sixteenth is a reserve for events
         // that arrive between two measurements.
         let soon_bytes = used_bytes.saturating_add(self.in_flight_bytes() as u64);
-        if used_bytes > 0 && soon_bytes > self.memory_budget_bytes / 16 * 15 {
+        let limit_bytes = self.memory_budget_bytes / 16 * 15;
+        if used_bytes > 0 && soon_bytes > limit_bytes {
             let used_bytes = soon_bytes;
             return Err(AdmissionError::Memory { budget_bytes: self.memory_budget_bytes, used_bytes });
         }
@@ -81,14 +87,17 @@ impl Admission {
                 used_bytes: self.in_flight_bytes(),
             }
         })?;
-        Ok(Permit { _bytes: Arc::new(permit) })
+        Ok(Permit {
+            _bytes: Arc::new(permit),
+            is_near_limit: limit_bytes.saturating_sub(soon_bytes) < NEAR_BYTES,
+        })
     }
 
     /// Reserves `bytes`, waiting as long as necessary. Ignores the memory budget: for blocks that this node must store as an owner.
     pub(crate) async fn wait(&self, bytes: usize) -> Permit {
         let permits = u32::try_from(bytes.min(self.in_flight_bytes)).unwrap_or(u32::MAX);
         match Arc::clone(&self.in_flight).acquire_many_owned(permits).await {
-            Ok(permit) => Permit { _bytes: Arc::new(permit) },
+            Ok(permit) => Permit { _bytes: Arc::new(permit), is_near_limit: false },
             // The semaphore is never closed.
             Err(_) => std::future::pending().await,
         }

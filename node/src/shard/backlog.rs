@@ -92,6 +92,9 @@ pub(crate) fn offer(
     resources: &ShardResources,
     decoded: &mut DecodedBlock,
 ) -> Option<IncomingBlock> {
+    if incoming.permit.is_near_limit {
+        return Some(incoming);
+    }
     let Some((id, applied)) = predict(&incoming.block, resources, decoded) else { return Some(incoming) };
     let mut backlog = resources.backlog(id.shard).0.lock();
     let BacklogState { outcomes: Some(outcomes), waiting } = &mut *backlog else { return Some(incoming) };

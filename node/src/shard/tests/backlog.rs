@@ -73,6 +73,16 @@ async fn a_full_backlog_takes_blocks_again_once_it_is_counted() {
 }
 
 #[tokio::test]
+async fn no_block_waits_if_the_memory_budget_is_nearly_used_up() {
+    let (cluster, _) = idle_shard().await;
+    let admission = &cluster.nodes[0].context.admission;
+    admission.set_memory_used(admission.memory_budget_bytes() / 16 * 15);
+    assert!(!waits(&cluster, block(1), None));
+    admission.set_memory_used(admission.memory_budget_bytes() / 5 * 4);
+    assert!(waits(&cluster, block(1), None));
+}
+
+#[tokio::test]
 async fn waiting_blocks_survive_a_failure_of_their_shard() {
     let (cluster, shard) = idle_shard().await;
     assert!(waits(&cluster, block(1), None));
