@@ -23,7 +23,7 @@ use tidemark_model::data::shard::ApplyOutcome;
 use tidemark_proto::v1;
 use tokio::sync::oneshot;
 
-/// Largest block that waits. It is decoded twice, which for larger ones costs more than waiting saves.
+/// Largest block that waits. It is decoded twice, and that cost grows with its size while the saving does not.
 pub(super) const SMALL_BLOCK_BYTES: usize = 4 << 10;
 /// Size from which a backlog is full: some hundred events, which a query may have to wait for. The next block goes to the actor.
 pub(super) const BACKLOG_BYTES: usize = 48 << 10;
@@ -50,7 +50,14 @@ pub(super) struct WaitingBlocks {
 impl WaitingBlocks {
     pub(super) fn drain(&mut self) -> impl Iterator<Item = v1::Block> + use<> {
         let mut encoded = std::mem::take(&mut self.encoded).freeze();
-        std::iter::from_fn(move || v1::Block::decode_length_delimited(&mut encoded).ok())
+        std::iter::from_fn(move || {
+            if encoded.is_empty() {
+                return None;
+            }
+            let block = v1::Block::decode_length_delimited(&mut encoded);
+            assert!(block.is_ok(), "the backlog has encoded its blocks itself");
+            block.ok()
+        })
     }
 }
 

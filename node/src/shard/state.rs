@@ -117,7 +117,7 @@ impl ShardState {
     pub(super) fn count_backlog(&mut self) {
         let mut waiting = self.resources.backlog(self.shard.id()).take();
         for block in waiting.drain() {
-            // The block was new when it arrived. A commit that has it by now is not handed over yet.
+            // The block was new when it arrived. If a later commit covers it, the hand-over of that commit follows.
             let id = BlockId::of(&block, self.resources.rules.shards);
             let counted = id.map(|id| self.count(id, &block, BlockOrigin::Replica, Repetition::Unknown));
             assert!(matches!(counted, Ok(Ok(_))), "the backlog has checked its blocks");
