@@ -1,8 +1,6 @@
 //! Order of queries and blocks at a shard.
 
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
-use crate::ingest::admission::Admission;
-
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
@@ -65,24 +63,28 @@ async fn views(shard: &ShardHandle) -> u64 {
     })
 }
 
+fn send_to_actor(cluster: &TestCluster, shard: &ShardHandle, seq: u64) -> AckCollector {
+    let context = &cluster.nodes[0].context;
+    let (outcome, mut replies) = AckCollector::new(1);
+    let permit = context.admission.admit(1).unwrap();
+    let plug = context.resources.journal.plug();
+    shard.apply(IncomingBlock {
+        block: block(seq),
+        targets: None,
+        permit,
+        plug,
+        reply: replies.next().unwrap(),
+    });
+    outcome
+}
+
 /// Returns a running shard with this many blocks in its mailbox. On a single thread, none is counted before the test awaits.
 async fn shard_with_queued_blocks(blocks: u64) -> (TestCluster, ShardHandle) {
     let cluster = TestCluster::of(&["a"], |_| {}).await;
     let shard = cluster.nodes[0].context.shards[block(1).shard as usize].clone();
     assert_eq!(views(&shard).await, 0);
-    let admission = Admission::new(1 << 20, 1 << 30);
     for seq in 1..=blocks {
-        let (outcome, mut replies) = AckCollector::new(1);
-        let plug = cluster.nodes[0].context.resources.journal.plug();
-        let permit = admission.admit(1).unwrap();
-        shard.apply(IncomingBlock {
-            block: block(seq),
-            targets: None,
-            permit,
-            plug,
-            reply: replies.next().unwrap(),
-        });
-        drop(replies);
+        let outcome = send_to_actor(&cluster, &shard, seq);
         assert!(outcome.wait(PATIENCE).now_or_never().is_none());
     }
     (cluster, shard)
@@ -106,18 +108,8 @@ async fn queries_see_acknowledged_blocks() {
     let cluster = TestCluster::of(&["a"], |_| {}).await;
     let at = block(1).shard as usize;
     let shard = cluster.nodes[0].context.shards[at].clone();
-    let admission = Admission::new(1 << 20, 1 << 30);
     for seq in 1..=20 {
-        let (outcome, mut replies) = AckCollector::new(1);
-        let plug = cluster.nodes[0].context.resources.journal.plug();
-        let permit = admission.admit(1).unwrap();
-        shard.apply(IncomingBlock {
-            block: block(seq),
-            targets: None,
-            permit,
-            plug,
-            reply: replies.next().unwrap(),
-        });
+        let outcome = send_to_actor(&cluster, &shard, seq);
         assert!(outcome.wait(PATIENCE).await.remove(0).is_ok());
         assert_eq!(views(&shard).await, seq);
     }
