@@ -164,7 +164,7 @@ impl Intake {
             return Ok(Confirmation(outcome));
         }
         rules.status.clone()?;
-        let bytes = events.iter().map(bytes_of).sum::<usize>().min(IN_FLIGHT_BYTES);
+        let bytes = events.iter().map(memory_bytes).sum::<usize>().min(IN_FLIGHT_BYTES);
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         let permit = Arc::clone(&self.room).try_acquire_many_owned(permits).map_err(|_| TakeError::Busy)?;
         let waiter = Waiter { arrived, counted, permit, reply: Some(reply) };
@@ -193,7 +193,7 @@ pub(crate) fn forgetting(
     })
 }
 
-fn bytes_of(event: &v1::Event) -> usize {
+fn memory_bytes(event: &v1::Event) -> usize {
     let texts = event.site.len() + event.url.len() + event.kind.len() + event.visitor.len();
     let texts = texts + event.properties.len();
     let dimensions: usize = event.dimensions.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
