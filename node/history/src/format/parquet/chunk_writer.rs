@@ -257,7 +257,7 @@ impl<'a> PageContent<'a> {
                 if dictionary.iter().map(|text| text.len() + 4).sum::<usize>() > DICTIONARY_BYTES {
                     return Self::Texts(ids.iter().map(|&id| dictionary[id as usize]).collect());
                 }
-                Self::of_ids(Dictionary::Texts(dictionary), ids)
+                Self::from_ids(Dictionary::Texts(dictionary), ids)
             }
             Values::Integers(values) => {
                 if values.iter().any(|&value| value >= SMALL_INTEGERS) {
@@ -265,13 +265,13 @@ impl<'a> PageContent<'a> {
                 }
                 let mut ids: Vec<u32> = values.iter().map(|&value| value as u32).collect();
                 let used = renumber(&mut ids);
-                Self::of_ids(Dictionary::Integers(used), ids)
+                Self::from_ids(Dictionary::Integers(used), ids)
             }
             Values::Binaries(bytes, ends) => Self::Binaries(bytes, ends),
         }
     }
 
-    fn of_ids(dictionary: Dictionary<'a>, ids: Vec<u32>) -> Self {
+    fn from_ids(dictionary: Dictionary<'a>, ids: Vec<u32>) -> Self {
         let width = u32::BITS - (dictionary.len().saturating_sub(1) as u32).leading_zeros();
         Self::Ids { dictionary, ids, width }
     }
