@@ -1,5 +1,6 @@
 //! All tests that can run side by side, in one program: linking one program per file takes long.
 
+mod ad_hoc;
 mod alerts;
 mod backup;
 mod compare;

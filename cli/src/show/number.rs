@@ -3,6 +3,8 @@
 //! Owns: units of measures, changes in percent, and ages.
 
 use tidemark_model::data::digits::thousands;
+use tidemark_model::data::schema::Measure;
+use tidemark_model::query::{split_ratio, split_statistic};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -13,13 +15,23 @@ pub(crate) enum MeasureUnit {
     Bytes,
     /// A part of a whole.
     Share,
+    /// A ratio without a unit, which may be tiny.
+    Ratio,
 }
 
 impl MeasureUnit {
     /// Derives the unit from a measure's name: `load_ms.p95` is in milliseconds, `load_ms.count` is a count.
     pub(crate) fn of(measure: &str) -> Self {
-        let (name, reading) = measure.split_once('.').unwrap_or((measure, ""));
-        match name {
+        if let Some((sum, per)) = split_ratio(measure) {
+            return match (Self::of(sum), Self::of(per)) {
+                (unit @ (Self::Milliseconds | Self::Bytes), Self::Count) => unit,
+                _ => Self::Ratio,
+            };
+        }
+        let (name, reading) = split_statistic(measure);
+        let reading = reading.unwrap_or_default();
+        let definition = Measure::from_definition(name);
+        match definition.as_ref().and_then(|measure| measure.aggregate.value()).unwrap_or(name) {
             _ if reading == "count" => Self::Count,
             name if name.ends_with("_ms") => Self::Milliseconds,
             name if name == "bytes" || name.ends_with("_bytes") => Self::Bytes,
@@ -33,7 +45,7 @@ impl MeasureUnit {
 pub(crate) fn integer(number: u64, unit: MeasureUnit) -> String {
     match unit {
         // Only ratios are shares, and a ratio is not an integer.
-        MeasureUnit::Count | MeasureUnit::Share => thousands(number),
+        MeasureUnit::Count | MeasureUnit::Share | MeasureUnit::Ratio => thousands(number),
         MeasureUnit::Milliseconds if number >= MINUTE_MS => long_time(number as f64),
         MeasureUnit::Milliseconds => format!("{} ms", thousands(number)),
         MeasureUnit::Bytes => bytes(number as f64),
@@ -43,7 +55,11 @@ pub(crate) fn integer(number: u64, unit: MeasureUnit) -> String {
 /// Formats a number with one decimal place and its unit: `1,234.5`, `180.3 ms`.
 pub(crate) fn decimal(number: f64, unit: MeasureUnit) -> String {
     match unit {
-        MeasureUnit::Count => tenths(number),
+        // Three significant digits.
+        MeasureUnit::Ratio if number > 0.0 && number < 10.0 => {
+            format!("{number:.places$}", places = (2.0 - number.log10().floor()) as usize)
+        }
+        MeasureUnit::Count | MeasureUnit::Ratio => tenths(number),
         MeasureUnit::Share => format!("{} %", tenths(number * 100.0)),
         MeasureUnit::Milliseconds if number >= MINUTE_MS as f64 => long_time(number),
         MeasureUnit::Milliseconds => format!("{} ms", tenths(number)),
@@ -135,6 +151,9 @@ mod tests {
             ("bytes", MeasureUnit::Bytes),
             ("body_bytes.p99", MeasureUnit::Bytes),
             ("items", MeasureUnit::Count),
+            ("distribution(lcp_ms, page.load).p75", MeasureUnit::Milliseconds),
+            ("engaged_ms/views", MeasureUnit::Milliseconds),
+            ("count(signup)/engaged_ms", MeasureUnit::Ratio),
             ("bounce_rate", MeasureUnit::Share),
             ("frame_rate.p95", MeasureUnit::Count),
         ] {
@@ -158,6 +177,10 @@ mod tests {
         }
         assert_eq!(decimal(90_000.5, MeasureUnit::Milliseconds), "1.5 min");
         assert_eq!(decimal(-0.01, MeasureUnit::Count), "0.0");
+        assert_eq!(
+            [0.000_412_3, 2.5, 1_250.0].map(|ratio| decimal(ratio, MeasureUnit::Ratio)),
+            ["0.000412", "2.50", "1,250.0"]
+        );
         assert_eq!(decimal(0.5499, MeasureUnit::Share), "55.0 %");
         for (number, text) in [
             (0, "0 B"),

@@ -11,6 +11,7 @@ pub mod event_search;
 pub mod export;
 mod fill;
 mod limits;
+mod measures;
 pub mod partial;
 pub mod scan;
 mod statistic;
@@ -20,6 +21,7 @@ mod urls;
 pub mod versus;
 mod wire;
 
+pub use measures::{split_measures, split_ratio, split_statistic};
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
 pub use wire::{parse_calendar, with_site_calendar};
 
@@ -27,10 +29,10 @@ use crate::data::active;
 use crate::data::calendar::Calendar;
 use crate::data::dictionary::hash_text;
 use crate::data::measure::MeasureColumn;
-use crate::data::schema::Aggregate;
+use crate::data::schema::{Aggregate, KIND_FIELD, MORE_PREFIX, Measure, is_ad_hoc};
 pub use crate::data::similar;
 use crate::data::time::{BucketStart, EventTime, Granularity};
-use derived::DerivedMeasure;
+use derived::Formula;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +48,9 @@ pub const MAX_PART_LIMIT: usize = 100_000;
 pub const MAX_FILTER_VALUES: usize = 10_000;
 /// Most groups, measures and filters each.
 pub const MAX_PARTS: usize = 32;
+
+/// Name of the kind of events in queries, unless the schema uses it.
+pub const KIND: &str = "kind";
 
 /// Valid query.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,8 +69,10 @@ pub struct Query {
     step_starts: Arc<[u32]>,
     /// Measures of the answer, in the order of the request.
     pub measures: Vec<QueryMeasure>,
-    /// Measures of the schema that are needed for them, each once: the columns of partials.
+    /// Aggregates that are needed for them, each once: the columns of partials.
     pub columns: Vec<QueryColumn>,
+    /// Definitions of the columns, by name. A query for some of the columns keeps all.
+    definitions: Arc<[Measure]>,
     /// Fields that identify a row.
     pub group_by: Vec<Field>,
     /// Conditions, all of which must hold.
@@ -75,7 +82,7 @@ pub struct Query {
     /// Position in `measures` of the one that orders the rows.
     pub order_by: usize,
     /// Derived measure that orders the rows in its place. `order_by` is then the sum of its formula.
-    pub derived_order: Option<&'static DerivedMeasure>,
+    pub derived_order: Option<Formula>,
     /// Rows per time step.
     pub limit: usize,
     /// True if time steps without events have rows.
@@ -123,7 +130,7 @@ pub enum Field {
     Site,
     /// The URL.
     Url,
-    /// The dimension of this name.
+    /// The dimension of this name, which may be [ad hoc](is_ad_hoc).
     Dimension(String),
 }
 
@@ -133,7 +140,16 @@ impl Field {
         match self {
             Self::Site => "site",
             Self::Url => "url",
+            Self::Dimension(name) if name == KIND_FIELD => KIND,
             Self::Dimension(name) => name,
+        }
+    }
+
+    /// Returns the name under which rows have this field among their dimensions.
+    pub fn dimension(&self) -> Option<&str> {
+        match self {
+            Self::Dimension(name) => Some(name),
+            Self::Site | Self::Url => None,
         }
     }
 }
@@ -164,10 +180,10 @@ pub enum Statistic {
     Count,
 }
 
-/// Measure of the schema that a query needs, or `active`.
+/// Aggregate that a query needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryColumn {
-    /// The measure's name.
+    /// Name in the schema, `active`, or a definition like `count(signup)`.
     pub name: String,
     /// Aggregate that the measure computes.
     pub aggregate: Aggregate,
@@ -344,14 +360,43 @@ impl Query {
         }
     }
 
-    /// Dimensions that the query groups or filters by.
+    /// Dimensions of the schema that the query groups or filters by. Only these have a limit on values.
     pub fn dimensions(&self) -> BTreeSet<&str> {
-        let fields = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
-        let names = fields.filter_map(|field| match field {
-            Field::Dimension(name) => Some(name.as_str()),
-            Field::Site | Field::Url => None,
-        });
-        names.collect()
+        self.dimension_names().filter(|name| !is_ad_hoc(name)).collect()
+    }
+
+    /// The same with the [ad hoc](is_ad_hoc) ones.
+    pub fn all_dimensions(&self) -> BTreeSet<&str> {
+        self.dimension_names().collect()
+    }
+
+    fn dimension_names(&self) -> impl Iterator<Item = &str> {
+        self.group_by
+            .iter()
+            .chain(self.filters.iter().map(|filter| &filter.field))
+            .filter_map(Field::dimension)
+    }
+
+    /// Returns the definition of a column; `None` for `active`, which no events store.
+    pub(crate) fn definition(&self, column: &QueryColumn) -> Option<&Measure> {
+        let definition = self.definitions.iter().find(|definition| definition.name == column.name);
+        definition.filter(|definition| definition.aggregate != Aggregate::Active)
+    }
+
+    /// Returns the definitions of all columns but `active`.
+    pub fn definitions(&self) -> impl Iterator<Item = &Measure> {
+        self.columns.iter().filter_map(|column| self.definition(column))
+    }
+
+    /// Returns true if the query has a field or measure that is [ad hoc](is_ad_hoc).
+    pub fn has_ad_hoc_names(&self) -> bool {
+        self.dimension_names().chain(self.columns.iter().map(|column| column.name.as_str())).any(is_ad_hoc)
+    }
+
+    /// Returns true if the query reads a dimension or value that events have under this name.
+    pub(crate) fn reads(&self, name: &str) -> bool {
+        self.dimension_names().any(|dimension| dimension.strip_prefix(MORE_PREFIX) == Some(name))
+            || self.columns.iter().any(|column| column.aggregate.value() == Some(name))
     }
 }
 

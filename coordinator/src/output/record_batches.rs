@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{EventTime, Granularity};
-use tidemark_model::query::derived::DerivedMeasure;
+use tidemark_model::query::derived::Formula;
 use tidemark_model::query::{Query, Statistic};
 use tidemark_proto::v1;
 use v1::value::Kind;
@@ -83,7 +83,7 @@ fn float_of(cell: &Kind) -> Option<f64> {
 fn has_fractions(column: &str, query: &Query, schema: &Schema) -> bool {
     let name = column.strip_prefix("versus.").unwrap_or(column);
     query.measures.iter().any(|measure| measure.name == name && measure.statistic == Statistic::Mean)
-        || DerivedMeasure::all_of(schema).any(|derived| derived.name == name && derived.is_ratio())
+        || Formula::parse(name, schema).is_some_and(|formula| formula.is_ratio())
 }
 
 /// Converts events to the columns of the table `raw`, followed by their ids.

@@ -42,7 +42,7 @@ pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials,
             "the first shard is missing, and with it any totals of whole sites for old days".to_owned(),
         );
     }
-    if let Some(derived) = query.derived_order {
+    if let Some(derived) = &query.derived_order {
         let node_limit = query.to_node_wire().limit as usize;
         let mut by_sums = collected.replies.iter().filter(|reply| !reply.content.reply.has_derived_order);
         if let Some(reply) = by_sums.find(|reply| reply.content.partial.has_step_with(node_limit)) {

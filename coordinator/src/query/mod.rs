@@ -206,7 +206,7 @@ impl QueryService {
         self.with_probe(peers, answer, query, probe.zip(probed)).await
     }
 
-    /// Returns the definitions of the query's measures, as the schema spells them. `active` is the same in every schema, and left out.
+    /// Returns the definitions of the query's measures, as the schema spells them. `active` and ad hoc ones are the same everywhere, and left out.
     fn measure_definitions(&self, query: &Query) -> Vec<String> {
         let measures = query.columns.iter().filter_map(|column| self.settings.schema.measure(&column.name));
         measures.map(ToString::to_string).collect()

@@ -525,7 +525,7 @@ async fn readers_of_a_hot_url_notice_that_they_see_its_day_in_two_forms() {
         for _ in 0..2 {
             let (table, days) = cold_tables(&cold.world).remove(0);
             let bytes = cold.world.store.get(&table.path).await.unwrap();
-            let request = ColdRequest::of_query(&query, &cold.world.schema, &days);
+            let request = ColdRequest::of_query(&query, &days);
             digests.push(read(&cold.world, &table, &bytes, request).unwrap().facts.history_digest);
             cold.expire_through(0).await;
         }

@@ -31,10 +31,12 @@ use plan::{
 };
 use query_context::QueryContext;
 use read::{ReadResult, ReadScope};
-use segment_selection::{SelectedSegments, whole_days};
+use segment_selection::{SelectedSegments, select_segments, whole_days};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::catalog::DayForm;
+use tidemark_history::reader::ShardFilter;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
@@ -169,12 +171,44 @@ impl QueryExecutor {
 
     async fn snapshot(&self, shards: &[ShardReader], ctx: &QueryContext) -> Snapshot {
         let filter = ctx.shard_filter(shards.iter().map(|shard| (shard.id(), &[][..])));
-        let files = self.select_files(ctx, &filter);
+        let files = self.select_files(ctx, &filter).await;
         Step::current().count("files", (files.segments.len() + files.cold.len()) as u64);
         let shards = ShardScope { asked: shards.len(), all: self.resources.rules.shards.get() as usize };
         let stored_rows =
             if can_rank(&ctx.query, shards) { self.stored_rows(&files, &ctx.query).await } else { 0 };
         Snapshot { shards, files, stored_rows }
+    }
+
+    /// Selects the files of a query. If a cold table lacks a column, the tables of its day answer, as long as they exist.
+    async fn select_files(&self, ctx: &QueryContext, filter: &ShardFilter) -> SelectedSegments {
+        let Some(history) = ctx.committed.history() else { return SelectedSegments::default() };
+        let query = &ctx.query;
+        let files = select_segments(query, history, &ctx.days, filter);
+        let dimensions = query.all_dimensions();
+        if dimensions.is_empty() && query.columns.iter().all(|column| column.aggregate.value().is_none()) {
+            return files;
+        }
+
+        // The footers of all files are loaded at once. Their reads would need them anyway, and report any error.
+        let footers =
+            join_all(files.cold.iter().map(|file| self.history.reader.cold_footer(&file.segment))).await;
+        let mut cold_days = ctx.days.clone();
+        for (file, footer) in files.cold.iter().zip(footers) {
+            let Ok(footer) = footer else { continue };
+            if footer
+                .schema()
+                .names_without_column(dimensions.iter().copied(), query.definitions())
+                .is_empty()
+            {
+                continue;
+            }
+            for day in file.days.iter().filter_map(|&day| history.day(day)) {
+                if matches!(day.form(), DayForm::Compacted { .. }) {
+                    cold_days.remove(&day.start());
+                }
+            }
+        }
+        if cold_days == ctx.days { files } else { select_segments(query, history, &cold_days, filter) }
     }
 
     /// Returns an upper bound on the rows of the queried sites in large files.

@@ -9,7 +9,7 @@ use super::memory::{ShardViews, refs};
 use super::partial_cache::{ShardBasis, merge_active};
 use super::plan::ReadPass;
 use super::query_context::QueryContext;
-use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments, select_segments};
+use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments};
 use super::value_counts::late_buckets;
 use super::{NodePartial, QueryExecutor, QueryRefused, TRIES};
 use crate::committed::history::HistoryError;
@@ -139,11 +139,6 @@ impl QueryExecutor {
             }
         }
     }
-
-    pub(super) fn select_files(&self, ctx: &QueryContext, filter: &ShardFilter) -> SelectedSegments {
-        let Some(history) = ctx.committed.history() else { return SelectedSegments::default() };
-        select_segments(&ctx.query, &self.resources.rules.schema, history, &ctx.days, filter)
-    }
 }
 
 /// One try of a pass.
@@ -173,7 +168,7 @@ impl Reading<'_> {
             merge_active(&mut active, self.executor.active_in_tables(self.ctx, &self.filter).await);
         }
 
-        let files = self.files(&views);
+        let files = self.files(&views).await;
         let ScanResult { mut partial, distinct } = self.merge(self.sources(&mut views, &files)).await?;
 
         for gap in &files.gaps {
@@ -192,13 +187,13 @@ impl Reading<'_> {
     }
 
     /// Returns the files of the plan, unless there are new commits, or a shard is silent or answers for committed blocks itself.
-    fn files(&self, views: &ShardViews) -> Cow<'_, SelectedSegments> {
+    async fn files(&self, views: &ShardViews) -> Cow<'_, SelectedSegments> {
         let is_as_planned = Arc::ptr_eq(self.ctx, self.scope.ctx)
             && views.answered.len() == self.scope.shards.len()
             && views.views.iter().all(|view| view.complete.is_empty());
         let mut files = match self.scope.planned {
             Some(planned) if is_as_planned => Cow::Borrowed(planned),
-            _ => Cow::Owned(self.executor.select_files(self.ctx, &self.filter)),
+            _ => Cow::Owned(self.executor.select_files(self.ctx, &self.filter).await),
         };
         if self.scope.narrows_segments {
             files.to_mut().narrow(|request| self.narrow(request));
@@ -416,7 +411,7 @@ impl Reading<'_> {
     fn cold_request(&self, file: &SelectedCold) -> ColdRequest {
         let query = &self.ctx.query;
         let rules = &self.executor.resources.rules;
-        let mut request = ColdRequest::of_query(query, &rules.schema, &file.days);
+        let mut request = ColdRequest::of_query(query, &file.days);
         if self.filter.shards.len() < rules.shards.get() as usize {
             request.shards = Some(self.filter.shards.clone());
             request.shares_totals = self.ctx.scan_context.shares_totals;

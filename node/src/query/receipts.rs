@@ -57,7 +57,7 @@ impl QueryExecutor {
                 };
                 if let Ok(query) = Query::parse(&question, schema, EventTime::MAX) {
                     let keep = all_of(shards);
-                    let selected = select_segments(&query, schema, history, &BTreeSet::new(), &keep);
+                    let selected = select_segments(&query, history, &BTreeSet::new(), &keep);
                     gaps.extend(selected.gaps);
                     for SelectedCold { segment, days } in &selected.cold {
                         let buckets = days

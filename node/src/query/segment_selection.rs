@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
+use tidemark_history::format::table::is_table;
 use tidemark_history::reader::{ScanRequest, ShardFilter};
 use tidemark_model::data::canonical::has_site;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::hot_keys::pages_of;
-use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::scan::ranges_of;
@@ -132,7 +132,6 @@ fn may_have_site(query: &Query, commit: &v1::Commit) -> bool {
 /// Selects the segments for the data that memory does not have. `filter.in_memory` lists the buckets that memory has.
 pub(crate) fn select_segments(
     query: &Query,
-    schema: &Schema,
     history: &History,
     as_days: &BTreeSet<DayStart>,
     filter: &ShardFilter,
@@ -168,12 +167,15 @@ pub(crate) fn select_segments(
         let first = needed.first().copied().unwrap_or(day_start);
         let end = needed.last().map_or(BucketStart::containing(day.start().end()), |last| last.next());
         // The pages of a long list of URLs take time, and often memory answers for the whole day.
-        let request = LazyCell::new(|| Arc::new(scan_request(query, schema, first, end)));
+        let request = LazyCell::new(|| Arc::new(scan_request(query, first, end)));
         let request = || Arc::clone(&request);
         if cold.is_none() {
             selected.add_replacement(query, day, &needed, &request, as_day, filter);
         }
         selected.add_commits(query, day, &needed, &request, filter);
+    }
+    if query.has_ad_hoc_names() {
+        selected.note_days_of_sums();
     }
     selected
 }
@@ -193,6 +195,16 @@ impl SelectedSegments {
             };
             let before = std::mem::replace(&mut source.request, Arc::clone(&narrowed));
             last = Some((before, narrowed));
+        }
+    }
+
+    /// Notes the days of earlier releases whose segments have sums in place of events.
+    fn note_days_of_sums(&mut self) {
+        let days = self.segments.iter().filter(|file| !is_table(&file.segment)).map(|file| file.day);
+        if let Some((first, last)) = days.clone().min().zip(days.max()) {
+            self.gaps.insert(format!(
+                "days from {first} to {last} (UTC) have only the sums of an earlier release: ask for later days, or for names of the schema"
+            ));
         }
     }
 
@@ -302,7 +314,7 @@ fn is_in_memory(bucket: BucketStart, shards: Option<&[ShardId]>, filter: &ShardF
 }
 
 /// Returns the request for each segment of a query.
-fn scan_request(query: &Query, schema: &Schema, from: BucketStart, to: BucketStart) -> ScanRequest {
+fn scan_request(query: &Query, from: BucketStart, to: BucketStart) -> ScanRequest {
     let of_urls = || query.filters.iter().filter(|filter| filter.field == Field::Url);
     // Segments are sorted by URL, so only these two conditions select a part of them.
     let urls = of_urls().find_map(|filter| {
@@ -314,15 +326,14 @@ fn scan_request(query: &Query, schema: &Schema, from: BucketStart, to: BucketSta
         Some(pages.into_iter().collect())
     });
     let url_prefix = of_urls().find_map(|filter| filter.predicate.common_prefix()).map(str::to_owned);
-    let measures = query.columns.iter().filter_map(|column| schema.measure_index(&column.name));
     ScanRequest {
         site: query.site.only().map(str::to_owned),
         urls,
         url_prefix,
         from,
         to,
-        dimensions: query.dimensions().into_iter().map(str::to_owned).collect(),
-        measures: measures.map(|index| schema.measures()[index].clone()).collect(),
+        dimensions: query.all_dimensions().into_iter().map(str::to_owned).collect(),
+        measures: query.definitions().cloned().collect(),
         with_urls: query.group_by.contains(&Field::Url) || of_urls().next().is_some(),
         rows: true,
         facts: true,
@@ -335,6 +346,7 @@ mod tests {
     use tidemark_history::catalog::replacement::ReplacementRecord;
     use tidemark_history::store::paths::{DaySegment, ObjectPath};
     use tidemark_model::cluster::member::NodeId;
+    use tidemark_model::data::schema::Schema;
 
     fn day(text: &str) -> DayStart {
         DayStart::containing(EventTime::parse_rfc3339(&format!("2015-05-{text}T00:00:00Z")).unwrap())
@@ -389,7 +401,7 @@ mod tests {
 
     fn found(query: &Query, history: &History) -> (Vec<String>, BTreeSet<String>) {
         let days = whole_days(query, history);
-        let selected = select_segments(query, &Schema::default(), history, &days, &ShardFilter::default());
+        let selected = select_segments(query, history, &days, &ShardFilter::default());
         let name = |source: &SelectedSegment| {
             let range = format!("{} to {}", source.request.from.time(), source.request.to.time());
             (source.segment.path[..20].to_owned(), range)
@@ -442,7 +454,7 @@ mod tests {
         let now = EventTime::parse_rfc3339("2015-05-17T00:00:00Z").unwrap();
         let query = Query::parse(&wire, &Schema::default(), now).unwrap();
         let days = whole_days(&query, &history);
-        let selected = select_segments(&query, &Schema::default(), &history, &days, &ShardFilter::default());
+        let selected = select_segments(&query, &history, &days, &ShardFilter::default());
         assert!(selected.gaps.is_empty());
         let counted = |site: &str| -> Vec<String> {
             let rows = selected.segments.iter().flat_map(|source| {

@@ -18,6 +18,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, ColdRows};
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::frame::Frame;
+use tidemark_model::data::schema::is_ad_hoc;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::{DimensionOfBucket, DistinctCounts};
 use tidemark_proto::v1;
@@ -88,7 +89,7 @@ impl QueryExecutor {
         let all =
             ShardFilter { shards: self.resources.rules.shards.shards().collect(), ..ShardFilter::default() };
         let mut counts = DistinctCounts::default();
-        for dimension in &request.dimensions {
+        for dimension in request.dimensions.iter().filter(|name| !is_ad_hoc(name)) {
             let values = ScanRequest::for_values(
                 request.site.clone(),
                 vec![dimension.clone()],

@@ -18,6 +18,7 @@ use tidemark_coordinator::{answer_to_csv, answer_to_json, explanation_to_json, r
 use tidemark_model::data::time::{Clock as _, EventTime, Granularity};
 use tidemark_model::query::export::{PageOutcome, Pages};
 use tidemark_model::query::partial::ASK_FOR_LESS;
+use tidemark_model::query::split_measures;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 
@@ -35,6 +36,7 @@ Examples:
   tidemark query --site example.com --by url --measure views,visitors,load_ms.p95 --top 10
   tidemark query --site example.com --by country --where device=mobile,tablet --versus 7d
   tidemark query --site example.com --granularity 1h --where 'url^=/news/' --since yesterday
+  tidemark query --site example.com --by source --measure 'count(signup),count(signup)/visitors'
   tidemark query --site example.com --by url --since 7d --csv --all > pages.csv")]
 pub(crate) struct QueryCommand {
     #[command(flatten)]
@@ -54,14 +56,15 @@ pub(crate) struct QueryOptions {
     #[arg(long, value_name = "SITE")]
     site: String,
 
-    /// Group the answer by url, site or dimensions, separated by commas [default: one row for everything]
+    /// Group the answer by url, site, kind or dimensions, separated by commas [default: one row for everything]
     #[arg(long, value_name = "FIELD", value_delimiter = ',')]
     by: Vec<String>,
 
     /// Measures, separated by commas [default: views]
     ///
-    /// A distribution needs one of .p50 .p95 .p99 .max .mean .count, like load_ms.p95.
-    #[arg(long, value_name = "MEASURE", value_delimiter = ',')]
+    /// A distribution needs one of .p50 .p95 .p99 .max .mean .count, like load_ms.p95. Define your own with count(KIND),
+    /// unique(visitor, KIND), sum(VALUE, KIND) or distribution(VALUE, KIND).p95, and divide two with /.
+    #[arg(long, value_name = "MEASURE")]
     measure: Vec<String>,
 
     /// Time range until now: a length like 15m, 2h or 7d, or a start like 2026-12-21 or today [default: 1h]
@@ -328,7 +331,7 @@ impl QueryOptions {
             from: self.since.clone().unwrap_or_else(|| text(&self.from)),
             to: text(&self.to),
             granularity: self.granularity.clone(),
-            measures: self.measure.clone(),
+            measures: self.measure.iter().flat_map(|list| split_measures(list)).map(str::to_owned).collect(),
             group_by: self.by.clone(),
             filters: self.conditions.clone(),
             order_by: text(&self.order_by),
@@ -365,7 +368,7 @@ mod tests {
 
     #[test]
     fn every_flag_is_part_of_the_query() {
-        let line = "--site example.com --by url,device --measure views,load_ms.p95 --since 2h --granularity 5m \
+        let line = "--site example.com --by url,device --measure views,sum(price,buy),load_ms.p95 --since 2h --granularity 5m \
                     --where device=mobile --where url^=/a --order-by load_ms.p95 --top 10 --versus 7d --timezone asia/tokyo";
         let query = options(line).unwrap().query();
         let expected = v1::Query {
@@ -373,7 +376,7 @@ mod tests {
             from: "-2h".into(),
             to: String::new(),
             granularity: "5m".into(),
-            measures: vec!["views".into(), "load_ms.p95".into()],
+            measures: vec!["views".into(), "sum(price,buy)".into(), "load_ms.p95".into()],
             group_by: vec!["url".into(), "device".into()],
             filters: vec![
                 v1::Filter {

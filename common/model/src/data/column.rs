@@ -67,6 +67,16 @@ impl Column {
         }
     }
 
+    pub(crate) fn get(&self, at: usize) -> u64 {
+        match self {
+            Self::Zeros(_) => 0,
+            Self::U8(values) => values[at].into(),
+            Self::U16(values) => values[at].into(),
+            Self::U32(values) => values[at].into(),
+            Self::U64(values) => values[at],
+        }
+    }
+
     /// Appends values. If one of them is too large for the column, the column gets wider.
     pub(crate) fn extend(&mut self, values: impl Iterator<Item = u64> + Clone) {
         let (len, bits) = values.clone().fold((0, 0), |(len, bits), value| (len + 1, bits | value));

@@ -17,6 +17,7 @@ mod count;
 mod events;
 mod facts;
 mod merge;
+mod more;
 mod site_rows;
 
 use crate::data::block::ProducerId;
@@ -27,14 +28,15 @@ use crate::data::coverage::Coverage;
 use crate::data::cutoffs::CardinalityCutoffs;
 use crate::data::dictionary::{Dictionary, hash_text};
 use crate::data::pages::Pages;
-use crate::data::schema::{MAX_DIMENSIONS, Schema};
+use crate::data::schema::{DimensionSource, MAX_DIMENSIONS, Schema};
 use crate::data::time::BucketStart;
 pub use changes::FramePosition;
 pub use closed::ClosedTable;
 pub(crate) use columns::{Cells, FrameColumns};
 pub(crate) use count::CountScratch;
-pub(crate) use events::EventColumns;
+pub(crate) use events::{EventColumns, EventNames};
 pub use facts::SiteFacts;
+use more::MoreRecords;
 pub(crate) use site_rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,13 +57,15 @@ pub struct Frame {
     pub(crate) dictionaries: Vec<Arc<Dictionary>>,
     /// Kinds of the events in memory.
     kinds: Arc<Dictionary>,
+    /// Not set until an event has a name that the schema lacks.
+    more: Option<Arc<MoreRecords>>,
     site_names: Arc<Dictionary>,
     pub(crate) pages: Arc<Pages>,
     /// By id.
     sites: Arc<Vec<Site>>,
     pub(crate) columns: FrameColumns,
     /// Bitmap of the dimensions whose distinct values are stored by site, because some site may have more of them than the limit.
-    limited: u32,
+    limited: u64,
 }
 
 /// Data of a site apart from its rows.
@@ -74,7 +78,9 @@ pub(crate) struct Site {
     values: Vec<ValueSet>,
 }
 
-const _: () = assert!(MAX_DIMENSIONS <= u32::BITS as usize);
+// Stored rows have a dimension for each group and filter of their query.
+const _: () =
+    assert!(MAX_DIMENSIONS <= u32::BITS as usize && 2 * crate::query::MAX_PARTS <= u64::BITS as usize);
 
 pub(crate) const MAX_MISSED_NAMES: usize = 16;
 /// Number of ids in the dictionary of a dimension that are not values.
@@ -118,6 +124,7 @@ impl Frame {
             // All dimensions share one until they have values.
             dictionaries: schema.dimensions().iter().map(|_| Arc::clone(&unset)).collect(),
             kinds: Arc::default(),
+            more: None,
             site_names: Arc::default(),
             pages: Arc::default(),
             sites: Arc::default(),
@@ -138,6 +145,7 @@ impl Frame {
             origin: self.origin,
             dictionaries: self.dictionaries.clone(),
             kinds: Arc::clone(&self.kinds),
+            more: self.more.clone(),
             site_names: Arc::clone(&self.site_names),
             pages: Arc::clone(&self.pages),
             sites: Arc::default(),
@@ -222,6 +230,15 @@ impl Frame {
         self.schema.dimensions()
     }
 
+    /// Returns the texts that the ids of a dimension refer to; `None` if the frame lacks it.
+    pub(crate) fn texts(&self, source: DimensionSource<'_>) -> Option<&Dictionary> {
+        match source {
+            DimensionSource::Column(at) => Some(&self.dictionaries[at]),
+            DimensionSource::Kind => Some(&*self.kinds).filter(|kinds| !kinds.is_empty()),
+            DimensionSource::More(name) => self.more.as_ref()?.texts(name),
+        }
+    }
+
     /// Returns an upper bound on the number of distinct values of a site's dimension.
     pub fn value_count(&self, site: &str, dimension: &str) -> u64 {
         let dimension = self.schema.dimension_index(dimension);
@@ -292,6 +309,7 @@ impl Frame {
             + dictionaries
             + self.dictionaries.capacity() * (size_of::<Arc<Dictionary>>() + size_of::<Dictionary>())
             + self.kinds.heap_bytes()
+            + self.more.as_deref().map_or(0, MoreRecords::heap_bytes)
             + self.site_names.heap_bytes()
             + self.pages.heap_bytes()
             + self.sites.capacity() * size_of::<Site>()

@@ -334,12 +334,12 @@ impl SegmentRows {
             let mut pending = PendingHashes::default();
             let mut rest = row_of_source;
             for part in parts {
-                let index = part.bucket.schema.measures().iter().position(|theirs| theirs == measure);
+                let has_measure = part.bucket.schema.measures().contains(measure);
                 for site in part.bucket.rows_by_site() {
                     let (rows, others) = rest.split_at(site.len());
                     rest = others;
-                    if let Some(index) = index {
-                        site.merge_measure(index, TargetRows::Each(rows), (&mut *column, &mut pending));
+                    if has_measure {
+                        site.merge_measure(measure, TargetRows::Each(rows), (&mut *column, &mut pending));
                     }
                 }
             }

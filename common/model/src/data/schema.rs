@@ -3,12 +3,13 @@
 //! Owns: the schema, its text form, and its validation.
 //! Does not own: storing and merging measures (`measure`).
 //!
-//! A new dimension or measure is one line of configuration. Frames and blocks store the names of their columns, so a column that older data lacks
-//! reads as empty.
+//! A new dimension or measure is one line of configuration. Frames and files store the names of their columns, so each can have another schema.
 
 mod lists;
+mod sources;
 
 pub use lists::SchemaLists;
+pub use sources::{DimensionSource, KIND_FIELD, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::event::OTHER_REQUEST;
 use crate::data::visits::is_mark;
@@ -132,6 +133,11 @@ impl Schema {
         self.measures.iter().position(|measure| measure.name == name)
     }
 
+    /// Returns true if a dimension or measure has this name.
+    pub fn has_name(&self, name: &str) -> bool {
+        self.dimension_index(name).is_some() || self.measure_index(name).is_some()
+    }
+
     /// Returns the measure of this name.
     pub fn measure(&self, name: &str) -> Option<&Measure> {
         self.measures.iter().find(|measure| measure.name == name)
@@ -178,6 +184,26 @@ pub struct Measure {
 }
 
 impl Measure {
+    /// Parses a function like `sum(engaged_ms, engage)`. The text is the name of the result.
+    pub fn from_definition(text: &str) -> Option<Self> {
+        let (function, rest) = text.trim().split_once('(')?;
+        let arguments = rest.strip_suffix(')')?;
+        let (first, second) = match arguments.split_once(',') {
+            Some((first, second)) => (first.trim(), Some(second.trim().to_owned())),
+            None => (arguments.trim(), None),
+        };
+        let (aggregate, event_kind) = match function.trim() {
+            "count" if second.is_none() => {
+                (Aggregate::Count, Some(first.to_owned()).filter(|kind| !kind.is_empty()))
+            }
+            "sum" => (Aggregate::Sum(first.to_owned()), second),
+            "unique" if first == "visitor" => (Aggregate::Unique, second),
+            "distribution" => (Aggregate::Distribution(first.to_owned()), second),
+            _ => return None,
+        };
+        Some(Self { name: text.to_owned(), aggregate, event_kind })
+    }
+
     /// Returns true if events of this kind count.
     ///
     /// A measure without a kind counts all events, with two exceptions. [Marks of visits](crate::data::visits::is_mark) count only where they are named.
@@ -241,23 +267,9 @@ impl FromStr for Measure {
     type Err = SchemaError;
 
     fn from_str(text: &str) -> Result<Self, SchemaError> {
-        let error = || SchemaError::Measure(text.to_owned());
-        let (name, rest) = text.split_once('=').ok_or_else(error)?;
-        let (function, rest) = rest.trim().split_once('(').ok_or_else(error)?;
-        let arguments = rest.strip_suffix(')').ok_or_else(error)?;
-        let (first, second) = match arguments.split_once(',') {
-            Some((first, second)) => (first.trim(), Some(second.trim().to_owned())),
-            None => (arguments.trim(), None),
-        };
-        let (aggregate, event_kind) = match function.trim() {
-            "count" if second.is_none() => {
-                (Aggregate::Count, Some(first.to_owned()).filter(|kind| !kind.is_empty()))
-            }
-            "sum" => (Aggregate::Sum(first.to_owned()), second),
-            "unique" if first == "visitor" => (Aggregate::Unique, second),
-            "distribution" => (Aggregate::Distribution(first.to_owned()), second),
-            _ => return Err(error()),
-        };
+        let parts = text.split_once('=').and_then(|(name, rest)| Some((name, Self::from_definition(rest)?)));
+        let (name, Self { aggregate, event_kind, .. }) =
+            parts.ok_or_else(|| SchemaError::Measure(text.to_owned()))?;
         if let Some(value) = aggregate.value() {
             check_name(value)?;
         }

@@ -95,7 +95,7 @@ fn facts(partial: &Partial, query: &Query, now: EventTime) -> v1::Facts {
         rejected: facts.rejected,
         errors: errors(partial, query),
         capped: facts.capped.iter().cloned().collect(),
-        ignored: facts.missed_names.iter().cloned().collect(),
+        ignored: facts.missed_names.iter().filter(|name| !query.reads(name)).cloned().collect(),
         missing: facts.gaps.iter().map(|gap| missing_history(gap)).collect(),
         running_from: text(query.running_from()),
         versus_until: text(query.versus_until()),

@@ -4,16 +4,16 @@
 //! Does not own: the measures of the schema (`schema`), ordering and cutting rows (`partial`).
 //!
 //! Differences and ratios do not merge, so nodes send the sums. A schema has a derived measure if it has the sums. A measure of the schema with the
-//! same name takes precedence.
+//! same name takes precedence. A query may also divide any two counts, sums or numbers of visitors.
 
 use super::partial::Partial;
 use super::statistic::order_key;
-use super::{MAX_PARTS, Query, QueryColumn};
-use crate::data::schema::{Aggregate, Schema};
+use super::{MAX_PARTS, Query, QueryColumn, split_ratio, split_statistic};
+use crate::data::schema::{ACTIVE, Aggregate, Schema};
 use tidemark_proto::v1;
 use v1::value::Kind;
 
-/// Formula of a derived measure: (`sum` - `minus`) / `per`.
+/// Built-in name of a [`Formula`].
 #[derive(Debug, PartialEq, Eq)]
 pub struct DerivedMeasure {
     /// Name in queries.
@@ -64,6 +64,62 @@ impl DerivedMeasure {
         std::iter::once(self.sum).chain(self.minus).chain(self.per)
     }
 
+    fn formula(&self) -> Formula {
+        Formula {
+            name: self.name.to_owned(),
+            sum: self.sum.to_owned(),
+            minus: self.minus.map(str::to_owned),
+            per: self.per.map(str::to_owned),
+        }
+    }
+}
+
+/// Formula of a derived measure: (`sum` - `minus`) / `per`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Formula {
+    /// Name in the query.
+    pub name: String,
+    sum: String,
+    minus: Option<String>,
+    per: Option<String>,
+}
+
+impl Formula {
+    /// Returns the formula of a built-in name or a ratio; `None` for any other measure. The check of the query finds unknown inputs.
+    pub fn parse(name: &str, schema: &Schema) -> Option<Self> {
+        if let Some(derived) = DerivedMeasure::all_of(schema).find(|derived| derived.name == name) {
+            return Some(derived.formula());
+        }
+        let ratio = Self::parse_ratio(name)?;
+        let is_nested =
+            DerivedMeasure::all_of(schema).any(|derived| ratio.inputs().any(|input| input == derived.name));
+        (!is_nested).then_some(ratio)
+    }
+
+    fn parse_ratio(name: &str) -> Option<Self> {
+        let (sum, per) = split_ratio(name)?;
+        let has_plain_numbers = [sum, per].into_iter().all(|input| {
+            !["", ACTIVE].contains(&input)
+                && split_ratio(input).is_none()
+                && split_statistic(input).1.is_none()
+        });
+        has_plain_numbers.then(|| Self {
+            name: name.to_owned(),
+            sum: sum.to_owned(),
+            minus: None,
+            per: Some(per.to_owned()),
+        })
+    }
+
+    /// Returns true if the measure is a ratio, which has no total over several rows.
+    pub fn is_ratio(&self) -> bool {
+        self.per.is_some()
+    }
+
+    fn inputs(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.sum).chain(&self.minus).chain(&self.per).map(String::as_str)
+    }
+
     /// Returns true if the formula needs a column.
     pub(super) fn reads(&self, column: &QueryColumn) -> bool {
         self.inputs().any(|input| input == column.name)
@@ -84,10 +140,10 @@ impl DerivedMeasure {
 
     /// Computes the number from its inputs; `None` without a number, or if the ratio has no denominator.
     fn compute(&self, input: impl Fn(&str) -> Option<u64>) -> Option<Kind> {
-        let minus = self.minus.map_or(Some(0), &input)?;
+        let minus = self.minus.as_deref().map_or(Some(0), &input)?;
         // A visit may continue after the end of a time step, and is subtracted in the next one.
-        let difference = input(self.sum)?.saturating_sub(minus);
-        match self.per {
+        let difference = input(&self.sum)?.saturating_sub(minus);
+        match &self.per {
             None => Some(Kind::Integer(difference)),
             Some(per) => {
                 input(per).filter(|&per| per > 0).map(|per| Kind::Number(difference as f64 / per as f64))
@@ -99,7 +155,7 @@ impl DerivedMeasure {
 impl Query {
     /// Encodes the derived order for nodes, if the query has one.
     pub fn derived_order_to_wire(&self) -> Option<v1::DerivedOrder> {
-        let measure = self.derived_order?.name.to_owned();
+        let measure = self.derived_order.as_ref()?.name.clone();
         Some(v1::DerivedOrder { measure, limit: self.node_limit(self.limit) })
     }
 
@@ -108,7 +164,8 @@ impl Query {
         let has_input = |name: &str| self.columns.iter().any(|column| column.name == name);
         let sum = &self.columns[self.order_column()].name;
         let derived = DERIVED.iter().find(|derived| derived.name == wire.measure);
-        self.derived_order = derived.filter(|derived| derived.sum == sum && derived.inputs().all(has_input));
+        let formula = derived.map(DerivedMeasure::formula).or_else(|| Formula::parse_ratio(&wire.measure));
+        self.derived_order = formula.filter(|formula| formula.sum == *sum && formula.inputs().all(has_input));
         if self.derived_order.is_some() {
             self.limit = (wire.limit as usize).clamp(1, self.limit);
         }
@@ -120,10 +177,10 @@ impl Query {
 pub struct DerivedQuery {
     /// Query for the sums that nodes have.
     pub inputs: v1::Query,
-    /// Measures of the answer, in the order of the request.
-    measures: Vec<String>,
+    /// Measures of the answer, in the order of the request, each with its formula if it has one.
+    measures: Vec<(String, Option<Formula>)>,
     /// Value for [`Query::derived_order`] of the inputs.
-    pub order: Option<&'static DerivedMeasure>,
+    pub order: Option<Formula>,
 }
 
 impl DerivedQuery {
@@ -133,34 +190,30 @@ impl DerivedQuery {
         if query.measures.len() > MAX_PARTS + DERIVED.len() {
             return None;
         }
-        let find = |name: &str| DerivedMeasure::all_of(schema).find(|derived| derived.name == name);
-        query.measures.iter().find_map(|name| find(name))?;
+        query.measures.iter().find_map(|name| Formula::parse(name, schema))?;
         let mut inputs = v1::Query { measures: Vec::new(), ..query.clone() };
-        let mut add = |name: &str| {
-            if !inputs.measures.iter().any(|measure| measure == name) {
-                inputs.measures.push(name.to_owned());
-            }
-        };
+        let mut measures = Vec::new();
         for name in &query.measures {
-            match find(name) {
-                Some(derived) => {
-                    for input in derived.inputs() {
-                        add(input);
-                    }
+            let formula = Formula::parse(name, schema);
+            for input in
+                formula.as_ref().map_or_else(|| vec![name.as_str()], |formula| formula.inputs().collect())
+            {
+                if !inputs.measures.iter().any(|measure| measure == input) {
+                    inputs.measures.push(input.to_owned());
                 }
-                None => add(name),
             }
+            measures.push((name.clone(), formula));
         }
         let order_by = match query.order_by.as_str() {
             "" => Some(0),
             name => query.measures.iter().position(|measure| measure == name),
         };
         // An unknown name stays in the query, whose check reports it.
-        let order = order_by.and_then(|at| find(&query.measures[at]));
-        if let Some(derived) = order {
-            inputs.order_by = derived.sum.to_owned();
+        let order = order_by.and_then(|at| measures[at].1.clone());
+        if let Some(formula) = &order {
+            inputs.order_by.clone_from(&formula.sum);
         }
-        Some(Self { inputs, measures: query.measures.clone(), order })
+        Some(Self { inputs, measures, order })
     }
 
     /// Converts the answer to the query for the inputs.
@@ -174,11 +227,11 @@ impl DerivedQuery {
         let mut columns = answer.columns[..keys].to_vec();
         let mut numbers = Vec::new();
         for prefix in prefixes {
-            for name in &self.measures {
+            for (name, formula) in &self.measures {
                 let name = format!("{prefix}{name}");
-                numbers.push(match position(&name) {
-                    Some(at) => ColumnSource::Copied(at),
-                    None => ColumnSource::computed(&name, prefix, position),
+                numbers.push(match formula {
+                    None => ColumnSource::Copied(position(&name)),
+                    Some(formula) => ColumnSource::computed(formula, prefix, position),
                 });
                 columns.push(name);
             }
@@ -193,24 +246,23 @@ impl DerivedQuery {
     }
 }
 
-enum ColumnSource {
+enum ColumnSource<'a> {
     /// Column of the inputs.
-    Copied(usize),
+    Copied(Option<usize>),
     /// Formula, with the columns of its inputs.
-    Computed(&'static DerivedMeasure, Vec<(&'static str, usize)>),
+    Computed(&'a Formula, Vec<(&'a str, usize)>),
 }
 
-impl ColumnSource {
-    fn computed(name: &str, prefix: &str, position: impl Fn(&str) -> Option<usize>) -> Self {
-        let name = name.strip_prefix(prefix).unwrap_or(name);
-        let derived = DERIVED.iter().find(|derived| derived.name == name).unwrap_or(&DERIVED[0]);
-        let column = |input| position(&format!("{prefix}{input}")).map(|at| (input, at));
-        Self::Computed(derived, derived.inputs().filter_map(column).collect())
+impl<'a> ColumnSource<'a> {
+    fn computed(formula: &'a Formula, prefix: &str, position: impl Fn(&str) -> Option<usize>) -> Self {
+        let columns =
+            formula.inputs().filter_map(|input| Some((input, position(&format!("{prefix}{input}"))?)));
+        Self::Computed(formula, columns.collect())
     }
 
     fn read(&self, row: &v1::Row) -> v1::Value {
         let (derived, inputs) = match self {
-            &Self::Copied(at) => return row.values.get(at).cloned().unwrap_or_default(),
+            &Self::Copied(at) => return at.and_then(|at| row.values.get(at)).cloned().unwrap_or_default(),
             Self::Computed(derived, inputs) => (derived, inputs),
         };
         let input = |name: &str| {
@@ -269,12 +321,28 @@ mod tests {
     fn a_derived_measure_is_replaced_by_its_inputs() {
         let derived = DerivedQuery::of(&query(&["exits", "views"]), &Schema::default()).unwrap();
         assert_eq!(derived.inputs.measures, ["visit_views", "continued_views", "views"]);
-        assert_eq!((derived.inputs.order_by.as_str(), derived.order.unwrap().name), ("visit_views", "exits"));
+        assert_eq!(
+            (derived.inputs.order_by.as_str(), derived.order.as_ref().unwrap().name.as_str()),
+            ("visit_views", "exits")
+        );
         let inputs =
             answer(&["visit_views", "continued_views", "views"], &[("/b", &[5, 1, 5]), ("/d", &[1, 2, 1])]);
         let finished = derived.finish(inputs);
         let expected = answer(&["exits", "views"], &[("/b", &[4, 5]), ("/d", &[0, 1])]);
         assert_eq!((finished.columns, finished.rows), (expected.columns, expected.rows));
+    }
+
+    #[test]
+    fn a_ratio_takes_two_plain_numbers() {
+        let ratio = "count(cart/add) / visitors";
+        let derived = DerivedQuery::of(&query(&[ratio]), &Schema::default()).unwrap();
+        assert_eq!(derived.inputs.measures, ["count(cart/add)", "visitors"]);
+        let finished = derived.finish(answer(&["count(cart/add)", "visitors"], &[("/a", &[1, 8])]));
+        assert_eq!(finished.columns, ["url", ratio]);
+        assert_eq!(finished.rows[0].values[1].kind, Some(Kind::Number(0.125)));
+        for other in ["views/", "views/views/views", "load_ms.p95/views", "views/active", "bounces/visits"] {
+            assert_eq!(Formula::parse(other, &Schema::default()), None, "{other}");
+        }
     }
 
     #[test]

@@ -351,7 +351,7 @@ impl Partial {
 
     /// Sort key of each row in the query's order; the largest comes first.
     pub(crate) fn order_keys(&self, query: &Query) -> Vec<u64> {
-        if let Some(derived) = query.derived_order {
+        if let Some(derived) = &query.derived_order {
             return derived.order_keys(self, query);
         }
         let measure = &query.measures[query.order_by];

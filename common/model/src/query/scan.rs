@@ -148,7 +148,7 @@ pub fn order_query(query: &Query) -> Query {
     let order = measure.column;
     let is_needed = |column: &QueryColumn| {
         column.aggregate == Aggregate::Active
-            || query.derived_order.is_some_and(|derived| derived.reads(column))
+            || query.derived_order.as_ref().is_some_and(|derived| derived.reads(column))
     };
     let others = query.columns.iter().enumerate().filter(|&(at, column)| at != order && is_needed(column));
     let columns =
@@ -251,7 +251,7 @@ fn merge_column(
         }
         return;
     }
-    // A frame that is older than the measure reads as empty.
-    let Some(index) = part.frame.schema.measure_index(&measure.name) else { return };
-    site.merge_measure(index, rows, (out, waiting));
+    if let Some(definition) = query.definition(measure) {
+        site.merge_measure(definition, rows, (out, waiting));
+    }
 }

@@ -4,15 +4,15 @@
 //! Does not own: the meaning of queries (`query`).
 
 use super::{
-    DEFAULT_LIMIT, Field, Filter, MAX_LIMIT, MAX_PART_LIMIT, Predicate, Query, QueryColumn, QueryError,
-    QueryMeasure, SiteSelection, Statistic, UnknownName, ValuePart,
+    DEFAULT_LIMIT, Field, Filter, KIND, MAX_LIMIT, MAX_PART_LIMIT, Predicate, Query, QueryColumn, QueryError,
+    QueryMeasure, SiteSelection, UnknownName, ValuePart,
 };
 use crate::data::calendar::{ALL_SITES, Calendar, SiteCalendars};
 use crate::data::canonical;
 use crate::data::excerpt::quoted;
-use crate::data::schema::{ACTIVE, Aggregate, Schema};
+use crate::data::schema::{Aggregate, KIND_FIELD, MORE_PREFIX, Schema};
 use crate::data::time::{BUCKET_SECONDS, EventTime, Granularity, parse_offset};
-use crate::query::derived::DerivedMeasure;
+use crate::query::measures::ParsedMeasures;
 use crate::query::similar::did_you_mean;
 use crate::query::{StoredUrls, limits, steps};
 use std::collections::BTreeSet;
@@ -36,12 +36,13 @@ impl Query {
         };
         let calendar = parse_calendar(wire)?;
         let (from, to) = parse_range(wire, granularity, &calendar, now)?;
-        let (measures, columns) = parse_measures(&wire.measures, schema)?;
+        let ParsedMeasures { measures, columns, definitions } =
+            ParsedMeasures::parse(&wire.measures, schema)?;
         check_active(&columns, granularity, to, now)?;
         let order_by = parse_order(&wire.order_by, &measures)?;
         let group_by = wire.group_by.iter().enumerate();
         let group_by: Vec<Field> = group_by
-            .map(|(at, name)| parse_field(name, schema, format!("groupBy[{at}]")))
+            .map(|(at, name)| parse_any_field(name, schema, format!("groupBy[{at}]")))
             .collect::<Result<_, _>>()?;
         if let Some(at) = (1..group_by.len()).find(|&at| group_by[..at].contains(&group_by[at])) {
             return Err(QueryError::new(format!("groupBy[{at}]"), "is listed already"));
@@ -55,6 +56,7 @@ impl Query {
             calendar,
             measures,
             columns,
+            definitions: definitions.into(),
             group_by,
             filters: parse_filters(&wire.filters, schema)?,
             stored_urls: StoredUrls::default(),
@@ -169,49 +171,6 @@ fn parse_range(
     Ok(steps::whole_steps(calendar, granularity, (from, to)))
 }
 
-fn parse_measures(
-    names: &[String],
-    schema: &Schema,
-) -> Result<(Vec<QueryMeasure>, Vec<QueryColumn>), QueryError> {
-    let default = [schema.measures()[0].name.clone()];
-    let names = if names.is_empty() { &default[..] } else { names };
-    let mut measures = Vec::<QueryMeasure>::new();
-    let mut columns = Vec::<QueryColumn>::new();
-    for (at, asked) in names.iter().enumerate() {
-        let field = || format!("measures[{at}]");
-        let (name, suffix) =
-            asked.split_once('.').map_or((asked.as_str(), None), |(name, part)| (name, Some(part)));
-        let aggregate = aggregate_of(name, schema).ok_or_else(|| {
-            let stored_names = schema.measures().iter().map(|measure| measure.name.as_str());
-            let derived = DerivedMeasure::all_of(schema).map(|measure| measure.name);
-            let valid_names: Vec<&str> = stored_names.chain(derived).chain([ACTIVE]).collect();
-            let hint = did_you_mean(name, valid_names.iter().copied());
-            let message =
-                format!("{} is not a measure: {hint}give one of {}", quoted(name), valid_names.join(", "));
-            QueryError::unknown(field(), UnknownName::Measure(name.to_owned()), message)
-        })?;
-        let statistic =
-            parse_statistic(name, suffix, aggregate).map_err(|message| QueryError::new(field(), message))?;
-        if measures.iter().any(|measure| measure.name == *asked) {
-            return Err(QueryError::new(field(), "is listed already"));
-        }
-        let existing = columns.iter().position(|column: &QueryColumn| column.name == name);
-        let column = existing.unwrap_or_else(|| {
-            columns.push(QueryColumn { name: name.to_owned(), aggregate: aggregate.clone() });
-            columns.len() - 1
-        });
-        measures.push(QueryMeasure { name: asked.clone(), column, statistic });
-    }
-    Ok((measures, columns))
-}
-
-fn aggregate_of<'a>(name: &str, schema: &'a Schema) -> Option<&'a Aggregate> {
-    match name {
-        ACTIVE => Some(&Aggregate::Active),
-        name => schema.measure_index(name).map(|index| &schema.measures()[index].aggregate),
-    }
-}
-
 /// `active` refers to the current time, so it has no past steps.
 fn check_active(
     columns: &[QueryColumn],
@@ -235,22 +194,6 @@ fn check_active(
     Ok(())
 }
 
-fn parse_statistic(name: &str, suffix: Option<&str>, aggregate: &Aggregate) -> Result<Statistic, String> {
-    match (aggregate, suffix) {
-        (Aggregate::Distribution(_), Some("p50")) => Ok(Statistic::Quantile(0.5)),
-        (Aggregate::Distribution(_), Some("p95")) => Ok(Statistic::Quantile(0.95)),
-        (Aggregate::Distribution(_), Some("p99")) => Ok(Statistic::Quantile(0.99)),
-        (Aggregate::Distribution(_), Some("max")) => Ok(Statistic::Max),
-        (Aggregate::Distribution(_), Some("mean")) => Ok(Statistic::Mean),
-        (Aggregate::Distribution(_), Some("count")) => Ok(Statistic::Count),
-        (Aggregate::Distribution(_), _) => {
-            Err(format!("{name} is a distribution: give {name} with .p50, .p95, .p99, .max, .mean or .count"))
-        }
-        (_, None) => Ok(Statistic::Value),
-        (_, Some(part)) => Err(format!("{name} is not a distribution and has no .{part}: give {name}")),
-    }
-}
-
 fn parse_order(name: &str, measures: &[QueryMeasure]) -> Result<usize, QueryError> {
     if name.is_empty() {
         return Ok(0);
@@ -266,6 +209,22 @@ fn parse_order(name: &str, measures: &[QueryMeasure]) -> Result<usize, QueryErro
             ),
         )
     })
+}
+
+/// Parses a field of a query, which may be the kind, or a dimension that the schema lacks.
+fn parse_any_field(name: &str, schema: &Schema, field: String) -> Result<Field, QueryError> {
+    if name == KIND && !schema.has_name(KIND) {
+        return Ok(Field::Dimension(KIND_FIELD.to_owned()));
+    }
+    match name.strip_prefix(MORE_PREFIX).filter(|sent_as| !sent_as.is_empty()) {
+        Some(sent_as) if schema.misses_dimension(sent_as) => Ok(Field::Dimension(name.to_owned())),
+        // A query stays valid when its dimension joins the schema.
+        Some(sent_as) => parse_field(sent_as, schema, field),
+        None => parse_field(name, schema, field).map_err(|mut error| {
+            error.message += "; or kind; or more.NAME for a dimension that events have and the schema lacks";
+            error
+        }),
+    }
 }
 
 pub(super) fn parse_field(name: &str, schema: &Schema, field: String) -> Result<Field, QueryError> {
@@ -289,7 +248,7 @@ pub(super) fn parse_field(name: &str, schema: &Schema, field: String) -> Result<
 
 fn parse_filters(filters: &[v1::Filter], schema: &Schema) -> Result<Vec<Filter>, QueryError> {
     let parsed = filters.iter().enumerate().map(|(at, filter)| {
-        let field = parse_field(&filter.dimension, schema, format!("filters[{at}].dimension"))?;
+        let field = parse_any_field(&filter.dimension, schema, format!("filters[{at}].dimension"))?;
         let predicate =
             parse_predicate(filter).map_err(|message| QueryError::new(format!("filters[{at}]"), message))?;
         let predicate = if field == Field::Site { predicate.with_site_names() } else { predicate };
@@ -453,7 +412,7 @@ mod tests {
         assert_eq!(group.unknown, Some(UnknownName::Dimension("colour".to_owned())));
         let filter = v1::Filter { dimension: "colour".to_owned(), ..Default::default() };
         assert_eq!(error(|query| query.filters = vec![filter]).unknown.unwrap().name(), "colour");
-        assert_eq!(error(|query| query.measures = vec!["load_ms.p33".to_owned()]).unknown, None);
+        assert_eq!(error(|query| query.measures = vec!["load_ms.p333".to_owned()]).unknown, None);
         assert_eq!(error(|query| query.order_by = "likes".to_owned()).unknown, None);
     }
 
@@ -552,7 +511,7 @@ mod tests {
             (error(|query| query.granularity = "1m".into()), "granularity", "5m, 1h, 1d, 1w, 1month or all"),
             (error(|query| query.measures = list(&["views", "likes"])), "measures[1]", "engaged_ms"),
             (error(|query| query.measures = list(&["load_ms"])), "measures[0]", ".p95"),
-            (error(|query| query.measures = list(&["load_ms.p42"])), "measures[0]", ".p95"),
+            (error(|query| query.measures = list(&["load_ms.p420"])), "measures[0]", ".p95"),
             (error(|query| query.measures = list(&["views.p50"])), "measures[0]", "give views"),
             (error(|query| query.group_by = list(&["url", "planet"])), "groupBy[1]", "country"),
             (error(|query| query.group_by = list(&["url", "url"])), "groupBy[1]", "already"),

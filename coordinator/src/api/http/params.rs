@@ -25,6 +25,7 @@ use axum::extract::Query;
 use axum::http::Uri;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::query::condition::parse_query_filter;
+use tidemark_model::query::split_measures;
 use tidemark_proto::v1;
 use tidemark_server::http_error::ApiError;
 
@@ -66,7 +67,7 @@ pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> 
             "weekStart" | "week_start" => set_once(&mut query.week_start, name, value)?,
             "fill" => query.fill = Some(parse_flag(&name, &value)?),
             "limit" => set_once(&mut limit, name, value)?,
-            "measures" => query.measures.extend(list(&value)),
+            "measures" => query.measures.extend(split_measures(&value).map(str::to_owned)),
             "groupBy" | "group_by" => query.group_by.extend(list(&value)),
             "filter" => query.filters.push(filter(&value)?),
             _ => {

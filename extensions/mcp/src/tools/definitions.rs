@@ -134,8 +134,16 @@ fn query_fields() -> Value {
             "enum": ["all", "5m", "1h", "1d", "1w", "1month"],
             "description": "Width of a time step. Default: all, one step for the whole period.",
         },
-        "measures": list("string", "Measures from `schema`, like views, visitors, load_ms.p95. Default: views."),
-        "groupBy": list("string", "url, site or dimensions from `schema`: one row for each combination."),
+        "measures": list(
+            "string",
+            "Measures from `schema`, like views, visitors, load_ms.p95. Or define them: count(KIND), count() for all kinds, \
+             unique(visitor, KIND), sum(VALUE, KIND), distribution(VALUE, KIND).p95, or a ratio like count(signup)/visitors. Default: views.",
+        ),
+        "groupBy": list(
+            "string",
+            "url, site, kind or dimensions from `schema`: one row for each combination. kind with count() lists the kinds of events. \
+             more.NAME is a dimension that events have and the schema lacks.",
+        ),
         "filters": {
             "type": "array",
             "items": arguments(filter, &["dimension"]),

@@ -12,11 +12,12 @@ use tidemark_history::format::cold::{ColdFooter, ColdRequest, ColdRows};
 use tidemark_history::reader::ShardSet;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::measure::distribution::Distribution;
+use tidemark_model::data::schema::KIND_FIELD;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{DimensionOfBucket, ScanContext, scan_all};
-use tidemark_model::query::{Field, Filter, Predicate, Query};
+use tidemark_model::query::{Field, Filter, Predicate, Query, split_measures};
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
 
@@ -54,10 +55,19 @@ pub(super) fn random_question(
     let mut pick = |choices: &[&str]| (*choices.choose(random).unwrap()).to_owned();
     let site = pick(sites);
     let granularity = pick(&["all", "all", "1d", "1d", "1w", "1h", "5m"]);
-    let group_by = pick(&["", "", "url", "url", "country", "device", "url,country", "site"]);
-    let measures = pick(&["views", "views,visitors", "visitors,bytes", "sharers,views", "views,load_ms.p95"]);
+    let group_by =
+        pick(&["", "", "url", "url", "country", "device", "url,country", "site", "kind", "url,kind"]);
+    let measures = pick(&[
+        "views",
+        "views,visitors",
+        "visitors,bytes",
+        "sharers,views",
+        "views,load_ms.p95",
+        "count(view),sum(bytes,share)",
+        "count(),unique(visitor,view)",
+    ]);
     let timezone = pick(&[timezone, timezone, timezone, "Asia/Kolkata"]);
-    let list = |text: &str| text.split_terminator(',').map(str::to_owned).collect();
+    let list = |text: &str| split_measures(text).map(str::to_owned).collect();
     let mut limit = |day: u64| {
         let time = first.time().plus(crate::world::days(day));
         if random.random_bool(0.7) {
@@ -84,6 +94,7 @@ pub(super) fn random_question(
     let filters = [
         (Field::Url, Predicate::In(texts(&["/page/3"]))),
         (Field::Url, Predicate::NotSuffix("1".to_owned())),
+        (Field::Dimension(KIND_FIELD.to_owned()), Predicate::NotIn(texts(&["view"]))),
         (country(), Predicate::In(texts(&["country2"]))),
         (country(), Predicate::In(texts(&["", "country5"]))),
     ];
@@ -124,7 +135,7 @@ pub(super) async fn ask(world: &World, query: &Query, reading: Reading) -> (Rows
     let mut partial = Partial::new(query);
     let mut digests = [0_u64; 2];
     for (segment, days) in cold_tables(world) {
-        let mut request = ColdRequest::of_query(query, &world.schema, &days);
+        let mut request = ColdRequest::of_query(query, &days);
         let requests = match reading {
             Reading::Planned => vec![request],
             Reading::Events => {
@@ -161,6 +172,7 @@ pub(super) fn plain_loop(world: &World, query: &Query, identity: impl Fn(&TestEv
         let text = |field: &Field| match field {
             Field::Site => event.site.clone(),
             Field::Url => event.url.clone(),
+            Field::Dimension(name) if name == KIND_FIELD => event.kind.to_owned(),
             Field::Dimension(name) => {
                 let value = event.dimensions.get(name.as_str()).cloned().unwrap_or_default();
                 let of = DimensionOfBucket { site: event.site.clone(), bucket, dimension: name.clone() };
@@ -191,7 +203,10 @@ pub(super) fn plain_loop(world: &World, query: &Query, identity: impl Fn(&TestEv
         let values =
             |name: &'static str| events.iter().filter_map(move |event| event.values.get(name).copied());
         match measure {
-            "views" => Some(of_kind("view").count() as u64),
+            "views" | "count(view)" => Some(of_kind("view").count() as u64),
+            "count()" => Some(events.len() as u64),
+            "unique(visitor,view)" => Some(visitors("view")),
+            "sum(bytes,share)" => Some(of_kind("share").filter_map(|event| event.values.get("bytes")).sum()),
             "visitors" => Some(visitors("")),
             "sharers" => Some(visitors("share")),
             "bytes" => Some(values("bytes").sum()),

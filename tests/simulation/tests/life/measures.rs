@@ -42,6 +42,8 @@ pub(crate) fn compute(measure: &str, events: &[&Counted], partly: &[&Counted], n
     let all = [events, partly].concat();
     match measure {
         "visitors" => Number::Between(fewest_visitors(events, i64::MIN), most_visitors(&all, i64::MIN, now)),
+        "unique(visitor, share)" => compute("visitors", &shares(events), &shares(partly), now),
+        "distribution(load_ms, *).p75" => distribution("load_ms.p75", events),
         "active" => {
             let since = now - 5 * MINUTE;
             Number::Between(
@@ -49,13 +51,16 @@ pub(crate) fn compute(measure: &str, events: &[&Counted], partly: &[&Counted], n
                 most_visitors(events, since - ACTIVE_SLACK, now),
             )
         }
-        "views" | "shares" | "engaged_ms" | "bytes" | "visits" | "continued_views" | "load_ms.count" => {
-            Number::Between(sum(measure, events), sum(measure, &all))
-        }
+        "views" | "shares" | "engaged_ms" | "bytes" | "visits" | "continued_views" | "load_ms.count"
+        | "count()" | "sum(load_ms, view)" => Number::Between(sum(measure, events), sum(measure, &all)),
         _ if measure.starts_with("load_ms.") => distribution(measure, events),
         _ if partly.is_empty() => derived(measure, events),
         _ => Number::Any,
     }
+}
+
+fn shares<'a>(events: &[&'a Counted]) -> Vec<&'a Counted> {
+    events.iter().copied().filter(|counted| counted.event.kind == "share").collect()
 }
 
 fn sum(measure: &str, events: &[&Counted]) -> f64 {
@@ -66,6 +71,10 @@ fn sum(measure: &str, events: &[&Counted]) -> f64 {
             "shares" => i64::from(event.kind == "share"),
             "continued_views" => i64::from(event.kind == "engage"),
             "load_ms.count" => i64::from(event.values.contains_key("load_ms")),
+            "count()" => 1,
+            "sum(load_ms, view)" => {
+                event.values.get("load_ms").filter(|_| event.kind == "view").copied().unwrap_or(0)
+            }
             "visits" => event.values.get("entry").copied().unwrap_or(0),
             value => event.values.get(value).copied().unwrap_or(0),
         };
@@ -109,6 +118,7 @@ fn distribution(measure: &str, events: &[&Counted]) -> Number {
     let percent = match measure {
         "load_ms.mean" => return Number::exactly(values.iter().sum::<i64>() as f64 / values.len() as f64),
         "load_ms.p50" => 50,
+        "load_ms.p75" => 75,
         "load_ms.p95" => 95,
         "load_ms.p99" => 99,
         _ => 100,
@@ -127,6 +137,7 @@ fn derived(measure: &str, events: &[&Counted]) -> Number {
         "exits" => (exits, 1.0),
         "bounce_rate" => (bounces, visits),
         "exit_rate" => (exits, views),
+        "count(share)/views" => (sum("shares", events), views),
         "views_per_visit" => (views, visits),
         _ => (sum("engaged_ms", events), visits),
     };

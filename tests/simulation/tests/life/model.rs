@@ -158,6 +158,7 @@ impl<'a> ValuesByBucket<'a> {
         let value = match (field, event.dimensions.get(field)) {
             ("site", _) => return Some(event.site.clone()),
             ("url", _) => return Some(event.url.clone()),
+            ("kind", _) => return Some(event.kind.to_owned()),
             (_, None) => return Some(String::new()),
             (_, Some(value)) => value,
         };

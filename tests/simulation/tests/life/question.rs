@@ -9,7 +9,7 @@ use jiff::civil::Date;
 use std::ops::Range;
 use tidemark_proto::v1;
 
-const MEASURES: [&str; 22] = [
+const MEASURES: [&str; 27] = [
     "views",
     "views",
     "views",
@@ -32,8 +32,13 @@ const MEASURES: [&str; 22] = [
     "views_per_visit",
     "visit_duration_ms",
     "continued_views",
+    "count()",
+    "sum(load_ms, view)",
+    "unique(visitor, share)",
+    "distribution(load_ms, *).p75",
+    "count(share)/views",
 ];
-const FIELDS: [&str; 8] = ["url", "url", "url", "site", "country", "device", "topic", "previous_url"];
+const FIELDS: [&str; 9] = ["url", "url", "url", "site", "kind", "country", "device", "topic", "previous_url"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Question {
@@ -228,6 +233,7 @@ impl Filter {
             "url" if has_accents => &PAGES[..],
             "url" | "previous_url" => &PAGES[..4],
             "site" => &SITES,
+            "kind" => &["view", "share", "engage"],
             "country" => &COUNTRIES,
             "device" => &DEVICES,
             _ => &["art", "law", "", "(other)", "topic 7"],

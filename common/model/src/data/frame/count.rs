@@ -6,6 +6,7 @@
 //! Between two blocks of a shard come those of all other shards. Few of its tables are then left in the CPU caches, and counting would mostly wait
 //! for memory. So all lookups of a step are prefetched first ([`prefetch`](crate::data::dictionary::prefetch)).
 
+use super::more::MoreRecords;
 use super::{Cells, Frame, SPECIAL_IDS};
 use crate::data::active::{MAX_DELAY, interval_of};
 use crate::data::block::{DecodedBlock, DimensionColumn};
@@ -223,11 +224,24 @@ impl Frame {
             let is_active = visitor != 0 && kind != ignored_kind && time_ms >= first_ms;
             if is_active { u64::from(interval_of(self.start, time_ms)) + 1 } else { 0 }
         }));
+        let mut used_values = 0;
         for (column, name) in columns.values.iter_mut().zip(self.schema.values()) {
-            match block.values.iter().find(|value| value.name == *name) {
+            let value = block.values.iter().find(|value| value.name == *name);
+            used_values += usize::from(value.is_some());
+            match value {
                 Some(value) => column.extend(events.iter().map(|&event| value.plus_one[event as usize])),
                 None => column.extend_zeros(events.len()),
             }
+        }
+        // Most blocks have only columns of the schema, which shows without comparing all names again.
+        let used_columns = used_values + scratch.dimensions.iter().filter(|ids| !ids.is_empty()).count();
+        if used_columns < block.dimensions.len() + block.values.len()
+            && MoreRecords::are_in(block, &self.schema)
+        {
+            let records = Arc::make_mut(self.more.get_or_insert_default()).add(block, events, &self.schema);
+            columns.more.extend(records.iter().copied());
+        } else {
+            columns.more.extend_zeros(events.len());
         }
     }
 

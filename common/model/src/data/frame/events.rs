@@ -6,11 +6,13 @@
 //! Nearly all events of five minutes differ in their URL or a dimension. Rows that add them up would save nothing, and finding a row costs more than
 //! storing an event. So events stay as they are, and queries add them up.
 
+use super::more::MoreRecords;
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;
 use crate::data::measure::unique::{PendingHashes, Unique};
 use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::schema::{Aggregate, Measure, Schema};
+use std::borrow::Cow;
 
 /// Columns of events, in the order of arrival.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +25,16 @@ pub(crate) struct EventColumns {
     pub(crate) visitor: Column,
     /// Values that the schema reads ([`Schema::values`]): each plus one, or 0 if it is not set.
     pub(crate) values: Vec<Column>,
+    /// Numbers in the frame's [`MoreRecords`].
+    pub(crate) more: Column,
+}
+
+/// Meaning of the positions and ids in [`EventColumns`].
+#[derive(Clone, Copy)]
+pub(crate) struct EventNames<'a> {
+    pub(crate) schema: &'a Schema,
+    pub(crate) kinds: &'a Dictionary,
+    pub(crate) more: Option<&'a MoreRecords>,
 }
 
 impl EventColumns {
@@ -34,21 +46,20 @@ impl EventColumns {
     pub(crate) fn merge_into(
         &self,
         from: &RowSet,
-        (schema, kinds): (&Schema, &Dictionary),
+        names: EventNames<'_>,
         measure: &Measure,
         to: TargetRows<'_>,
         (out, pending): (&mut MeasureColumn, &mut PendingHashes),
     ) {
-        let counted: Vec<bool> = kinds.iter().map(|kind| measure.counts(kind)).collect();
-        let values = measure.aggregate.value().map(|name| {
-            let position = schema.values().iter().position(|value| value == name);
-            position.map(|at| &self.values[at]).filter(|column| !column.is_zero())
-        });
-        // No event has the value or a kind that counts.
-        if !counted.contains(&true) || matches!(values, Some(None)) {
+        let counted: Vec<bool> = names.kinds.iter().map(|kind| measure.counts(kind)).collect();
+        if !counted.contains(&true) {
             return;
         }
-        let source = Source { events: self, from, values: values.flatten(), aggregate: &measure.aggregate };
+        let values = match measure.aggregate.value().map(|name| self.value(name, from, names)) {
+            Some(None) => return,
+            values => values.flatten().unwrap_or_default(),
+        };
+        let source = Source { events: self, from, values: &values, aggregate: &measure.aggregate };
         let kind = counted.contains(&false).then(|| self.kind.ids(from));
         let counts = |at: usize| kind.as_ref().is_none_or(|kind| counted[kind[at] as usize]);
         match to {
@@ -60,6 +71,14 @@ impl EventColumns {
             TargetRows::All(row) => {
                 source.feed_one((0..from.len()).filter(|&at| counts(at)), row, out, pending)
             }
+        }
+    }
+
+    /// Returns for each of these events a value plus one, or 0; `None` if no event has it.
+    fn value(&self, name: &str, from: &RowSet, names: EventNames<'_>) -> Option<Cow<'_, [u64]>> {
+        match names.schema.value_index(name).map(|at| &self.values[at]) {
+            Some(column) => (!column.is_zero()).then(|| column.values(from)),
+            None => names.more?.value(name, &self.more.ids(from)).map(Cow::Owned),
         }
     }
 
@@ -89,12 +108,13 @@ impl EventColumns {
             kind: self.kind.select(rows),
             interval: self.interval.select(rows),
             visitor: self.visitor.select(rows),
+            more: self.more.select(rows),
             values: self.values.iter().map(|column| column.select(rows)).collect(),
         }
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let columns = [&self.kind, &self.interval, &self.visitor].into_iter().chain(&self.values);
+        let columns = [&self.kind, &self.interval, &self.visitor, &self.more].into_iter().chain(&self.values);
         columns.map(Column::heap_bytes).sum::<usize>() + self.values.capacity() * size_of::<Column>()
     }
 }
@@ -103,7 +123,8 @@ impl EventColumns {
 struct Source<'a> {
     events: &'a EventColumns,
     from: &'a RowSet,
-    values: Option<&'a Column>,
+    /// Empty unless the measure reads a value.
+    values: &'a [u64],
     aggregate: &'a Aggregate,
 }
 
@@ -115,7 +136,7 @@ impl Source<'_> {
         out: &mut MeasureColumn,
         pending: &mut PendingHashes,
     ) {
-        let values = self.values.map(|values| values.values(self.from)).unwrap_or_default();
+        let values = self.values;
         match (out, self.aggregate) {
             (MeasureColumn::Integers(sums), Aggregate::Sum(_)) => {
                 for (at, row) in pairs {
@@ -152,10 +173,9 @@ impl Source<'_> {
         out: &mut MeasureColumn,
         pending: &mut PendingHashes,
     ) {
-        let values = || self.values.map(|values| values.values(self.from)).unwrap_or_default();
+        let values = self.values;
         match (out, self.aggregate) {
             (MeasureColumn::Integers(sums), Aggregate::Sum(_)) => {
-                let values = values();
                 let sum = &mut sums[row as usize];
                 *sum = events.fold(*sum, |sum, at| sum.saturating_add(values[at].saturating_sub(1)));
             }
@@ -166,7 +186,6 @@ impl Source<'_> {
                 pending.insert_all(sets, row, hashes.collect());
             }
             (MeasureColumn::Distributions(distributions), _) => {
-                let values = values();
                 let set = events.map(|at| values[at]).filter(|&value| value != 0);
                 distributions[row as usize].record_all(set.map(|value| value - 1).collect());
             }

@@ -5,6 +5,7 @@
 //!
 //! Only pages are sorted. The place of each event is computed once, and each column is then moved in one loop.
 
+use super::more::MoreRecords;
 use super::{Cells, EventColumns, Frame, FrameColumns, FrameOrigin};
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;
@@ -67,6 +68,7 @@ pub(super) fn merge_rows(frames: &[&Frame]) -> Option<Frame> {
         interval: moved.numbers(|events| &events.interval),
         visitor: moved.numbers(|events| &events.visitor),
         values: values.collect(),
+        more: moved.records(&mut merged.more),
     };
     merged.columns = FrameColumns::of_sorted_events(url_starts, dimensions, events);
     Some(merged)
@@ -176,6 +178,22 @@ impl<'a> MovedRows<'a> {
             return Column::Zeros(self.len());
         }
         self.column(&columns, names.len() as u64 - 1, |frame, id| new_ids[frame][id as usize].into())
+    }
+
+    /// Merges the numbers of records, and adds the records to `merged`.
+    fn records(&self, merged: &mut Option<Arc<MoreRecords>>) -> Column {
+        let mut records = MoreRecords::default();
+        let mut offsets = Vec::with_capacity(self.frames.len());
+        for frame in self.frames {
+            offsets.push(records.count());
+            if let Some(more) = &frame.more {
+                records.append(more);
+            }
+        }
+        let columns: Vec<&Column> = self.frames.iter().map(|frame| &events_of(frame).more).collect();
+        let count = records.count();
+        *merged = (count > 0).then(|| Arc::new(records));
+        self.column(&columns, count, |frame, record| if record == 0 { 0 } else { offsets[frame] + record })
     }
 
     /// Merges columns into one that is wide enough for `highest`. `convert` gets the position of the frame and a value.

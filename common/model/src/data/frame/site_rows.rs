@@ -3,14 +3,14 @@
 //! Owns: reading the columns of these rows, and adding them to measures.
 //! Does not own: the columns (`columns`), the meaning of a query (`scan`).
 
-use super::{Cells, Frame, FrameOrigin, Site, SiteFacts};
+use super::{Cells, EventNames, Frame, FrameOrigin, Site, SiteFacts};
 use crate::data::cardinality::ValueSet;
 use crate::data::column::RowSet;
 use crate::data::dictionary::mix;
 use crate::data::measure::unique::{PendingHashes, Unique};
 use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::pages::SiteUrls;
-use crate::data::schema::{Aggregate, Measure};
+use crate::data::schema::{Aggregate, DimensionSource, Measure};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -88,6 +88,18 @@ impl<'a> SiteRows<'a> {
         self.frame.columns.dimensions[dimension].ids(&self.rows)
     }
 
+    /// Returns the id of each row among the [texts](Frame::texts) of a dimension.
+    pub(crate) fn ids(&self, source: DimensionSource<'_>) -> Cow<'a, [u32]> {
+        match (source, &self.frame.columns.cells, &self.frame.more) {
+            (DimensionSource::Column(at), ..) => self.dimension_ids(at),
+            (DimensionSource::Kind, Cells::Events(events), _) => events.kind.ids(&self.rows),
+            (DimensionSource::More(name), Cells::Events(events), Some(more)) => {
+                more.dimension(name, &events.more.ids(&self.rows)).into()
+            }
+            _ => vec![0; self.len()].into(),
+        }
+    }
+
     /// Returns true if no row has a value of this dimension.
     pub(crate) fn lacks_dimension(&self, dimension: usize) -> bool {
         self.frame.columns.dimensions[dimension].is_zero()
@@ -130,31 +142,31 @@ impl<'a> SiteRows<'a> {
         keys[0].count()
     }
 
-    /// Adds a measure of the rows to rows of another column.
+    /// Adds a measure of the rows to rows of another column. Stored rows that lack it add nothing.
     pub(crate) fn merge_measure(
         &self,
-        measure: usize,
+        measure: &Measure,
         to: TargetRows<'_>,
         (out, pending): (&mut MeasureColumn, &mut PendingHashes),
     ) {
         let schema = &*self.frame.schema;
         match &self.frame.columns.cells {
             Cells::Events(events) => {
-                let names = (schema, &*self.frame.kinds);
-                events.merge_into(&self.rows, names, &schema.measures()[measure], to, (out, pending));
+                let names = EventNames { schema, kinds: &self.frame.kinds, more: self.frame.more.as_deref() };
+                events.merge_into(&self.rows, names, measure, to, (out, pending));
             }
             Cells::Measures(measures) => {
-                out.merge_range(&measures[measure], self.rows.range.clone(), to, pending);
+                if let Some(at) = schema.measure_index(&measure.name) {
+                    out.merge_range(&measures[at], self.rows.range.clone(), to, pending);
+                }
             }
         }
     }
 
     /// Returns a count or sum by URL, or zeros if the frame lacks the measure. For distinct visitors it returns an upper bound: those of all rows added
     /// up. `urls` has the URL of each row or [`NO_ROW`]; without it all rows count.
-    pub(crate) fn sums_by_url(&self, name: &str, urls: Option<&[u32]>) -> Vec<u64> {
+    pub(crate) fn sums_by_url(&self, measure: &Measure, urls: Option<&[u32]>) -> Vec<u64> {
         let mut sums = vec![0_u64; self.urls().len()];
-        let Some(at) = self.frame.schema.measure_index(name) else { return sums };
-        let measure = &self.frame.schema.measures()[at];
         let counts_every_row = self.counts_every_row(measure);
         if let (None, true, Some(starts)) = (urls, counts_every_row, self.frame.columns.url_starts(self.id)) {
             return starts.windows(2).map(|url| u64::from(url[1] - url[0])).collect();
@@ -166,12 +178,17 @@ impl<'a> SiteRows<'a> {
                 sums[url as usize] += 1;
             }
         } else if let Cells::Measures(measures) = &self.frame.columns.cells {
+            let Some(at) = self.frame.schema.measure_index(&measure.name) else { return sums };
             for (row, &url) in rows {
                 sums[url as usize] = sums[url as usize].saturating_add(measures[at].number(row as usize));
             }
         } else {
             let mut column = MeasureColumn::Integers(sums);
-            self.merge_measure(at, TargetRows::Each(&urls), (&mut column, &mut PendingHashes::default()));
+            self.merge_measure(
+                measure,
+                TargetRows::Each(&urls),
+                (&mut column, &mut PendingHashes::default()),
+            );
             sums = (0..self.urls().len()).map(|url| column.number(url)).collect();
         }
         sums
@@ -180,8 +197,10 @@ impl<'a> SiteRows<'a> {
     /// Returns whether each row adds one to [`sums_by_url`](Self::sums_by_url).
     fn counts_every_row(&self, measure: &Measure) -> bool {
         match measure.aggregate {
-            Aggregate::Count => self.has_events() && self.frame.kinds.iter().all(|kind| measure.counts(kind)),
-            Aggregate::Unique => self.has_events(),
+            Aggregate::Unique if measure.event_kind.is_none() => self.has_events(),
+            Aggregate::Count | Aggregate::Unique => {
+                self.has_events() && self.frame.kinds.iter().all(|kind| measure.counts(kind))
+            }
             Aggregate::Sum(_) | Aggregate::Distribution(_) | Aggregate::Active => false,
         }
     }

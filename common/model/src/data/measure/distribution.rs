@@ -147,7 +147,8 @@ impl Distribution {
             Self::Few { len: 1, values: [only, ..] } => Some(u64::from(*only)),
             Self::Few { .. } | Self::Samples(_) => {
                 let mut ascending = self.samples().to_vec();
-                let rank = (quantile * ascending.len() as f64).ceil() as usize;
+                // In floats, 0.55 times 100 is a little more than 55.
+                let rank = (quantile * ascending.len() as f64 - 1e-9).ceil() as usize;
                 let at = rank.clamp(1, ascending.len()) - 1;
                 let (_, value, _) = ascending.select_nth_unstable(at);
                 Some(u64::from(*value))
@@ -454,6 +455,15 @@ mod tests {
             if let Some(distribution) = Distribution::decode(&bytes) {
                 distribution.quantile(0.5);
             }
+        }
+    }
+
+    #[test]
+    fn each_percentile_of_a_hundred_values_is_its_own() {
+        let mut distribution = Distribution::default();
+        distribution.record_all((1..=100).collect());
+        for percent in 1..=99_u8 {
+            assert_eq!(distribution.quantile(f64::from(percent) / 100.0), Some(percent.into()));
         }
     }
 }

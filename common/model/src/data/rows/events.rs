@@ -5,7 +5,7 @@
 
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;
-use crate::data::frame::EventColumns;
+use crate::data::frame::{EventColumns, EventNames};
 use crate::data::measure::unique::PendingHashes;
 use crate::data::measure::{MeasureColumn, TargetRows};
 use crate::data::schema::{Measure, Schema};
@@ -29,7 +29,13 @@ impl MeasuredEvents {
         Self {
             schema,
             kinds,
-            columns: EventColumns { kind, interval: unset.clone(), visitor: unset, values },
+            columns: EventColumns {
+                kind,
+                interval: unset.clone(),
+                visitor: unset.clone(),
+                values,
+                more: unset,
+            },
         }
     }
 
@@ -62,7 +68,8 @@ impl MeasuredEvents {
             [first, rest @ ..] if rest.iter().all(|row| row == first) => TargetRows::All(*first),
             _ => TargetRows::Each(to),
         };
-        self.columns.merge_into(from, (&self.schema, &self.kinds), measure, rows, (column, &mut pending));
+        let names = EventNames { schema: &self.schema, kinds: &self.kinds, more: None };
+        self.columns.merge_into(from, names, measure, rows, (column, &mut pending));
         column.finish(&mut pending);
     }
 }

@@ -9,13 +9,15 @@ use super::groups::Groups;
 use super::result::ScanContext;
 use crate::data::canonical::site_name;
 use crate::data::cardinality::{OTHER_ID, UNSET_ID, ValueCutoff};
-use crate::data::dictionary::hash_text;
+use crate::data::dictionary::{Dictionary, hash_text};
 use crate::data::frame::SiteRows;
 use crate::data::hot_keys::url_of;
 use crate::data::measure::NO_ROW;
-
+use crate::data::schema::{DimensionSource, KIND_FIELD};
+use crate::data::visits::is_mark;
 use crate::query::partial::Partial;
 use crate::query::{Field, Query};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 
 /// One pass over the rows of a site.
@@ -24,6 +26,8 @@ pub(super) struct SiteScan<'a> {
     query: &'a Query,
     /// By dimension of the frame. Set only for those that the query uses.
     cutoffs: Vec<Option<ValueCutoff>>,
+    /// By group of the query. Set for the dimensions that the frame has.
+    group_texts: Vec<Option<&'a Dictionary>>,
 }
 
 impl<'a> SiteScan<'a> {
@@ -36,7 +40,9 @@ impl<'a> SiteScan<'a> {
             let own = site.max_kept_hash(dimension);
             cutoffs[dimension] = agreed.into_iter().chain(own).min().map(|rank| ValueCutoff::new(name, rank));
         }
-        Self { site, query, cutoffs }
+        let group_texts =
+            query.group_by.iter().map(|field| frame.texts(frame.schema.dimension_source(field.dimension()?)));
+        Self { site, query, cutoffs, group_texts: group_texts.collect() }
     }
 
     /// Returns the result of `resolve` for each row, or [`NO_ROW`] if a filter of dimensions or `mask` excludes it. An empty mask excludes none.
@@ -47,14 +53,14 @@ impl<'a> SiteScan<'a> {
         groups.filter(mask);
         for filter in &self.query.filters {
             let Field::Dimension(name) = &filter.field else { continue };
-            match self.site.frame.schema.dimension_index(name) {
-                Some(dimension) => {
-                    let values = self.site.frame.dictionaries[dimension].iter();
+            let source = self.site.frame.schema.dimension_source(name);
+            match self.site.frame.texts(source) {
+                Some(texts) => {
                     let passes: Vec<bool> =
-                        values.map(|value| filter.predicate.passes_on(self.site.name, value)).collect();
-                    groups.filter_by(&self.ids(dimension), &passes);
+                        texts.iter().map(|value| filter.predicate.passes_on(self.site.name, value)).collect();
+                    groups.filter_by(&self.ids(source), &passes);
                 }
-                // The frame is older than the dimension.
+                // No row has the dimension.
                 None if !filter.predicate.passes("") => return vec![NO_ROW; self.site.len()],
                 None => {}
             }
@@ -62,14 +68,17 @@ impl<'a> SiteScan<'a> {
         if groups_url {
             groups.split(&self.site.url_ids(), self.site.urls().len());
         }
-        for field in &self.query.group_by {
+        for (field, texts) in self.query.group_by.iter().zip(&self.group_texts) {
             let Field::Dimension(name) = field else { continue };
-            match self.site.frame.schema.dimension_index(name) {
-                Some(dimension) => {
-                    groups.split(&self.ids(dimension), self.site.frame.dictionaries[dimension].len())
-                }
-                None => groups.split_by_nothing(),
+            let Some(texts) = texts else {
+                groups.split_by_nothing();
+                continue;
+            };
+            let ids = self.ids(self.site.frame.schema.dimension_source(name));
+            if name == KIND_FIELD {
+                groups.filter_by(&ids, &texts.iter().map(|kind| self.has_row(kind)).collect::<Vec<_>>());
             }
+            groups.split(&ids, texts.len());
         }
         groups.rows(|key| match key {
             [url, values @ ..] if groups_url => resolve(*url, values),
@@ -77,12 +86,24 @@ impl<'a> SiteScan<'a> {
         })
     }
 
+    /// Marks of visits are bookkeeping, and have rows only if a measure names them.
+    fn has_row(&self, kind: &str) -> bool {
+        !is_mark(kind)
+            || self
+                .query
+                .definitions
+                .iter()
+                .any(|measure| measure.event_kind.is_some() && measure.counts(kind))
+    }
+
     /// Returns the value under which each row counts.
-    fn ids(&self, dimension: usize) -> Cow<'a, [u32]> {
-        let ids = self.site.dimension_ids(dimension);
-        match self.cutoffs[dimension] {
-            None => ids,
-            Some(_) => ids.iter().map(|&id| self.folded(dimension, id)).collect(),
+    fn ids(&self, source: DimensionSource<'_>) -> Cow<'a, [u32]> {
+        let ids = self.site.ids(source);
+        match source {
+            DimensionSource::Column(dimension) if self.cutoffs[dimension].is_some() => {
+                ids.iter().map(|&id| self.folded(dimension, id)).collect()
+            }
+            _ => ids,
         }
     }
 
@@ -97,7 +118,7 @@ impl<'a> SiteScan<'a> {
     /// Returns the row of `out` for this URL and these ids of grouped dimensions.
     pub(super) fn out_row(&self, step: u32, url: u32, ids: &[u32], out: &mut Partial) -> u32 {
         let mut ids = ids.iter();
-        let mut key = Vec::with_capacity(self.query.group_by.len());
+        let mut key: SmallVec<[u32; 4]> = SmallVec::new();
         for (group, field) in self.query.group_by.iter().enumerate() {
             let id = match field {
                 Field::Site => {
@@ -109,14 +130,11 @@ impl<'a> SiteScan<'a> {
                     let url = url_of(self.site.urls().get(url));
                     out.intern(group, url, hash_text(url))
                 }
-                Field::Dimension(name) => {
+                Field::Dimension(_) => {
                     let id = ids.next().copied().unwrap_or(UNSET_ID);
-                    match self.site.frame.schema.dimension_index(name) {
+                    match self.group_texts[group] {
                         None => out.intern(group, "", hash_text("")),
-                        Some(dimension) => {
-                            let dictionary = &self.site.frame.dictionaries[dimension];
-                            out.intern(group, dictionary.get(id), dictionary.hash_of(id))
-                        }
+                        Some(texts) => out.intern(group, texts.get(id), texts.hash_of(id)),
                     }
                 }
             };

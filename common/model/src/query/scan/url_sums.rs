@@ -310,13 +310,13 @@ pub fn ranks_urls_by_sums(query: &Query) -> bool {
         groups => groups == [Field::Site, Field::Url],
     };
     match query.columns[query.order_column()].aggregate {
-        Aggregate::Count | Aggregate::Sum(_) => match query.derived_order {
+        Aggregate::Count | Aggregate::Sum(_) => match &query.derived_order {
             None => has_pages,
             // A difference is at most its sum. A ratio has no such bound.
             Some(derived) => has_pages && !derived.is_ratio() && !query.is_part(),
         },
         // A page of an export has all of its rows.
-        Aggregate::Unique => has_pages && !query.is_part(),
+        Aggregate::Unique => has_pages && !query.is_part() && query.derived_order.is_none(),
         Aggregate::Distribution(_) | Aggregate::Active => false,
     }
 }
@@ -362,10 +362,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Returns the URLs of a site that have rows in the answer, each with the sum that orders it.
 fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, context: &ScanContext) -> Vec<PageSum> {
-    let sums_of = |site: &SiteRows<'_>, urls: Option<&[u32]>| match part.period {
-        Period::Now => site.sums_by_url(&query.columns[query.order_column()].name, urls),
-        // These do not affect the order, but their URLs count.
-        Period::Then | Period::Active => vec![0; site.urls().len()],
+    // Other periods do not affect the order, but their URLs count.
+    let order = query.definition(&query.columns[query.order_column()]).filter(|_| part.period == Period::Now);
+    let sums_of = |site: &SiteRows<'_>, urls: Option<&[u32]>| match order {
+        Some(measure) => site.sums_by_url(measure, urls),
+        None => vec![0; site.urls().len()],
     };
     if query.filters.is_empty() && part.period != Period::Active && site.has_all_urls() {
         return (0..).zip(sums_of(site, None)).map(|(page, sum)| PageSum { page, sum }).collect();

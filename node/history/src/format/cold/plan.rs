@@ -4,7 +4,7 @@
 //! Does not own: fetching (the caller), reading (`scan`).
 //!
 //! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
-//! have no percentiles, and distinct visitors only as numbers. Events have every answer.
+//! have no percentiles, and distinct visitors only as numbers. They know neither kinds nor measures outside the table's schema. Events have every answer.
 
 use super::footer::{Chunk, ColdFooter, EventColumn, FieldPart, IndexedSlice, SectionIndex};
 use super::request::{ColdRequest, Purpose};
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::schema::{Aggregate, Measure};
+use tidemark_model::data::schema::{Aggregate, DimensionSource, Measure, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::{Field, Predicate};
 
@@ -39,6 +39,8 @@ impl Source {
 #[derive(Clone, Debug)]
 pub(super) struct NamedField {
     pub(super) field: usize,
+    /// Name in the request.
+    pub(super) name: Field,
     pub(super) predicates: Vec<Predicate>,
     pub(super) is_grouped: bool,
 }
@@ -50,25 +52,45 @@ pub struct ColdPlan {
     pub(super) request: Arc<ColdRequest>,
     /// Ascending. The table has them all.
     pub(super) fields: Vec<NamedField>,
-    /// Positions in the table's schema.
-    pub(super) measures: Vec<usize>,
+    /// The table has the input of each.
+    pub(super) measures: Vec<PlannedMeasure>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct PlannedMeasure {
+    definition: Measure,
+    /// Position in the table's schema. Only such measures have totals.
+    pub(super) totals: Option<usize>,
 }
 
 impl ColdFooter {
     /// Plans a request.
     pub fn plan(&self, request: Arc<ColdRequest>) -> ColdPlan {
         let schema = self.schema();
-        let dimensions = (DIMENSIONS..).zip(schema.dimensions().iter().cloned().map(Field::Dimension));
+        let mut dimensions = Vec::new();
+        for name in request.dimensions() {
+            let field = match schema.dimension_source(name) {
+                DimensionSource::Column(at) => DIMENSIONS + at,
+                DimensionSource::Kind => KIND,
+                DimensionSource::More(_) => continue,
+            };
+            dimensions.push((field, Field::Dimension(name.to_owned())));
+        }
+        dimensions.sort_by_key(|&(field, _)| field);
         let named = |(field, name): (usize, Field)| {
             let filters = request.filters.iter().filter(|filter| filter.field == name);
             let predicates: Vec<Predicate> = filters.map(|filter| filter.predicate.clone()).collect();
             let is_grouped = request.group_by.contains(&name);
             let is_named = is_grouped || !predicates.is_empty() || (field == URL && request.pages.is_some());
-            is_named.then_some(NamedField { field, predicates, is_grouped })
+            is_named.then_some(NamedField { field, name, predicates, is_grouped })
         };
         let fields = std::iter::once((URL, Field::Url)).chain(dimensions).filter_map(named).collect();
-        let measures = (0..schema.measures().len())
-            .filter(|&at| request.measures.contains(&schema.measures()[at]))
+        let measures = request.measures.iter().filter(|measure| schema.has_input(measure));
+        let measures = measures
+            .map(|measure| PlannedMeasure {
+                definition: measure.clone(),
+                totals: schema.equivalent_measure(measure),
+            })
             .collect();
         ColdPlan { footer: self.clone(), fields, measures, request }
     }
@@ -109,7 +131,7 @@ impl ColdPlan {
         }
         let of_field =
             |field: usize| [FieldPart::Texts, FieldPart::Keys].map(|part| Chunk::Field(field as u8, part));
-        let measures = self.measures.iter().map(|&measure| measure as u8);
+        let measures = self.measures.iter().filter_map(|measure| Some(measure.totals? as u8));
         match self.source(slice).filter(|source| self.reads(*source)) {
             None | Some(Source::Missing) => {}
             Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
@@ -163,9 +185,14 @@ impl ColdPlan {
         {
             return None;
         }
+        // Without events, a later measure of the schema is empty, and the others still have their totals.
+        let mut without_totals = self.measures.iter().filter(|measure| measure.totals.is_none());
+        if without_totals.any(|measure| slice.events.is_some() || is_ad_hoc(&measure.definition.name)) {
+            return None;
+        }
         let named = match self.fields.as_slice() {
             [] => return Some(Source::SiteTotals),
-            [only] => only,
+            [only] if only.field != KIND => only,
             _ => return None,
         };
         // The visitors of several keys overlap, and so do those of slices that have a list.
@@ -180,7 +207,9 @@ impl ColdPlan {
             Aggregate::Unique => !numbers_add_up && self.request.purpose != Purpose::Rank,
             Aggregate::Distribution(_) | Aggregate::Active => true,
         };
-        (!self.has(lacks)).then_some(Source::KeyTotals(named.field))
+        let mut with_totals = self.measures.iter().filter(|measure| measure.totals.is_some());
+        (!with_totals.any(|measure| lacks(&measure.definition.aggregate)))
+            .then_some(Source::KeyTotals(named.field))
     }
 
     /// Returns whether this reader adds the rows of a source, and not the reader of another shard.
@@ -221,7 +250,7 @@ impl ColdPlan {
     }
 
     pub(super) fn definitions(&self) -> impl Iterator<Item = &Measure> {
-        self.measures.iter().map(|&measure| &self.footer.schema().measures()[measure])
+        self.measures.iter().map(|measure| &measure.definition)
     }
 
     /// Returns whether some measure has such an aggregate.
@@ -231,6 +260,6 @@ impl ColdPlan {
 
     /// Returns the position of the value that a measure reads.
     pub(super) fn value_of(&self, measure: &Measure) -> Option<usize> {
-        self.footer.schema().values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value())
+        self.footer.schema().value_index(measure.aggregate.value()?)
     }
 }

@@ -52,7 +52,7 @@ pub struct ColdRequest {
     pub filters: Vec<Filter>,
     /// Fields that rows differ in. Sites always have separate rows.
     pub group_by: Vec<Field>,
-    /// Measures, by their whole definition. Those that the table lacks are ignored.
+    /// Measures, by their whole definition. Those whose value the table lacks are ignored.
     pub measures: Vec<Measure>,
     /// Only these pages, ascending; all if not set.
     pub pages: Option<Vec<String>>,
@@ -70,7 +70,7 @@ pub struct ColdRequest {
 
 impl ColdRequest {
     /// Returns the request of a query for all shards. `days` are the days that name the table, ascending.
-    pub fn of_query(query: &Query, schema: &Schema, days: &[DayStart]) -> Self {
+    pub fn of_query(query: &Query, days: &[DayStart]) -> Self {
         let mut spans = Vec::new();
         for days in days.chunk_by(|a, b| a.next() == Some(*b)) {
             let first = BucketStart::containing(days[0].time());
@@ -81,12 +81,7 @@ impl ColdRequest {
             site: query.site.only().map(str::to_owned),
             filters: query.filters.clone(),
             group_by: query.group_by.clone(),
-            measures: query
-                .columns
-                .iter()
-                .filter_map(|column| schema.measure(&column.name))
-                .cloned()
-                .collect(),
+            measures: query.definitions().cloned().collect(),
             pages: None,
             spans,
             shards: None,
@@ -109,6 +104,16 @@ impl ColdRequest {
             value_limit: Some(limit),
             ..Self::of_facts(site, buckets)
         }
+    }
+
+    /// Returns the dimensions of the filters and groups.
+    pub(super) fn dimensions(&self) -> BTreeSet<&str> {
+        self.filters
+            .iter()
+            .map(|filter| &filter.field)
+            .chain(&self.group_by)
+            .filter_map(Field::dimension)
+            .collect()
     }
 
     /// Returns true if a span has this bucket.

@@ -22,7 +22,7 @@ use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::{FrameBuilder, TextList as _};
-use tidemark_model::data::schema::{Aggregate, Schema};
+use tidemark_model::data::schema::{Aggregate, Measure, Schema, is_ad_hoc};
 use tidemark_model::data::sharding::page_hash;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::partial::PartialFacts;
@@ -68,18 +68,36 @@ impl ColdPlan {
             };
             scan.run(&mut builder, &mut rows)?;
         }
+        if !rows.facts.from_tables.is_empty() {
+            self.note_lacking_names(&mut rows.facts);
+        }
         Ok(ColdRows { frames: builder.finish().into_iter().map(Arc::new).collect(), ..rows })
     }
 
     /// Returns the schema of the frames. If it would have no measure, it has the first one of the table, without values.
     fn schema(&self) -> Schema {
         let schema = self.footer.schema();
-        let dimensions = self.fields.iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
-        let dimensions = dimensions.map(|dimension| schema.dimensions()[dimension].clone()).collect();
+        let dimensions = self.fields.iter().filter_map(|named| named.name.dimension()).map(str::to_owned);
         let unread = schema.measures().first().filter(|_| self.measures.is_empty());
-        match Schema::new(dimensions, self.definitions().chain(unread).cloned().collect()) {
-            Ok(schema) => schema,
-            Err(error) => unreachable!("a part of a valid schema is valid: {error}"),
+        // The name of the unread measure may have another meaning in the request.
+        let unread = unread.map(|measure| Measure { name: String::new(), ..measure.clone() });
+        Schema::for_rows(dimensions.collect(), self.definitions().cloned().chain(unread).collect())
+    }
+
+    /// Notes the ad hoc names of the request that the table lacks.
+    fn note_lacking_names(&self, facts: &mut PartialFacts) {
+        let request = &self.request;
+        let mut names = self.footer.schema().names_without_column(request.dimensions(), &request.measures);
+        names.retain(|name| is_ad_hoc(name));
+        if let (Some(first), Some(last), false) =
+            (request.spans.first(), request.spans.last(), names.is_empty())
+        {
+            facts.note_gap(format!(
+                "{} to {} (UTC) has no raw events left for {}: ask for later days; only names of the schema are kept longer",
+                DayStart::of(first.first),
+                DayStart::of(last.last),
+                names.join(" and "),
+            ));
         }
     }
 }
@@ -111,7 +129,7 @@ impl SiteScan<'_> {
                 (Source::KeyTotals(field), Some(place), _) => self.add_key_totals(slice, place, field)?,
                 (Source::Events, _, Some(place)) => self.add_events(slice, place)?,
                 _ => facts.note_gap(format!(
-                    "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only",
+                    "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only, all by their names in the schema",
                     self.site,
                     DayStart::of(slice.head.first).to_string().get(..7).unwrap_or_default(),
                 )),
@@ -205,7 +223,8 @@ impl SiteScan<'_> {
     fn add_site_totals(&mut self, slice: &IndexedSlice, place: &TotalsPlace) -> Result<(), SegmentError> {
         let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
         let row = self.rows.row(span, &[]);
-        for ((column, _), &measure) in self.rows.measures().zip(&self.plan.measures) {
+        for ((column, _), measure) in self.rows.measures().zip(&self.plan.measures) {
+            let Some(measure) = measure.totals else { continue };
             column.merge_rows(&self.section.site_totals(measure, &place.site)?, &[row]);
         }
         Ok(())
@@ -233,7 +252,8 @@ impl SiteScan<'_> {
         };
         let rows: Vec<u32> = keys.iter().map(&mut row_of).collect();
         let seed = hash_text(self.site) ^ u64::from(slice.head.first.as_unix_seconds());
-        for ((column, _), &measure) in self.rows.measures().zip(&self.plan.measures) {
+        for ((column, _), measure) in self.rows.measures().zip(&self.plan.measures) {
+            let Some(measure) = measure.totals else { continue };
             let totals = self.section.key_totals(field, measure, &place.by_key[field])?;
             let totals = rows
                 .iter()

@@ -15,7 +15,7 @@ use parquet::bloom_filter::Sbbf;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::rows::builder::RowFilter;
-use tidemark_model::data::schema::{Aggregate, Measure, Schema};
+use tidemark_model::data::schema::{Aggregate, DimensionSource, Measure, Schema};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
@@ -33,9 +33,9 @@ pub struct Selection {
     pub from: BucketStart,
     /// End of the range, exclusive. If it is before `from`, the selection is empty.
     pub to: BucketStart,
-    /// Dimensions to read. Dimensions that the segment lacks are ignored.
+    /// Dimensions to read. Those that a segment of rows lacks are ignored. A table has all.
     pub dimensions: Vec<String>,
-    /// Measures to read, by their whole definition. Measures that the segment lacks are ignored.
+    /// Measures to read, by their whole definition. Those that a segment of rows lacks are ignored. A table has all.
     pub measures: Vec<Measure>,
     /// Includes the URL of rows. Without it, all rows have the empty URL, and the column is not read.
     pub with_urls: bool,
@@ -111,9 +111,9 @@ pub struct ReadPlan {
 #[derive(Clone, Debug)]
 pub(crate) struct Projection {
     pub(crate) schema: Arc<Schema>,
-    /// Position in the segment's schema of each dimension of the projected schema.
+    /// For rows: the position in the segment's schema of each dimension of the projected schema.
     pub(crate) dimensions: Vec<usize>,
-    /// The same for each measure; `None` if the segment lacks it.
+    /// Position in the segment's schema of each measure; `None` if that lacks it.
     pub(crate) measures: Vec<Option<usize>>,
 }
 
@@ -173,7 +173,7 @@ impl ReadPlan {
             .map(|(at, group)| GroupPlan::of(at, group, &selection))
             .filter(|plan| !plan.is_empty())
             .collect();
-        let projection = Projection::of(&segment.head.schema, &selection);
+        let projection = Projection::new(&segment, &selection);
         let table_facts = segment
             .table()
             .filter(|_| selection.facts)
@@ -182,7 +182,7 @@ impl ReadPlan {
     }
 
     /// Reads the totals of large sites of a table in place of their events. The caller needs neither URLs nor dimensions, and reads frames with `keep`. Changes
-    /// nothing if `keep` divides a flush: totals have no shards.
+    /// nothing if a measure has no totals, or if `keep` divides a flush: totals have no shards.
     #[must_use]
     pub fn with_totals(mut self, keep: Option<RowFilter<'_>>) -> Self {
         let segment = Arc::clone(&self.segment);
@@ -193,7 +193,7 @@ impl ReadPlan {
                 && origin.shards.iter().any(is_kept)
                 && !origin.shards.iter().all(is_kept)
         };
-        if table.origins.iter().any(is_divided) {
+        if table.origins.iter().any(is_divided) || self.projection.measures.contains(&None) {
             return self;
         }
         self.table_totals = table_sites(table, &self.selection);
@@ -381,40 +381,31 @@ fn meets_times(group: &RowGroupInfo, selection: &Selection) -> bool {
 }
 
 impl Projection {
-    fn of(schema: &Arc<Schema>, selection: &Selection) -> Self {
-        let mut dimensions: Vec<usize> = Vec::new();
-        for at in selection.dimensions.iter().filter_map(|name| schema.dimension_index(name)) {
-            if !dimensions.contains(&at) {
-                dimensions.push(at);
+    fn new(segment: &ParsedFooter, selection: &Selection) -> Self {
+        let schema = &segment.head.schema;
+        let has_events = segment.table().is_some();
+        let mut names = Vec::new();
+        let mut dimensions = Vec::new();
+        for name in &selection.dimensions {
+            match schema.dimension_source(name) {
+                _ if names.contains(name) => continue,
+                _ if has_events => {}
+                DimensionSource::Column(at) => dimensions.push(at),
+                DimensionSource::Kind | DimensionSource::More(_) => continue,
+            }
+            names.push(name.clone());
+        }
+        let mut projected = Vec::new();
+        for measure in &selection.measures {
+            if !projected.contains(measure) && (has_events || schema.equivalent_measure(measure).is_some()) {
+                projected.push(measure.clone());
             }
         }
-        let mut measures: Vec<usize> = Vec::new();
-        for measure in &selection.measures {
-            let position = schema.measures().iter().position(|theirs| theirs == measure);
-            measures.extend(position.filter(|at| !measures.contains(at)));
+        // A schema has at least one measure.
+        if projected.is_empty() {
+            projected.push(selection.measures.first().unwrap_or(&schema.measures()[0]).clone());
         }
-        let names: Vec<String> = dimensions.iter().map(|&at| schema.dimensions()[at].clone()).collect();
-        let mut projected: Vec<Measure> = measures.iter().map(|&at| schema.measures()[at].clone()).collect();
-        let mut measures: Vec<Option<usize>> = measures.into_iter().map(Some).collect();
-        if measures.is_empty()
-            && let Some(asked) = selection.measures.first()
-        {
-            projected = vec![asked.clone()];
-            measures = vec![None];
-        }
-        match Schema::new(names.clone(), projected) {
-            Ok(projected) => Self { schema: Arc::new(projected), dimensions, measures },
-            // The selection has no measure, or one with the name of a dimension of this segment.
-            Err(_) => Self::with_first_measure(schema, names, dimensions),
-        }
-    }
-
-    /// Projects the first measure, because a schema must have one. Unlike an invented measure, it is never wrong.
-    fn with_first_measure(schema: &Arc<Schema>, names: Vec<String>, dimensions: Vec<usize>) -> Self {
-        let measures = vec![schema.measures()[0].clone()];
-        match Schema::new(names, measures) {
-            Ok(projected) => Self { schema: Arc::new(projected), dimensions, measures: vec![Some(0)] },
-            Err(_) => unreachable!("a part of a valid schema is valid"),
-        }
+        let measures = projected.iter().map(|measure| schema.equivalent_measure(measure)).collect();
+        Self { schema: Arc::new(Schema::for_rows(names, projected)), dimensions, measures }
     }
 }

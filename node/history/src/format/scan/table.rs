@@ -15,12 +15,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
+use tidemark_model::data::event_table::MoreObject;
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::hot_keys::salted_page;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::MeasuredEvents;
 use tidemark_model::data::rows::builder::TextList as _;
-use tidemark_model::data::schema::Aggregate;
+use tidemark_model::data::schema::{Aggregate, DimensionSource};
 use tidemark_model::data::sharding::{ShardId, page_hash};
 use tidemark_model::data::time::BucketStart;
 
@@ -38,8 +39,21 @@ pub(crate) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<TableC
     if reads_urls(plan) {
         columns.extend([TableColumn::Url, TableColumn::Salt]);
     }
-    columns.extend(plan.projection.dimensions.iter().map(|&at| TableColumn::Dimension(at)));
-    columns.extend(measure_inputs(plan));
+    let stored = &plan.segment.head.schema;
+    let projected = &plan.projection.schema;
+    columns.extend(projected.dimensions().iter().map(|name| match stored.dimension_source(name) {
+        DimensionSource::Column(at) => TableColumn::Dimension(at),
+        DimensionSource::Kind => TableColumn::Kind,
+        DimensionSource::More(_) => TableColumn::More,
+    }));
+    columns.push(TableColumn::Kind);
+    columns.extend(reads_visitors(plan).then_some(TableColumn::Visitor));
+    columns.extend(
+        projected
+            .values()
+            .iter()
+            .map(|name| stored.value_index(name).map_or(TableColumn::More, TableColumn::Value)),
+    );
     columns
 }
 
@@ -47,22 +61,8 @@ fn reads_urls(plan: &ReadPlan) -> bool {
     plan.selection.with_urls || plan.selection.filters_urls()
 }
 
-/// Returns the columns that the measures of a plan are computed from.
-fn measure_inputs(plan: &ReadPlan) -> Vec<TableColumn> {
-    let schema = &plan.segment.head.schema;
-    let mut columns = Vec::new();
-    for measure in plan.projection.measures.iter().flatten().map(|&at| &schema.measures()[at]) {
-        let value = schema.values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value());
-        let visitor = matches!(measure.aggregate, Aggregate::Unique | Aggregate::Active)
-            .then_some(TableColumn::Visitor);
-        for column in [Some(TableColumn::Kind), value.map(TableColumn::Value), visitor].into_iter().flatten()
-        {
-            if !columns.contains(&column) {
-                columns.push(column);
-            }
-        }
-    }
-    columns
+fn reads_visitors(plan: &ReadPlan) -> bool {
+    plan.projection.schema.measures().iter().any(|measure| measure.aggregate == Aggregate::Unique)
 }
 
 /// Reader of the planned parts of a table.
@@ -126,8 +126,14 @@ impl TableReader<'_> {
             }
             urls = if selection.with_urls { pages } else { TextRows::unset(times.len()) };
         }
-        let dimensions =
-            self.columns.plan.projection.dimensions.iter().map(|&at| self.dimension(group, at, &spans));
+        let dimensions = self
+            .columns
+            .plan
+            .projection
+            .schema
+            .dimensions()
+            .iter()
+            .map(|name| self.dimension(group, name, &spans));
         let dimensions = dimensions.collect::<Result<_, _>>()?;
         let measures = self.measures(group, &spans)?;
         Ok(GroupRows { spans, times, urls, dimensions, measures })
@@ -178,8 +184,17 @@ impl TableReader<'_> {
     }
 
     /// Reads a dimension. Values that are too long are not set, as in memory.
-    fn dimension(&self, group: usize, at: usize, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
-        let mut values = self.texts(group, TableColumn::Dimension(at), spans)?;
+    fn dimension(&self, group: usize, name: &str, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {
+        let mut values = match self.columns.plan.segment.head.schema.dimension_source(name) {
+            DimensionSource::Column(at) => self.texts(group, TableColumn::Dimension(at), spans)?,
+            DimensionSource::Kind => self.texts(group, TableColumn::Kind, spans)?,
+            DimensionSource::More(name) => {
+                let mut texts = TextRows::unset(0).texts;
+                let rows =
+                    self.more(group, spans, |more| more.dimension(name).map_or(0, |text| texts.push(text)))?;
+                TextRows { texts, rows }
+            }
+        };
         if values.texts.iter().any(|text| text.len() > MAX_DIMENSION_BYTES) {
             for id in values.rows.iter_mut().filter(|id| values.texts.text(**id).len() > MAX_DIMENSION_BYTES)
             {
@@ -191,13 +206,6 @@ impl TableReader<'_> {
 
     fn measures(&self, group: usize, spans: &[RowSpan]) -> Result<GroupMeasures, SegmentError> {
         let plan = self.columns.plan;
-        let inputs = measure_inputs(plan);
-        if inputs.is_empty() {
-            let measures = plan.projection.schema.measures().iter();
-            return Ok(GroupMeasures::Rows(
-                measures.map(|measure| MeasureColumn::new(&measure.aggregate)).collect(),
-            ));
-        }
         let mut kinds = Dictionary::default();
         let unset = kinds.intern("");
         let ids = read_texts(
@@ -207,15 +215,41 @@ impl TableReader<'_> {
             unset,
         );
         let mut events =
-            MeasuredEvents::new(Arc::clone(&plan.segment.head.schema), kinds, &self.checked(ids, spans)?);
-        for column in inputs {
-            match column {
-                TableColumn::Visitor => events.set_visitors(self.integers(group, column, spans)?),
-                TableColumn::Value(at) => events.set_value(at, self.integers(group, column, spans)?),
-                _ => {}
-            }
+            MeasuredEvents::new(Arc::clone(&plan.projection.schema), kinds, &self.checked(ids, spans)?);
+        if reads_visitors(plan) {
+            events.set_visitors(self.integers(group, TableColumn::Visitor, spans)?);
+        }
+        for (at, name) in plan.projection.schema.values().iter().enumerate() {
+            let plus_one = match plan.segment.head.schema.value_index(name) {
+                Some(stored) => self.integers(group, TableColumn::Value(stored), spans)?,
+                None => self
+                    .more(group, spans, |more| more.value(name).map_or(0, |value| value.saturating_add(1)))?,
+            };
+            events.set_value(at, plus_one);
         }
         Ok(GroupMeasures::Events(Box::new(events)))
+    }
+
+    /// Returns the result of `read` for each row's entry in the column `more`. Each distinct entry is decoded once.
+    fn more<T: Copy>(
+        &self,
+        group: usize,
+        spans: &[RowSpan],
+        mut read: impl FnMut(&MoreObject) -> T,
+    ) -> Result<Vec<T>, SegmentError> {
+        let TextRows { texts, rows } = self.texts(group, TableColumn::More, spans)?;
+        let mut by_text = vec![None; texts.text_count()];
+        let mut results = Vec::with_capacity(rows.len());
+        for id in rows {
+            let result = &mut by_text[id as usize];
+            if result.is_none() {
+                *result = MoreObject::parse(texts.text(id)).as_ref().map(&mut read);
+            }
+            results.push(
+                result.ok_or_else(|| self.columns.unreadable("its column `more` is malformed".into()))?,
+            );
+        }
+        Ok(results)
     }
 
     fn texts(&self, group: usize, column: TableColumn, spans: &[RowSpan]) -> Result<TextRows, SegmentError> {

@@ -1,0 +1,80 @@
+//! Sources of the fields and measures that a query names, in events of any schema.
+//!
+//! Events are the truth: a measure is computed from their kinds and values, whether or not their schema had it. Only totals need the schema.
+
+use super::{Measure, Schema};
+
+/// Name of the kind of events among dimensions. Names in a schema have no dots.
+pub const KIND_FIELD: &str = "event.kind";
+
+/// Beginning of the name of a dimension that the schema lacks. Tables have these in their column `more`.
+pub const MORE_PREFIX: &str = "more.";
+
+/// Place of a dimension in events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DimensionSource<'a> {
+    /// The dimension at this position of their schema.
+    Column(usize),
+    /// Their kind.
+    Kind,
+    /// The dimension of this name among those that their schema lacks. Only raw events have these.
+    More(&'a str),
+}
+
+/// Returns true for the name of a field or measure that needs no schema: the kind, `more.plan`, `count(signup)`.
+///
+/// Data that lacks such a name makes an answer partial. A name of the schema is empty before it was added: otherwise each new default would
+/// make all dashboards partial for two years.
+pub fn is_ad_hoc(name: &str) -> bool {
+    name.contains(['.', '('])
+}
+
+impl Schema {
+    /// Makes the schema of rows that were read for a query. Unlike that of a cluster, it may have [ad hoc](is_ad_hoc) names.
+    pub fn for_rows(dimensions: Vec<String>, measures: Vec<Measure>) -> Self {
+        Self::unchecked(dimensions, measures)
+    }
+
+    /// Returns the place of a query's dimension in events with this schema.
+    pub fn dimension_source<'a>(&self, name: &'a str) -> DimensionSource<'a> {
+        let sent_as = name.strip_prefix(MORE_PREFIX).unwrap_or(name);
+        // `more.event.kind` is not the kind, and `more.more.plan` is not `more.plan`.
+        let as_sent = if is_ad_hoc(sent_as) { None } else { self.dimension_index(sent_as) };
+        match self.dimension_index(name).or(as_sent) {
+            Some(at) => DimensionSource::Column(at),
+            None if name == KIND_FIELD => DimensionSource::Kind,
+            None => DimensionSource::More(sent_as),
+        }
+    }
+
+    /// Returns the position of a value among [`values`](Self::values).
+    pub fn value_index(&self, name: &str) -> Option<usize> {
+        self.values.iter().position(|value| value == name)
+    }
+
+    /// Returns the position of a measure with the same definition. The one with the same name has precedence.
+    pub fn equivalent_measure(&self, measure: &Measure) -> Option<usize> {
+        self.measures.iter().position(|own| own == measure).or_else(|| {
+            let definition = (&measure.aggregate, &measure.event_kind);
+            self.measures.iter().position(|own| (&own.aggregate, &own.event_kind) == definition)
+        })
+    }
+
+    /// Returns true if the columns of events with this schema suffice for a measure.
+    pub fn has_input(&self, measure: &Measure) -> bool {
+        measure.aggregate.value().is_none_or(|value| self.reads_value(value))
+    }
+
+    /// Returns the names of those dimensions and measures that need raw events, because this schema has no column for them.
+    pub fn names_without_column<'a>(
+        &self,
+        dimensions: impl IntoIterator<Item = &'a str>,
+        measures: impl IntoIterator<Item = &'a Measure>,
+    ) -> Vec<&'a str> {
+        let dimensions = dimensions
+            .into_iter()
+            .filter(|name| matches!(self.dimension_source(name), DimensionSource::More(_)));
+        let measures = measures.into_iter().filter(|measure| !self.has_input(measure));
+        dimensions.chain(measures.map(|measure| measure.name.as_str())).collect()
+    }
+}
