@@ -18,7 +18,7 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::answer::answer;
-use tidemark_model::query::scan::{ScanContext, ScanResult, scan_without_active};
+use tidemark_model::query::scan::{ScanContext, ScanResult, scan_changes, scan_without_active};
 use tidemark_proto::v1;
 
 fn shard() -> Shard {
@@ -59,7 +59,12 @@ fn query(site: Option<&str>) -> v1::Query {
 
 fn scanned(buckets: &[Arc<Frame>], site: Option<&str>) -> ScanResult {
     let refs: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
-    scan_without_active(&refs, &parse(&query(site)), &ScanContext { share: 1_000, ..ScanContext::default() })
+    scan_without_active(&refs, &parse(&query(site)), &context())
+}
+
+/// Most sites pass this share while they are read.
+fn context() -> ScanContext {
+    ScanContext { share: 1, ..ScanContext::default() }
 }
 
 /// Rows and facts of an answer, without the number of frames.
@@ -86,12 +91,12 @@ fn positions(shard: &Shard, site: Option<&str>) -> BTreeMap<BucketStart, FramePo
 
 /// Adds the events after the reader's positions.
 fn go_on(reader: &mut Reader, shard: &Shard, site: Option<&str>) {
-    let since = shard.buckets().map(|bucket| match reader.1.get(&bucket.start()) {
-        Some(position) => Arc::new(bucket.changes_since(position, site).unwrap()),
-        None => Arc::clone(bucket),
-    });
-    let since: Vec<Arc<Frame>> = since.collect();
-    reader.0.merge(&scanned(&since, site));
+    for bucket in shard.buckets() {
+        reader.0.merge_all(&match reader.1.get(&bucket.start()) {
+            Some(position) => scan_changes(bucket, position, &parse(&query(site)), &context()).unwrap(),
+            None => vec![scanned(std::slice::from_ref(bucket), site)],
+        });
+    }
     reader.1 = positions(shard, site);
 }
 
@@ -113,6 +118,7 @@ proptest! {
             if *reads {
                 go_on(&mut reader, &shard, site);
                 prop_assert_eq!(visible(reader.0.clone(), site), visible(all(&shard, site), site));
+                prop_assert_eq!(&reader.0.distinct, &all(&shard, site).distinct);
             }
         }
     }
@@ -131,6 +137,29 @@ fn a_position_does_not_fit_a_bucket_that_was_rebuilt() {
     let bucket = shard.bucket(start).unwrap();
     assert!(bucket.changes_since(&position, None).is_none());
     assert!(bucket.changes_since(&bucket.position(None), None).is_some());
+}
+
+#[test]
+fn the_first_value_past_the_limit_needs_a_scan_of_everything() {
+    let event = |country: u32| TestEvent {
+        site: "site0.com".to_owned(),
+        url: "/".to_owned(),
+        time_ms: now().as_unix_ms() - 1,
+        kind: "view".to_owned(),
+        visitor: None,
+        dimensions: [("country".into(), country.to_string())].into(),
+        values: BTreeMap::new(),
+    };
+    let blocks = blocks(&(0..=1_000).map(event).collect::<Vec<_>>());
+    let mut shard = shard();
+    shard.apply(&blocks[0]).unwrap();
+    for block in &blocks[1..] {
+        let position = shard.buckets().next().unwrap().position(None);
+        shard.apply(block).unwrap();
+        let bucket = shard.buckets().next().unwrap();
+        let changes = scan_changes(bucket, &position, &parse(&query(None)), &context());
+        assert_eq!(changes.is_some(), bucket.row_count() <= 1_000);
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@
 //! rows with the measure that orders them: [`UrlSums`] for pages, [`scan_order_untruncated`] and [`winners`] for all others.
 //! [`scan_winners`] reads the other measures.
 
+mod changes;
 mod groups;
 mod part;
 mod result;
@@ -29,8 +30,11 @@ use crate::query::partial::{Partial, PartialFacts};
 use crate::query::{Field, Query, QueryColumn};
 #[allow(deprecated, reason = "its released path")]
 pub use crate::released::scan_order;
+#[allow(deprecated, reason = "its released path")]
+pub use changes::is_near_limit;
+pub use changes::scan_changes;
 pub use groups::Groups;
-use part::{Part, Period, SelectedRows, note_facts, parts_of, selected_sites};
+use part::{Part, Period, SelectedRows, note_facts, parts_of};
 pub use result::{ScanContext, ScanResult};
 use rows::SiteScan;
 use std::sync::Arc;
@@ -100,19 +104,6 @@ fn scan_parts(
     }
     finish(&mut scanned.partial, waiting);
     scanned
-}
-
-/// Returns `true` if a dimension of the query may exceed the limit of values per bucket.
-pub fn is_near_limit(frames: &[&Frame], query: &Query, context: &ScanContext) -> bool {
-    let is_near = |site: &SiteRows<'_>, name: &str| {
-        let values = site.frame.schema.dimension_index(name).map(|dimension| site.value_set(dimension));
-        values.is_some_and(|values| values.len() > u64::from(context.share) || values.has_other())
-    };
-    let dimensions = query.dimensions();
-    frames.iter().any(|frame| {
-        let sites = selected_sites(frame, query);
-        sites.iter().any(|site| dimensions.iter().any(|name| is_near(site, name)))
-    })
 }
 
 /// Reads all rows from some frames, with the measure that orders them. No row is dropped, because rows that are small here may be among the first in all

@@ -16,7 +16,7 @@ use tidemark_model::data::event::{GRACE, MAX_AHEAD};
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{
-    ScanResult, is_near_limit, needs_bucket, ranges_of, scan_active, scan_without_active,
+    ScanResult, needs_bucket, ranges_of, scan_active, scan_changes, scan_without_active,
 };
 
 /// Buckets that the window of `active`, with events slightly ahead of the clock, can touch.
@@ -132,19 +132,7 @@ impl ShardState {
         let QueryContext { query, scan_context, .. } = ctx;
         let open = add_closed(&mut view, buckets, ctx.now);
         let site = query.site.only();
-        let changes = |positions: &OpenPositions| -> Option<Vec<Frame>> {
-            let is_same = positions.len() == open.len();
-            let since = open.iter().map(|bucket| bucket.changes_since(positions.get(&bucket.start())?, site));
-            since.collect::<Option<_>>().filter(|_| is_same)
-        };
-        // A value beyond the limit changes the names of earlier events.
-        let previous = previous.filter(|_| !is_near_limit(&open, query, scan_context));
-        let since = previous.and_then(changes).map(|mut changes| {
-            changes.retain(|bucket| !bucket.is_empty());
-            let changes: Vec<&Frame> = changes.iter().collect();
-            let scan = (!changes.is_empty()).then(|| scan_without_active(&changes, query, scan_context));
-            scan.into_iter().collect::<Vec<ScanResult>>()
-        });
+        let since = previous.and_then(|positions| scan_since(&open, positions, ctx));
         view.open =
             (since.is_none() && !open.is_empty()).then(|| scan_without_active(&open, query, scan_context));
         let positions = open.iter().map(|bucket| (bucket.start(), bucket.position(site)));
@@ -181,6 +169,15 @@ impl ShardState {
             "active: some visitors of the last five minutes are only in history; complete again in {minutes}m"
         ))
     }
+}
+
+/// Scans the events after the positions; `None` if everything must be read again.
+fn scan_since(open: &[&Frame], positions: &OpenPositions, ctx: &QueryContext) -> Option<Vec<ScanResult>> {
+    let mut scans = Vec::new();
+    for bucket in open {
+        scans.extend(scan_changes(bucket, positions.get(&bucket.start())?, &ctx.query, &ctx.scan_context)?);
+    }
+    (positions.len() == open.len()).then_some(scans)
 }
 
 /// Adds the closed ones of these buckets to the view. Returns the open ones: buckets that have not ended, or still wait for stragglers.
