@@ -7,8 +7,9 @@ use crate::shard::{AckCollector, IncomingBlock, ShardHandle, WriteTargets};
 use futures::future::join_all;
 use prost::Message as _;
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::DecodedBlock;
+use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_proto::v1;
+use tidemark_proto::v1::cluster_client::ClusterClient;
 
 /// Returns a node, and the shard of the test's blocks with an open backlog.
 async fn idle_shard() -> (TestCluster, ShardHandle) {
@@ -89,6 +90,29 @@ async fn waiting_blocks_survive_a_failure_of_their_shard() {
     shard.panic();
     cluster.views_become(1).await;
     assert_eq!(cluster.metric("tidemark_shard_restarts_total"), Some(1));
+}
+
+#[tokio::test]
+async fn an_acknowledged_block_in_quarantine_makes_answers_partial() {
+    let (cluster, shard) = idle_shard().await;
+    assert!(cluster.blocks(0, vec![block(1), block(2)]).await.iter().all(|ack| ack.accepted == 1));
+    assert_eq!(cluster.views().await, 2);
+    let resources = &cluster.nodes[0].context.resources;
+    let id = BlockId::of(&block(2), resources.rules.shards).unwrap();
+    assert!(resources.quarantine(id.shard).begin(id));
+    shard.panic();
+    cluster.views_become(1).await;
+
+    let query = v1::Query { site: "example.com".into(), from: "-2h".into(), ..Default::default() };
+    let request = v1::PartialRequest {
+        query: Some(query),
+        shards: (0..8).collect(),
+        shard_count: 8,
+        ..Default::default()
+    };
+    let mut client = ClusterClient::connect(cluster.url(0)).await.unwrap();
+    let facts = client.query_partial(request).await.unwrap().into_inner().partial.unwrap().facts.unwrap();
+    assert!(facts.ask_another_owner && facts.gaps[0].starts_with("1 blocks"), "{facts:?}");
 }
 
 #[tokio::test]
