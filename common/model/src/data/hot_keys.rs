@@ -58,6 +58,7 @@ pub fn pages_of(url: &str) -> impl Iterator<Item = String> + '_ {
 }
 
 /// Returns the URL of a salted page; `None` if the page has no salt.
+#[inline]
 pub fn unsalted_url(page: &str) -> Option<&str> {
     match page.as_bytes() {
         [url @ .., b'#', b'0'..=b'9'] | [url @ .., b'#', b'1', b'0'..=b'5'] => Some(&page[..url.len()]),
@@ -66,6 +67,7 @@ pub fn unsalted_url(page: &str) -> Option<&str> {
 }
 
 /// Returns the URL of a page, salted or not.
+#[inline]
 pub fn url_of(page: &str) -> &str {
     unsalted_url(page).unwrap_or(page)
 }

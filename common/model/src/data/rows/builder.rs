@@ -17,6 +17,7 @@ use crate::data::time::BucketStart;
 pub use crate::released::RollupBuilder;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -49,6 +50,29 @@ pub struct PackedTexts {
 }
 
 impl PackedTexts {
+    /// Divides a string at these positions; `None` unless they ascend, and each is between two characters.
+    pub fn from_ends(mut text: String, ends: Vec<usize>) -> Option<Self> {
+        if !ends.is_sorted() || !ends.iter().all(|&end| text.is_char_boundary(end)) {
+            return None;
+        }
+        text.truncate(ends.last().copied().unwrap_or(0));
+        Some(Self { text, ends })
+    }
+
+    /// Returns the position of a text. All texts must ascend.
+    pub fn binary_search(&self, text: &str) -> Option<u32> {
+        let mut candidates = 0..self.ends.len() as u32;
+        while !candidates.is_empty() {
+            let middle = candidates.start.midpoint(candidates.end);
+            match self.text(middle).cmp(text) {
+                Ordering::Less => candidates.start = middle + 1,
+                Ordering::Greater => candidates.end = middle,
+                Ordering::Equal => return Some(middle),
+            }
+        }
+        None
+    }
+
     /// Appends a text, and returns its position.
     pub fn push(&mut self, text: &str) -> u32 {
         self.text.push_str(text);
@@ -63,6 +87,7 @@ impl PackedTexts {
 }
 
 impl TextList for PackedTexts {
+    #[inline]
     fn text(&self, at: u32) -> &str {
         let at = at as usize;
         let start = if at == 0 { 0 } else { self.ends[at - 1] };

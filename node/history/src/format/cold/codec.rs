@@ -6,6 +6,7 @@
 //! Numbers are stored by byte: first the lowest byte of all of them, then the next one, as far as the largest number needs. Zstandard then finds
 //! the runs and the frequent values of each byte.
 
+use super::numbers::Numbers;
 use crate::format::FormatError;
 use prost::encoding::{decode_varint, encode_varint};
 use std::io;
@@ -68,36 +69,28 @@ impl Decoder {
         Ok(Self(zstd::bulk::Decompressor::new().map_err(|error| error.to_string())?))
     }
 
-    pub(super) fn numbers(&mut self, chunk: &[u8], len: usize) -> Result<Vec<u64>, FormatError> {
-        let planes = self.at_most(chunk, 8 * len as u64)?;
-        if planes.is_empty() {
-            return Ok(vec![0; len]);
-        }
-        if !planes.len().is_multiple_of(len) {
-            return Err(MALFORMED.into());
-        }
-        let mut numbers: Vec<u64> = planes[..len].iter().map(|&byte| u64::from(byte)).collect();
-        for (byte, plane) in planes.chunks(len).enumerate().skip(1) {
-            for (number, &bits) in numbers.iter_mut().zip(plane) {
-                *number |= u64::from(bits) << (8 * byte);
-            }
-        }
-        Ok(numbers)
+    pub(super) fn numbers(&mut self, chunk: &[u8], len: usize) -> Result<Numbers, FormatError> {
+        Ok(Numbers::from_planes(self.at_most(chunk, 8 * len as u64)?, len).ok_or(MALFORMED)?)
     }
 
     pub(super) fn texts(&mut self, chunk: &[u8]) -> Result<PackedTexts, FormatError> {
-        let bytes = self.bytes(chunk)?;
+        let mut bytes = self.bytes(chunk)?;
         let mut rest = bytes.as_slice();
-        let mut number = || decode_varint(&mut rest).map_err(|_| MALFORMED);
-        let lengths: Vec<u64> = (0..number()?).map(|_| number()).collect::<Result<_, _>>()?;
-        let mut rest = std::str::from_utf8(rest).map_err(|_| MALFORMED)?;
-        let mut texts = PackedTexts::default();
-        for length in lengths {
-            let (text, others) = rest.split_at_checked(length as usize).ok_or(MALFORMED)?;
-            texts.push(text);
-            rest = others;
+        let count =
+            decode_varint(&mut rest).ok().filter(|&count| count <= rest.len() as u64).ok_or(MALFORMED)?;
+        let mut ends = Vec::with_capacity(count as usize);
+        let mut end = 0_usize;
+        for _ in 0..count {
+            end = end.saturating_add(decode_varint(&mut rest).map_err(|_| MALFORMED)? as usize);
+            ends.push(end);
         }
-        Ok(texts)
+        // The texts stay in their buffer: new pages would cost as much as decompression.
+        let lengths = bytes.len() - rest.len();
+        bytes.drain(..lengths);
+        Ok(String::from_utf8(bytes)
+            .ok()
+            .and_then(|text| PackedTexts::from_ends(text, ends))
+            .ok_or(MALFORMED)?)
     }
 
     pub(super) fn bytes(&mut self, chunk: &[u8]) -> Result<Vec<u8>, FormatError> {
@@ -132,7 +125,7 @@ mod tests {
             let mut encoder = Encoder::new().unwrap();
             let mut decoder = Decoder::new().unwrap();
             let numbers: Vec<u64> = numbers.iter().map(|number| number >> shift).collect();
-            prop_assert_eq!(&decoder.numbers(&encoder.numbers(&numbers).unwrap(), numbers.len()).unwrap(), &numbers);
+            prop_assert_eq!(&decoder.numbers(&encoder.numbers(&numbers).unwrap(), numbers.len()).unwrap().map(|number| number), &numbers);
             let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
             let decoded = decoder.texts(&encoder.texts(&texts).unwrap()).unwrap();
             prop_assert_eq!(decoded.iter().collect::<Vec<_>>(), texts);
@@ -141,7 +134,7 @@ mod tests {
         #[test]
         fn any_bytes_give_the_declared_number_of_values_or_an_error(bytes: Vec<u8>, len in 0..50_usize) {
             let mut decoder = Decoder::new().unwrap();
-            prop_assert!(decoder.numbers(&bytes, len).ok().is_none_or(|numbers| numbers.len() == len));
+            prop_assert!(decoder.numbers(&bytes, len).ok().is_none_or(|numbers| numbers.to_wide().len() == len));
             prop_assert!(decoder.texts(&bytes).ok().is_none_or(|texts| texts.iter().count() <= bytes.len()));
         }
     }

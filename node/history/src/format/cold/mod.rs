@@ -20,6 +20,7 @@ mod codec;
 mod footer;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod numbers;
 mod plan;
 mod request;
 mod scan;

@@ -19,13 +19,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::frame::{Frame, SiteFacts};
-use tidemark_model::data::hot_keys::{unsalted_url, url_of};
-use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
-use tidemark_model::data::rows::builder::{FrameBuilder, TextList as _};
+use tidemark_model::data::hot_keys::{pages_of, unsalted_url, url_of};
+use tidemark_model::data::measure::MeasureColumn;
+use tidemark_model::data::rows::builder::{FrameBuilder, PackedTexts, TextList as _};
 use tidemark_model::data::schema::{Aggregate, Measure, Schema, is_ad_hoc};
 use tidemark_model::data::sharding::page_hash;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::query::Predicate;
 use tidemark_model::query::partial::PartialFacts;
+
+/// Number of texts that can be tested while all salted pages of one URL are looked up.
+const TEXTS_PER_LOOKUP: usize = 32;
 
 /// Rows of a cold table.
 #[derive(Debug, Default)]
@@ -65,6 +69,7 @@ impl ColdPlan {
                 section: SectionReader::open(&self.footer, position, parts.clone())?,
                 rows: SiteRows::new(self),
                 passes: HashMap::new(),
+                salted_pages: None,
             };
             scan.run(&mut builder, &mut rows)?;
         }
@@ -109,6 +114,8 @@ struct SiteScan<'a> {
     rows: SiteRows<'a>,
     /// By field and text: true if the request includes it.
     passes: HashMap<usize, Arc<Vec<bool>>>,
+    /// Positions among the texts of URLs, once they are needed.
+    salted_pages: Option<Vec<u32>>,
 }
 
 impl SiteScan<'_> {
@@ -216,8 +223,19 @@ impl SiteScan<'_> {
 
     /// Returns true if a URL of the slice has pages in several shards. The row of any other URL comes from one node.
     fn has_hot_url(&mut self, slice: &IndexedSlice) -> Result<bool, SegmentError> {
-        let pages = self.section.texts(URL)?;
-        Ok(self.section.keys(slice, URL)?.iter().any(|&page| unsalted_url(pages.text(page)).is_some()))
+        let salted = match &self.salted_pages {
+            Some(salted) => salted,
+            None => {
+                let pages = self.section.texts(URL)?;
+                let salted = (0..).zip(pages.iter()).filter_map(|(at, page)| unsalted_url(page).map(|_| at));
+                self.salted_pages.insert(salted.collect())
+            }
+        };
+        if salted.is_empty() {
+            return Ok(false);
+        }
+        let keys = self.section.keys(slice, URL)?;
+        Ok(salted.iter().any(|page| keys.binary_search(page).is_ok()))
     }
 
     fn add_site_totals(&mut self, slice: &IndexedSlice, place: &TotalsPlace) -> Result<(), SegmentError> {
@@ -237,29 +255,21 @@ impl SiteScan<'_> {
         field: usize,
     ) -> Result<(), SegmentError> {
         let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
-        let keys = self.section.keys(slice, field)?;
-        let passes = self.passes(field)?;
-        // The field is the first one of the request. Only an export groups by further ones, which are not set.
-        let mut key = vec![0; self.plan.fields.iter().filter(|named| named.is_grouped).count()];
-        let mut row_of = |&text: &u32| {
-            if passes.as_ref().is_some_and(|passes| !passes[text as usize]) {
-                return NO_ROW;
-            }
-            if let Some(first) = key.first_mut() {
-                *first = text;
-            }
-            self.rows.row(span, &key)
-        };
-        let rows: Vec<u32> = keys.iter().map(&mut row_of).collect();
+        let mut keys = self.section.keys(slice, field)?;
+        let mut positions: Vec<u32> = (0..keys.len() as u32).collect();
+        if let Some(passes) = self.passes(field)? {
+            positions.retain(|&at| passes[keys[at as usize] as usize]);
+            keys = positions.iter().map(|&at| keys[at as usize]).collect();
+        }
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let rows = self.rows.rows_by_first_field(span, &keys);
         let seed = hash_text(self.site) ^ u64::from(slice.head.first.as_unix_seconds());
         for ((column, _), measure) in self.rows.measures().zip(&self.plan.measures) {
             let Some(measure) = measure.totals else { continue };
             let totals = self.section.key_totals(field, measure, &place.by_key[field])?;
-            let totals = rows
-                .iter()
-                .zip(totals.iter())
-                .filter(|(row, _)| **row != NO_ROW)
-                .map(|(&row, &total)| (row as usize, total));
+            let totals = rows.iter().map(|&row| row as usize).zip(totals.gather(&positions, |total| total));
             match column {
                 MeasureColumn::Integers(sums) => {
                     for (row, total) in totals {
@@ -302,15 +312,17 @@ impl SiteScan<'_> {
                     && shards.is_none_or(|shards| shards.contains(count.shard_of(page_hash(self.site, text))))
             };
             let texts = self.section.texts(field)?;
-            // Pages and texts both ascend.
-            let mut pages = pages.map(|pages| pages.iter().peekable());
-            let mut is_requested = |text: &str| {
-                let Some(pages) = &mut pages else { return true };
-                while pages.next_if(|page| page.as_str() < text).is_some() {}
-                pages.peek().is_some_and(|page| page.as_str() == text)
+            let by_text = match find_listed(&texts, field, pages.map(Vec::as_slice), predicates) {
+                None => texts.iter().map(passes).collect(),
+                Some(listed) => {
+                    let mut by_text = vec![false; texts.text_count()];
+                    for at in listed {
+                        by_text[at as usize] = passes(texts.text(at));
+                    }
+                    by_text
+                }
             };
-            let passes = texts.iter().map(|text| is_requested(text) && passes(text)).collect();
-            self.passes.insert(field, Arc::new(passes));
+            self.passes.insert(field, Arc::new(by_text));
         }
         Ok(self.passes.get(&field).cloned())
     }
@@ -330,4 +342,22 @@ impl SiteScan<'_> {
         self.rows.finish(self.site, &texts, builder);
         Ok(())
     }
+}
+
+/// Returns the positions of the only texts that can pass, if the request lists them.
+fn find_listed(
+    texts: &PackedTexts,
+    field: usize,
+    pages: Option<&[String]>,
+    predicates: &[Predicate],
+) -> Option<Vec<u32>> {
+    if let Some(pages) = pages {
+        return Some(pages.iter().filter_map(|page| texts.binary_search(page)).collect());
+    }
+    predicates.iter().find_map(|predicate| match predicate {
+        Predicate::In(urls) if field == URL && urls.len() * TEXTS_PER_LOOKUP <= texts.text_count() => Some(
+            urls.iter().flat_map(|url| pages_of(url)).filter_map(|page| texts.binary_search(&page)).collect(),
+        ),
+        _ => None,
+    })
 }

@@ -7,13 +7,13 @@ use super::codec::Decoder;
 use super::footer::{
     Chunk, ColdFooter, Entries, EventColumn, EventsPlace, FieldPart, IndexedSlice, SectionIndex,
 };
+use super::numbers::Numbers;
 use super::slice::{Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
 use super::totals::{MeasureTotals, Totals};
 use crate::format::{FetchedRanges, FormatError, SegmentError};
 use bytes::Bytes;
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
-use std::ops::{Deref, Range};
 use std::sync::Arc;
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::measure::MeasureColumn;
@@ -30,17 +30,6 @@ pub(super) const NEWEST: u64 = 3;
 /// Plus the number of the reason.
 pub(super) const REJECTED: u64 = 4;
 
-/// Numbers of one slice in a decoded chunk.
-pub(super) struct Numbers(Arc<Vec<u64>>, Range<usize>);
-
-impl Deref for Numbers {
-    type Target = [u64];
-
-    fn deref(&self) -> &[u64] {
-        &self.0[self.1.clone()]
-    }
-}
-
 /// Reader of a site's section. It keeps the last block of each column, so slices are best read in order.
 pub(crate) struct SectionReader {
     footer: ColdFooter,
@@ -50,7 +39,7 @@ pub(crate) struct SectionReader {
     texts: HashMap<usize, Arc<PackedTexts>>,
     site_totals: HashMap<usize, MeasureColumn>,
     /// By chunk with the block 0: the chunk that was decoded last.
-    numbers: HashMap<Chunk, (Chunk, Arc<Vec<u64>>)>,
+    numbers: HashMap<Chunk, (Chunk, Numbers)>,
 }
 
 impl SectionReader {
@@ -128,6 +117,7 @@ impl SectionReader {
             *last = bucket.max(*last);
         }
         let list = self.list(place)?;
+        let list = list.to_wide();
         let visits = list.iter().zip(&offsets[1..]);
         Ok(visits
             .map(|(&hash, &(first, last))| (hash, slice.head.bucket_at(first), slice.head.bucket_at(last)))
@@ -139,22 +129,22 @@ impl SectionReader {
         let mut keys = Vec::new();
         for field in 0..field_count(&schema) {
             let has_choice = slice.keys[field].range.len() > 1;
-            keys.push(if has_choice { self.event_keys(slice, place, field)? } else { Vec::new() });
+            keys.push(match field {
+                _ if !has_choice => Vec::new(),
+                URL => self.event_urls(place)?,
+                _ => self.event_keys(slice, place, field)?.map(|key| key as u32),
+            });
         }
         let mut values = Vec::new();
         for value in 0..schema.values().len() {
             let numbers = self.values(place, value)?;
-            values.push(if numbers.iter().any(|&number| number != 0) {
-                numbers.to_vec()
-            } else {
-                Vec::new()
-            });
+            values.push(if numbers.max() > 0 { numbers.to_wide().into_owned() } else { Vec::new() });
         }
         Ok(Events {
             keys,
             bucket: self.buckets(slice, place)?,
             visitor: self.visitors(slice, place)?,
-            list: self.list(place)?.to_vec(),
+            list: self.list(place)?.to_wide().into_owned(),
             values,
         })
     }
@@ -165,7 +155,7 @@ impl SectionReader {
         for measure in 0..self.footer.schema().measures().len() {
             let mut by_key = Vec::new();
             for (field, entries) in place.by_key.iter().enumerate() {
-                by_key.push(self.key_totals(field, measure, entries)?.to_vec());
+                by_key.push(self.key_totals(field, measure, entries)?.to_wide().into_owned());
             }
             totals.push(MeasureTotals { site: self.site_totals(measure, &place.site)?, by_key });
         }
@@ -193,15 +183,9 @@ impl SectionReader {
     /// Returns the positions of a slice's keys among the texts.
     pub(super) fn keys(&mut self, slice: &IndexedSlice, field: usize) -> Result<Vec<u32>, SegmentError> {
         let distances = self.numbers(Chunk::Field(field as u8, FieldPart::Keys), &slice.keys[field])?;
-        let mut position = 0_u64;
-        let next = |distance: &u64| {
-            position = position.saturating_add(*distance);
-            position as u32
-        };
-        let keys = distances.iter().map(next).collect();
-        if position >= self.texts(field)?.text_count() as u64 {
+        let Some(keys) = running_sums(&distances, self.texts(field)?.text_count() as u64 - 1) else {
             return Err(self.invalid("a key has no text"));
-        }
+        };
         Ok(keys)
     }
 
@@ -214,7 +198,9 @@ impl SectionReader {
         let offsets = self.numbers(Chunk::Facts(0), &slice.facts)?;
         let kinds = self.numbers(Chunk::Facts(1), &slice.facts)?;
         let numbers = self.numbers(Chunk::Facts(2), &slice.facts)?;
-        for ((&offset, &kind), &number) in offsets.iter().zip(kinds.iter()).zip(numbers.iter()) {
+        for ((&offset, &kind), &number) in
+            offsets.to_wide().iter().zip(&*kinds.to_wide()).zip(&*numbers.to_wide())
+        {
             // The limit on numbers keeps their sums from overflowing.
             if offset >= u64::from(slice.head.bucket_count()) || number > u64::from(u32::MAX) << 4 {
                 return Err(self.invalid("a fact is out of range"));
@@ -270,35 +256,44 @@ impl SectionReader {
         self.numbers(Chunk::Field(field as u8, FieldPart::Totals(measure as u8)), keys)
     }
 
-    /// Returns the number of events of each URL of a slice.
-    pub(super) fn runs(&mut self, place: &EventsPlace) -> Result<Numbers, SegmentError> {
+    /// Returns the end of the events of each URL of a slice.
+    pub(super) fn url_ends(&mut self, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
         let runs = self.numbers(Chunk::Events(EventColumn::Key(URL as u8), place.block), &place.urls)?;
-        if runs.iter().fold(0_u64, |sum, &run| sum.saturating_add(run)) != place.events.range.len() as u64 {
-            return Err(self.invalid("its URLs have other events than it has"));
-        }
-        Ok(runs)
+        let events = place.events.range.len() as u32;
+        let ends =
+            running_sums(&runs, events.into()).filter(|ends| ends.last().copied().unwrap_or(0) == events);
+        ends.ok_or_else(|| self.invalid("its URLs have other events than it has"))
     }
 
-    /// Returns the position of each event's key.
+    /// Returns the position of each event's URL among the keys.
+    pub(super) fn event_urls(&mut self, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
+        // Most URLs have a few events. A loop for each would end unpredictably, so their ends are marked and added up.
+        let mut keys = vec![0; place.events.range.len() + 1];
+        for end in self.url_ends(place)? {
+            keys[end as usize] += 1;
+        }
+        keys.pop();
+        let mut ended = 0;
+        for key in &mut keys {
+            ended += *key;
+            *key = ended;
+        }
+        Ok(keys)
+    }
+
+    /// Returns the position of each event's key, for any field but the URL.
     pub(super) fn event_keys(
         &mut self,
         slice: &IndexedSlice,
         place: &EventsPlace,
         field: usize,
-    ) -> Result<Vec<u32>, SegmentError> {
-        if field < KIND {
-            let mut keys = Vec::with_capacity(slice.head.events);
-            for (key, &run) in (0..).zip(self.runs(place)?.iter()) {
-                keys.resize(keys.len() + run as usize, key);
-            }
-            return Ok(keys);
-        }
+    ) -> Result<Numbers, SegmentError> {
+        debug_assert!(field >= KIND);
         let keys = self.numbers(Chunk::Events(EventColumn::Key(field as u8), place.block), &place.events)?;
-        let count = slice.keys[field].range.len() as u64;
-        if keys.iter().fold(false, |is_beyond, &key| is_beyond | (key >= count)) {
+        if keys.max() >= slice.keys[field].range.len() as u64 {
             return Err(self.invalid("an event has no key"));
         }
-        Ok(keys.iter().map(|&key| key as u32).collect())
+        Ok(keys)
     }
 
     /// Returns the position of each event's bucket.
@@ -309,16 +304,16 @@ impl SectionReader {
     ) -> Result<Vec<u32>, SegmentError> {
         let distances = self.numbers(Chunk::Events(EventColumn::Bucket, place.block), &place.events)?;
         let count = u64::from(slice.head.bucket_count());
-        if distances.iter().any(|&distance| distance >= count) {
+        if distances.max() >= count {
             return Err(self.invalid("an event has no bucket"));
         }
         let mut offset = 0;
-        let next = |distance: &u64| {
+        let next = move |distance: u64| {
             offset += distance;
             offset -= if offset >= count { count } else { 0 };
             offset as u32
         };
-        Ok(distances.iter().map(next).collect())
+        Ok(distances.map(next))
     }
 
     /// Returns the number of each event's visitor, or 0.
@@ -330,13 +325,13 @@ impl SectionReader {
         let codes = self.numbers(Chunk::Events(EventColumn::Visitor, place.block), &place.events)?;
         let mut highest = 0_u64;
         let mut is_valid = true;
-        let number = |&code: &u64| {
+        let number = |code: u64| {
             highest += u64::from(code == 1);
             let distance = code.saturating_sub(2);
             is_valid &= code == 0 || distance < highest;
             if code == 0 { 0 } else { highest.wrapping_sub(distance) as u32 }
         };
-        let numbers = codes.iter().map(number).collect();
+        let numbers = codes.map(number);
         let visitors = slice.head.visitors;
         if !is_valid || !matches!(visitors, Visitors::Numbers(_)) && highest != visitors.listed() as u64 {
             return Err(self.invalid("the numbers of its visitors are malformed"));
@@ -359,12 +354,10 @@ impl SectionReader {
         if self.numbers.get(&slot).is_none_or(|(decoded, _)| *decoded != chunk) {
             let bytes = self.bytes(chunk)?;
             let numbers = self.decoder.numbers(&bytes, self.index.lengths[entries.list]);
-            self.numbers.insert(
-                slot,
-                (chunk, Arc::new(numbers.map_err(|error| error.unreadable(self.footer.path()))?)),
-            );
+            self.numbers
+                .insert(slot, (chunk, numbers.map_err(|error| error.unreadable(self.footer.path()))?));
         }
-        Ok(Numbers(Arc::clone(&self.numbers[&slot].1), entries.range.clone()))
+        Ok(self.numbers[&slot].1.part(entries.range.clone()))
     }
 
     fn bytes(&self, chunk: Chunk) -> Result<Bytes, SegmentError> {
@@ -378,4 +371,14 @@ impl SectionReader {
     fn invalid(&self, what: &'static str) -> SegmentError {
         FormatError::from(what).unreadable(self.footer.path())
     }
+}
+
+/// Returns the sum up to each number; `None` if all together exceed `most`, which must fit 32 bits.
+fn running_sums(numbers: &Numbers, most: u64) -> Option<Vec<u32>> {
+    let mut sum = 0_u64;
+    let sums = numbers.map(|number| {
+        sum = sum.saturating_add(number);
+        sum as u32
+    });
+    (sum <= most).then_some(sums)
 }

@@ -4,6 +4,7 @@ use super::SiteScan;
 use crate::format::SegmentError;
 use crate::format::cold::footer::{EventsPlace, IndexedSlice};
 use crate::format::cold::slice::{KIND, URL, Visitors, made_up_hash};
+use std::borrow::Cow;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::schema::Aggregate;
@@ -23,17 +24,31 @@ impl SiteScan<'_> {
         let plan = self.plan;
         let kind_texts = self.section.texts(KIND)?;
         let kind_keys = self.section.keys(slice, KIND)?;
-        let kinds =
-            if kind_keys.len() == 1 { Vec::new() } else { self.section.event_keys(slice, place, KIND)? };
-        let kind_of = |event: usize| kinds.get(event).map_or(0, |&kind| kind as usize);
         let has_visitors = plan.has(|aggregate| *aggregate == Aggregate::Unique);
-        let visitors = if has_visitors { self.section.visitors(slice, place)? } else { Vec::new() };
+        let visitors =
+            if has_visitors { gather(&self.section.visitors(slice, place)?, &events) } else { Vec::new() };
         for ((column, pending), measure) in self.rows.measures().zip(plan.definitions()) {
             let counts: Vec<bool> =
                 kind_keys.iter().map(|&kind| measure.counts(kind_texts.text(kind))).collect();
-            let pairs = events.iter().zip(&rows).map(|(&event, &row)| (event as usize, row));
-            let counted = pairs.filter(|&(event, row)| row != NO_ROW && counts[kind_of(event)]);
+            if !counts.contains(&true) {
+                continue;
+            }
+            let mut rows = Cow::Borrowed(rows.as_slice());
+            if counts.contains(&false) {
+                let is_counted = self
+                    .section
+                    .event_keys(slice, place, KIND)?
+                    .gather(&events, |kind| counts[kind as usize]);
+                rows = rows
+                    .iter()
+                    .zip(is_counted)
+                    .map(|(&row, counts)| if counts { row } else { NO_ROW })
+                    .collect();
+            }
+            // Positions among the selected events, with their rows.
+            let counted = rows.iter().copied().enumerate().filter(|&(_, row)| row != NO_ROW);
             let values = plan.value_of(measure).map(|value| self.section.values(place, value)).transpose()?;
+            let values = values.map(|values| values.gather(&events, |value| value));
             match (column, values.as_deref()) {
                 (MeasureColumn::Integers(counts), None) => {
                     for (_, row) in counted {
@@ -54,7 +69,7 @@ impl SiteScan<'_> {
                 }
                 (MeasureColumn::Uniques(sets), _) => {
                     let list = self.section.list(place)?;
-                    let list: &[u64] = &list;
+                    let list = list.to_wide();
                     for (event, row) in counted.filter(|&(event, _)| visitors[event] != 0) {
                         let hash = match slice.head.visitors {
                             Visitors::Numbers(seed) => made_up_hash(seed, visitors[event].into()),
@@ -75,9 +90,10 @@ impl SiteScan<'_> {
         let mut events: Vec<u32> = Vec::new();
         if let Some(passes) = self.passes_by_key(slice, URL)? {
             let mut start = 0;
-            for (&run, passes) in self.section.runs(place)?.iter().zip(passes) {
-                let end = start + run as u32;
-                events.extend(if passes { start..end } else { 0..0 });
+            for (end, passes) in self.section.url_ends(place)?.into_iter().zip(passes) {
+                if passes {
+                    events.extend(start..end);
+                }
                 start = end;
             }
         } else {
@@ -88,15 +104,9 @@ impl SiteScan<'_> {
             if events.is_empty() || !passes.contains(&true) {
                 return Ok(Vec::new());
             }
-            let keys = self.section.event_keys(slice, place, named.field)?;
-            // Without a branch, because the processor cannot predict which events pass.
-            let mut kept = 0;
-            for at in 0..events.len() {
-                let event = events[at];
-                events[kept] = event;
-                kept += usize::from(passes[keys[event as usize] as usize]);
+            if passes.contains(&false) {
+                self.section.event_keys(slice, place, named.field)?.filter(&mut events, &passes);
             }
-            events.truncate(kept);
         }
         Ok(events)
     }
@@ -120,8 +130,20 @@ impl SiteScan<'_> {
     ) -> Result<Vec<u32>, SegmentError> {
         let plan = self.plan;
         let spans = plan.spans_of(slice);
-        let mut groups = Groups::new(events.len());
         let is_divided = plan.only_span(slice).is_none();
+        let grouped: Vec<usize> =
+            plan.fields.iter().filter(|named| named.is_grouped).map(|named| named.field).collect();
+        match grouped[..] {
+            [] if !is_divided => return Ok(vec![self.rows.row(spans.start, &[]); events.len()]),
+            [field] if !is_divided => {
+                let texts = self.section.keys(slice, field)?;
+                let keys = self.selected_keys(slice, place, field, events)?;
+                return Ok(self.rows_by_key(spans.start, &texts, keys));
+            }
+            _ => {}
+        }
+
+        let mut groups = Groups::new(events.len());
         if is_divided {
             // Buckets without a span get the position after the last one.
             let span_at =
@@ -134,10 +156,9 @@ impl SiteScan<'_> {
             groups.split(&ids, spans.len() + 1);
         }
         let mut texts_by_key = Vec::new();
-        for named in plan.fields.iter().filter(|named| named.is_grouped) {
-            let texts = self.section.keys(slice, named.field)?;
-            let keys = self.section.event_keys(slice, place, named.field)?;
-            groups.split(&events.iter().map(|&event| keys[event as usize]).collect::<Vec<_>>(), texts.len());
+        for field in grouped {
+            let texts = self.section.keys(slice, field)?;
+            groups.split(&self.selected_keys(slice, place, field, events)?, texts.len());
             texts_by_key.push(texts);
         }
         let mut key = Vec::new();
@@ -149,4 +170,37 @@ impl SiteScan<'_> {
             if spans.contains(&span) { self.rows.row(span, &key) } else { NO_ROW }
         }))
     }
+
+    fn selected_keys(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+        field: usize,
+        events: &[u32],
+    ) -> Result<Vec<u32>, SegmentError> {
+        Ok(match field {
+            URL => gather(&self.section.event_urls(place)?, events),
+            _ => self.section.event_keys(slice, place, field)?.gather(events, |key| key as u32),
+        })
+    }
+
+    /// Replaces keys by their rows. `texts` has the text of each key.
+    fn rows_by_key(&mut self, span: usize, texts: &[u32], mut keys: Vec<u32>) -> Vec<u32> {
+        let mut rows = vec![NO_ROW; texts.len()];
+        for &key in &keys {
+            rows[key as usize] = 0;
+        }
+        let used: Vec<u32> = (0..texts.len() as u32).filter(|&key| rows[key as usize] == 0).collect();
+        for (&key, row) in used.iter().zip(self.rows.rows_by_first_field(span, &gather(texts, &used))) {
+            rows[key as usize] = row;
+        }
+        for key in &mut keys {
+            *key = rows[*key as usize];
+        }
+        keys
+    }
+}
+
+fn gather(column: &[u32], positions: &[u32]) -> Vec<u32> {
+    positions.iter().map(|&at| column[at as usize]).collect()
 }

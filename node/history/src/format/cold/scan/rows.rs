@@ -73,6 +73,32 @@ impl<'a> SiteRows<'a> {
         *row
     }
 
+    /// Returns a row for each of these texts of the request's first field, which ascend. Only an export groups by further fields: they are not set.
+    pub(super) fn rows_by_first_field(&mut self, span: usize, texts: &[u32]) -> Vec<u32> {
+        let mut key = vec![0; self.keys.len()];
+        let [keys] = &mut self.keys[..] else {
+            let rows = texts.iter().map(|&text| {
+                if let Some(first) = key.first_mut() {
+                    *first = text;
+                }
+                self.row(span, &key)
+            });
+            return rows.collect();
+        };
+        let start = self.plan.request.spans[span].first;
+        self.newest.resize(self.newest.len().max(texts.last().map_or(0, |&last| last as usize + 1)), NO_ROW);
+        let rows = texts.iter().map(|&text| {
+            let row = &mut self.newest[text as usize];
+            if self.starts.get(*row as usize) != Some(&start) {
+                *row = self.starts.len() as u32;
+                self.starts.push(start);
+                keys.push(text);
+            }
+            *row
+        });
+        rows.collect()
+    }
+
     /// Returns the measures of the plan, with an entry for each row.
     pub(super) fn measures(&mut self) -> impl Iterator<Item = (&mut MeasureColumn, &mut PendingHashes)> {
         for column in &mut self.measures {
