@@ -173,16 +173,20 @@ async fn a_rebuild_adds_a_dimension_and_a_measure_to_the_past() {
     .await;
     let query = log.query(SITE, &["views", "visitors"]);
     let by_browser = json!({"site": SITE, "from": query.from, "to": query.to, "groupBy": ["browser"], "measures": ["views", "visitors"]});
-    let views = log.views(SITE);
     let rows = after.http.rows(by_browser.clone()).await;
-    assert_eq!(rows, [[json!(""), json!(views), json!(0)]], "nothing was kept of it");
+    assert!(rows.len() >= 3, "the raw events have it: {rows:?}");
+    assert_answers(&log, SITE, &format!("http://{}", after.http_address)).await;
     let rebuilt = on_history(&before, 8, &["rebuild", "--site", SITE]).await;
     assert!(rebuilt.status.success(), "{}", String::from_utf8_lossy(&rebuilt.stderr));
     let deadline = Instant::now() + tidemark_tests::WAIT_TIMEOUT;
-    while after.http.rows(by_browser.clone()).await.len() < 3 {
+    // Cold tables answer only if they have the column.
+    let mut by_day = by_browser.clone();
+    by_day["granularity"] = json!("1d");
+    while after.http.query(by_day.clone()).await["facts"]["fromTables"][0].is_null() {
         assert!(Instant::now() < deadline, "the node does not take up the rebuild");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+    assert_eq!(after.http.rows(by_browser).await, rows);
     assert_answers(&log, SITE, &format!("http://{}", after.http_address)).await;
     verify(&before, 8, &log).await;
 

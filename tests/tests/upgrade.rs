@@ -368,13 +368,8 @@ async fn a_dimension_and_a_measure_are_added_node_by_node_while_events_stream() 
     assert!(asking.finish().await > 0);
 
     assert_new_data_has_the_new_columns(&cluster).await;
-    assert_old_history_reads_as_empty_in_them(&cluster).await;
-    // Only events that nodes with the old schema committed may lack the new columns, and nothing counts twice.
-    let told = by_colour(&cluster.coordinator, ROLLING).await;
-    let sent = total(&counts(events));
-    let [all, likes, read_ms] = total(&told);
-    assert_eq!(all, events, "sums by the new dimension are the total: {told:?}");
-    assert!(likes > 0 && likes <= sent[1] && read_ms <= sent[2] && told.len() == 3, "{told:?} of {sent:?}");
+    assert_old_history_has_them_too(&cluster).await;
+    assert_eq!(by_colour(&cluster.coordinator, ROLLING).await, counts(events));
     until("the live answer is that of now", WAIT_TIMEOUT, || async {
         let answer = live.lock().unwrap().clone();
         let json = tidemark_coordinator::answer_to_json(&answer);
@@ -384,7 +379,7 @@ async fn a_dimension_and_a_measure_are_added_node_by_node_while_events_stream() 
     })
     .await;
     listening.abort();
-    assert_the_past_can_have_them(&cluster, folder.path(), &counts(events)).await;
+    assert_a_rebuild_changes_no_answer(&cluster, folder.path(), &counts(events)).await;
 }
 
 async fn assert_new_data_has_the_new_columns(cluster: &Cluster) {
@@ -395,15 +390,14 @@ async fn assert_new_data_has_the_new_columns(cluster: &Cluster) {
     assert_eq!(by_colour(&cluster.coordinator, NEW).await, counts(EVENTS));
 }
 
-async fn assert_old_history_reads_as_empty_in_them(cluster: &Cluster) {
-    assert_eq!(by_colour(&cluster.coordinator, OLD).await, Counts::from([(String::new(), [EVENTS, 0, 0])]));
+async fn assert_old_history_has_them_too(cluster: &Cluster) {
+    assert_eq!(by_colour(&cluster.coordinator, OLD).await, counts(EVENTS));
     let http = Http::new(&cluster.coordinator.address);
     let rows = http.rows(question(OLD, &["views", "bytes"], &[])).await;
     assert_eq!(rows, [[json!(EVENTS * 4 / 5), json!(EVENTS)]]);
 }
 
-/// Nodes with the old schema also archived unknown columns, so a rebuild adds them to the past.
-async fn assert_the_past_can_have_them(cluster: &Cluster, folder: &Path, rolling: &Counts) {
+async fn assert_a_rebuild_changes_no_answer(cluster: &Cluster, folder: &Path, rolling: &Counts) {
     let store = folder.join("history");
     let schema = new_schema();
     let on_store = ["--store", store.to_str().unwrap(), "--shards", "16"];

@@ -334,8 +334,8 @@ fn rollups_from_before_a_dimension_and_a_measure_existed_read_as_empty() {
         let scanned = scan([buckets], query, &ScanContext::default());
         rows(&answer(scanned.partial, query, now()))
     };
-    assert_eq!(answer_of(&buckets, &query), [["\"\"", "\"phone\"", "0", "1"]]);
+    assert_eq!(answer_of(&buckets, &query), [["\"\"", "\"phone\"", "1", "1"]]);
     let by_colour = v1::Query { group_by: vec!["colour".into()], filters: vec![], ..wire };
     let by_colour = Query::parse(&by_colour, &new, now()).unwrap();
-    assert_eq!(answer_of(&buckets, &by_colour), [["\"\"", "0", "1"]]);
+    assert_eq!(answer_of(&buckets, &by_colour), [["\"\"", "1", "1"]]);
 }

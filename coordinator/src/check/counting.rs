@@ -211,11 +211,11 @@ fn unmeasured_kinds(events: &[CountedEvent]) -> Vec<Finding> {
 fn ignored_fields(events: &[CountedEvent], Subject { schema, .. }: &Subject) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, urls) in urls_by(events, |event| event.row.ignored_dimensions.clone()) {
-        let remedy = "To query it as it is, start nodes and coordinators with --add-dimensions NAME.";
+        let remedy = "Query it as more.NAME. To keep it after the raw events, start nodes and coordinators with --add-dimensions NAME.";
         findings.push(ignored_field("dimension", &name, schema.dimensions(), remedy, urls));
     }
     for (name, urls) in urls_by(events, |event| event.row.ignored_values.clone()) {
-        let remedy = "To query it as it is, start nodes and coordinators with --add-measures 'NAME=sum(VALUE)' or 'NAME=distribution(VALUE)'.";
+        let remedy = "Query it as sum(VALUE). To keep it after the raw events, start nodes and coordinators with --add-measures 'NAME=sum(VALUE)'.";
         findings.push(ignored_field("value", &name, schema.values(), remedy, urls));
     }
     findings

@@ -35,7 +35,7 @@ pub(crate) struct LivePartial {
 /// Result of reading everything.
 enum FullRead {
     Complete(Box<CachedPartial>, Option<ScanResult>),
-    /// Some data is missing, so the result is not cached.
+    /// Some data cannot be read now, so the result is not cached.
     Incomplete(NodePartial),
 }
 
@@ -164,7 +164,8 @@ impl QueryExecutor {
     ) -> Result<FullRead, QueryRefused> {
         let ReadResult { mut part, committed, bases, active, .. } =
             self.read(ReadScope::new(shards, &ctx), ReadPass::Live(Arc::default())).await?;
-        if bases.len() != shards.len() || !part.partial.facts.gaps.is_empty() {
+        // Other gaps follow from the commits, and last as long as these.
+        if bases.len() != shards.len() || part.partial.facts.ask_another_owner {
             if let Some(active) = active {
                 part.partial.merge(&active.partial);
             }

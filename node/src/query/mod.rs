@@ -189,17 +189,19 @@ impl QueryExecutor {
             return files;
         }
 
-        // The footers of all files are loaded at once. Their reads would need them anyway, and report any error.
+        // The footers of all files are loaded at once. Their reads would need them anyway.
         let footers =
             join_all(files.cold.iter().map(|file| self.history.reader.cold_footer(&file.segment))).await;
         let mut cold_days = ctx.days.clone();
         for (file, footer) in files.cold.iter().zip(footers) {
-            let Ok(footer) = footer else { continue };
-            if footer
-                .schema()
-                .names_without_column(dimensions.iter().copied(), query.definitions())
-                .is_empty()
-            {
+            let suffices = footer.is_ok_and(|footer| {
+                footer
+                    .schema()
+                    .names_without_column(dimensions.iter().copied(), query.definitions())
+                    .is_empty()
+                    || footer.count_events(query.site.only()) == 0
+            });
+            if suffices {
                 continue;
             }
             for day in file.days.iter().filter_map(|&day| history.day(day)) {

@@ -11,7 +11,6 @@
 //! parts. When one part has too many rows, its siblings are split as well, without asking for them first.
 
 use super::{MAX_LIMIT, MAX_PART_LIMIT, MAX_PARTS, ValuePart};
-use crate::data::schema::MORE_PREFIX;
 use std::time::Duration;
 use tidemark_proto::v1;
 
@@ -193,10 +192,7 @@ impl Pages {
 }
 
 fn has_several_values(answer: &v1::Answer, group: &str) -> bool {
-    // A dimension loses its prefix when it joins the schema.
-    let names = [group, group.strip_prefix(MORE_PREFIX).unwrap_or(group)];
-    let position = names.iter().find_map(|name| answer.columns.iter().position(|column| column == name));
-    let Some(at) = position else { return false };
+    let Some(at) = answer.columns.iter().position(|column| column == group) else { return false };
     let mut values = answer.rows.iter().filter_map(|row| row.values.get(at));
     let first = values.next();
     values.any(|value| Some(value) != first)

@@ -139,9 +139,10 @@ fn parse_statistic(measure: &Measure, suffix: Option<&str>) -> Result<Statistic,
             format!("{name} is a distribution: give {name} with .p50, .p95, .p99, .max, .mean or .count, or any of .p1 to .p99")
         }),
         (_, None) => Ok(Statistic::Value),
-        (Aggregate::Sum(value), Some(part)) => Err(format!(
-            "{name} is not a distribution and has no .{part}: give {name}, or distribution({value}).{part}"
-        )),
+        (Aggregate::Sum(value), Some(part)) => {
+            let kinds = measure.event_kind.as_ref().map(|kinds| format!(", {kinds}")).unwrap_or_default();
+            Err(format!("{name} is not a distribution and has no .{part}: give {name}, or distribution({value}{kinds}).{part}"))
+        }
         (_, Some(part)) => Err(format!("{name} is not a distribution and has no .{part}: give {name}")),
     }
 }

@@ -10,7 +10,7 @@ use super::{
 use crate::data::calendar::{ALL_SITES, Calendar, SiteCalendars};
 use crate::data::canonical;
 use crate::data::excerpt::quoted;
-use crate::data::schema::{Aggregate, KIND_FIELD, MORE_PREFIX, Schema};
+use crate::data::schema::{Aggregate, KIND_FIELD, MORE_PREFIX, Schema, is_ad_hoc};
 use crate::data::time::{BUCKET_SECONDS, EventTime, Granularity, parse_offset};
 use crate::query::measures::ParsedMeasures;
 use crate::query::similar::did_you_mean;
@@ -47,6 +47,8 @@ impl Query {
         if let Some(at) = (1..group_by.len()).find(|&at| group_by[..at].contains(&group_by[at])) {
             return Err(QueryError::new(format!("groupBy[{at}]"), "is listed already"));
         }
+        let filters = parse_filters(&wire.filters, schema)?;
+        check_spellings(&group_by, &filters)?;
         Ok(Self {
             site,
             from,
@@ -58,7 +60,7 @@ impl Query {
             columns,
             definitions: definitions.into(),
             group_by,
-            filters: parse_filters(&wire.filters, schema)?,
+            filters,
             stored_urls: StoredUrls::default(),
             order_by,
             derived_order: None,
@@ -217,14 +219,34 @@ fn parse_any_field(name: &str, schema: &Schema, field: String) -> Result<Field, 
         return Ok(Field::Dimension(KIND_FIELD.to_owned()));
     }
     match name.strip_prefix(MORE_PREFIX).filter(|sent_as| !sent_as.is_empty()) {
-        Some(sent_as) if schema.misses_dimension(sent_as) => Ok(Field::Dimension(name.to_owned())),
-        // A query stays valid when its dimension joins the schema.
-        Some(sent_as) => parse_field(sent_as, schema, field),
+        // The name stays valid when its dimension joins the schema.
+        Some(sent_as) if schema.misses_dimension(sent_as) || schema.dimension_index(sent_as).is_some() => {
+            Ok(Field::Dimension(name.to_owned()))
+        }
+        Some(sent_as) => {
+            Err(QueryError::new(field, format!("the setting `dimensions` leaves out {sent_as}: add it")))
+        }
         None => parse_field(name, schema, field).map_err(|mut error| {
             error.message += "; or kind; or more.NAME for a dimension that events have and the schema lacks";
             error
         }),
     }
+}
+
+/// Refuses `plan` beside `more.plan`: only one of them would have the limit on values.
+fn check_spellings(group_by: &[Field], filters: &[Filter]) -> Result<(), QueryError> {
+    let names =
+        group_by.iter().chain(filters.iter().map(|filter| &filter.field)).filter_map(Field::dimension);
+    for name in names.clone().filter_map(|name| name.strip_prefix(MORE_PREFIX)) {
+        if !is_ad_hoc(name) && names.clone().any(|other| other == name) {
+            let field = if filters.is_empty() { "groupBy" } else { "filters" };
+            return Err(QueryError::new(
+                field,
+                format!("{name} and more.{name} are one dimension: use one name"),
+            ));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn parse_field(name: &str, schema: &Schema, field: String) -> Result<Field, QueryError> {
@@ -514,6 +536,8 @@ mod tests {
             (error(|query| query.measures = list(&["load_ms.p420"])), "measures[0]", ".p95"),
             (error(|query| query.measures = list(&["views.p50"])), "measures[0]", "give views"),
             (error(|query| query.group_by = list(&["url", "planet"])), "groupBy[1]", "country"),
+            (error(|query| query.group_by = list(&["plan"])), "groupBy[0]", "more.NAME"),
+            (error(|query| query.group_by = list(&["os", "more.os"])), "groupBy", "one name"),
             (error(|query| query.group_by = list(&["url", "url"])), "groupBy[1]", "already"),
             (error(|query| query.order_by = "visitors".into()), "orderBy", "give one of views"),
             (error(|query| query.limit = 10_001), "limit", "10000"),

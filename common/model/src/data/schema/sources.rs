@@ -3,6 +3,7 @@
 //! Events are the truth: a measure is computed from their kinds and values, whether or not their schema had it. Only totals need the schema.
 
 use super::{Measure, Schema};
+use crate::data::visits::{VISIT_START, is_mark};
 
 /// Name of the kind of events among dimensions. Names in a schema have no dots.
 pub const KIND_FIELD: &str = "event.kind";
@@ -62,6 +63,11 @@ impl Schema {
 
     /// Returns true if the columns of events with this schema suffice for a measure.
     pub fn has_input(&self, measure: &Measure) -> bool {
+        // Marks are subtracted from visits. Without the visits they would make bounces and exits too low.
+        let counts_marks = measure.event_kind.as_ref().is_some_and(|kinds| kinds.split('|').any(is_mark));
+        if counts_marks && !self.reads_value(VISIT_START) && self.equivalent_measure(measure).is_none() {
+            return false;
+        }
         measure.aggregate.value().is_none_or(|value| self.reads_value(value))
     }
 

@@ -9,7 +9,7 @@ use crate::data::canonical::site_name;
 use crate::data::cardinality::ValueSet;
 use crate::data::cutoffs::DimensionOfBucket;
 use crate::data::frame::{Frame, FrameOrigin, SiteRows};
-use crate::data::schema::Aggregate;
+use crate::data::schema::{Aggregate, MORE_PREFIX};
 use crate::query::{Field, Filter, Query, QueryColumn, SiteSelection};
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -171,6 +171,12 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
             }
         }
         let facts = &mut scanned.partial.facts;
+        // A shard folds a dimension of its schema, under whichever name a query reads it.
+        for name in query.dimension_names().filter_map(|name| name.strip_prefix(MORE_PREFIX)) {
+            if frame.schema.dimension_index(name).is_some_and(|at| site.max_kept_hash(at).is_some()) {
+                facts.capped.insert(name.to_owned());
+            }
+        }
         if part.period != Period::Then {
             facts.newest_event_ms = facts.newest_event_ms.max(site.facts().newest_event_ms);
         }

@@ -56,9 +56,14 @@ impl<'a> SiteScan<'a> {
             let source = self.site.frame.schema.dimension_source(name);
             match self.site.frame.texts(source) {
                 Some(texts) => {
-                    let passes: Vec<bool> =
-                        texts.iter().map(|value| filter.predicate.passes_on(self.site.name, value)).collect();
-                    groups.filter_by(&self.ids(source), &passes);
+                    let ids = self.ids(source);
+                    let passes = |value: &str| filter.predicate.passes_on(self.site.name, value);
+                    // The texts are those of all sites, so a few rows are cheaper to test.
+                    if ids.len() < texts.len() {
+                        groups.filter(&ids.iter().map(|&id| passes(texts.get(id))).collect::<Vec<_>>());
+                    } else {
+                        groups.filter_by(&ids, &texts.iter().map(passes).collect::<Vec<_>>());
+                    }
                 }
                 // No row has the dimension.
                 None if !filter.predicate.passes("") => return vec![NO_ROW; self.site.len()],

@@ -89,16 +89,18 @@ impl ColdPlan {
         Schema::for_rows(dimensions.collect(), self.definitions().cloned().chain(unread).collect())
     }
 
-    /// Notes the ad hoc names of the request that the table lacks.
+    /// Notes the names of the request that the table lacks. Those of the schema usually [read as empty](is_ad_hoc).
     fn note_lacking_names(&self, facts: &mut PartialFacts) {
         let request = &self.request;
         let mut names = self.footer.schema().names_without_column(request.dimensions(), &request.measures);
-        names.retain(|name| is_ad_hoc(name));
+        // Beside another new measure that reaches back, a 0 would look like a number: revenue beside purchases.
+        let is_backfilled = self.measures.iter().any(|measure| measure.totals.is_none());
+        names.retain(|name| is_backfilled || is_ad_hoc(name));
         if let (Some(first), Some(last), false) =
             (request.spans.first(), request.spans.last(), names.is_empty())
         {
             facts.note_gap(format!(
-                "{} to {} (UTC) has no raw events left for {}: ask for later days; only names of the schema are kept longer",
+                "{} to {} (UTC) has no raw events left for {}: ask for later days; only what the schema had then is kept longer",
                 DayStart::of(first.first),
                 DayStart::of(last.last),
                 names.join(" and "),
