@@ -2,10 +2,46 @@
 //!
 //! Does not own: the memory budget (`tidemark_node`).
 
+use std::alloc::{GlobalAlloc, Layout};
 use tikv_jemallocator::Jemalloc;
 
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: Allocator = Allocator;
+
+/// Size up to which zeros are written. Larger buffers may be sparse, and their untouched pages take no memory.
+const MAX_WRITTEN_ZEROS: usize = 4 << 20;
+
+/// jemalloc, with cheaper buffers of zeros. jemalloc clears a used buffer by returning its pages to the system, so each `vec![0; n]` of a scan or
+/// a flush would interrupt the other cores, and then take a fault for each page.
+struct Allocator;
+
+// SAFETY: Each method passes its arguments to jemalloc, which has the same contract.
+#[allow(unsafe_code, reason = "an allocator has no safe form")]
+unsafe impl GlobalAlloc for Allocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        unsafe { Jemalloc.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        if layout.size() > MAX_WRITTEN_ZEROS {
+            return unsafe { Jemalloc.alloc_zeroed(layout) };
+        }
+        let buffer = unsafe { Jemalloc.alloc(layout) };
+        if !buffer.is_null() {
+            // SAFETY: The buffer was just allocated with this size.
+            unsafe { buffer.write_bytes(0, layout.size()) };
+        }
+        buffer
+    }
+
+    unsafe fn realloc(&self, buffer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        unsafe { Jemalloc.realloc(buffer, layout, new_size) }
+    }
+
+    unsafe fn dealloc(&self, buffer: *mut u8, layout: Layout) {
+        unsafe { Jemalloc.dealloc(buffer, layout) }
+    }
+}
 
 /// jemalloc settings, which jemalloc reads under this name at the start (docs/decisions.md, decision 35):
 /// * Memory that was free for a second goes back to the system. A background thread returns it, because idle threads do not, and the memory
@@ -29,6 +65,14 @@ mod tests {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         line.trim().strip_suffix(" kB").unwrap().parse::<usize>().unwrap() << 10
+    }
+
+    #[test]
+    fn a_used_buffer_comes_back_with_zeros() {
+        for size in [1, 100_000, super::MAX_WRITTEN_ZEROS, super::MAX_WRITTEN_ZEROS + 1] {
+            drop(std::hint::black_box(vec![7_u8; size]));
+            assert!(std::hint::black_box(vec![0_u8; size]).iter().all(|&byte| byte == 0));
+        }
     }
 
     #[test]
