@@ -289,6 +289,7 @@ impl DecodedBlock {
         self.ends.len()
     }
 
+    #[inline]
     pub(crate) fn text(&self, id: u32) -> &str {
         let id = id as usize;
         let start = if id == 0 { 0 } else { self.ends[id - 1] as usize };

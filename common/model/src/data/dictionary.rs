@@ -16,6 +16,7 @@ use std::str::Utf8Error;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Returns the hash under which texts are interned and ordered.
+#[inline]
 pub fn hash_text(text: &str) -> u64 {
     xxh3_64(text.as_bytes())
 }

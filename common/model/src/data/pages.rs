@@ -38,6 +38,17 @@ struct SitePages {
 }
 
 impl Pages {
+    /// Makes an empty set with room for the pages of all these.
+    pub(crate) fn with_room_for<'a>(sets: impl Iterator<Item = &'a Self> + Clone) -> Self {
+        let count = sets.clone().map(Self::len).sum();
+        Self {
+            text: String::with_capacity(sets.map(|set| set.text.len()).sum()),
+            pages: Vec::with_capacity(count),
+            index: IdIndex::with_capacity(count),
+            sites: Vec::new(),
+        }
+    }
+
     /// Returns the site and URL of a page. `is_site` compares the site.
     pub(crate) fn find(&self, url: &str, hash: u64, is_site: impl Fn(u32) -> bool) -> Option<(u32, u32)> {
         let is_same = |at: u32| {

@@ -20,6 +20,11 @@ pub(crate) struct IdIndex {
 }
 
 impl IdIndex {
+    /// Makes an index that takes this many ids without growing.
+    pub(crate) fn with_capacity(ids: usize) -> Self {
+        Self { slots: vec![0; (ids * 5).div_ceil(4).next_power_of_two()].into_boxed_slice() }
+    }
+
     /// Returns the first id with this hash for which `is_same` returns true.
     #[inline]
     pub(crate) fn find(&self, hash: u64, mut is_same: impl FnMut(u32) -> bool) -> Option<u32> {

@@ -181,6 +181,16 @@ impl EventTableBuilder {
 
     /// Returns the table, with ascending texts. The builder is empty afterwards.
     pub fn take(&mut self) -> EventTable {
+        let mut table = self.take_sparse();
+        let len = table.time_ms.len();
+        table.salt.resize(len, 0);
+        table.more.resize(len, 0);
+        table.properties.resize(len, 0);
+        table
+    }
+
+    /// Like [`take`](Self::take), but `salt`, `more` and `properties` may be empty if no event has any.
+    pub fn take_sparse(&mut self) -> EventTable {
         let (texts, ranks) = self.texts.ranked();
         let mut table = std::mem::take(&mut self.table);
         self.clear();
@@ -195,9 +205,6 @@ impl EventTableBuilder {
         for column in numbers.into_iter().filter(|column| !column.is_empty()) {
             column.resize(len, 0);
         }
-        table.salt.resize(len, 0);
-        table.more.resize(len, 0);
-        table.properties.resize(len, 0);
         table.texts = texts;
         table
     }

@@ -69,7 +69,7 @@ impl Frame {
             }
         }
         self.append(block, events, scratch);
-        self.checksum += EventsChecksum::of(block, events.iter().copied());
+        self.checksum += EventsChecksum::for_events(block, events);
         self.add_event_facts(block, events, late, scratch);
         self.columns.group_if_many(self.sites.len(), GROUP_FROM);
     }

@@ -9,7 +9,7 @@ use super::more::MoreRecords;
 use super::{Cells, EventColumns, Frame, FrameColumns, FrameOrigin};
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;
-use crate::data::pages::SiteUrls;
+use crate::data::pages::{Pages, SiteUrls};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,6 +54,7 @@ pub(super) fn merge_rows(frames: &[&Frame]) -> Option<Frame> {
     for name in names {
         merged.site(name);
     }
+    merged.pages = Arc::new(Pages::with_room_for(frames.iter().map(|frame| &*frame.pages)));
     let mut sources = source_sites(frames, &mut merged);
     let url_starts = add_pages(&mut sources, &mut merged);
     let moved = MovedRows::new(frames, sources);

@@ -35,6 +35,9 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Average number of a site's events per flush from which it gets totals. The sketches of fewer events are nearly as large as their columns.
 const TOTALS_FROM_EVENTS: usize = 16_384;
 
+/// Usual size of an event in a file. Its buffer begins with that much room, so that it rarely moves.
+const EVENT_BYTES: usize = 24;
+
 type ParquetWriter = SerializedFileWriter<Vec<u8>>;
 
 /// Writer of a table. It holds all events in memory, with about 100 bytes each.
@@ -93,7 +96,7 @@ impl TableWriter {
 
     /// Adds the part of a block that belongs to the bucket of the flush. Returns the checksum of its events.
     pub fn push_part(&mut self, id: BlockId, block: &DecodedBlock, part: BlockPart) -> EventsChecksum {
-        let checksum = EventsChecksum::of(block, part.events.iter().copied());
+        let checksum = EventsChecksum::for_events(block, &part.events);
         if let Some(origin) = self.origins.last_mut() {
             origin.blocks += 1;
             origin.checksum += checksum;
@@ -133,7 +136,7 @@ impl TableWriter {
             return Err(WriteError::Rows("a flush has no blocks"));
         }
         let Self { schema, shards, mut events, origins, forgotten } = self;
-        let mut events = events.take();
+        let mut events = events.take_sparse();
         drop_if_unset(&mut events.salt);
         drop_if_unset(&mut events.more);
         drop_if_unset(&mut events.properties);
@@ -177,7 +180,11 @@ impl<'a> SortedEvents<'a> {
         let StoredTable { schema, shards, events, origins, forgotten } = self.table;
         let columns = table_columns_of(schema, !events.properties.is_empty());
         let properties = Arc::new(base_properties().build());
-        let mut file = SerializedFileWriter::new(Vec::new(), parquet_schema(&columns)?, properties)?;
+        let mut file = SerializedFileWriter::new(
+            Vec::with_capacity(self.rows.len() * EVENT_BYTES),
+            parquet_schema(&columns)?,
+            properties,
+        )?;
         let columns: Vec<TableColumn> = columns.into_iter().map(|(_, column)| column).collect();
         let mut chunks = ChunkWriter::new()?;
         let mut row_groups = Vec::new();
