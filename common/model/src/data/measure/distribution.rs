@@ -96,7 +96,7 @@ impl Distribution {
     }
 
     /// Adds many values. This is faster than adding them one at a time.
-    pub(crate) fn record_all(&mut self, values: Vec<u64>) {
+    pub fn record_all(&mut self, values: Vec<u64>) {
         if self.samples().len() + values.len() <= SAMPLES_MAX {
             for value in values {
                 self.record(value);

@@ -267,7 +267,7 @@ impl Unique {
     }
 
     /// Adds hashes in any order, and empties the list.
-    fn insert_all(&mut self, more: &mut Vec<u64>) {
+    pub fn insert_all(&mut self, more: &mut Vec<u64>) {
         if matches!(self, Self::Counted(_) | Self::Mixed(_)) {
             if !more.is_empty() {
                 self.hashes_mut().insert_all(more);

@@ -6,7 +6,7 @@
 use super::slice::{Events, KIND, Slice, URL, Visitors};
 use foldhash::fast::RandomState;
 use std::collections::HashMap;
-use tidemark_model::data::hot_keys::url_of;
+use tidemark_model::data::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::Unique;
@@ -64,23 +64,27 @@ impl Adder<'_> {
         let is_unused =
             !counts.contains(&true) || value.is_some_and(|value| self.events.values[value].is_empty());
         let len = if is_unused { 0 } else { self.slice.head.events };
-        let counted = (0..len).filter(is_counted);
-        let amount = |event: usize| {
-            Some((event, value.map_or(Some(1), |value| self.events.value(value, event).checked_sub(1))?))
+        // By event: its value plus one, or 0 if it does not count. A count adds up the value 1.
+        let mut plus_one = match (value, &measure.aggregate) {
+            (Some(value), _) => self.events.values[value][..len].to_vec(),
+            (None, Aggregate::Count) => vec![2; len],
+            (None, _) => Vec::new(),
         };
+        for (plus_one, &kind) in plus_one.iter_mut().zip(&self.events.keys[KIND]) {
+            *plus_one *= u64::from(counts[kind as usize]);
+        }
         match measure.aggregate {
-            Aggregate::Count | Aggregate::Sum(_) => {
-                self.sums(&counted.filter_map(amount).collect::<Vec<_>>())
-            }
+            Aggregate::Count | Aggregate::Sum(_) => self
+                .sums(&plus_one.into_iter().map(|plus_one| plus_one.saturating_sub(1)).collect::<Vec<_>>()),
             Aggregate::Unique | Aggregate::Active => {
                 let events = self.by_visitor[..len].iter().map(|&event| event as usize).filter(is_counted);
                 self.visitors(&events.filter(|&event| self.events.visitor[event] != 0).collect::<Vec<_>>())
             }
             Aggregate::Distribution(_) => {
                 let mut distribution = Distribution::default();
-                for (_, value) in counted.filter_map(amount) {
-                    distribution.record(value);
-                }
+                distribution.record_all(
+                    plus_one.into_iter().filter_map(|plus_one| plus_one.checked_sub(1)).collect(),
+                );
                 MeasureTotals {
                     site: MeasureColumn::Distributions(vec![distribution]),
                     by_key: self.by_key(0, |_, _| {}),
@@ -103,12 +107,12 @@ impl Adder<'_> {
         self.slice.keys.iter().enumerate().map(of_field).collect()
     }
 
-    fn sums(&self, amounts: &[(usize, u64)]) -> MeasureTotals {
-        let all = amounts.iter().fold(0_u64, |sum, (_, amount)| sum.saturating_add(*amount));
+    /// Adds up an amount of each event.
+    fn sums(&self, amounts: &[u64]) -> MeasureTotals {
+        let all = amounts.iter().fold(0_u64, |sum, amount| sum.saturating_add(*amount));
         let by_key = self.by_key(all, |field, sums| {
-            let keys = &self.events.keys[field];
-            for &(event, amount) in amounts {
-                let sum = &mut sums[keys[event] as usize];
+            for (&key, &amount) in self.events.keys[field].iter().zip(amounts) {
+                let sum = &mut sums[key as usize];
                 *sum = sum.saturating_add(amount);
             }
         });
@@ -117,25 +121,27 @@ impl Adder<'_> {
 
     /// Counts the visitors of events that are sorted by visitor.
     fn visitors(&self, events: &[usize]) -> MeasureTotals {
-        let visitor = &self.events.visitor;
-        let visits = || events.chunk_by(|&a, &b| visitor[a] == visitor[b]);
-        let all = visits().count() as u64;
+        let visitors: Vec<u32> = events.iter().map(|&event| self.events.visitor[event]).collect();
+        let mut distinct = visitors.clone();
+        distinct.dedup();
+        let all = distinct.len() as u64;
         let mut site = Unique::Empty;
         if let Visitors::Numbers(_) = self.slice.head.visitors {
             site.add_anonymous(all);
         } else {
-            for events in visits() {
-                site.insert(self.events.listed_visitor(events[0]));
-            }
+            site.insert_all(
+                &mut distinct.iter().map(|&number| self.events.list[number as usize - 1]).collect(),
+            );
         }
         let by_key = self.by_key(all, |field, counts| {
-            let rows = if field == URL { self.first_pages() } else { (0..counts.len()).collect() };
+            let has_salts =
+                field == URL && self.slice.keys[URL].iter().any(|page| unsalted_url(page).is_some());
+            let rows = if has_salts { self.first_pages() } else { (0..counts.len()).collect() };
             let keys = &self.events.keys[field];
             let mut last_visitor = vec![0; counts.len()];
-            for &event in events {
+            for (&event, &visitor) in events.iter().zip(&visitors) {
                 let row = rows[keys[event] as usize];
-                counts[row] +=
-                    u64::from(std::mem::replace(&mut last_visitor[row], visitor[event]) != visitor[event]);
+                counts[row] += u64::from(std::mem::replace(&mut last_visitor[row], visitor) != visitor);
             }
         });
         MeasureTotals { site: MeasureColumn::Uniques(vec![site]), by_key }
