@@ -34,6 +34,8 @@ const FEW_SEGMENTS: usize = 16;
 /// few views, and adding them all up takes about twice as long.
 const FIRST_PAGES: usize = 4_096;
 const FIRST_PAGES_PER_ROW: usize = 16;
+/// Tables of a few days add fewer pages: what they leave out is small beside the sums of a long range.
+const FIRST_PAGES_PER_DAY: usize = 512;
 
 /// Data of a query, as the node has it when the query begins.
 pub(super) struct Snapshot {
@@ -78,7 +80,7 @@ pub(super) enum Strategy {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ranking {
-    /// Like `UrlSums`, with only this many of the largest pages of each cold table, and a bound on the others.
+    /// Like `UrlSums`, with at most this many of the largest pages of each cold table, and a bound on the others.
     FirstPages(usize),
     /// Adds up a number for each page, which takes less memory and time than a row.
     UrlSums,
@@ -123,6 +125,11 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
         is_leanest: has_exact_sums && matches!(strategy, Strategy::Ranked { by: Ranking::UrlSums, .. }),
     });
     Plan { files, attempts: attempts.collect() }
+}
+
+/// Returns the pages that a cold table of some days adds to [`Ranking::FirstPages`].
+pub(super) fn first_pages_for_days(most: usize, days: usize, query: &Query) -> usize {
+    (days * FIRST_PAGES_PER_DAY).max(query.limit * FIRST_PAGES_PER_ROW).min(most)
 }
 
 /// Returns true if the node may drop rows before it has read all their measures: no other node has rows of the same groups.

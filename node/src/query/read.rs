@@ -7,7 +7,7 @@
 use super::day_merger::{DayMerger, ScannedPiece};
 use super::memory::{ShardViews, refs};
 use super::partial_cache::{ShardBasis, merge_active};
-use super::plan::ReadPass;
+use super::plan::{ReadPass, first_pages_for_days};
 use super::query_context::QueryContext;
 use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments};
 use super::value_counts::late_buckets;
@@ -420,7 +420,8 @@ impl Reading<'_> {
             ReadPass::Everything | ReadPass::Live(_) => {}
             ReadPass::UrlSums(_) => {
                 request.purpose = Purpose::Rank;
-                request.first_pages = self.scope.first_pages;
+                request.first_pages =
+                    self.scope.first_pages.map(|most| first_pages_for_days(most, file.days.len(), query));
                 request.measures.retain(|measure| measure.name == order_measure(query));
             }
             ReadPass::Winners(winners) => request.pages = winners.page_names(query),

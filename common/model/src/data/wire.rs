@@ -98,8 +98,9 @@ fn encode<T: Copy + Into<u64>, const WIDTH: usize>(values: &[T]) -> Bytes {
 }
 
 /// Appends a varint, as protobuf encodes it.
+#[inline]
 pub(crate) fn put_varint(value: u64, out: &mut Vec<u8>) {
-    prost::encoding::encode_varint(value, out);
+    if value < 0x80 { out.push(value as u8) } else { prost::encoding::encode_varint(value, out) }
 }
 
 /// Reads a varint, and removes it from the input.

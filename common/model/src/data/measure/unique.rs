@@ -260,7 +260,7 @@ impl Unique {
             }
         };
         let valid = match &decoded {
-            Self::Registers(registers) => registers.iter().all(|&rank| usize::from(rank) <= MAX_RANK),
+            Self::Registers(registers) => usize::from(registers.iter().copied().fold(0, u8::max)) <= MAX_RANK,
             _ => true,
         };
         (input.is_empty() && valid).then_some(decoded)
@@ -441,19 +441,17 @@ fn decode_sparse(input: &mut &[u8]) -> Option<Box<[u8; REGISTERS]>> {
 
 fn union(a: &[u64], b: &[u64]) -> Vec<u64> {
     let mut merged = Vec::with_capacity(a.len() + b.len());
-    let mut a = a.iter().copied().peekable();
-    let mut b = b.iter().copied().peekable();
-    loop {
-        let next = match (a.peek(), b.peek()) {
-            (Some(x), Some(y)) => *x.min(y),
-            (Some(x), None) => *x,
-            (None, Some(y)) => *y,
-            (None, None) => return merged,
-        };
-        merged.push(next);
-        a.next_if_eq(&next);
-        b.next_if_eq(&next);
+    let mut at_a = 0;
+    let mut at_b = 0;
+    // Without a branch on the order, which is random.
+    while let (Some(&x), Some(&y)) = (a.get(at_a), b.get(at_b)) {
+        merged.push(x.min(y));
+        at_a += usize::from(x <= y);
+        at_b += usize::from(y <= x);
     }
+    merged.extend_from_slice(&a[at_a..]);
+    merged.extend_from_slice(&b[at_b..]);
+    merged
 }
 
 fn registers_of(hashes: &[u64]) -> Box<[u8; REGISTERS]> {
@@ -473,10 +471,15 @@ fn observe(registers: &mut [u8; REGISTERS], hash: u64) {
 
 /// Computes Ertl's improved estimate.
 fn estimate(registers: &[u8; REGISTERS]) -> f64 {
-    let mut histogram = [0_u32; MAX_RANK + 1];
-    for &rank in registers {
-        histogram[usize::from(rank)] += 1;
+    // Neighbours often have the same rank. With one counter each would wait for the one before.
+    const LANES: usize = 4;
+    let mut lanes = [[0_u32; LANES]; 256];
+    for ranks in registers.as_chunks::<LANES>().0 {
+        for (lane, &rank) in ranks.iter().enumerate() {
+            lanes[usize::from(rank)][lane] += 1;
+        }
     }
+    let histogram: [u32; MAX_RANK + 1] = std::array::from_fn(|rank| lanes[rank].iter().sum());
     let m = REGISTERS as f64;
     let mut z = m * tau(1.0 - f64::from(histogram[MAX_RANK]) / m);
     for &count in histogram[1..MAX_RANK].iter().rev() {

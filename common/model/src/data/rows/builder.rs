@@ -308,11 +308,18 @@ impl FrameLoader<'_, '_> {
         let width = used.len() + 1;
         let mut keys: Vec<u32> = Vec::new();
         let mut index: HashTable<u32> = HashTable::new();
-        let mut to = Vec::with_capacity(from.len());
-        let mut last = None;
+        let mut to: Vec<u32> = Vec::with_capacity(from.len());
+        let mut last: Option<(u32, u32)> = None;
         for &row in from {
             let row = row as usize;
             let position = rows.urls.rows[row];
+            // Events of a URL are adjacent. Without dimensions they share a row.
+            if let (Some((last_position, _)), Some(&previous), []) = (last, to.last(), &used[..])
+                && last_position == position
+            {
+                to.push(previous);
+                continue;
+            }
             let url = match last {
                 Some((last_position, url)) if last_position == position => url,
                 _ => pages.intern(site, rows.urls.texts.text(position), hashes[row]),

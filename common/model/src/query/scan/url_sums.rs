@@ -19,6 +19,7 @@ use crate::data::dictionary::{Dictionary, mix};
 use crate::data::frame::{Frame, SiteRows};
 use crate::data::hot_keys::{salted_urls, unsalted_url};
 use crate::data::measure::NO_ROW;
+use crate::data::rows::order_by;
 use crate::data::schema::Aggregate;
 use crate::data::sharding::page_hash;
 use crate::query::partial::{ASK_FOR_LESS, Partial, select_top};
@@ -247,20 +248,20 @@ impl UrlSums {
         };
         let page_hash_of =
             |page: u32| if has_hashes { urls.hash_of(page) } else { page_hash(&own_name, url_of(page)) };
-        let hashes: Vec<u64> =
-            sums.iter().map(|page_sum| hash_of(page_hash_of(page_sum.page), step)).collect();
-        let mut by_part: Vec<u32> = (0..sums.len() as u32).collect();
-        by_part.sort_unstable_by_key(|&at| part_of(hashes[at as usize]));
         let site = lock(&self.sites).intern(&own_name);
-        for same in by_part.chunk_by(|&a, &b| part_of(hashes[a as usize]) == part_of(hashes[b as usize])) {
-            let mut part = lock(&self.parts[part_of(hashes[same[0] as usize])]);
+        let keys = sums.iter().map(|sum| UrlKey {
+            hash: hash_of(page_hash_of(sum.page), step),
+            step,
+            site,
+            url: url_of(sum.page),
+        });
+        let keys: Vec<UrlKey<'_>> = keys.collect();
+        let parts: Vec<u32> = keys.iter().map(|key| part_of(key.hash) as u32).collect();
+        for same in order_by(&[&parts], parts.len()).chunk_by(|&a, &b| parts[a as usize] == parts[b as usize])
+        {
+            let mut part = lock(&self.parts[parts[same[0] as usize] as usize]);
             for &at in same {
-                let PageSum { page, sum } = sums[at as usize];
-                self.insert(
-                    &mut part,
-                    UrlKey { hash: hashes[at as usize], step, site, url: url_of(page) },
-                    sum,
-                );
+                self.insert(&mut part, keys[at as usize], sums[at as usize].sum);
             }
         }
     }
