@@ -19,8 +19,8 @@ from bench import cluster, measure
 from bench.measure import positive, ratios, spread
 
 BATCHES_PER_SECOND = 20
-# Shards still move for a moment after all nodes are ready.
-WARM_UP_SECONDS, WARM_UP_RATE = 2, 1_000
+# Shards still move for a moment after all nodes are ready, and buffers grow to the size that the load needs.
+WARM_UP_SECONDS = 3
 CPU = "CPU of all nodes per event, µs"
 
 
@@ -70,12 +70,12 @@ def make_setups(options: argparse.Namespace) -> list[Setup]:
     return setups
 
 
-def send(loadgen: list[object], generators: int, rate: int, seconds: int) -> list[dict]:
-    """Runs generators side by side, and returns their reports."""
-    command = [*loadgen, "--rate", max(rate // generators, 1), "--for", f"{seconds}s", "--run", "bench", "--json"]
+def send(loadgen: list[object], seeds: range, rate: int, seconds: int) -> list[dict]:
+    """Runs a generator for each seed, and returns their reports."""
+    command = [*loadgen, "--rate", max(rate // len(seeds), 1), "--for", f"{seconds}s", "--run", "bench", "--json"]
     with contextlib.ExitStack() as stack:
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-        processes = [stack.enter_context(cluster.running([*command, "--seed", seed], **pipes)) for seed in range(generators)]
+        processes = [stack.enter_context(cluster.running([*command, "--seed", seed], **pipes)) for seed in seeds]
         reports = []
         for process in processes:
             output, errors = process.communicate()
@@ -100,17 +100,18 @@ def run(setup: Setup, load: Load, options: argparse.Namespace) -> dict[str, floa
         addresses = ["--node", members.nodes[0].address, "--at", members.coordinator.address]
         loadgen = [setup.sender, "loadgen", *addresses, "--producers", options.producers]
         pids = [node.process.pid for node in members.nodes]
-        [warm_up] = send(loadgen, 1, WARM_UP_RATE, WARM_UP_SECONDS)
+        warm_up = send(loadgen, range(load.generators), options.rate, WARM_UP_SECONDS)
         before = Usage(pids)
-        reports = send(loadgen, load.generators, options.rate, options.seconds)
+        reports = send(loadgen, range(load.generators, 2 * load.generators), options.rate, options.seconds)
         after = Usage(pids)
         events = sum(report["accepted"] for report in reports)
-        members.verify(warm_up["accepted"] + events)
+        members.verify(sum(report["accepted"] for report in warm_up) + events)
     batches = load.generators * options.producers * BATCHES_PER_SECOND * options.seconds
     return {
         CPU: (after.cpu_seconds - before.cpu_seconds) / events * 1e6,
         "acknowledgement p50, ms": statistics.median(report["acknowledgedMs"]["p50"] for report in reports),
         "acknowledgement p99, ms": max(report["acknowledgedMs"]["p99"] for report in reports),
+        "memory of all nodes at the end, MB": after.memory_bytes / 1e6,
         "growth of memory per event, bytes": (after.memory_bytes - before.memory_bytes) / events,
         "context switches per batch": sum(count - before.switches.get(thread, 0) for thread, count in after.switches.items()) / batches,
         "write calls per batch": (after.writes - before.writes) / batches,
