@@ -147,7 +147,7 @@ fn the_first_value_past_the_limit_needs_a_scan_of_everything() {
         time_ms: now().as_unix_ms() - 1,
         kind: "view".to_owned(),
         visitor: None,
-        dimensions: [("country".into(), country.to_string())].into(),
+        dimensions: [("country", country.to_string())].into(),
         values: BTreeMap::new(),
     };
     let blocks = blocks(&(0..=1_000).map(event).collect::<Vec<_>>());
