@@ -16,6 +16,7 @@
 //! * No input causes a panic, or an allocation that is out of proportion to its declared content.
 
 pub mod cold;
+mod compressor;
 mod encoded;
 mod error;
 mod fetched_ranges;

@@ -8,22 +8,21 @@
 
 use super::numbers::Numbers;
 use crate::format::FormatError;
+use crate::format::compressor::{Compressor, Content};
 use prost::encoding::{decode_varint, encode_varint};
 use std::io;
 use tidemark_model::data::rows::builder::PackedTexts;
-
-const LEVEL: i32 = 1;
 
 /// Largest size of a chunk before compression.
 const MAX_CHUNK_BYTES: u64 = 1 << 30;
 
 const MALFORMED: &str = "a chunk is malformed";
 
-pub(super) struct Encoder(zstd::bulk::Compressor<'static>);
+pub(super) struct Encoder(Compressor);
 
 impl Encoder {
     pub(super) fn new() -> io::Result<Self> {
-        zstd::bulk::Compressor::new(LEVEL).map(Self)
+        Compressor::new().map(Self)
     }
 
     /// Encodes numbers. Zeros alone take no bytes.
@@ -34,7 +33,7 @@ impl Encoder {
         for byte in 0..width {
             planes.extend(numbers.iter().map(|number| (number >> (8 * byte)) as u8));
         }
-        self.bytes(&planes)
+        self.chunk(&planes, Content::Numbers)
     }
 
     /// Encodes texts: their number, their lengths, and their bytes.
@@ -52,9 +51,13 @@ impl Encoder {
 
     /// Encodes bytes: their number, and then the bytes, compressed if that makes them shorter.
     pub(super) fn bytes(&mut self, bytes: &[u8]) -> io::Result<Vec<u8>> {
+        self.chunk(bytes, Content::Texts)
+    }
+
+    fn chunk(&mut self, bytes: &[u8], content: Content) -> io::Result<Vec<u8>> {
         let mut chunk = Vec::new();
         if !bytes.is_empty() {
-            let compressed = self.0.compress(bytes)?;
+            let compressed = self.0.compress(bytes, content)?;
             encode_varint(bytes.len() as u64, &mut chunk);
             chunk.extend_from_slice(if compressed.len() < bytes.len() { &compressed } else { bytes });
         }

@@ -7,6 +7,7 @@
 //! this writer takes a fraction of the time (`benches/segments.rs`).
 
 use super::{delta, hybrid};
+use crate::format::compressor::{Compressor, Content, LEVEL};
 use bytes::Bytes;
 use parquet::basic::{Compression, Encoding, EncodingMask, PageType, Type as Physical, ZstdLevel};
 use parquet::bloom_filter::Sbbf;
@@ -31,8 +32,6 @@ const PAGE_BYTES: usize = 1 << 20;
 const DICTIONARY_BYTES: usize = 16 << 20;
 /// Integers below this limit are stored in a dictionary, which is faster to read than differences.
 const SMALL_INTEGERS: u64 = 4096;
-/// Level 3 takes a third longer and saves 0.3 percent.
-const ZSTD_LEVEL: i32 = 1;
 /// False-positive rate of bloom filters.
 const BLOOM_ERROR: f64 = 0.01;
 /// Maximum size of a text in statistics. Longer ones are cut.
@@ -69,13 +68,13 @@ pub enum ChunkIndex {
 
 /// Writer of column chunks, which share one compressor.
 pub struct ChunkWriter {
-    zstd: zstd::bulk::Compressor<'static>,
+    zstd: Compressor,
 }
 
 impl ChunkWriter {
     /// Creates the compressor.
     pub fn new() -> Result<Self, ParquetError> {
-        Ok(Self { zstd: zstd::bulk::Compressor::new(ZSTD_LEVEL)? })
+        Ok(Self { zstd: Compressor::new()? })
     }
 
     /// Returns the bytes of a column chunk, and their description for the footer.
@@ -89,7 +88,7 @@ impl ChunkWriter {
         let mut chunk = PageList::new(descriptor);
         let values = PageContent::of(values);
         if let PageContent::Ids { dictionary, .. } = &values {
-            let buffer = self.compress(&dictionary.to_plain(descriptor))?;
+            let buffer = self.compress(&dictionary.to_plain(descriptor), Content::Texts)?;
             let page = Page::DictionaryPage {
                 buf: buffer.0,
                 num_values: dictionary.len() as u32,
@@ -116,7 +115,7 @@ impl ChunkWriter {
                 body[..4].copy_from_slice(&size.to_le_bytes());
             }
             values.write(of_page.clone(), &mut body);
-            let buffer = self.compress(&body)?;
+            let buffer = self.compress(&body, values.content())?;
             let page = Page::DataPage {
                 buf: buffer.0,
                 num_values: rows.len() as u32,
@@ -142,8 +141,8 @@ impl ChunkWriter {
     }
 
     /// Returns the compressed bytes, and their size before compression.
-    fn compress(&mut self, body: &[u8]) -> Result<(Bytes, usize), ParquetError> {
-        Ok((self.zstd.compress(body)?.into(), body.len()))
+    fn compress(&mut self, body: &[u8], content: Content) -> Result<(Bytes, usize), ParquetError> {
+        Ok((self.zstd.compress(body, content)?.into(), body.len()))
     }
 }
 
@@ -214,7 +213,7 @@ impl PageList {
         let encodings: Vec<Encoding> =
             self.encodings.iter().map(|stats| stats.encoding).chain([Encoding::RLE]).collect();
         let metadata = ColumnChunkMetaData::builder(self.descriptor)
-            .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?))
+            .set_compression(Compression::ZSTD(ZstdLevel::try_new(LEVEL)?))
             .set_encodings_mask(EncodingMask::new_from_encodings(encodings.iter()))
             .set_page_encoding_stats(self.encodings)
             .set_total_compressed_size(bytes.len() as i64)
@@ -274,6 +273,13 @@ impl<'a> PageContent<'a> {
     fn from_ids(dictionary: Dictionary<'a>, ids: Vec<u32>) -> Self {
         let width = u32::BITS - (dictionary.len().saturating_sub(1) as u32).leading_zeros();
         Self::Ids { dictionary, ids, width }
+    }
+
+    const fn content(&self) -> Content {
+        match self {
+            Self::Ids { .. } | Self::Integers(_) => Content::Numbers,
+            Self::Texts(_) | Self::Binaries(..) => Content::Texts,
+        }
     }
 
     fn encoding(&self) -> Encoding {

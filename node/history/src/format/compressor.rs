@@ -1,0 +1,36 @@
+//! Zstandard, with settings for texts and for numbers.
+
+use std::io;
+use zstd::zstd_safe::CParameter;
+
+/// Level 3 takes a third longer and saves 0.3 percent.
+pub(super) const LEVEL: i32 = 1;
+
+/// Kind of bytes to compress.
+#[derive(Clone, Copy)]
+pub(super) enum Content {
+    Texts,
+    Numbers,
+}
+
+pub(super) struct Compressor {
+    texts: zstd::bulk::Compressor<'static>,
+    numbers: zstd::bulk::Compressor<'static>,
+}
+
+impl Compressor {
+    pub(super) fn new() -> io::Result<Self> {
+        // Numbers shrink by their runs and frequent values. Their short repeats are accidents, and cost time to find.
+        let mut numbers = zstd::bulk::Compressor::new(LEVEL)?;
+        numbers.set_parameter(CParameter::MinMatch(7))?;
+        numbers.set_parameter(CParameter::HashLog(10))?;
+        Ok(Self { texts: zstd::bulk::Compressor::new(LEVEL)?, numbers })
+    }
+
+    pub(super) fn compress(&mut self, bytes: &[u8], content: Content) -> io::Result<Vec<u8>> {
+        match content {
+            Content::Texts => self.texts.compress(bytes),
+            Content::Numbers => self.numbers.compress(bytes),
+        }
+    }
+}
