@@ -9,7 +9,9 @@ use tidemark_tests::traffic::logs::{KnownLog, assert_answers};
 const READY_NODE: &str = "the node serves";
 const READY_COORDINATOR: &str = "coordinator is listening";
 /// The logs are years old.
-const KEEP_ALL: [&str; 8] = [
+const KEEP_ALL: [&str; 10] = [
+    "--compact-after",
+    "50years",
     "--accept-late",
     "50years",
     "--keep-five-minutes",

@@ -121,7 +121,14 @@ impl SingleNode {
             arguments.extend(["--store", "s3://tide/single/node", "--shards", "4", "--settle", "100ms"]);
             arguments.extend(["--query-timeout", "60s"]);
             arguments.extend(["--keep", "0s", "--accept-late", "50years", "--keep-five-minutes", "50years"]);
-            arguments.extend(["--keep-raw", "50years", "--keep-days", "50years"]);
+            arguments.extend([
+                "--keep-raw",
+                "50years",
+                "--keep-days",
+                "50years",
+                "--compact-after",
+                "50years",
+            ]);
             let arguments: Vec<String> = arguments.into_iter().map(str::to_owned).collect();
             let environment = server.options();
             let child = spawn(&arguments, &environment);

@@ -7,9 +7,10 @@ use crate::world::{
 use futures::FutureExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::catalog::replacement::replace;
-use tidemark_history::jobs::compact::{CompactorSettings, plan};
+use tidemark_history::jobs::compact::{CompactorSettings, plan, plan_with_imports};
 use tidemark_history::store::faults::{Action, Faults};
 use tidemark_history::store::{Operation, Store};
 use tidemark_proto::v1;
@@ -251,6 +252,32 @@ async fn days_are_due_when_they_and_their_newest_commit_are_old_enough() {
     assert_eq!(due(now.plus(hours(3)), wait), [day()]);
     world.compactor(1).compact(day()).await.unwrap();
     assert_eq!(plan(&world.catalog.current(), now.plus(days(9)), wait), []);
+}
+
+#[tokio::test]
+async fn an_imported_day_is_due_after_seconds() {
+    let mut world = World::of_tables(2, 100).await;
+    let now = day().end().plus(days(3));
+    world.clock.set(now);
+    let is_due = |world: &World, seconds, keep_raw| {
+        let now = now.plus(Duration::from_secs(seconds));
+        plan_with_imports(&world.catalog.current(), now, hours(1), keep_raw) == [day()]
+    };
+    for at in 0..12 {
+        assert!(!is_due(&world, 3_599, days(30)), "{at} commits");
+        world.commit(&events(at as u64, 5, day(), &[at])).await;
+    }
+    assert_eq!([9, 10].map(|seconds| is_due(&world, seconds, days(30))), [false, true]);
+    // Its raw events are about to expire.
+    assert_eq!([3_599, 3_600].map(|seconds| is_due(&world, seconds, days(3) + hours(1))), [false, true]);
+
+    // A further import needs a quarter of the 60 compacted events.
+    world.compactor(1).compact(day()).await.unwrap();
+    for at in 0..15 {
+        assert!(!is_due(&world, 10, days(30)), "{at} events");
+        world.commit(&events(20 + at as u64, 1, day(), &[at])).await;
+    }
+    assert!(is_due(&world, 10, days(30)));
 }
 
 #[tokio::test]

@@ -90,7 +90,8 @@ impl DayMaintainer {
     async fn compact(&mut self, view: &View, stop: &CancellationToken) {
         let committed = self.history.committed();
         let Some(history) = committed.history() else { return };
-        let mut due = compact::plan(history, self.clock.now(), Some(self.compact_after));
+        let keep_raw = self.compactors.rules().retention.raw;
+        let mut due = compact::plan_with_imports(history, self.clock.now(), self.compact_after, keep_raw);
         self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
         due.retain(|day| !self.damaged_days.contains_key(day));
         if due.is_empty() {

@@ -1,7 +1,7 @@
 //! Compaction: merges the many small segments of a day into a few large ones, and makes its cold tables.
 //!
-//! Owns: choosing the days to compact, and making their replacements.
-//! Does not own: the combined effect of commits and replacements (`catalog`), retention periods (`retention`), recounting
+//! Owns: making the replacement of a day.
+//! Does not own: choosing the days (`due`), the combined effect of commits and replacements (`catalog`), retention periods (`retention`), recounting
 //! (`rebuild`).
 //!
 //! ```text
@@ -22,6 +22,7 @@
 pub(crate) mod cold_day;
 pub(crate) mod compactor;
 pub(crate) mod day;
+mod due;
 mod error;
 mod import;
 mod late_events;
@@ -29,6 +30,7 @@ pub(crate) mod merge_tables;
 pub(crate) mod replace;
 
 pub use compactor::{Compactor, CompactorSettings};
+pub use due::{plan, plan_with_imports};
 pub use error::CompactError;
 
 use super::files::inputs::{InputGroup, SegmentInput, by_schema};
@@ -41,29 +43,6 @@ use futures::future::BoxFuture;
 use replace::ReplaceAttempt;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
-use tidemark_model::data::time::EventTime;
-
-/// Returns finished days with unreplaced commits, oldest first. The end and the newest commit of such a day are at least
-/// `compact_after` old. If `compact_after` is not set, returns all days with unreplaced commits. Leaves out damaged days.
-pub fn plan(history: &History, now: EventTime, compact_after: Option<Duration>) -> Vec<DayStart> {
-    let is_due = |day: &DayHistory| {
-        let Some(newest) = day.commits().map(|commit| commit.message().committed_at_ms).max() else {
-            return false;
-        };
-        let old = |moment: EventTime| compact_after.is_none_or(|after| moment.plus(after) <= now);
-        old(day.start().end()) && old(EventTime::from_unix_ms(newest))
-    };
-    let due = history.all_days().filter(|day| is_due(day)).map(|day| day.start());
-    due.filter(|&day| {
-        let damage = history.damage_of(day);
-        if let Some(damage) = damage.first() {
-            tracing::warn!(%day, %damage, "skipped the compaction of a damaged day");
-        }
-        damage.is_empty()
-    })
-    .collect()
-}
 
 /// Returns the first damage of a day as an error.
 pub(crate) fn check_damage(history: &History, day: DayStart) -> Result<(), CompactError> {
