@@ -3,9 +3,10 @@
 //! Owns: merging the rows of hot URLs, and the receipts of a source.
 //! Does not own: the columns (`file`), choosing and reading segments (`tidemark_history::jobs::publish`).
 
-use crate::file::{DeltaFile, write_events, write_receipts, write_rows};
+use crate::file::{DeltaFile, EventsWriter, write_receipts, write_rows};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tidemark_history::day::DayStart;
 use tidemark_history::format::WriteError;
 use tidemark_history::jobs::compact::CompactError;
 use tidemark_history::jobs::publish::{HistoryAccess, RowBatch, RowSource};
@@ -22,9 +23,29 @@ use tidemark_server::work;
 /// Returns the events of a table or raw segment, without forgotten ones.
 pub(crate) async fn events(files: &HistoryAccess, segment: &v1::Segment) -> Result<DeltaFile, CompactError> {
     let blocks = files.blocks(segment).await?;
-    let schema = Arc::clone(files.schema());
+    let mut writer = EventsWriter::new(files.schema())?;
     let shards = files.shards();
-    Ok(work::run_on_own_thread(move || write_events(&blocks, &schema, shards)).await?)
+    let write = move || {
+        writer.push_blocks(&blocks, shards)?;
+        writer.finish()
+    };
+    Ok(work::run_on_own_thread(write).await?)
+}
+
+/// Returns the events of a day in one of its cold tables.
+pub(crate) async fn cold_events(
+    files: &HistoryAccess,
+    table: &v1::Segment,
+    day: DayStart,
+) -> Result<DeltaFile, CompactError> {
+    let events = files.cold_events(table, day).await?;
+    let schema = Arc::clone(files.schema());
+    let write = move || {
+        let mut writer = EventsWriter::new(&schema)?;
+        events.try_for_each(&schema, |part| writer.push_table(part).map_err(CompactError::from))?;
+        writer.finish().map_err(CompactError::from)
+    };
+    work::run_on_own_thread(write).await
 }
 
 /// Returns the files of rows, and that of receipts.

@@ -324,27 +324,47 @@ fn events_columns(schema: &Schema) -> Vec<(DeltaColumn, TableColumn)> {
     columns.collect()
 }
 
-/// Writes the events of blocks.
-pub(crate) fn write_events(
-    blocks: &[v1::Block],
-    schema: &Arc<Schema>,
-    shards: ShardCount,
-) -> Result<DeltaFile, WriteError> {
-    let columns = events_columns(schema);
-    let mut file = FileWriter::new(columns.iter().map(|(column, _)| column))?;
-    let mut events = EventTableBuilder::new(Arc::clone(schema));
-    for (at, block) in blocks.iter().enumerate() {
-        let malformed = |error: tidemark_model::data::block::BlockError| WriteError::Block {
-            at,
-            what: error.to_string(),
-        };
-        events.push(block, shards).map_err(malformed)?;
-        if events.len() >= GROUP_ROWS {
-            push_events(&mut file, &events.take(), &columns)?;
-        }
+/// Writer of a file of the table `events`.
+pub(crate) struct EventsWriter {
+    file: FileWriter,
+    columns: Vec<(DeltaColumn, TableColumn)>,
+    /// Events of the next row group.
+    events: EventTableBuilder,
+}
+
+impl EventsWriter {
+    pub(crate) fn new(schema: &Arc<Schema>) -> Result<Self, WriteError> {
+        let columns = events_columns(schema);
+        let file = FileWriter::new(columns.iter().map(|(column, _)| column))?;
+        Ok(Self { file, columns, events: EventTableBuilder::new(Arc::clone(schema)) })
     }
-    push_events(&mut file, &events.take(), &columns)?;
-    file.finish()
+
+    pub(crate) fn push_blocks(&mut self, blocks: &[v1::Block], shards: ShardCount) -> Result<(), WriteError> {
+        for (at, block) in blocks.iter().enumerate() {
+            self.events
+                .push(block, shards)
+                .map_err(|error| WriteError::Block { at, what: error.to_string() })?;
+            self.write_full_group()?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn push_table(&mut self, table: EventTable) -> Result<(), WriteError> {
+        self.events.push_table(table);
+        self.write_full_group()
+    }
+
+    fn write_full_group(&mut self) -> Result<(), WriteError> {
+        if self.events.len() < GROUP_ROWS {
+            return Ok(());
+        }
+        push_events(&mut self.file, &self.events.take(), &self.columns)
+    }
+
+    pub(crate) fn finish(mut self) -> Result<DeltaFile, WriteError> {
+        push_events(&mut self.file, &self.events.take(), &self.columns)?;
+        self.file.finish()
+    }
 }
 
 fn push_events(

@@ -28,12 +28,14 @@ use log::{DeltaChange, DeltaEntry, DeltaLog, DeltaState, put};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
-use tidemark_history::catalog::{DayHistory, History};
+use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::export::day_flushes;
 use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::compact::CompactError;
-use tidemark_history::jobs::publish::{HistoryAccess, Publisher, RowSource, name_of, row_sources};
+use tidemark_history::jobs::publish::{
+    HistoryAccess, Publisher, RowSource, name_of, replacement_name, row_sources,
+};
 use tidemark_history::store::StoreError;
 use tidemark_history::store::retry::RetryError;
 use tidemark_model::data::schema::Schema;
@@ -46,6 +48,8 @@ pub const TABLES: &str = "tables";
 const CONVERTED: &str = "converted/";
 /// Attempts at a version. Another writer may take its number during each.
 const MAX_ATTEMPTS: u32 = 8;
+/// Most days that one version adds from cold tables. Two years take long: meanwhile all tables must follow commits, and a restart must lose little.
+const NEW_COLD_DAYS: usize = 16;
 
 /// Table for other engines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,7 +58,7 @@ pub enum DeltaTable {
     Rows,
     /// Numbers of counted, late, duplicate and rejected events.
     Receipts,
-    /// Single events, as a copy with visitors as texts and without forgotten events.
+    /// Single events, as a copy with visitors as texts. When raw events expire, it has what cold tables keep of them.
     Events,
     /// Single events, in the files that history has anyway.
     Raw,
@@ -139,10 +143,22 @@ pub struct DeltaReport {
     pub removed: usize,
 }
 
+impl DeltaReport {
+    const fn extend(&mut self, later: Self) {
+        *self = Self {
+            version: later.version,
+            added: self.added + later.added,
+            removed: self.removed + later.removed,
+        };
+    }
+}
+
 /// Content whose files are added and removed together.
 enum Unit {
     Rows(Box<RowSource>),
     Events(v1::Segment),
+    /// The events of a day in these cold tables.
+    ColdEvents(Vec<v1::Segment>),
 }
 
 /// Returns the units of a day by their names. A name is the folder of the unit's files within the table, or the stem of its only file.
@@ -153,8 +169,16 @@ fn units(day: &DayHistory, table: DeltaTable) -> BTreeMap<String, Unit> {
             .map(|source| (source.name.clone(), Unit::Rows(Box::new(source))))
             .collect();
     }
+    let raw_unit = |segment: v1::Segment| (name_of(&segment), Unit::Events(segment));
+    if let (DeltaTable::Events, DayForm::Cold { cold }, Some(name)) =
+        (table, day.form(), replacement_name(day))
+    {
+        // The cold tables have all replaced events, also those that still exist as raw events.
+        let later = day.commits().filter_map(|commit| commit.raw()).filter(|raw| raw.rows > 0);
+        return later.cloned().map(raw_unit).chain([(name, Unit::ColdEvents(cold.clone()))]).collect();
+    }
     // The flushes of a compacted day share tables.
-    day_flushes(day).into_iter().map(|raw| (name_of(&raw.segment), Unit::Events(raw.segment))).collect()
+    day_flushes(day).into_iter().map(|raw| raw_unit(raw.segment)).collect()
 }
 
 /// Returns the unit of a file, and its day.
@@ -183,24 +207,35 @@ impl Tables {
     /// Brings the tables to the current state of history.
     ///
     /// # Errors
-    /// See [`DeltaError`]. A day that cannot be read stays as it was, and its error is returned after the other days are done.
+    /// See [`DeltaError`]. A day that cannot be read stays as it was, and its error is returned after the other days and tables are done.
     pub async fn update(
         &self,
         files: &HistoryAccess,
     ) -> Result<BTreeMap<DeltaTable, DeltaReport>, DeltaError> {
-        let mut update = DeltaUpdate { files, written: BTreeMap::new() };
-        let mut reports = BTreeMap::new();
-        for &table in &self.0 {
-            reports.insert(table, update.run(table).await?);
+        let mut reports: BTreeMap<DeltaTable, DeltaReport> = BTreeMap::new();
+        loop {
+            let mut update = DeltaUpdate { files, written: BTreeMap::new(), has_days_left: false };
+            let mut failed = None;
+            for &table in &self.0 {
+                match update.run(table).await {
+                    Ok(report) => reports.entry(table).or_default().extend(report),
+                    Err(error) => _ = failed.get_or_insert(error),
+                }
+            }
+            if !update.has_days_left {
+                return failed.map_or(Ok(reports), Err);
+            }
         }
-        Ok(reports)
     }
 }
 
+/// One version of each table.
 struct DeltaUpdate<'a> {
     files: &'a HistoryAccess,
     /// Files that were written so far, by table and unit. A further attempt uses them again.
     written: BTreeMap<(DeltaTable, String), BTreeMap<String, DeltaEntry>>,
+    /// A version was committed that has reached [`NEW_COLD_DAYS`].
+    has_days_left: bool,
 }
 
 impl DeltaUpdate<'_> {
@@ -220,9 +255,14 @@ impl DeltaUpdate<'_> {
                 added: change.added.len(),
                 removed: change.removed.len(),
             };
-            if change.columns.is_some() || report.added + report.removed > 0 || before.is_damaged {
+            let has_days_left = change.new_cold_days == NEW_COLD_DAYS;
+            if change.columns.is_some()
+                || report.added + report.removed > 0
+                || before.needs_checkpoint(self.files.now())
+            {
                 let Some(after) = log.commit(&before, change, self.files.now()).await? else { continue };
                 report.version = after.version.unwrap_or_default();
+                self.has_days_left |= has_days_left;
             }
             return failed.map_or(Ok(report), Err);
         }
@@ -251,9 +291,15 @@ impl DeltaUpdate<'_> {
         for day in history.all_days() {
             let mut obsolete = present.remove(&*day.start().to_string()).unwrap_or_default();
             let mut missing = units(day, table);
+            let is_new_and_cold =
+                obsolete.is_empty() && missing.values().any(|unit| matches!(unit, Unit::ColdEvents(_)));
+            if is_new_and_cold && change.new_cold_days == NEW_COLD_DAYS {
+                continue;
+            }
             missing.retain(|name, _| obsolete.remove(name.as_str()).is_none());
             match self.files_of(table, day.start(), missing).await {
                 Ok(mut added) => {
+                    change.new_cold_days += usize::from(is_new_and_cold);
                     change.added.append(&mut added);
                     change.removed.extend(obsolete.into_values().flatten().cloned());
                 }
@@ -290,6 +336,14 @@ impl DeltaUpdate<'_> {
                 Unit::Events(segment) => {
                     self.write(table, &name, vec![encode::events(self.files, &segment).await?]).await?
                 }
+                Unit::ColdEvents(cold) => {
+                    let mut stored = BTreeMap::new();
+                    for (at, segment) in cold.iter().enumerate() {
+                        let file = encode::cold_events(self.files, segment, day).await?;
+                        stored.extend([self.put_file(table, &name, at, file).await?]);
+                    }
+                    self.written.insert(key.clone(), stored);
+                }
             }
             entries.extend(self.written[&key].clone());
         }
@@ -324,13 +378,25 @@ impl DeltaUpdate<'_> {
     ) -> Result<(), DeltaError> {
         let mut entries = BTreeMap::new();
         for (at, file) in files.into_iter().enumerate() {
-            let path = format!("{unit}/{at}.parquet");
-            let stats = stats_of(Some(file.rows), file.times);
-            entries.insert(path.clone(), DeltaEntry::new(file.bytes.len() as u64, &stats, self.files.now()));
-            put(self.files, &format!("{}/{path}", table.folder()), file.bytes).await?;
+            entries.extend([self.put_file(table, unit, at, file).await?]);
         }
         self.written.insert((table, unit.to_owned()), entries);
         Ok(())
+    }
+
+    /// Stores the file at a position of its unit. Returns its path within the table, and its entry.
+    async fn put_file(
+        &self,
+        table: DeltaTable,
+        unit: &str,
+        at: usize,
+        file: DeltaFile,
+    ) -> Result<(String, DeltaEntry), DeltaError> {
+        let path = format!("{unit}/{at}.parquet");
+        let stats = stats_of(Some(file.rows), file.times);
+        let entry = DeltaEntry::new(file.bytes.len() as u64, &stats, self.files.now());
+        put(self.files, &format!("{}/{path}", table.folder()), file.bytes).await?;
+        Ok((path, entry))
     }
 }
 

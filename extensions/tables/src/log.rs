@@ -62,6 +62,8 @@ pub(crate) struct DeltaChange {
     pub(crate) columns: Option<Vec<DeltaColumn>>,
     pub(crate) added: BTreeMap<String, DeltaEntry>,
     pub(crate) removed: Vec<String>,
+    /// Number of days from cold tables that the table has lacked.
+    pub(crate) new_cold_days: usize,
 }
 
 pub(crate) struct DeltaLog<'a> {
@@ -195,7 +197,7 @@ impl DeltaLog<'_> {
         }
         after.version = Some(number);
         after.is_damaged = false;
-        if before.is_damaged || number > 0 && number.is_multiple_of(CHECKPOINT_EVERY) {
+        if before.needs_checkpoint(now) || number > 0 && number.is_multiple_of(CHECKPOINT_EVERY) {
             self.write_checkpoint(&mut after, now).await?;
         }
         Ok(Some(after))
@@ -268,6 +270,12 @@ fn checkpoint_name(number: u64) -> String {
 }
 
 impl DeltaState {
+    /// Returns true if the log is damaged, or if versions are so rare that removed files are overdue. These may have forgotten visitors.
+    pub(crate) fn needs_checkpoint(&self, now: EventTime) -> bool {
+        self.is_damaged
+            || self.removed.values().any(|&at| EventTime::from_unix_ms(at).plus(2 * READABLE_FOR) <= now)
+    }
+
     /// Applies an action of a version or checkpoint. Unknown ones have no effect on the files.
     pub(crate) fn apply(&mut self, action: &Value) {
         let text = |object: &Value, name: &str| object[name].as_str().unwrap_or_default().to_owned();

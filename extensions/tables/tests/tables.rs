@@ -4,7 +4,7 @@
 #[path = "../../../node/history/tests/support/world.rs"]
 mod world;
 
-use crate::world::{World, after, bucket, day, events, old_schema};
+use crate::world::{TestEvent, World, after, assert_same, bucket, day, events, old_schema};
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
 use parquet::record::{Field, Row};
 use serde_json::Value;
@@ -15,11 +15,14 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tidemark_history::format::cold::OldEvents;
+use tidemark_history::jobs::compact::CompactorSettings;
 use tidemark_history::jobs::publish::HistoryAccess;
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
-use tidemark_model::data::hot_keys::salted_page;
+use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::data::hot_keys::{salted_page, url_of};
 use tidemark_tables::{DeltaError, DeltaReport, DeltaTable, Tables};
 
 const ALL: [DeltaTable; 4] = DeltaTable::ALL;
@@ -120,9 +123,133 @@ async fn follow_changes(mut world: World) {
     world.clock.set(day().end().plus(days(31)));
     world.compactor(1).expire(&retention).await.unwrap().unwrap();
     check_sums(&world, &["1d"]).await;
+    assert!(rows_of(&world, DeltaTable::Raw).await.is_empty());
     // Nothing has changed since.
     let reports = update(&world, 1, &ALL).await.unwrap();
     assert!(reports.values().all(|report| report.added + report.removed == 0), "{reports:?}");
+}
+
+/// Compares the table `events` with the committed events, in what cold tables keep of them.
+async fn check_old_events(world: &World) {
+    update(world, 1, &[DeltaTable::Events]).await.unwrap();
+    let mut expected: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for event in &world.events {
+        let text = |name| event.dimensions.get(name).cloned().map_or(Field::Null, Field::Str);
+        let number = |name| event.values.get(name).map_or(Field::Null, |&value| Field::Long(value as i64));
+        let [site, url, kind] =
+            [&event.site, url_of(&event.url), event.kind].map(|text| Field::Str(text.to_owned()));
+        let fields = [site, url, kind, text("device"), text("country"), number("bytes"), number("load_ms")];
+        let visitor = event.visitor.map(|visitor| format!("{} {visitor}", event.site));
+        expected.entry(visitor).or_default().push(format!("{} {fields:?}", event.time_ms / 300_000));
+    }
+    let mut found: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for row in rows_of(world, DeltaTable::Events).await {
+        let Field::TimestampMicros(time) = row["time"] else { panic!("{row:?}") };
+        let fields = ["site", "url", "kind", "device", "country", "bytes", "load_ms"].map(|name| &row[name]);
+        let visitor = (row["visitor"] != Field::Null).then(|| format!("{} {}", row["site"], row["visitor"]));
+        found.entry(visitor).or_default().push(format!("{} {fields:?}", time / 300_000_000));
+    }
+    // Visitors have other names, but the same events.
+    let [found, expected] = [found, expected].map(|by_visitor| {
+        let join = |(visitor, mut events): (Option<String>, Vec<String>)| {
+            events.sort();
+            format!("{} {events:?}", visitor.is_some())
+        };
+        let mut visits: Vec<String> = by_visitor.into_iter().map(join).collect();
+        visits.sort();
+        visits
+    });
+    assert_same(&found, &expected);
+}
+
+#[tokio::test]
+async fn the_table_events_outlives_raw_events() {
+    for form in [OldEvents::Anonymous, OldEvents::Returning] {
+        let mut world = World::of_tables(4, 10_000).await;
+        let compactor = world.compactor_with(CompactorSettings {
+            calendars: SiteCalendars::new([("*".to_owned(), "America/New_York".parse().unwrap())], []),
+            old_events: [("*".to_owned(), form)].into(),
+            ..world.settings(1)
+        });
+        // One local day in two days of UTC. One site is large enough to be fetched in parts.
+        let next = day().next().unwrap();
+        let mut large = events(3, 20_000, next, &[1, 2]);
+        for (at, event) in large.iter_mut().enumerate() {
+            event.site = "large.example".to_owned();
+            event.url = salted_page(&event.url, at as u32 % 16);
+        }
+        world
+            .commit(&[events(1, 300, day(), &[100, 287]), events(2, 300, next, &[0, 7]), large].concat())
+            .await;
+        let retention = Retention::default();
+        for day in [day(), next] {
+            compactor.compact(day).await.unwrap().unwrap();
+        }
+        for day in [day(), next] {
+            world.clock.set(day.end().plus(retention.raw));
+            compactor.expire(&retention).await.unwrap().unwrap();
+            compactor.merge_months(&retention).await.unwrap();
+            check_old_events(&world).await;
+        }
+
+        let late: Vec<_> = events(4, 50, day(), &[100, 101])
+            .into_iter()
+            .map(|event| TestEvent { visitor: None, ..event })
+            .collect();
+        world.commit(&late).await;
+        check_old_events(&world).await;
+        compactor.compact(day()).await.unwrap().unwrap();
+        check_old_events(&world).await;
+
+        world.clock.set(next.end().plus(retention.days));
+        compactor.expire(&retention).await.unwrap().unwrap();
+        world.events.clear();
+        check_old_events(&world).await;
+    }
+}
+
+/// Returns a world with seventeen days in cold tables: one more than a version adds.
+async fn world_with_cold_days() -> World {
+    let mut world = World::of_tables(2, 10_000).await;
+    for day in std::iter::successors(Some(day()), |day| day.next()).take(17) {
+        world.commit(&events(1, 10, day, &[5])).await;
+        world.compactor(1).compact(day).await.unwrap().unwrap();
+    }
+    world.clock.set(day().end().plus(world::days(60)));
+    world.compactor(1).expire(&Retention::default()).await.unwrap().unwrap();
+    world
+}
+
+#[tokio::test]
+async fn old_days_come_in_several_versions_and_replaced_files_go_without_a_change() {
+    let world = world_with_cold_days().await;
+    let reports = update(&world, 1, &[DeltaTable::Events]).await.unwrap();
+    assert_eq!(reports[&DeltaTable::Events], DeltaReport { version: 1, added: 17, removed: 0 });
+
+    world.compactor(1).merge_months(&Retention::default()).await.unwrap();
+    for (days, files) in [(60, 2 * 17), (61, 2 * 17), (62, 17)] {
+        world.clock.set(day().end().plus(world::days(days)));
+        update(&world, 1, &[DeltaTable::Events]).await.unwrap();
+        let paths = world.paths().await;
+        assert_eq!(
+            paths.iter().filter(|path| path.starts_with("tables/events/2")).count(),
+            files,
+            "day {days}"
+        );
+        assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 170);
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_cold_table_stops_no_other_day_or_table() {
+    let mut world = world_with_cold_days().await;
+    let cold = world.paths().await.into_iter().find(|path| path.starts_with("days/")).unwrap();
+    world.store.delete(&cold).await.unwrap();
+    world.commit(&events(2, 7, day().next().unwrap(), &[9])).await;
+    let error = update(&world, 1, &[DeltaTable::Events, DeltaTable::Raw]).await.unwrap_err();
+    assert!(matches!(error, DeltaError::Read(_)), "{error}");
+    assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 167);
+    assert_eq!(rows_of(&world, DeltaTable::Raw).await.len(), 7);
 }
 
 #[tokio::test]

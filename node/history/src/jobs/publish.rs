@@ -6,6 +6,8 @@
 use super::files::batches::{ShardBatch, divide_into_batches};
 use super::files::inputs::{InputGroup, InputLoader, by_schema};
 use crate::catalog::{DayForm, DayHistory, History, RefreshScope};
+use crate::day::DayStart;
+use crate::format::cold::{ColdEvents, ColdRequest};
 use crate::jobs::compact::{CompactError, Compactor};
 use crate::legacy::raw_v2::RawWriter;
 use crate::store::Store;
@@ -66,11 +68,8 @@ pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
         DayForm::DayRows { days } => Some(SourceContent::DayRows(days.clone())),
     };
     let mut sources = Vec::new();
-    if let Some((replacement, content)) = day.replacement().zip(replaced) {
-        sources.push(RowSource {
-            name: format!("{}/replacement-{:08}", day.start(), replacement.number),
-            content,
-        });
+    if let Some((name, content)) = replacement_name(day).zip(replaced) {
+        sources.push(RowSource { name, content });
     }
     for segment in day.commits().filter_map(|commit| commit.queried()) {
         sources.push(RowSource {
@@ -79,6 +78,11 @@ pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
         });
     }
     sources
+}
+
+/// Returns a path that is unique for the current replacement of a day. It begins with the day.
+pub fn replacement_name(day: &DayHistory) -> Option<String> {
+    day.replacement().map(|replacement| format!("{}/replacement-{:08}", day.start(), replacement.number))
 }
 
 /// Returns the path of a segment from its day on, without the extension.
@@ -148,6 +152,17 @@ impl HistoryAccess {
     /// If the segment cannot be read.
     pub async fn blocks(&self, segment: &v1::Segment) -> Result<Vec<v1::Block>, CompactError> {
         Ok(self.compactor.loader.segment_store.blocks(segment).await?)
+    }
+
+    /// Returns the events of a day in one of its cold tables.
+    ///
+    /// # Errors
+    /// If the table cannot be read.
+    pub async fn cold_events(&self, table: &v1::Segment, day: DayStart) -> Result<ColdEvents, CompactError> {
+        let store = &self.compactor.loader.segment_store;
+        let footer = store.cold_footer(table).await?;
+        let (plan, parts) = store.fetch_cold(&footer, ColdRequest::for_events(day)).await?;
+        Ok(ColdEvents::new(plan, parts))
     }
 
     /// Returns the events of a raw segment of any format, with the column types of a table.

@@ -25,6 +25,7 @@ mod plan;
 mod request;
 mod scan;
 mod section;
+mod single_events;
 mod slice;
 mod totals;
 mod write;
@@ -35,6 +36,7 @@ pub use plan::ColdPlan;
 pub use request::{ColdRequest, Purpose, Span};
 pub use scan::ColdRows;
 pub(crate) use section::SectionReader;
+pub use single_events::ColdEvents;
 pub(crate) use slice::{Slice, SliceHead};
 pub(crate) use write::ColdWriter;
 

@@ -119,24 +119,36 @@ impl ColdPlan {
         let index = index.map_err(|error| error.unreadable(self.footer.path()))?;
         let mut chunks = BTreeSet::new();
         for slice in index.slices.iter().filter(|slice| !self.spans_of(slice).is_empty()) {
-            self.add_chunks(slice, &mut chunks);
+            match self.request.purpose {
+                Purpose::Events => self.add_all_event_chunks(slice, &mut chunks),
+                _ => self.add_chunks(slice, &mut chunks),
+            }
         }
         let places = chunks.into_iter().filter_map(|chunk| index.place(chunk));
         Ok(places.map(|(range, _)| range.clone()).collect())
+    }
+
+    fn add_all_event_chunks(&self, slice: &IndexedSlice, chunks: &mut BTreeSet<Chunk>) {
+        let Some(place) = &slice.events else { return };
+        let fields = 0..slice.keys.len();
+        chunks.extend(fields.clone().flat_map(text_chunks));
+        let keys = fields.map(|field| EventColumn::Key(field as u8));
+        let values = (0..self.footer.schema().values().len()).map(|value| EventColumn::Value(value as u8));
+        let columns =
+            keys.chain(values).chain([EventColumn::Bucket, EventColumn::List, EventColumn::Visitor]);
+        chunks.extend(columns.map(|column| Chunk::Events(column, place.block)));
     }
 
     fn add_chunks(&self, slice: &IndexedSlice, chunks: &mut BTreeSet<Chunk>) {
         if self.has_first_shard() {
             chunks.extend([0, 1, 2].map(Chunk::Facts));
         }
-        let of_field =
-            |field: usize| [FieldPart::Texts, FieldPart::Keys].map(|part| Chunk::Field(field as u8, part));
         let measures = self.measures.iter().filter_map(|measure| Some(measure.totals? as u8));
         match self.source(slice).filter(|source| self.reads(*source)) {
             None | Some(Source::Missing) => {}
             Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
             Some(Source::KeyTotals(field)) => {
-                chunks.extend(self.fields.iter().flat_map(|named| of_field(named.field)));
+                chunks.extend(self.fields.iter().flat_map(|named| text_chunks(named.field)));
                 chunks.extend(measures.map(|measure| Chunk::Field(field as u8, FieldPart::Totals(measure))));
             }
             Some(Source::Events) => {
@@ -144,7 +156,7 @@ impl ColdPlan {
                 let named = self.fields.iter().map(|named| named.field);
                 let fields: Vec<usize> =
                     named.chain(self.request.shards.as_ref().map(|_| URL)).chain([KIND]).collect();
-                chunks.extend(fields.iter().flat_map(|&field| of_field(field)));
+                chunks.extend(fields.iter().flat_map(|&field| text_chunks(field)));
                 let mut columns: Vec<EventColumn> =
                     fields.iter().map(|&field| EventColumn::Key(field as u8)).collect();
                 columns.extend(self.only_span(slice).is_none().then_some(EventColumn::Bucket));
@@ -262,4 +274,9 @@ impl ColdPlan {
     pub(super) fn value_of(&self, measure: &Measure) -> Option<usize> {
         self.footer.schema().value_index(measure.aggregate.value()?)
     }
+}
+
+/// Returns the chunks that turn the keys of a field into texts.
+fn text_chunks(field: usize) -> [Chunk; 2] {
+    [FieldPart::Texts, FieldPart::Keys].map(|part| Chunk::Field(field as u8, part))
 }

@@ -39,6 +39,8 @@ pub enum Purpose {
     Facts,
     /// Rows for other programs. Each visitor has a hash. A site that keeps totals only has rows by URL.
     Export,
+    /// [Single events](super::ColdEvents) with all columns, in place of rows.
+    Events,
 }
 
 /// Rows that a reader needs of a cold table.
@@ -180,6 +182,12 @@ impl ColdRequest {
             spans,
             ..Self::of_facts(None, std::iter::empty())
         }
+    }
+
+    /// Returns the request for the single events of a day.
+    pub(crate) fn for_events(day: DayStart) -> Self {
+        let spans = vec![Span::until(BucketStart::containing(day.time()), day.end())];
+        Self { purpose: Purpose::Events, spans, ..Self::of_facts(None, std::iter::empty()) }
     }
 
     /// Estimates the size on the heap. Filters are small.

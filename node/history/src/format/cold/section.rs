@@ -124,7 +124,11 @@ impl SectionReader {
             .collect())
     }
 
-    fn events(&mut self, slice: &IndexedSlice, place: &EventsPlace) -> Result<Events, SegmentError> {
+    pub(super) fn events(
+        &mut self,
+        slice: &IndexedSlice,
+        place: &EventsPlace,
+    ) -> Result<Events, SegmentError> {
         let schema = Arc::clone(self.footer.schema());
         let mut keys = Vec::new();
         for field in 0..field_count(&schema) {
@@ -368,7 +372,7 @@ impl SectionReader {
         }
     }
 
-    fn invalid(&self, what: &'static str) -> SegmentError {
+    pub(super) fn invalid(&self, what: &'static str) -> SegmentError {
         FormatError::from(what).unreadable(self.footer.path())
     }
 }

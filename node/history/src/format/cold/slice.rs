@@ -56,6 +56,16 @@ impl Visitors {
             Self::Numbers(_) => 0,
         }
     }
+
+    /// Returns the hash that stands for the visitor with this number, and 0 for the number 0.
+    #[inline]
+    pub(super) fn hash(self, number: u32, list: &[u64]) -> u64 {
+        match self {
+            _ if number == 0 => 0,
+            Self::Numbers(seed) => made_up_hash(seed, number.into()),
+            Self::Hashes(_) | Self::Pseudonyms(_) => list[number as usize - 1],
+        }
+    }
 }
 
 /// Returns the hash that stands for a visitor without one.

@@ -5,7 +5,7 @@
 use crate::catalog::replacement::ReplaceError;
 use crate::catalog::{CatalogError, CoverageError, Damage};
 use crate::day::DayStart;
-use crate::format::WriteError;
+use crate::format::{SegmentError, WriteError};
 use crate::jobs::files::ObjectError;
 use crate::store::StoreError;
 use crate::store::retry::RetryError;
@@ -69,6 +69,12 @@ pub enum CompactError {
         /// The site.
         site: String,
     },
+}
+
+impl From<SegmentError> for CompactError {
+    fn from(error: SegmentError) -> Self {
+        Self::Object(error.into())
+    }
 }
 
 impl CompactError {

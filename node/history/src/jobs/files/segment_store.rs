@@ -5,7 +5,7 @@
 
 use crate::catalog::CatalogSettings;
 use crate::format::SegmentError;
-use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
+use crate::format::cold::{ColdFooter, ColdPlan, ColdRequest, ColdRows};
 use crate::format::scan::{Footer, ReadPlan, Selection};
 use crate::format::table::{ArchivedBlocks, StoredTable, read_events, read_raw, read_table};
 use crate::reader::archive::ArchiveReader;
@@ -112,13 +112,22 @@ impl SegmentStore {
         footer: &ColdFooter,
         request: ColdRequest,
     ) -> Result<ColdRows, ObjectError> {
+        let (plan, parts) = self.fetch_cold(footer, request).await?;
+        Ok(work::run_on_own_thread(move || plan.read(parts)).await?)
+    }
+
+    /// Returns the plan of a request, and the bytes of its ranges, each with its start.
+    pub(crate) async fn fetch_cold(
+        &self,
+        footer: &ColdFooter,
+        request: ColdRequest,
+    ) -> Result<(ColdPlan, Vec<(u64, Bytes)>), ObjectError> {
         let plan = footer.plan(Arc::new(request));
         let (ranges, plan) = work::run(move || (plan.ranges(), plan)).await;
         let ranges = ranges?;
         let path = footer.path();
         let fetched = retry(&self.retry(path), pending(), || self.store.get_ranges(path, &ranges)).await?;
-        let parts = ranges.into_iter().map(|range| range.start).zip(fetched);
-        Ok(work::run_on_own_thread(move || plan.read(parts)).await?)
+        Ok((plan, ranges.into_iter().map(|range| range.start).zip(fetched).collect()))
     }
 
     pub(crate) async fn footer(&self, segment: &v1::Segment) -> Result<Footer, ObjectError> {

@@ -3,7 +3,7 @@
 use super::SiteScan;
 use crate::format::SegmentError;
 use crate::format::cold::footer::{EventsPlace, IndexedSlice};
-use crate::format::cold::slice::{KIND, URL, Visitors, made_up_hash};
+use crate::format::cold::slice::{KIND, URL};
 use std::borrow::Cow;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
@@ -71,13 +71,7 @@ impl SiteScan<'_> {
                     let list = self.section.list(place)?;
                     let list = list.to_wide();
                     for (event, row) in counted.filter(|&(event, _)| visitors[event] != 0) {
-                        let hash = match slice.head.visitors {
-                            Visitors::Numbers(seed) => made_up_hash(seed, visitors[event].into()),
-                            Visitors::Hashes(_) | Visitors::Pseudonyms(_) => {
-                                list[visitors[event] as usize - 1]
-                            }
-                        };
-                        pending.insert(sets, row, hash);
+                        pending.insert(sets, row, slice.head.visitors.hash(visitors[event], &list));
                     }
                 }
             }
