@@ -742,3 +742,10 @@ async fn an_edge_does_not_acknowledge_a_site_whose_region_it_cannot_reach() {
     assert!(bound.text().await.unwrap().contains("bound to region eu"));
     assert_eq!(rig.get("/t.gif?site=other.example&url=/").send().await.unwrap().status(), StatusCode::OK);
 }
+
+#[tokio::test]
+async fn a_batch_age_beyond_the_time_limit_of_a_post_fails_no_post() {
+    let rig = TestEdge::start_with(|edge| edge.batch_age = Duration::from_secs(60)).await;
+    let reply = rig.beacon(&view("/late")).send().await.unwrap();
+    assert!(reply.status().is_success(), "{reply:?}");
+}

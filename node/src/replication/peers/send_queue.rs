@@ -263,3 +263,38 @@ impl BatchSender {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NodeMetrics;
+    use tidemark_model::cluster::member::NodeId;
+    use tidemark_server::net::link::{Connect as _, Dialer};
+
+    fn outgoing(blocks: usize) -> OutgoingBlocks {
+        let mut outgoing = OutgoingBlocks::default();
+        for _ in 0..blocks {
+            outgoing.push(v1::Block::default(), &WriteTargets { writers: [7].into(), is_retry: false });
+        }
+        outgoing
+    }
+
+    #[tokio::test]
+    async fn one_block_past_the_limit_is_refused_and_all_others_get_a_reply() {
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = silent.local_addr().unwrap().to_string();
+        let client = ClusterClient::new(Dialer::default().connect(&address).unwrap());
+        let settings =
+            SendSettings { shards: ShardCount::DEFAULT, timeout: Duration::from_millis(1), bytes: 0 };
+        let meter = NodeMetrics::default().of_node(&NodeId::new("n1").unwrap());
+        let queue = SendQueue::start(address, client, settings, meter);
+
+        let replies: Vec<_> =
+            (0..UNACKNOWLEDGED / BLOCKS).map(|_| queue.clone().push(outgoing(BLOCKS)).unwrap()).collect();
+        assert!(matches!(queue.clone().push(outgoing(1)), Err(PeerError::Full { .. })));
+        for reply in replies {
+            assert!(matches!(reply.await, Err(PeerError::NoReply { .. })));
+        }
+        assert_eq!(queue.free_blocks.available_permits(), UNACKNOWLEDGED);
+    }
+}

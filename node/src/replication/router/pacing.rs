@@ -11,6 +11,8 @@ use tokio::time::Instant;
 const INTERVAL_FACTOR: u32 = 4;
 /// Longest interval of rounds: half the default age of a batch.
 pub(super) const MAX_INTERVAL: Duration = Duration::from_millis(25);
+/// Size from which a round begins at once, because its fixed costs no longer matter.
+const ROUND_BYTES: usize = 256 << 10;
 
 /// Time of the last batch of one sender.
 #[derive(Debug, Default)]
@@ -26,8 +28,8 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// Notes a batch, and returns the time at which its round must begin.
-    pub(super) fn arrive(&mut self, sender: &mut SenderPace, now: Instant) -> Instant {
+    /// Notes a batch, and returns the time at which its round must begin. With it, the round has `round_bytes`.
+    pub(super) fn arrive(&mut self, sender: &mut SenderPace, round_bytes: usize, now: Instant) -> Instant {
         let last_arrival = self.last_arrival.replace(now);
         let gap = last_arrival.map_or(MAX_INTERVAL, |last| (now - last).min(2 * MAX_INTERVAL));
         self.mean_gap = (self.mean_gap * 7 + gap) / 8;
@@ -36,7 +38,11 @@ impl Pacing {
         let (Some(previous), Some(last_round)) = (sender.0.replace(now), self.last_round) else { return now };
         // A sender that waits for each acknowledgement, and then sends at once, has no such pause.
         let pause = (now - previous).saturating_sub(self.round_duration);
-        if is_alone { now } else { (last_round + interval).clamp(now, now + pause * 2 / 3) }
+        if is_alone || round_bytes >= ROUND_BYTES {
+            now
+        } else {
+            (last_round + interval).clamp(now, now + pause * 2 / 3)
+        }
     }
 
     pub(super) fn begin_round(&mut self, now: Instant) {
@@ -56,17 +62,21 @@ mod tests {
 
     /// Returns the wait of a batch that comes `gap` after the last one of its sender, and 1 ms after a round began.
     fn wait(gap: Duration, round: Duration, others: u32) -> Duration {
+        wait_with_bytes(gap, round, others, 0)
+    }
+
+    fn wait_with_bytes(gap: Duration, round: Duration, others: u32, bytes: usize) -> Duration {
         let start = Instant::now();
         let mut pacing = Pacing::default();
         let mut sender = SenderPace::default();
-        assert_eq!(pacing.arrive(&mut sender, start), start, "a first batch");
+        assert_eq!(pacing.arrive(&mut sender, 0, start), start, "a first batch");
         let now = start + gap;
         for _ in 0..others {
-            pacing.arrive(&mut SenderPace::default(), now - MS);
+            pacing.arrive(&mut SenderPace::default(), 0, now - MS);
         }
         pacing.begin_round(now - MS);
         pacing.end_round(round);
-        pacing.arrive(&mut sender, now) - now
+        pacing.arrive(&mut sender, bytes, now) - now
     }
 
     #[test]
@@ -74,6 +84,12 @@ mod tests {
         assert_eq!(wait(50 * MS, MS / 4, 20), Duration::ZERO);
         assert_eq!(wait(50 * MS, 2 * MS, 20), 7 * MS);
         assert_eq!(wait(1_000 * MS, 500 * MS, 20), MAX_INTERVAL - MS);
+    }
+
+    #[test]
+    fn a_large_round_begins_at_once() {
+        let waits = [ROUND_BYTES - 1, ROUND_BYTES].map(|bytes| wait_with_bytes(50 * MS, 2 * MS, 20, bytes));
+        assert_eq!(waits, [7 * MS, Duration::ZERO]);
     }
 
     #[test]
@@ -87,7 +103,7 @@ mod tests {
         let mut pacing = Pacing::default();
         let mut senders = [SenderPace::default(), SenderPace::default()];
         for turn in 0..40 {
-            let due = pacing.arrive(&mut senders[turn % 2], now);
+            let due = pacing.arrive(&mut senders[turn % 2], 0, now);
             assert!(turn < 10 || due == now, "batch {turn} waits");
             pacing.begin_round(now);
             pacing.end_round(10 * MS);

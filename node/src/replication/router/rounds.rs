@@ -10,9 +10,6 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// Size from which a round begins at once, because its fixed costs no longer matter.
-const ROUND_BYTES: usize = 256 << 10;
-
 /// Receives the acknowledgements of a batch, in several parts if an owner is slow.
 pub(crate) type OnSettled = Box<dyn FnMut(Vec<SettledBlock>) + Send>;
 
@@ -53,9 +50,7 @@ impl Router {
         next.batches.push(BatchInRound { start: next.blocks.len(), settled: Vec::new(), on_settled });
         next.bytes += blocks.iter().map(|admitted| admitted.block.columns.len()).sum::<usize>();
         next.blocks.extend(blocks);
-        let now = Instant::now();
-        let latest = pacing.arrive(sender, now);
-        let latest = if next.bytes >= ROUND_BYTES { now } else { latest };
+        let latest = pacing.arrive(sender, next.bytes, Instant::now());
         match due {
             Some(due) if latest < *due.borrow() => _ = due.send_replace(latest),
             Some(_) => {}
