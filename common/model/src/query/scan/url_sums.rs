@@ -165,7 +165,7 @@ impl UrlSums {
                 site: lock(&self.sites).intern(site),
                 url,
             };
-            self.insert(&mut lock(&self.parts[part_of(key.hash)]), key, sum);
+            self.insert(part_of(key.hash), [(key, sum)]);
         }
         let mut scanned = ScanResult::new(query);
         scanned.partial.facts = result.partial.facts.clone();
@@ -259,19 +259,27 @@ impl UrlSums {
         let parts: Vec<u32> = keys.iter().map(|key| part_of(key.hash) as u32).collect();
         for same in order_by(&[&parts], parts.len()).chunk_by(|&a, &b| parts[a as usize] == parts[b as usize])
         {
-            let mut part = lock(&self.parts[parts[same[0] as usize] as usize]);
-            for &at in same {
-                self.insert(&mut part, keys[at as usize], sums[at as usize].sum);
-            }
+            let urls = same.iter().map(|&at| (keys[at as usize], sums[at as usize].sum));
+            self.insert(parts[same[0] as usize] as usize, urls);
         }
     }
 
-    fn insert(&self, part: &mut HashPart, key: UrlKey<'_>, sum: u64) {
-        if let Some(existing) = part.find(key) {
-            existing.sum = existing.sum.saturating_add(sum);
-        } else if self.len.fetch_add(1, Ordering::Relaxed) < self.limit {
-            part.push(key, sum);
+    /// Adds to URLs of one partition. It counts the new ones once, because all threads share that counter.
+    fn insert<'a>(&self, part: usize, urls: impl IntoIterator<Item = (UrlKey<'a>, u64)>) {
+        let mut part = lock(&self.parts[part]);
+        let room = self.limit.saturating_sub(self.len.load(Ordering::Relaxed));
+        let mut new = 0;
+        for (key, sum) in urls {
+            if let Some(existing) = part.find(key) {
+                existing.sum = existing.sum.saturating_add(sum);
+                continue;
+            }
+            new += 1;
+            if new <= room {
+                part.push(key, sum);
+            }
         }
+        self.len.fetch_add(new, Ordering::Relaxed);
     }
 }
 
