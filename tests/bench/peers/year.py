@@ -64,7 +64,7 @@ def compare(count: int, program: pathlib.Path, folder: pathlib.Path) -> None:
         year_events.write(file, count, end - DAYS * DAY_SECONDS)
         costs = fill(program, run / "tidemark", events.read(file), end)
         report(costs)
-        answers = ask_tidemark(program, run, end) | ask_others(file, run, end)
+        answers = ask_tidemark(program, run, end) | ask_running_node(program, run, end) | ask_others(file, run, end)
     for at, question in enumerate(questions(end)):
         for system, of_system in answers.items():
             check(f"{system}: {question.name}", question, of_system[at][0], answers["DuckDB"][at][0])
@@ -77,7 +77,8 @@ def compare(count: int, program: pathlib.Path, folder: pathlib.Path) -> None:
 def fill(program: pathlib.Path, folder: pathlib.Path, table: pa.Table, end: int) -> str:
     """Sends the events, and lets a node compact them. Returns a text about the costs."""
     report("sending events to Tidemark")
-    with contextlib.closing(NodeProcess(program, folder, ["--accept-late", "2years", "--settle", "1s", "--keep", "0s"])) as node:
+    flags = ["--accept-late", "2years", "--compact-after", "2years", "--settle", "1s", "--keep", "0s"]
+    with contextlib.closing(NodeProcess(program, folder, flags)) as node:
         for day in table.to_batches():
             columns = [column.dictionary_encode() if pa.types.is_string(column.type) else column for column in day.columns]
             blocks = unpack(BlockMaker(pa.table(columns, names=day.schema.names), node.shard_count).batches())
@@ -140,6 +141,16 @@ def ask_tidemark(program: pathlib.Path, run: pathlib.Path, end: int) -> dict[str
         report(f"{question.name}: {local[-1][1]}; {distant[-1][1]}")
     store.shutdown()
     return {"Tidemark, disk": local, "50 ms away (requests)": distant}
+
+
+def ask_running_node(program: pathlib.Path, run: pathlib.Path, end: int) -> dict[str, list[tuple[Answer, str]]]:
+    """Asks one node all questions in turn, with the files in the page cache, as the other systems are asked."""
+    history = run / "tidemark" / "data" / "history"
+    for path in (*history.rglob("*.cold"), *history.glob("raw/*/*.parquet")):
+        path.read_bytes()
+    with contextlib.closing(NodeProcess(program, run / "tidemark", ["--query-timeout", "60s"])) as node:
+        until_idle(node, 1)
+        return {"running": [timed(lambda asked: node.ask_between(asked, asked.since, end), question) for question in questions(end)]}
 
 
 def drop_from_page_cache(folder: pathlib.Path) -> None:
