@@ -73,10 +73,6 @@ fn counts(events: u64) -> Counts {
     counts
 }
 
-fn total(counts: &Counts) -> [u64; 3] {
-    counts.values().fold([0; 3], |sum, of| [sum[0] + of[0], sum[1] + of[1], sum[2] + of[2]])
-}
-
 fn now() -> EventTime {
     SystemClock.now()
 }

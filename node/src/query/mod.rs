@@ -37,6 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::DayForm;
 use tidemark_history::reader::ShardFilter;
+use tidemark_model::data::schema::Measure;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
@@ -185,7 +186,7 @@ impl QueryExecutor {
         let query = &ctx.query;
         let files = select_segments(query, history, &ctx.days, filter);
         let dimensions = query.all_dimensions();
-        if dimensions.is_empty() && query.columns.iter().all(|column| column.aggregate.value().is_none()) {
+        if dimensions.is_empty() && query.definitions().all(Measure::needs_no_column) {
             return files;
         }
 

@@ -30,6 +30,17 @@ pub fn is_ad_hoc(name: &str) -> bool {
     name.contains(['.', '('])
 }
 
+impl Measure {
+    /// Returns true if the events of every schema have [its input](Schema::has_input).
+    pub fn needs_no_column(&self) -> bool {
+        self.aggregate.value().is_none() && !self.counts_marks()
+    }
+
+    fn counts_marks(&self) -> bool {
+        self.event_kind.as_ref().is_some_and(|kinds| kinds.split('|').any(is_mark))
+    }
+}
+
 impl Schema {
     /// Makes the schema of rows that were read for a query. Unlike that of a cluster, it may have [ad hoc](is_ad_hoc) names.
     pub fn for_rows(dimensions: Vec<String>, measures: Vec<Measure>) -> Self {
@@ -64,8 +75,10 @@ impl Schema {
     /// Returns true if the columns of events with this schema suffice for a measure.
     pub fn has_input(&self, measure: &Measure) -> bool {
         // Marks are subtracted from visits. Without the visits they would make bounces and exits too low.
-        let counts_marks = measure.event_kind.as_ref().is_some_and(|kinds| kinds.split('|').any(is_mark));
-        if counts_marks && !self.reads_value(VISIT_START) && self.equivalent_measure(measure).is_none() {
+        if measure.counts_marks()
+            && !self.reads_value(VISIT_START)
+            && self.equivalent_measure(measure).is_none()
+        {
             return false;
         }
         measure.aggregate.value().is_none_or(|value| self.reads_value(value))

@@ -171,10 +171,13 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
             }
         }
         let facts = &mut scanned.partial.facts;
-        // A shard folds a dimension of its schema, under whichever name a query reads it.
+        // A shard folds a dimension of its schema, under whichever name a query reads it. Only its own name gets a common cutoff.
         for name in query.dimension_names().filter_map(|name| name.strip_prefix(MORE_PREFIX)) {
             if frame.schema.dimension_index(name).is_some_and(|at| site.max_kept_hash(at).is_some()) {
                 facts.capped.insert(name.to_owned());
+                facts.note_gap(format!(
+                    "more.{name} has more values than the limit, so its rows can be too low: ask for {name}"
+                ));
             }
         }
         if part.period != Period::Then {
