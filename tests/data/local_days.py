@@ -81,6 +81,7 @@ class CountedLog:
             self.quarters[seconds // QUARTER, url, name] += number
         self.counted: dict[tuple[str, int], dict[str, Counts]] = {}
         self.views = sum(number for (_, _, name), number in self.quarters.items() if name == "views")
+        self.days = len({quarter * QUARTER // 86_400 for quarter, _, _ in self.quarters})
 
     def counts(self, zone: str, week_start: int) -> dict[str, Counts]:
         """Returns the numbers by local day, week and month."""
@@ -213,8 +214,7 @@ def main() -> None:
         node.stop()
 
         node = Node(program, folder, ZONES, *at_once, *long, "--keep", "1s")
-        days = len({quarter * QUARTER // 86_400 for quarter, _, _ in log.quarters})
-        node.wait(lambda: compacted(folder) >= days, "all days are compacted")
+        node.wait(lambda: compacted(folder) >= log.days, "all days are compacted")
         compare(node, log, "compacted", ZONES)
         node.stop()
 
