@@ -50,6 +50,7 @@ impl Query {
             }
             probe.measures.push(measure);
         }
+        probe.definitions = probe.definitions().cloned().collect();
         let order = &self.measures[self.order_by].name;
         let order_by = probe.measures.iter().position(|measure| measure.name == *order);
         probe.order_by = order_by.unwrap_or(0);
