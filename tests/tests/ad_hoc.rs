@@ -211,7 +211,7 @@ async fn a_live_answer_follows_a_value_and_a_dimension_that_the_schema_lacks() {
         group_by: vec!["more.plan".to_owned()],
         ..v1::Query::default()
     };
-    let at = vec![cluster.http_address.clone()];
+    let at = vec![format!("http://{}", cluster.http_address)];
     let mut live = Subscription::new(at, vec![query], Duration::from_millis(100), 1).unwrap();
     for round in 1..=3 {
         post_sales(&cluster.http, now).await;

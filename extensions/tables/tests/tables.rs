@@ -37,11 +37,29 @@ async fn update(
         .await
 }
 
-/// Reads the newest version of a table as any reader does, from its first one on.
+async fn files_in_checkpoint(world: &World, path: &str) -> BTreeSet<String> {
+    let field =
+        |row: &Row, name: &str| row.get_column_iter().find(|column| column.0 == name).unwrap().1.clone();
+    let mut files = BTreeSet::new();
+    for action in SerializedFileReader::new(world.store.get(path).await.unwrap()).unwrap() {
+        if let Field::Group(add) = field(&action.unwrap(), "add")
+            && let Field::Str(path) = field(&add, "path")
+        {
+            files.insert(path);
+        }
+    }
+    files
+}
+
+/// Reads the newest version of a table as any reader does, from its last checkpoint on.
 async fn rows_of(world: &World, table: DeltaTable) -> Vec<BTreeMap<String, Field>> {
     let log = world.store.list(&format!("{}/_delta_log", table.folder())).await.unwrap();
     let mut files = BTreeSet::new();
-    for version in log.iter().filter(|object| object.path.ends_with(".json")) {
+    let checkpoint = log.iter().filter_map(|object| object.path.strip_suffix(".checkpoint.parquet")).max();
+    if let Some(version) = checkpoint {
+        files = files_in_checkpoint(world, &format!("{version}.checkpoint.parquet")).await;
+    }
+    for version in log.iter().filter(|object| object.path.strip_suffix(".json") > checkpoint) {
         let text = String::from_utf8(world.store.get(&version.path).await.unwrap().into()).unwrap();
         for action in text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()) {
             let path = |of: &str| action[of]["path"].as_str().map(str::to_owned);

@@ -113,13 +113,19 @@ impl ColdWorld {
         let mut tables = BTreeSet::new();
         for _ in 0..questions {
             let query = random_question(&self.world, &mut random, &SITES, nth_day(first), self.timezone);
-            let expected = plain_loop(&self.world, &query, |_| String::new());
-            let halves = [true, false].map(|shares_totals| Reading::Halves { shares_totals });
-            for reading in [Reading::Planned, Reading::Events].into_iter().chain(halves) {
-                let (rows, facts) = ask(&self.world, &query, reading).await;
-                assert_eq!(rows, expected, "{reading:?} from {:?}: {query:?}", facts.from_tables);
-                tables.extend(facts.from_tables);
-            }
+            tables.extend(self.assert_answer(&query).await);
+        }
+        tables
+    }
+
+    async fn assert_answer(&self, query: &Query) -> BTreeSet<String> {
+        let expected = plain_loop(&self.world, query, |_| String::new());
+        let halves = [true, false].map(|shares_totals| Reading::Halves { shares_totals });
+        let mut tables = BTreeSet::new();
+        for reading in [Reading::Planned, Reading::Events].into_iter().chain(halves) {
+            let (rows, facts) = ask(&self.world, query, reading).await;
+            assert_eq!(rows, expected, "{reading:?} from {:?}: {query:?}", facts.from_tables);
+            tables.extend(facts.from_tables);
         }
         tables
     }
@@ -182,6 +188,12 @@ async fn each_table_that_accepts_a_question_answers_like_a_plain_loop() {
     cold.expire_through(3).await;
     assert_eq!(cold.folders(), ["months"]);
     tables.extend(cold.assert_answers(0, 60).await);
+    // Few random questions fit the totals of a field.
+    for field in ["url", "country", "device"] {
+        let measures = ["views", "visitors", "sharers", "bytes"].map(str::to_owned).into();
+        let by_field = v1::Query { group_by: vec![field.to_owned()], measures, ..v1::Query::default() };
+        tables.extend(cold.assert_answer(&cold.question(by_field)).await);
+    }
     assert_eq!(
         Vec::from_iter(tables),
         ["events", "totals", "totals by country", "totals by device", "totals by url"]
