@@ -1,4 +1,4 @@
-"""Compares the Delta table of events, as DuckDB and Polars read it, with Tidemark's own answers.
+"""Compares the Delta table all_events, as DuckDB and Polars read it, with Tidemark's own answers.
 
 old_events.py PROGRAM imports a log of last year into sites of five time zones, lets its days become months, and runs `tidemark tables`.
 Exits with 1 if the views, visitors or bytes of a page differ on a local day. Prints SKIPPED if the engines cannot be installed.
@@ -85,12 +85,12 @@ def main() -> None:
         node = start_with_months(program, folder, log)
         answers = {zone: sorted(ask_tidemark(node, log.year, zone)) for zone in ZONES}
         node.stop()
-        subprocess.run([program, "tables", "--tables", "events", "--data", f"{folder}/data"], check=True)
+        subprocess.run([program, "tables", "--tables", "all_events", "--data", f"{folder}/data"], check=True)
         for zone, expected in answers.items():
             if sum(row[2] for row in expected) != log.views:
                 sys.exit(f"{zone}: Tidemark has other views than the log")
             for engine, ask in (("DuckDB", ask_duckdb), ("Polars", ask_polars)):
-                found = sorted(ask(f"{folder}/data/history/tables/events", zone))
+                found = sorted(ask(f"{folder}/data/history/tables/all_events", zone))
                 if found != expected:
                     sys.exit(f"{zone}: {engine} differs in {sorted(set(found) ^ set(expected))[:10]}")
             print(f"{zone}: {len(expected)} rows are equal")

@@ -58,15 +58,17 @@ pub enum DeltaTable {
     Rows,
     /// Numbers of counted, late, duplicate and rejected events.
     Receipts,
-    /// Single events, as a copy with visitors as texts. When raw events expire, it has what cold tables keep of them.
+    /// Single events, as a copy with visitors as texts and without forgotten events.
     Events,
     /// Single events, in the files that history has anyway.
     Raw,
+    /// Like `Events`, and when raw events have expired, what cold tables keep of them.
+    AllEvents,
 }
 
 impl DeltaTable {
     /// All tables.
-    pub const ALL: [Self; 4] = [Self::Rows, Self::Receipts, Self::Events, Self::Raw];
+    pub const ALL: [Self; 5] = [Self::Rows, Self::Receipts, Self::Events, Self::Raw, Self::AllEvents];
 
     /// Returns the table's folder in the store. Engines refuse files outside of it.
     pub fn folder(self) -> String {
@@ -79,6 +81,7 @@ impl DeltaTable {
             Self::Receipts => "receipts",
             Self::Events => "events",
             Self::Raw => "raw",
+            Self::AllEvents => "all_events",
         }
     }
 
@@ -86,7 +89,7 @@ impl DeltaTable {
         match self {
             Self::Rows => columns_of_rows(schema),
             Self::Receipts => columns_of_receipts(),
-            Self::Events => columns_of_events(schema),
+            Self::Events | Self::AllEvents => columns_of_events(schema),
             Self::Raw => columns_of_raw(schema),
         }
     }
@@ -103,7 +106,8 @@ impl FromStr for DeltaTable {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parsed = Self::ALL.into_iter().find(|table| table.as_str() == text);
-        parsed.ok_or_else(|| format!("{text:?} is not a table: give rows, receipts, raw or events"))
+        parsed
+            .ok_or_else(|| format!("{text:?} is not a table: give rows, receipts, raw, events or all_events"))
     }
 }
 
@@ -170,7 +174,7 @@ fn units(day: &DayHistory, table: DeltaTable) -> BTreeMap<String, Unit> {
             .collect();
     }
     let raw_unit = |segment: v1::Segment| (name_of(&segment), Unit::Events(segment));
-    if let (DeltaTable::Events, DayForm::Cold { cold }, Some(name)) =
+    if let (DeltaTable::AllEvents, DayForm::Cold { cold }, Some(name)) =
         (table, day.form(), replacement_name(day))
     {
         // The cold tables have all replaced events, also those that still exist as raw events.

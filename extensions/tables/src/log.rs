@@ -197,16 +197,18 @@ impl DeltaLog<'_> {
         }
         after.version = Some(number);
         after.is_damaged = false;
-        if before.needs_checkpoint(now) || number > 0 && number.is_multiple_of(CHECKPOINT_EVERY) {
-            self.write_checkpoint(&mut after, now).await?;
+        let is_regular = before.is_damaged || number > 0 && number.is_multiple_of(CHECKPOINT_EVERY);
+        if is_regular || before.needs_checkpoint(now) {
+            self.write_checkpoint(&mut after, if is_regular { number } else { 0 }, now).await?;
         }
         Ok(Some(after))
     }
 
-    /// Writes a checkpoint, and deletes files and versions that no reader needs.
+    /// Writes a checkpoint, and deletes files and versions that no reader needs. Versions from `keep_from` on stay.
     async fn write_checkpoint(
         &self,
         state: &mut DeltaState,
+        keep_from: u64,
         now: EventTime,
     ) -> Result<(), RetryError<StoreError>> {
         let Some(number) = state.version else { return Ok(()) };
@@ -228,7 +230,7 @@ impl DeltaLog<'_> {
         put(self.files, &self.path("_last_checkpoint"), last.into()).await?;
 
         let earlier = |object: &ObjectInfo| match LogObject::parse(&object.path) {
-            Some(LogObject::Version(version) | LogObject::Checkpoint(version)) => version < number,
+            Some(LogObject::Version(version) | LogObject::Checkpoint(version)) => version < keep_from,
             None => false,
         };
         let versions =

@@ -25,7 +25,7 @@ use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::hot_keys::{salted_page, url_of};
 use tidemark_tables::{DeltaError, DeltaReport, DeltaTable, Tables};
 
-const ALL: [DeltaTable; 4] = DeltaTable::ALL;
+const ALL: [DeltaTable; 5] = DeltaTable::ALL;
 
 async fn update(
     world: &World,
@@ -142,14 +142,15 @@ async fn follow_changes(mut world: World) {
     world.compactor(1).expire(&retention).await.unwrap().unwrap();
     check_sums(&world, &["1d"]).await;
     assert!(rows_of(&world, DeltaTable::Raw).await.is_empty());
+    assert!(rows_of(&world, DeltaTable::Events).await.is_empty());
     // Nothing has changed since.
     let reports = update(&world, 1, &ALL).await.unwrap();
     assert!(reports.values().all(|report| report.added + report.removed == 0), "{reports:?}");
 }
 
-/// Compares the table `events` with the committed events, in what cold tables keep of them.
+/// Compares the table `all_events` with the committed events, in what cold tables keep of them.
 async fn check_old_events(world: &World) {
-    update(world, 1, &[DeltaTable::Events]).await.unwrap();
+    update(world, 1, &[DeltaTable::AllEvents]).await.unwrap();
     let mut expected: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for event in &world.events {
         let text = |name| event.dimensions.get(name).cloned().map_or(Field::Null, Field::Str);
@@ -161,7 +162,7 @@ async fn check_old_events(world: &World) {
         expected.entry(visitor).or_default().push(format!("{} {fields:?}", event.time_ms / 300_000));
     }
     let mut found: BTreeMap<_, Vec<String>> = BTreeMap::new();
-    for row in rows_of(world, DeltaTable::Events).await {
+    for row in rows_of(world, DeltaTable::AllEvents).await {
         let Field::TimestampMicros(time) = row["time"] else { panic!("{row:?}") };
         let fields = ["site", "url", "kind", "device", "country", "bytes", "load_ms"].map(|name| &row[name]);
         let visitor = (row["visitor"] != Field::Null).then(|| format!("{} {}", row["site"], row["visitor"]));
@@ -181,7 +182,7 @@ async fn check_old_events(world: &World) {
 }
 
 #[tokio::test]
-async fn the_table_events_outlives_raw_events() {
+async fn the_table_all_events_outlives_raw_events() {
     for form in [OldEvents::Anonymous, OldEvents::Returning] {
         let mut world = World::of_tables(4, 10_000).await;
         let compactor = world.compactor_with(CompactorSettings {
@@ -241,20 +242,20 @@ async fn world_with_cold_days() -> World {
 #[tokio::test]
 async fn old_days_come_in_several_versions_and_replaced_files_go_without_a_change() {
     let world = world_with_cold_days().await;
-    let reports = update(&world, 1, &[DeltaTable::Events]).await.unwrap();
-    assert_eq!(reports[&DeltaTable::Events], DeltaReport { version: 1, added: 17, removed: 0 });
+    let reports = update(&world, 1, &[DeltaTable::AllEvents]).await.unwrap();
+    assert_eq!(reports[&DeltaTable::AllEvents], DeltaReport { version: 1, added: 17, removed: 0 });
 
     world.compactor(1).merge_months(&Retention::default()).await.unwrap();
     for (days, files) in [(60, 2 * 17), (61, 2 * 17), (62, 17)] {
         world.clock.set(day().end().plus(world::days(days)));
-        update(&world, 1, &[DeltaTable::Events]).await.unwrap();
+        update(&world, 1, &[DeltaTable::AllEvents]).await.unwrap();
         let paths = world.paths().await;
         assert_eq!(
-            paths.iter().filter(|path| path.starts_with("tables/events/2")).count(),
+            paths.iter().filter(|path| path.starts_with("tables/all_events/2")).count(),
             files,
             "day {days}"
         );
-        assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 170);
+        assert_eq!(rows_of(&world, DeltaTable::AllEvents).await.len(), 170);
     }
 }
 
@@ -264,9 +265,10 @@ async fn a_damaged_cold_table_stops_no_other_day_or_table() {
     let cold = world.paths().await.into_iter().find(|path| path.starts_with("days/")).unwrap();
     world.store.delete(&cold).await.unwrap();
     world.commit(&events(2, 7, day().next().unwrap(), &[9])).await;
-    let error = update(&world, 1, &[DeltaTable::Events, DeltaTable::Raw]).await.unwrap_err();
+    let error =
+        update(&world, 1, &[DeltaTable::Rows, DeltaTable::Raw, DeltaTable::AllEvents]).await.unwrap_err();
     assert!(matches!(error, DeltaError::Read(_)), "{error}");
-    assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 167);
+    assert_eq!(rows_of(&world, DeltaTable::AllEvents).await.len(), 167);
     assert_eq!(rows_of(&world, DeltaTable::Raw).await.len(), 7);
 }
 

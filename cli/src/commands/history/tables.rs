@@ -15,7 +15,7 @@ Example:
 
 Nodes with the setting `tables` keep the same tables up to date.")]
 pub(crate) struct TablesOptions {
-    /// Tables to write, separated by commas: rows, receipts, raw and events
+    /// Tables to write, separated by commas: rows, receipts, raw, events and all_events
     #[arg(long, value_name = "TABLE", value_delimiter = ',', default_value = "rows,receipts,events")]
     tables: Vec<DeltaTable>,
 
