@@ -41,7 +41,8 @@ async fn files_in_checkpoint(world: &World, path: &str) -> BTreeSet<String> {
     let field =
         |row: &Row, name: &str| row.get_column_iter().find(|column| column.0 == name).unwrap().1.clone();
     let mut files = BTreeSet::new();
-    for action in SerializedFileReader::new(world.store.get(path).await.unwrap()).unwrap() {
+    let reader = SerializedFileReader::new(world.store.get(path).await.unwrap()).unwrap();
+    for action in reader.get_row_iter(None).unwrap() {
         if let Field::Group(add) = field(&action.unwrap(), "add")
             && let Field::Str(path) = field(&add, "path")
         {
