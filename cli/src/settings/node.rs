@@ -93,7 +93,7 @@ tidemark_server::settings! {
         retention: RetentionSettings => Flatten,
         node: NodeConfig => Flatten,
 
-        /// Delta Lake tables to write for other engines, separated by commas: rows, receipts, raw, events, all_events
+        /// Delta Lake tables to write, separated by commas: rows, receipts, raw, events, all_events
         ///
         /// raw is the folder raw of the store, and takes no further space. The others are in the folder tables, and take about as much
         /// space as the history that they contain. Set it on all nodes.
