@@ -81,10 +81,10 @@ impl BlockEncoder<'_> {
         for at in events.clone() {
             let page = (table.site[at], table.url[at], table.salt[at]);
             let page_id = pages.get(&page).copied().unwrap_or_else(|| {
-                let site = self.id_of(page.0, &mut block);
+                let site = self.intern(page.0, &mut block);
                 let url = &table.texts[page.1 as usize];
                 let url = match page.2.checked_sub(1) {
-                    None => self.id_of(page.1, &mut block),
+                    None => self.intern(page.1, &mut block),
                     Some(salt) => block.add_text(&salted_page(url, salt as u32)),
                 };
                 block.pages.push(Page { site, url, hash: 0 });
@@ -92,7 +92,7 @@ impl BlockEncoder<'_> {
                 pages.len() as u32 - 1
             });
             block.page.push(page_id);
-            let kind = self.id_of(table.kind[at], &mut block);
+            let kind = self.intern(table.kind[at], &mut block);
             block.kind.push(kind);
         }
         block.time_ms.extend(&table.time_ms[events.clone()]);
@@ -100,7 +100,7 @@ impl BlockEncoder<'_> {
         for (name, column) in self.schema.dimensions().iter().zip(&table.dimensions) {
             let column = column.get(events.clone()).unwrap_or_default();
             if column.iter().any(|&text| !table.texts[text as usize].is_empty()) {
-                let ids = column.iter().map(|&text| self.id_of(text, &mut block)).collect();
+                let ids = column.iter().map(|&text| self.intern(text, &mut block)).collect();
                 block.dimensions.push(DimensionColumn { name: name.clone(), ids });
             }
         }
@@ -123,7 +123,7 @@ impl BlockEncoder<'_> {
         Ok(Slicer::new(&block).columns(&all, rejected))
     }
 
-    fn id_of(&mut self, text: u32, block: &mut DecodedBlock) -> u32 {
+    fn intern(&mut self, text: u32, block: &mut DecodedBlock) -> u32 {
         let text_of = &self.table.texts[text as usize];
         if text_of.is_empty() {
             return 0;

@@ -233,7 +233,7 @@ impl BlockTexts<'_> {
         let name = self.block.text(url);
         match unsalted_url(name) {
             None => TablePage { site, url: self.id(url), salt: 0 },
-            Some(url) => TablePage { site, url: self.texts.intern(url), salt: salt_of(name, url) },
+            Some(url) => TablePage { site, url: self.texts.intern(url), salt: parse_salt(name, url) },
         }
     }
 }
@@ -250,6 +250,6 @@ fn padded<T: Copy + Default>(column: &mut Vec<T>, len: usize, capacity: usize) -
 }
 
 /// Returns the salt of a page plus one.
-fn salt_of(page: &str, url: &str) -> u64 {
+fn parse_salt(page: &str, url: &str) -> u64 {
     page[url.len() + 1..].parse::<u64>().map_or(0, |salt| salt + 1)
 }
