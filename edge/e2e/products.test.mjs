@@ -75,13 +75,14 @@ for (const [product, revenue] of Object.entries({ plausible: 1250, umami: 0, goo
     assert.equal(await views(), VIEWS + 2);
     const visitors = await rows(product, ["visitors"], []);
     assert.deepEqual([visitors, refused], [[[1]], []]);
+    // The browser reports requests late, and not at all what a closing page sends: one request at each full load.
+    await until("the requests are reported", () => shop.forwarded[product].length <= sent.length + 2);
     await context.close();
     const missing = () => {
       const forwarded = new Set(shop.forwarded[product]);
       return sent.filter((request) => !forwarded.has(request));
     };
     await until("the old system has all requests", () => missing().length === 0, ARRIVAL_MS);
-    // The browser does not report what a closing page sends: one request at each full load.
     assert.ok(shop.forwarded[product].length <= sent.length + 2, `${shop.forwarded[product].length} requests of ${sent.length}`);
   });
 }

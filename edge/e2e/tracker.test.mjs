@@ -198,6 +198,7 @@ test("the script works below a path of the site that a proxy passes on", async (
     page.on("request", (request) => request.method() === "POST" && posts.push(new URL(request.url()).pathname));
     await page.goto(`${world.origin}/proxied`);
     await counted("/proxied", 1);
+    await until("the post is reported", () => posts.length > 0);
     assert.deepEqual([...new Set(posts)], ["/stats/e"]);
   });
 });
@@ -228,14 +229,18 @@ test("a background tab has no view until it is looked at", async () => {
 
 test("many long events are split into posts that a closing page can send", async () => {
   await visiting(async (page, context) => {
-    const sizes = [];
-    context.on("request", (request) => request.url().endsWith("/v1/collect") && sizes.push(request.postData().length));
+    const posts = [];
+    context.on("request", (request) => request.url().endsWith("/v1/collect") && posts.push(request.postData()));
     await page.goto(`${world.origin}/calls/long`);
     await page.waitForFunction(() => !tidemark.q);
     await page.evaluate(() => {
       for (let n = 0; n < 18; n++) tidemark("share", { dimensions: { section: `${n}`.repeat(900) } });
     });
     await until("all are counted", async () => (await world.sum("/calls/long", "shares")) === 19);
+    // The browser may report a request after the node has counted its events.
+    const shares = () => posts.flatMap((post) => JSON.parse(post).events).filter((event) => event.kind === "share");
+    await until("all posts are reported", () => shares().length >= 19);
+    const sizes = posts.map((post) => post.length);
     assert.ok(sizes.length > 1 && Math.max(...sizes) < 22_000, `${sizes}`);
   });
 });
