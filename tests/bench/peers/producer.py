@@ -64,7 +64,7 @@ class Producer:
                 refused.append(ack)
                 continue
             batch = self.pending[ack.seq]
-            batch.unacknowledged_events -= ack.accepted + ack.duplicate
+            batch.unacknowledged_events -= ack.accepted
             if not batch.unacknowledged_events:
                 del self.pending[ack.seq]
                 self.latencies.append(time.monotonic() - start - ack.seq * BATCH_SECONDS)
