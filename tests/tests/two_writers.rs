@@ -42,6 +42,18 @@ async fn alone(
     .await
 }
 
+fn blocks(seq: u64, events: Vec<v1::Event>, now: EventTime) -> Vec<v1::Block> {
+    let producer = ProducerId::from_u128(5).to_wire();
+    let batch = v1::EventBatch { producer, seq, sealed_at_ms: now.as_unix_ms(), events };
+    let rules = SplitRules {
+        schema: None,
+        keep_params: &ProducerConfig::new("").keep_params,
+        times: TimeRules { accept_late: Duration::MAX, ..TimeRules::default() },
+        shards: ShardCount::new(SHARDS).unwrap(),
+    };
+    split(&batch, &rules, now).unwrap().blocks
+}
+
 /// Distributes blocks to two writers: some to one of them, most to both.
 struct BlockDistributor {
     random: SplitMix64,
@@ -59,21 +71,9 @@ impl BlockDistributor {
             let events: Vec<v1::Event> = (first..first + 12)
                 .map(|n| event(n, now.minus(ages[(self.random.next() % ages.len() as u64) as usize])))
                 .collect();
-            let batch = v1::EventBatch {
-                producer: ProducerId::from_u128(5).to_wire(),
-                seq: self.seq,
-                sealed_at_ms: now.as_unix_ms(),
-                events: events.clone(),
-            };
             self.seq += 1;
-            self.events.extend(events);
-            let rules = SplitRules {
-                schema: None,
-                keep_params: &ProducerConfig::new("").keep_params,
-                times: TimeRules { accept_late: Duration::MAX, ..TimeRules::default() },
-                shards: ShardCount::new(SHARDS).unwrap(),
-            };
-            for block in split(&batch, &rules, now).unwrap().blocks {
+            self.events.extend(events.clone());
+            for block in blocks(self.seq, events, now) {
                 let who = self.random.next() % 10;
                 if who > 1 {
                     hands[0].push(block.clone());
@@ -232,4 +232,28 @@ async fn a_day_that_two_compact_at_once_is_replaced_as_a_whole_and_answers_stay(
     let reader = alone("reader", &store, &clock, |node| node.keep = Duration::ZERO).await;
     until_all_is_history(&reader, (from, to), &dealer.counts()).await;
     assert_sound(&store, SHARDS, dealer.events.len() as u64).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_is_uploaded_once_if_a_commit_of_other_blocks_takes_its_number() {
+    let (faulty, store) = faulty_store(1);
+    let clock = noon();
+    let writers = [alone("one", &store, &clock, |_| {}).await, alone("two", &store, &clock, |_| {}).await];
+    // No commit succeeds until both writers have chosen the first number, and uploaded their tables.
+    let uploads = Arc::new(AtomicU64::new(0));
+    let counted = Arc::clone(&uploads);
+    faulty.set_hook(move |operation, path| {
+        let is_write = matches!(operation, Operation::Put | Operation::Create);
+        let tables = counted.fetch_add(u64::from(is_write && path.ends_with(".parquet")), Ordering::SeqCst);
+        if is_write && path.starts_with("commits/") && tables < 2 { Action::Conflict } else { Action::Pass }
+    });
+    for (seq, writer) in (0..).zip(&writers) {
+        send_blocks(&writer.url(0), blocks(seq, vec![event(0, clock.now())], clock.now())).await;
+    }
+    advance(&clock, 10 * MINUTE);
+    for writer in &writers {
+        writer.until("a commit", |writer| writer.metric("tidemark_commits_total") == 1).await;
+    }
+    assert_eq!(uploads.load(Ordering::SeqCst), 2);
+    assert_sound(&store, SHARDS, 2).await;
 }

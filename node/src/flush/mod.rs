@@ -12,6 +12,7 @@
 //! * No two commits of a bucket cover the same block.
 
 mod block_reader;
+mod commit;
 mod repetitions;
 mod rows_and_raw;
 mod schedule;
@@ -278,15 +279,14 @@ impl Flusher {
             if uncommitted.is_empty() {
                 return Ok(());
             }
-            let number = committed.history().map_or(1, |history| history.next_number(bucket));
             let (draft, duplicates) = self.write(bucket, uncommitted).await?;
-            match self.history.commit(number, draft).await {
+            match self.commit(bucket, committed, draft).await {
                 Ok(CommitOutcome::Committed(record)) => {
                     self.metrics.flushed(&record);
-                    tracing::info!(node = %self.id, bucket = %bucket.time(), number, rows = record.rows(), blocks = record.blocks(), "committed a bucket");
+                    tracing::info!(node = %self.id, bucket = %bucket.time(), number = record.number(), rows = record.rows(), blocks = record.blocks(), "committed a bucket");
                 }
                 Ok(CommitOutcome::Taken(theirs)) => {
-                    tracing::info!(bucket = %bucket.time(), number, writer = theirs.message().writer, "another node committed first; flushing the rest");
+                    tracing::info!(bucket = %bucket.time(), number = theirs.number(), writer = theirs.message().writer, "another node committed first; flushing the rest");
                     self.return_duplicates(bucket, duplicates);
                 }
                 Err(error) => {

@@ -3,6 +3,7 @@
 //! The events come from the journal: only that has their properties, and their values beyond the limit.
 
 use super::block_reader::BlockReader;
+use super::commit::DraftCommit;
 use super::rows_and_raw::write_rows_and_raw;
 use super::uncommitted::UncommittedShard;
 use super::{FlushError, Flusher};
@@ -45,7 +46,7 @@ impl Flusher {
         &self,
         bucket: BucketStart,
         uncommitted: Vec<UncommittedShard>,
-    ) -> Result<(v1::Commit, Duplicates), FlushError> {
+    ) -> Result<(DraftCommit, Duplicates), FlushError> {
         let duplicates: Duplicates =
             uncommitted.iter().map(|part| (part.shard, part.duplicates.clone())).collect();
         match self.upload(bucket, uncommitted).await {
@@ -61,7 +62,7 @@ impl Flusher {
         &self,
         bucket: BucketStart,
         uncommitted: Vec<UncommittedShard>,
-    ) -> Result<v1::Commit, FlushError> {
+    ) -> Result<DraftCommit, FlushError> {
         let attempt = self.history.new_attempt();
         let name = BucketSegment { bucket, writer: self.id.clone(), attempt };
         let write = match self.update_format() {
@@ -76,7 +77,7 @@ impl Flusher {
         .await?;
         let uploads = written.objects.iter().map(|(path, bytes)| self.history.put(path, bytes.clone()));
         futures::future::try_join_all(uploads).await?;
-        Ok(v1::Commit {
+        let message = v1::Commit {
             bucket_start_s: bucket.as_unix_seconds(),
             shard_count: self.resources.rules.shards.get(),
             writer: self.id.to_string(),
@@ -86,7 +87,8 @@ impl Flusher {
             raw: Some(written.raw),
             coverage: written.coverage.iter().map(|(shard, blocks)| blocks.to_shard_wire(*shard)).collect(),
             sites: listed_sites(written.sites),
-        })
+        };
+        Ok(DraftCommit { message, coverage: written.coverage })
     }
 }
 

@@ -169,8 +169,8 @@ pub enum CommitOutcome {
     ///
     /// Do not trim a journal yet: see [`Catalog::confirm`](crate::catalog::Catalog::confirm).
     Committed(Arc<CommitRecord>),
-    /// Another commit has the number. Subtract the blocks that it covers, and use the next number with new segments and a
-    /// new attempt.
+    /// Another commit has the number. Use the next one. If commits now cover some of the blocks, first write new segments without
+    /// these, as a new attempt.
     Taken(Arc<CommitRecord>),
 }
 
