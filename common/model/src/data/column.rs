@@ -152,8 +152,8 @@ impl Column {
         }
     }
 
-    /// Returns the positions of the rows with this value, plus `first`.
-    pub(crate) fn positions_of(&self, value: u32, first: usize) -> Vec<u32> {
+    /// Returns the positions of the rows with this value, from the row `from` on. That row has the position `first`.
+    pub(crate) fn positions_of(&self, value: u32, from: usize, first: usize) -> Vec<u32> {
         /// Number of rows that are compared at once. Nearly all groups have no match.
         const GROUP: usize = 32;
         fn find<T: Copy + PartialEq>(values: &[T], value: T, first: usize) -> Vec<u32> {
@@ -167,16 +167,16 @@ impl Column {
             positions
         }
         match self {
-            Self::Zeros(len) if value == 0 => (first as u32..(first + len) as u32).collect(),
+            Self::Zeros(len) if value == 0 => (first as u32..(first + len - from) as u32).collect(),
             Self::Zeros(_) => Vec::new(),
             Self::U8(values) => {
-                u8::try_from(value).map_or_else(|_| Vec::new(), |value| find(values, value, first))
+                u8::try_from(value).map_or_else(|_| Vec::new(), |value| find(&values[from..], value, first))
             }
             Self::U16(values) => {
-                u16::try_from(value).map_or_else(|_| Vec::new(), |value| find(values, value, first))
+                u16::try_from(value).map_or_else(|_| Vec::new(), |value| find(&values[from..], value, first))
             }
-            Self::U32(values) => find(values, value, first),
-            Self::U64(values) => find(values, value.into(), first),
+            Self::U32(values) => find(&values[from..], value, first),
+            Self::U64(values) => find(&values[from..], value.into(), first),
         }
     }
 
@@ -235,8 +235,8 @@ mod tests {
             prop_assert_eq!(&*column.values(&skipped), &expected[expected.len() / 3..]);
             let (value, ids) = (selected.values(&selected.all()).first().copied().unwrap_or(0), column.values(&column.all()));
             if let Ok(value) = u32::try_from(value) {
-                let expected: Vec<u32> = (7..).zip(&*ids).filter(|&(_, &id)| id == u64::from(value)).map(|(at, _)| at).collect();
-                prop_assert_eq!(column.positions_of(value, 7), expected);
+                let expected: Vec<u32> = (7..).zip(&ids[ids.len() / 3..]).filter(|&(_, &id)| id == u64::from(value)).map(|(at, _)| at).collect();
+                prop_assert_eq!(column.positions_of(value, ids.len() / 3, 7), expected);
             }
         }
     }

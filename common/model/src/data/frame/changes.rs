@@ -17,6 +17,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct FramePosition {
     identity: Arc<()>,
+    /// Rows of all sites at that time.
+    rows: usize,
     /// Facts of the sites at that time, by id. They include the number of events.
     sites: BTreeMap<u32, SiteFacts>,
 }
@@ -27,6 +29,7 @@ impl Frame {
         let facts = |id: u32| (id, self.sites[id as usize].facts.clone());
         FramePosition {
             identity: Arc::clone(&self.identity),
+            rows: self.columns.len(),
             sites: self.ids_of(site).into_iter().map(facts).collect(),
         }
     }
@@ -44,7 +47,8 @@ impl Frame {
             let before = position.sites.get(&id).cloned().unwrap_or_default();
             let now = &self.sites[at];
             if now.facts != before {
-                rows[at] = self.columns.rows_of(id).skip(before.counted as usize);
+                let among_all_rows = || self.columns.rows_of(id).skip(before.counted as usize);
+                rows[at] = self.columns.rows_since(position.rows, id).unwrap_or_else(among_all_rows);
                 let values = now.values.clone();
                 let missed_names = now.missed_names.clone();
                 sites[at] = Site { facts: now.facts.since(&before), values, missed_names };

@@ -93,7 +93,13 @@ impl FrameColumns {
             // There is no other site.
             return self.url.all();
         }
-        RowSet { range, rest: self.site.positions_of(site, self.grouped_len()) }
+        RowSet { range, rest: self.site.positions_of(site, 0, self.grouped_len()) }
+    }
+
+    /// Returns the rows that a site has gained since the columns had `len` rows; `None` if these were grouped meanwhile.
+    pub(crate) fn rows_since(&self, len: usize, site: u32) -> Option<RowSet> {
+        let from = len.checked_sub(self.grouped_len()).filter(|&from| from <= self.site.len())?;
+        Some(RowSet { range: 0..0, rest: self.site.positions_of(site, from, len) })
     }
 
     /// Returns the rows of each site. This is faster than [`rows_of`](Self::rows_of) for all of them.
