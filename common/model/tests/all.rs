@@ -6,6 +6,7 @@ mod active;
 mod answers;
 mod blocks;
 mod changes;
+mod groups;
 mod history;
 mod hot_keys;
 mod local_steps;

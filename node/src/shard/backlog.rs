@@ -14,17 +14,17 @@
 
 use super::incoming::{AcceptedBlock, IncomingBlock, JournalOutcomes};
 use super::resources::ShardResources;
-use bytes::BytesMut;
 use parking_lot::Mutex;
-use prost::Message as _;
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::block::{BlockGroup, BlockId, DecodedBlock};
 use tidemark_model::data::shard::ApplyOutcome;
 use tidemark_proto::v1;
 use tokio::sync::oneshot;
 
-/// Largest block that waits. It is decoded twice, and that cost grows with its size while the saving does not.
+/// Largest block that waits. Its columns are copied, and that cost grows with its size while the saving does not.
 pub(super) const SMALL_BLOCK_BYTES: usize = 4 << 10;
+/// Most events of such a block. Equal events take few bytes until they are decoded.
+pub(super) const SMALL_BLOCK_EVENTS: u32 = 256;
 /// Size from which a backlog is full: some hundred events, which a query may have to wait for. The next block goes to the actor.
 pub(super) const BACKLOG_BYTES: usize = 48 << 10;
 
@@ -42,23 +42,8 @@ struct BacklogState {
 /// Contents of a backlog. Dropping them wakes the readers.
 #[derive(Default)]
 pub(super) struct WaitingBlocks {
-    /// Length-delimited copies. The originals would keep their whole messages in memory.
-    encoded: BytesMut,
+    pub(super) blocks: BlockGroup,
     readers: Vec<oneshot::Sender<()>>,
-}
-
-impl WaitingBlocks {
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = v1::Block> + use<> {
-        let mut encoded = std::mem::take(&mut self.encoded).freeze();
-        std::iter::from_fn(move || {
-            if encoded.is_empty() {
-                return None;
-            }
-            let block = v1::Block::decode_length_delimited(&mut encoded);
-            assert!(block.is_ok(), "the backlog has encoded its blocks itself");
-            block.ok()
-        })
-    }
 }
 
 impl Backlog {
@@ -70,19 +55,18 @@ impl Backlog {
     pub(super) fn close(&self) -> bool {
         let mut backlog = self.0.lock();
         backlog.outcomes = None;
-        !backlog.waiting.encoded.is_empty()
+        !backlog.waiting.blocks.is_empty()
     }
 
     /// Takes the blocks. The caller must keep readers out of the shard until it has counted them.
     pub(super) fn take(&self) -> WaitingBlocks {
-        let waiting = &mut self.0.lock().waiting;
-        WaitingBlocks { encoded: waiting.encoded.split(), readers: std::mem::take(&mut waiting.readers) }
+        std::mem::take(&mut self.0.lock().waiting)
     }
 
     /// Returns a channel that closes once the blocks that wait now are counted; `None` if there are none.
     pub(super) fn watch(&self) -> Option<oneshot::Receiver<()>> {
         let waiting = &mut self.0.lock().waiting;
-        if waiting.encoded.is_empty() {
+        if waiting.blocks.is_empty() {
             return None;
         }
         let (reader, counted) = oneshot::channel();
@@ -105,7 +89,7 @@ pub(crate) fn offer(
     let Some((id, applied)) = predict(&incoming.block, resources, decoded) else { return Some(incoming) };
     let mut backlog = resources.backlog(id.shard).0.lock();
     let BacklogState { outcomes: Some(outcomes), waiting } = &mut *backlog else { return Some(incoming) };
-    if waiting.encoded.len() >= BACKLOG_BYTES || !incoming.reaches_all_owners(id.shard, resources) {
+    if waiting.blocks.bytes() >= BACKLOG_BYTES || !incoming.reaches_all_owners(id.shard, resources) {
         return Some(incoming);
     }
     let Ok(space) = resources.journal.reserve(id, &incoming.block) else { return Some(incoming) };
@@ -113,12 +97,7 @@ pub(crate) fn offer(
     if !space.is_for_new_block() || resources.committed_blocks.contains(id) {
         return Some(incoming);
     }
-    if waiting.encoded.is_empty() {
-        // Goes back to the start of the buffer, so that its other pages stay untouched.
-        _ = waiting.encoded.try_reclaim(waiting.encoded.capacity() + 1);
-    }
-    // Encoding cannot fail, because the buffer grows.
-    _ = incoming.block.encode_length_delimited(&mut waiting.encoded);
+    waiting.blocks.push(id, decoded);
     if resources.changes.has_subscribers() {
         resources.changes.mark(decoded.sites());
     }
@@ -133,8 +112,9 @@ fn predict(
     decoded: &mut DecodedBlock,
 ) -> Option<(BlockId, ApplyOutcome)> {
     let id = BlockId::of(block, resources.rules.shards).ok()?;
+    let is_small = block.columns.len() <= SMALL_BLOCK_BYTES && block.event_count <= SMALL_BLOCK_EVENTS;
     // Repetitions of keys and event ids may have other times. Only the shard recognises all of them.
-    if block.columns.len() > SMALL_BLOCK_BYTES || id.producer.has_derived_ids() {
+    if !is_small || id.producer.has_derived_ids() {
         return None;
     }
     decoded.read(block, resources.rules.shards).ok()?;

@@ -114,13 +114,16 @@ impl ShardState {
         }
     }
 
+    /// Counts the waiting blocks together. If one makes the shard fail, the rebuild counts them one by one, and finds it.
     pub(super) fn count_backlog(&mut self) {
         let mut waiting = self.resources.backlog(self.shard.id()).take();
-        for block in waiting.drain() {
-            // The block was new when it arrived. If a later commit covers it, the hand-over of that commit follows.
-            let id = BlockId::of(&block, self.resources.rules.shards);
-            let counted = id.map(|id| self.count(id, &block, BlockOrigin::Replica, Repetition::Unknown));
-            assert!(matches!(counted, Ok(Ok(_))), "the backlog has checked its blocks");
+        // The blocks were new when they arrived. If a later commit covers one, the hand-over of that commit follows.
+        for (start, blocks) in self.shard.apply_group(std::mem::take(&mut waiting.blocks)) {
+            for &id in &blocks {
+                self.resources.unreadable.counted(id);
+            }
+            self.forget_unless_kept(start);
+            self.check_counted(start, &blocks);
         }
     }
 
@@ -170,12 +173,10 @@ impl ShardState {
         let mut applied = applied?;
         self.resources.unreadable.counted(id);
         for &start in &applied.buckets {
-            if self.is_released || self.journal_only.contains(&start) {
-                self.forget(start);
+            self.forget_unless_kept(start);
+            if applied.counted > 0 || !applied.repeated {
+                self.check_counted(start, &[id]);
             }
-        }
-        if applied.counted > 0 || !applied.repeated {
-            self.check_counted(id, &applied.buckets);
         }
         match repetition {
             Repetition::OtherTimes(committed) => {
@@ -238,6 +239,13 @@ impl ShardState {
     fn forget(&mut self, start: BucketStart) -> Option<Arc<Frame>> {
         self.partly_committed_buckets.remove(&start);
         self.shard.forget(start)
+    }
+
+    /// Removes a bucket that has just received counts, if it is not kept in memory.
+    fn forget_unless_kept(&mut self, start: BucketStart) {
+        if self.is_released || self.journal_only.contains(&start) {
+            self.forget(start);
+        }
     }
 
     /// Marks the shard as owned by this node again. Returns whether it must be rebuilt. Queries cannot read it until then.

@@ -6,6 +6,7 @@
 //! Invariant: a [`DecodedBlock`] holds only valid ids and positions, so code that counts it needs no further checks.
 
 mod columns_ref;
+mod group;
 
 use crate::data::canonical::{MAX_SITE_BYTES, MAX_URL_BYTES, is_same_site, site_spelling};
 use crate::data::dictionary::hash_text;
@@ -19,6 +20,7 @@ use crate::data::wire::UintColumn;
 use bytes::Bytes;
 pub(crate) use columns_ref::ColumnsRef;
 use columns_ref::NamedColumns;
+pub use group::BlockGroup;
 use std::collections::BTreeSet;
 use std::fmt;
 use tidemark_proto::v1;

@@ -33,7 +33,7 @@ use crate::data::time::BucketStart;
 pub use changes::FramePosition;
 pub use closed::ClosedTable;
 pub(crate) use columns::{Cells, FrameColumns};
-pub(crate) use count::CountScratch;
+pub(crate) use count::{CountScratch, Timeliness};
 pub(crate) use events::{EventColumns, EventNames};
 pub use facts::SiteFacts;
 use more::MoreRecords;

@@ -53,6 +53,10 @@ impl PropertiesColumn {
         self.ends.is_empty()
     }
 
+    pub(crate) fn text_bytes(&self) -> usize {
+        self.text.len()
+    }
+
     /// Replaces the column by that of an encoded block of `len` events; `None` if it is malformed.
     pub(crate) fn read(&mut self, all: &[u8], encoded_lengths: &[u8], len: usize) -> Option<()> {
         self.text.clear();

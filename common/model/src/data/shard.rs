@@ -9,6 +9,7 @@
 //! * No event of a malformed block is counted. Each event of a valid block is counted, or rejected with a reason.
 //! * A block that is known to be counted, in memory or in commits, is not counted again.
 
+mod group;
 mod known;
 mod scratch_pool;
 
@@ -17,8 +18,8 @@ pub use scratch_pool::ScratchPool;
 
 use crate::data::block::{BlockError, BlockId, DecodedBlock, MissedColumn, is_too_large};
 use crate::data::coverage::Coverage;
-use crate::data::event::{GRACE, TimeRules};
-use crate::data::frame::{Frame, SiteFacts};
+use crate::data::event::TimeRules;
+use crate::data::frame::{Frame, SiteFacts, Timeliness};
 use crate::data::schema::Schema;
 use crate::data::sharding::{ShardCount, ShardId};
 use crate::data::time::{BucketStart, EventTime};
@@ -377,7 +378,7 @@ impl Shard {
         starts.dedup();
 
         let missed_columns = block.missed_columns(&self.rules.schema);
-        let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
+        let limit = self.rules.dimension_values;
         for start in starts.into_iter().filter(|&start| only.is_none_or(|only| only(start))) {
             let range = placed.partition_point(|&(bucket, _)| bucket < start)
                 ..placed.partition_point(|&(bucket, _)| bucket <= start);
@@ -394,33 +395,40 @@ impl Shard {
                 }
                 continue;
             }
-            if !self.buckets.contains_key(&start) {
-                // The earlier buckets have probably ended.
-                let buckets = &mut self.buckets;
-                self.ungrouped.retain(|earlier| {
-                    buckets.get_mut(earlier).is_some_and(|earlier| !Frame::group_rows(earlier))
-                });
-                self.buckets.insert(start, Arc::new(Frame::new(start, Arc::clone(&self.rules.schema))));
-            }
-            self.ungrouped.insert(start);
-            let Some(bucket) = self.buckets.get_mut(&start) else { continue };
-            // Copies the bucket only if a query outside of the actor reads it as a whole, which never happens to an open bucket.
-            let bucket = Arc::make_mut(bucket);
+            let bucket = self.bucket_mut(start);
             bucket.cover(id.producer, id.seq);
             applied.buckets.push(start);
             applied.counted += range.len() as u32;
             events.clear();
             events.extend(placed[range].iter().map(|&(_, event)| event));
-            let late = sealed_at > start.end().plus(GRACE);
-            bucket.count(block, events, late, self.rules.dimension_values, count);
+            bucket.count(block, events, Timeliness::new(start, block.sealed_at_ms), limit, count);
             for missed in &missed_columns {
-                miss_names(bucket, block, missed, &mut applied);
+                let events =
+                    miss_name(bucket, block, missed, |event| block.bucket_of(event as usize) == start);
+                if events > 0 {
+                    *applied.ignored.entry((missed.why, missed.name.to_owned())).or_default() += events;
+                }
             }
             for &(_, site, reason, events) in rejections.iter().filter(|rejection| rejection.0 == start) {
                 bucket.reject(site, reason, events);
             }
         }
         applied
+    }
+
+    /// Returns a bucket to count in. Adds it if it is missing.
+    fn bucket_mut(&mut self, start: BucketStart) -> &mut Frame {
+        let Self { buckets, ungrouped, rules, .. } = self;
+        if !buckets.contains_key(&start) {
+            // The earlier buckets have probably ended.
+            ungrouped.retain(|earlier| {
+                buckets.get_mut(earlier).is_some_and(|earlier| !Frame::group_rows(earlier))
+            });
+        }
+        ungrouped.insert(start);
+        let empty = || Arc::new(Frame::new(start, Arc::clone(&rules.schema)));
+        // Copies the bucket only if a query outside of the actor reads it as a whole, which never happens to an open bucket.
+        Arc::make_mut(buckets.entry(start).or_insert_with(empty))
     }
 
     fn record_duplicates(&mut self, start: BucketStart, block: &DecodedBlock, placed: &[(BucketStart, u32)]) {
@@ -438,24 +446,19 @@ impl Shard {
     }
 }
 
-/// Records a dimension or value that the schema lacks for the sites of the bucket's events.
-fn miss_names(
+/// Records a dimension or value that the schema lacks for the sites of the counted events. Returns the number of those that have it.
+fn miss_name(
     bucket: &mut Frame,
     block: &DecodedBlock,
     missed: &MissedColumn<'_>,
-    applied: &mut ApplyOutcome,
-) {
-    let start = bucket.start();
-    let is_counted = |event: &u32| block.bucket_of(*event as usize) == start;
-    let events: Vec<u32> = missed.events.iter().copied().filter(is_counted).collect();
-    if events.is_empty() {
-        return;
-    }
+    is_counted: impl Fn(u32) -> bool,
+) -> u32 {
+    let events: Vec<u32> = missed.events.iter().copied().filter(|&event| is_counted(event)).collect();
     let site_of = |event: u32| block.pages[block.page[event as usize] as usize].site;
     for of_site in events.chunk_by(|&a, &b| site_of(a) == site_of(b)) {
         bucket.miss_name(block.text(site_of(of_site[0])), missed.name);
     }
-    *applied.ignored.entry((missed.why, missed.name.to_owned())).or_default() += events.len() as u32;
+    events.len() as u32
 }
 
 /// Returns the bucket of an event, or the reason for its rejection and the bucket whose receipt lists it.

@@ -106,14 +106,19 @@ pub(crate) fn put_varint(value: u64, out: &mut Vec<u8>) {
 /// Reads a varint, and removes it from the input.
 #[inline]
 pub(crate) fn take_varint(input: &mut &[u8]) -> Option<u64> {
-    match input.split_first() {
+    let (value, rest) = match input.split_first() {
         // Most varints are lengths below 128.
-        Some((&byte, rest)) if byte < 0x80 => {
-            *input = rest;
-            Some(byte.into())
-        }
-        _ => prost::encoding::decode_varint(input).ok(),
-    }
+        Some((&byte, rest)) if byte < 0x80 => (byte.into(), rest),
+        _ => split_long_varint(input)?,
+    };
+    *input = rest;
+    Some(value)
+}
+
+/// Not inlined, so that its callers are small enough for that.
+#[inline(never)]
+fn split_long_varint(mut input: &[u8]) -> Option<(u64, &[u8])> {
+    Some((prost::encoding::decode_varint(&mut input).ok()?, input))
 }
 
 /// Returns the key that precedes an encoded field: its number and wire type.

@@ -86,12 +86,11 @@ impl ShardState {
         }
     }
 
-    /// Checks the buckets of a block that was just counted: another owner may have committed it before it arrived here.
-    pub(super) fn check_counted(&mut self, id: BlockId, buckets: &[BucketStart]) {
-        for &start in buckets {
-            if self.commits.covers(start, id) != Ok(false) {
-                self.compare_with_commits(start, None);
-            }
+    /// Checks a bucket that has just counted blocks: another owner may have committed one before it arrived here.
+    pub(super) fn check_counted(&mut self, start: BucketStart, blocks: &[BlockId]) {
+        let has_none = |covered: Coverage| !blocks.iter().any(|id| covered.contains(id.producer, id.seq));
+        if !self.commits.coverage(start, self.shard.id()).is_ok_and(has_none) {
+            self.compare_with_commits(start, None);
         }
     }
 

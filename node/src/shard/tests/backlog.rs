@@ -2,12 +2,12 @@
 
 use super::priority::block;
 use super::test_cluster::{PATIENCE, TestCluster};
-use crate::shard::backlog::{BACKLOG_BYTES, SMALL_BLOCK_BYTES, offer};
+use crate::shard::backlog::{BACKLOG_BYTES, SMALL_BLOCK_BYTES, SMALL_BLOCK_EVENTS, offer};
 use crate::shard::{AckCollector, IncomingBlock, ShardHandle, WriteTargets};
 use futures::future::join_all;
 use prost::Message as _;
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::block::{BlockGroup, BlockId, DecodedBlock};
 use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 
@@ -64,10 +64,32 @@ async fn large_malformed_and_misdirected_blocks_are_left_to_the_actor() {
 }
 
 #[tokio::test]
+async fn a_block_with_few_bytes_but_many_events_is_left_to_the_actor() {
+    let (cluster, _) = idle_shard().await;
+    let equal_events = |seq: u64, event_count: u32| {
+        let one = v1::Columns::decode(block(seq).columns).unwrap();
+        let [kind, visitor] = [&one.kind, &one.visitor].map(|cell| cell.repeat(event_count as usize).into());
+        let columns = v1::Columns { kind, visitor, ..one }.encode_to_vec().into();
+        v1::Block { event_count, columns, ..block(seq) }
+    };
+    assert!(waits(&cluster, equal_events(1, SMALL_BLOCK_EVENTS), None));
+    assert!(!waits(&cluster, equal_events(2, SMALL_BLOCK_EVENTS + 1), None));
+    assert_eq!(cluster.views().await, u64::from(SMALL_BLOCK_EVENTS));
+}
+
+#[tokio::test]
 async fn a_full_backlog_takes_blocks_again_once_it_is_counted() {
     let (cluster, _) = idle_shard().await;
-    let room = BACKLOG_BYTES.div_ceil(padded(1, 1_000).encode_length_delimited_to_vec().len()) as u64;
-    assert!((1..=room).all(|seq| waits(&cluster, padded(seq, 1_000), None)));
+    let shards = cluster.nodes[0].context.resources.rules.shards;
+    let mut decoded = DecodedBlock::default();
+    let mut copy = BlockGroup::default();
+    let mut room = 0;
+    while copy.bytes() < BACKLOG_BYTES {
+        room += 1;
+        assert!(waits(&cluster, block(room), None));
+        decoded.read(&block(room), shards).unwrap();
+        copy.push(BlockId::of(&block(room), shards).unwrap(), &decoded);
+    }
     assert!(!waits(&cluster, block(room + 1), None));
     assert_eq!(cluster.views().await, room);
     assert!(waits(&cluster, block(room + 1), None));

@@ -13,7 +13,8 @@ use crate::data::block::{DecodedBlock, DimensionColumn};
 use crate::data::cardinality::{OTHER_ID, UNSET_ID};
 use crate::data::checksum::EventsChecksum;
 use crate::data::dictionary::prefetch;
-use crate::data::event::{MAX_DIMENSION_BYTES, OTHER_REQUEST};
+use crate::data::event::{GRACE, MAX_DIMENSION_BYTES, OTHER_REQUEST};
+use crate::data::time::{BucketStart, EventTime};
 use std::sync::Arc;
 
 const UNKNOWN: u32 = u32::MAX;
@@ -40,6 +41,33 @@ pub(crate) struct CountScratch {
     dimensions: Vec<Vec<u32>>,
 }
 
+/// What the time of sealing means for events of a bucket. The time of counting has no part, so that the result is a function of the blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Timeliness {
+    /// The bucket had closed.
+    is_late: bool,
+    /// Earlier events do not make their visitor active.
+    active_from_ms: i64,
+}
+
+impl Timeliness {
+    pub(crate) fn new(bucket: BucketStart, sealed_at_ms: i64) -> Self {
+        Self {
+            is_late: EventTime::from_unix_ms(sealed_at_ms) > bucket.end().plus(GRACE),
+            active_from_ms: sealed_at_ms.saturating_sub(MAX_DELAY.as_millis() as i64),
+        }
+    }
+
+    /// Returns a value with the same effect on one event, which events of other blocks can share.
+    pub(crate) fn for_event(self, time_ms: i64) -> Self {
+        Self { active_from_ms: if self.is_active(time_ms) { i64::MIN } else { i64::MAX }, ..self }
+    }
+
+    fn is_active(self, time_ms: i64) -> bool {
+        time_ms >= self.active_from_ms
+    }
+}
+
 /// Values of a dimension for the counted events of a block.
 struct BlockDimension<'a> {
     block: &'a DecodedBlock,
@@ -53,7 +81,7 @@ impl Frame {
         &mut self,
         block: &DecodedBlock,
         events: &[u32],
-        late: bool,
+        timeliness: Timeliness,
         limit: u32,
         scratch: &mut CountScratch,
     ) {
@@ -68,9 +96,9 @@ impl Frame {
                 self.resolve_dimension(index, &BlockDimension { block, dimension, events }, limit, scratch);
             }
         }
-        self.append(block, events, scratch);
+        self.append(block, events, timeliness, scratch);
         self.checksum += EventsChecksum::for_events(block, events);
-        self.add_event_facts(block, events, late, scratch);
+        self.add_event_facts(block, events, timeliness.is_late, scratch);
         self.columns.group_if_many(self.sites.len(), GROUP_FROM);
     }
 
@@ -201,7 +229,13 @@ impl Frame {
         scratch.dimensions[index].extend(events.iter().map(&mut resolve));
     }
 
-    fn append(&mut self, block: &DecodedBlock, events: &[u32], scratch: &CountScratch) {
+    fn append(
+        &mut self,
+        block: &DecodedBlock,
+        events: &[u32],
+        timeliness: Timeliness,
+        scratch: &CountScratch,
+    ) {
         let page_of = |&event: &u32| scratch.pages[block.page[event as usize] as usize];
         self.columns.site.extend(events.iter().map(|event| u64::from(page_of(event).0)));
         self.columns.url.extend(events.iter().map(|event| u64::from(page_of(event).1)));
@@ -215,13 +249,11 @@ impl Frame {
         let Cells::Events(columns) = &mut self.columns.cells else { return };
         columns.kind.extend(scratch.kinds.iter().map(|&kind| u64::from(kind)));
         columns.visitor.extend(events.iter().map(|&event| block.visitor[event as usize]));
-        // The time of sealing decides, not the time of counting, so that the result is a function of the blocks.
-        let first_ms = block.sealed_at_ms.saturating_sub(MAX_DELAY.as_millis() as i64);
         let ignored_kind = self.kinds.find(OTHER_REQUEST).unwrap_or(UNKNOWN);
         columns.interval.extend(events.iter().zip(&scratch.kinds).map(|(&event, &kind)| {
             let time_ms = block.time_ms[event as usize];
             let visitor = block.visitor[event as usize];
-            let is_active = visitor != 0 && kind != ignored_kind && time_ms >= first_ms;
+            let is_active = visitor != 0 && kind != ignored_kind && timeliness.is_active(time_ms);
             if is_active { u64::from(interval_of(self.start, time_ms)) + 1 } else { 0 }
         }));
         let mut used_values = 0;

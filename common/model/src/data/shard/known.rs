@@ -94,9 +94,10 @@ impl KnownBlocks {
         self.keyed.heap_bytes() + self.others.heap_bytes()
     }
 
-    pub(super) fn insert(&mut self, id: BlockId) {
+    /// Adds a block. Returns false if it was known.
+    pub(super) fn insert(&mut self, id: BlockId) -> bool {
         let generations = if id.producer.has_keyed_requests() { &mut self.keyed } else { &mut self.others };
-        generations.current.insert(id.producer, id.seq);
+        generations.current.insert(id.producer, id.seq) && !generations.previous.contains(id.producer, id.seq)
     }
 
     /// Adds blocks.
