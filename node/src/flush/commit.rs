@@ -42,18 +42,28 @@ impl Flusher {
                 return Ok(outcome);
             }
             committed = self.history.load_day(DayStart::of(bucket)).await?;
-            if began.elapsed() > RENUMBER_WITHIN || !draft.is_uncommitted(bucket, &committed) {
+            if began.elapsed() > RENUMBER_WITHIN || !self.is_uncommitted(bucket, &draft, &committed).await {
                 return Ok(outcome);
             }
             draft.message.committed_at_ms = self.clock.now().as_unix_ms();
         }
     }
-}
 
-impl DraftCommit {
-    fn is_uncommitted(&self, bucket: BucketStart, committed: &CommitSnapshot) -> bool {
-        self.coverage.iter().all(|(shard, blocks)| {
-            committed.coverage(bucket, *shard).is_ok_and(|covered| covered.is_disjoint(blocks))
-        })
+    /// Returns true if no block of a draft is committed, in this bucket or as a repetition in another one.
+    async fn is_uncommitted(
+        &self,
+        bucket: BucketStart,
+        draft: &DraftCommit,
+        committed: &CommitSnapshot,
+    ) -> bool {
+        for &(shard, ref blocks) in &draft.coverage {
+            self.drop_repetitions(bucket, shard).await;
+            let is_disjoint =
+                committed.coverage(bucket, shard).is_ok_and(|covered| covered.is_disjoint(blocks));
+            if !is_disjoint || !self.resources.journal.coverage(shard).includes(blocks) {
+                return false;
+            }
+        }
+        true
     }
 }
