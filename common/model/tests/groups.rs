@@ -24,15 +24,13 @@ fn varied_blocks(cluster: &Cluster, mut events: Vec<TestEvent>) -> Vec<v1::Block
     blocks.map(|block| v1::Block { sealed_at_ms: NOW_MS + block.seq as i64 % 3 * 150_000, ..block }).collect()
 }
 
-fn group(blocks: &[v1::Block]) -> BlockGroup {
+fn push_all(group: &mut BlockGroup, blocks: &[v1::Block]) {
     let shards = ShardCount::new(1).unwrap();
-    let mut group = BlockGroup::default();
     let mut decoded = DecodedBlock::default();
     for block in blocks {
         decoded.read(block, shards).unwrap();
         group.push(BlockId::of(block, shards).unwrap(), &decoded);
     }
-    group
 }
 
 fn answer(cluster: &Cluster, measures: &str, groups: &str) -> v1::Answer {
@@ -58,8 +56,10 @@ proptest! {
         for at in repeats {
             blocks.push(at.get(&blocks).clone());
         }
+        let mut group = BlockGroup::default();
         for blocks in blocks.chunks(group_size) {
-            grouped.shards[0].apply_group(group(blocks));
+            push_all(&mut group, blocks);
+            grouped.shards[0].apply_group(&mut group);
         }
         for (measures, groups) in [("views visitors bytes", "url country"), ("active", "site"), ("views", "more.plan kind")] {
             prop_assert_eq!(answer(&grouped, measures, groups), answer(&single, measures, groups));

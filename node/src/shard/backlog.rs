@@ -25,8 +25,8 @@ use tokio::sync::oneshot;
 pub(super) const SMALL_BLOCK_BYTES: usize = 4 << 10;
 /// Most events of such a block. Equal events take few bytes until they are decoded.
 pub(super) const SMALL_BLOCK_EVENTS: u32 = 256;
-/// Size from which a backlog is full: some hundred events, which a query may have to wait for. The next block goes to the actor.
-pub(super) const BACKLOG_BYTES: usize = 48 << 10;
+/// Size from which a backlog is full: about a hundred events, which a query may have to wait for. The next block goes to the actor.
+pub(super) const BACKLOG_BYTES: usize = 32 << 10;
 
 /// Backlog of one shard. It outlives the shard's actor.
 #[derive(Default)]
@@ -61,6 +61,13 @@ impl Backlog {
     /// Takes the blocks. The caller must keep readers out of the shard until it has counted them.
     pub(super) fn take(&self) -> WaitingBlocks {
         std::mem::take(&mut self.0.lock().waiting)
+    }
+
+    /// Takes back the buffers of counted blocks, and wakes their readers.
+    pub(super) fn recycle(&self, counted: WaitingBlocks) {
+        let blocks = &mut self.0.lock().waiting.blocks;
+        assert!(blocks.is_empty() && counted.blocks.is_empty(), "a backlog is closed while it is counted");
+        *blocks = counted.blocks;
     }
 
     /// Returns a channel that closes once the blocks that wait now are counted; `None` if there are none.

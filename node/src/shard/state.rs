@@ -118,13 +118,14 @@ impl ShardState {
     pub(super) fn count_backlog(&mut self) {
         let mut waiting = self.resources.backlog(self.shard.id()).take();
         // The blocks were new when they arrived. If a later commit covers one, the hand-over of that commit follows.
-        for (start, blocks) in self.shard.apply_group(std::mem::take(&mut waiting.blocks)) {
+        for (start, blocks) in self.shard.apply_group(&mut waiting.blocks) {
             for &id in &blocks {
                 self.resources.unreadable.counted(id);
             }
             self.forget_unless_kept(start);
             self.check_counted(start, &blocks);
         }
+        self.resources.backlog(self.shard.id()).recycle(waiting);
     }
 
     fn check_and_count(&mut self, incoming: &IncomingBlock) -> Result<AcceptedBlock, ApplyError> {

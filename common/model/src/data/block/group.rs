@@ -4,6 +4,7 @@
 //! Does not own: deciding if a block counts (`shard::group`).
 
 use super::{BlockId, DecodedBlock, DimensionColumn, Page, ValueColumn};
+use crate::data::properties::PropertiesColumn;
 use std::ops::Range;
 
 /// Decoded blocks of one shard. Each keeps its identity.
@@ -78,15 +79,39 @@ impl BlockGroup {
     }
 
     /// Returns all events as one block, which has no time of sealing, and the blocks that they came from.
-    pub(crate) fn finish(mut self) -> (DecodedBlock, Vec<GroupMember>) {
+    pub(crate) fn finish(&mut self) -> (&DecodedBlock, &[GroupMember]) {
         let len = self.joined.len();
+        // Only blocks before the last `clear` had the empty ones.
+        self.joined.dimensions.retain(|column| !column.ids.is_empty());
+        self.joined.values.retain(|column| !column.plus_one.is_empty());
         for column in &mut self.joined.dimensions {
             column.ids.resize(len, 0);
         }
         for column in &mut self.joined.values {
             column.plus_one.resize(len, 0);
         }
-        (self.joined, self.members)
+        (&self.joined, &self.members)
+    }
+
+    /// Removes all blocks, and keeps the buffers for the next ones.
+    pub(crate) fn clear(&mut self) {
+        let Self { joined, members } = self;
+        members.clear();
+        joined.text.clear();
+        joined.ends.clear();
+        joined.text_hashes.clear();
+        joined.pages.clear();
+        joined.page.clear();
+        joined.time_ms.clear();
+        joined.kind.clear();
+        joined.visitor.clear();
+        joined.properties = PropertiesColumn::default();
+        for column in &mut joined.dimensions {
+            column.ids.clear();
+        }
+        for column in &mut joined.values {
+            column.plus_one.clear();
+        }
     }
 }
 

@@ -10,8 +10,8 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
 impl Shard {
-    /// Counts the blocks of a group, except for those that were counted before. Returns all of them, by the buckets of their events.
-    pub fn apply_group(&mut self, group: BlockGroup) -> BTreeMap<BucketStart, Vec<BlockId>> {
+    /// Empties a group and counts its blocks, except for those that were counted before. Returns all of them, by the buckets of their events.
+    pub fn apply_group(&mut self, group: &mut BlockGroup) -> BTreeMap<BucketStart, Vec<BlockId>> {
         let (block, members) = group.finish();
         let mut blocks: BTreeMap<BucketStart, Vec<BlockId>> = BTreeMap::new();
         // Nearly all groups have a single entry.
@@ -22,7 +22,7 @@ impl Shard {
             let is_unknown = self.known.insert(id);
             // Buckets of the block, and whether it is new there.
             let mut buckets: SmallVec<[(BucketStart, bool); 2]> = SmallVec::new();
-            for event in member.events {
+            for event in member.events.clone() {
                 let start = block.bucket_of(event as usize);
                 if !buckets.iter().any(|&(seen, _)| seen == start) {
                     let is_new = is_unknown && self.bucket_mut(start).coverage.insert(id.producer, id.seq);
@@ -41,12 +41,13 @@ impl Shard {
         let mut scratch = self.scratch_pool.take();
         for ((start, timeliness), events) in new_events {
             let bucket = self.bucket_mut(start);
-            bucket.count(&block, &events, timeliness, limit, &mut scratch.apply.count);
+            bucket.count(block, &events, timeliness, limit, &mut scratch.apply.count);
             for missed in &missed_columns {
-                super::miss_name(bucket, &block, missed, |event| events.binary_search(&event).is_ok());
+                super::miss_name(bucket, block, missed, |event| events.binary_search(&event).is_ok());
             }
         }
         self.scratch_pool.give_back(scratch);
+        group.clear();
         blocks
     }
 }
