@@ -207,7 +207,7 @@ impl Unique {
             }
             return;
         };
-        let set = registers.iter().filter(|&&rank| rank > 0).count();
+        let set = usize::from(registers.iter().map(|&rank| u16::from(rank > 0)).sum::<u16>());
         // A distance takes one or two bytes, so a set register takes at most three.
         if set * 3 >= REGISTERS {
             put_varint(ENCODED_DENSE, out);
@@ -216,10 +216,17 @@ impl Unique {
         }
         put_varint(ENCODED_SPARSE, out);
         put_varint(set as u64, out);
+        // Without a branch on each register, which the processor cannot predict.
+        let mut slots = vec![0_u16; set + 1];
+        let mut found = 0;
+        for (slot, &rank) in (0..).zip(registers.iter()) {
+            slots[found] = slot;
+            found += usize::from(rank > 0);
+        }
         let mut next = 0;
-        for (slot, &rank) in registers.iter().enumerate().filter(|&(_, &rank)| rank > 0) {
-            put_varint((slot - next) as u64, out);
-            out.push(rank);
+        for &slot in &slots[..set] {
+            put_varint((slot - next).into(), out);
+            out.push(registers[usize::from(slot)]);
             next = slot + 1;
         }
     }
