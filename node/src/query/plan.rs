@@ -98,7 +98,9 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
     let has_exact_sums = ranks_urls && !ranks_urls_by_bounds(query);
 
     let mut strategies = Vec::new();
-    if ranks_urls && (has_few_segments || is_large) {
+    // A page of an export has all of its rows, so a ranking would drop none.
+    let drops_rows = !query.is_part();
+    if drops_rows && ranks_urls && (has_few_segments || is_large) {
         if has_cold_tables && can_omit_small_pages(query) {
             let pages = FIRST_PAGES.max(query.limit.saturating_mul(FIRST_PAGES_PER_ROW));
             strategies.push(Strategy::Ranked { by: Ranking::FirstPages(pages), is_large });
@@ -106,7 +108,8 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
         strategies.push(Strategy::Ranked { by: Ranking::UrlSums, is_large });
     }
     // A second pass over a cold table reads less only if it can leave out URLs.
-    if can_rank_rows(query, shards)
+    if drops_rows
+        && can_rank_rows(query, shards)
         && has_few_segments
         && (!has_cold_tables || query.has_shard_local_groups())
     {
@@ -147,9 +150,9 @@ fn can_rank_rows(query: &Query, shards: ShardScope) -> bool {
     has_all_rows && !query.needs_only_order_measure()
 }
 
-/// With filters, the second pass would read all events again. The bound on omitted pages holds for one spelling of a site.
+/// The bound on omitted pages holds for one spelling of a site.
 fn can_omit_small_pages(query: &Query) -> bool {
-    query.filters.is_empty() && query.versus.is_none() && !query.has_spread_urls
+    query.versus.is_none() && !query.has_spread_urls
 }
 
 impl fmt::Display for Strategy {

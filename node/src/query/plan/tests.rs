@@ -27,6 +27,11 @@ fn plan_case(case: &str) -> Plan {
             "by" => wire.group_by = value.split(',').map(String::from).collect(),
             "measure" => wire.measures = value.split(',').map(String::from).collect(),
             "where" => wire.filters.push(parse_filter(value).unwrap()),
+            "part" => wire.filters.push(v1::Filter {
+                dimension: "url".into(),
+                part: Some(value.into()),
+                ..v1::Filter::default()
+            }),
             "versus" => wire.versus = value.into(),
             "top" => wire.limit = value.parse().unwrap(),
             "spellings" => has_spread_urls = true,
@@ -98,11 +103,13 @@ fn the_query_and_its_sources_decide_the_strategies() {
         ("by=url segments=16", "sums all SUMS"),
         ("by=url segments=17 rows=249999", "all SUMS"),
         ("by=url segments=17 rows=250000", "SUMS all SUMS"),
+        // A page of an export.
+        ("by=url measure=views,visitors rows=250000 part=0/4", "all SUMS"),
         // A year.
         ("by=url cold=12", "first-4096 sums all SUMS"),
         ("by=url cold=12 top=257", "first-4112 sums all SUMS"),
         ("by=url cold=12 rows=250000 measure=visitors,views", "FIRST-4096 SUMS ROWS all halves"),
-        ("by=url cold=12 where=country=DE", "sums all SUMS"),
+        ("by=url cold=12 where=country=DE", "first-4096 sums all SUMS"),
         ("by=url cold=12 versus=week", "sums rows all SUMS"),
         ("by=url cold=12 spellings=2", "sums all SUMS"),
     ] {
