@@ -77,11 +77,32 @@ impl Numbers {
         with_slice!(self, |numbers| positions.iter().map(|&at| convert(wide(numbers[at as usize]))).collect())
     }
 
-    /// Keeps the positions whose number passes. `passes` has an entry for each number.
+    /// Returns the positions whose number passes. `passes` has an entry for each number.
+    pub(super) fn select(&self, passes: &[bool]) -> Vec<u32> {
+        with_slice!(self, |numbers| passing_positions(numbers, passes))
+    }
+
+    /// The same among some positions.
     pub(super) fn filter(&self, positions: &mut Vec<u32>, passes: &[bool]) {
         let kept = with_slice!(self, |numbers| move_to_front(positions, numbers, passes));
         positions.truncate(kept);
     }
+}
+
+/// Returns the positions whose number passes. A byte counts them within a step, so that writing one needs neither a branch nor a check.
+pub(super) fn passing_positions<T: Copy + Into<u64>>(numbers: &[T], passes: &[bool]) -> Vec<u32> {
+    const STEP: usize = u8::MAX as usize;
+    let mut positions = Vec::new();
+    let mut found = [0; STEP + 1];
+    for (numbers, first) in numbers.chunks(STEP).zip((0..).step_by(STEP)) {
+        let mut count = 0_u8;
+        for (position, &number) in (first..).zip(numbers) {
+            found[usize::from(count)] = position;
+            count += u8::from(passes[wide(number) as usize]);
+        }
+        positions.extend_from_slice(&found[..usize::from(count)]);
+    }
+    positions
 }
 
 /// Has no branch, because the processor cannot predict which numbers pass.

@@ -3,6 +3,7 @@
 use super::SiteScan;
 use crate::format::SegmentError;
 use crate::format::cold::footer::{EventsPlace, IndexedSlice};
+use crate::format::cold::numbers::passing_positions;
 use crate::format::cold::slice::{KIND, URL};
 use std::borrow::Cow;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
@@ -81,28 +82,30 @@ impl SiteScan<'_> {
 
     /// Returns the positions of the events that pass the filters and belong to the shards.
     fn select(&mut self, slice: &IndexedSlice, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
-        let mut events: Vec<u32> = Vec::new();
-        if let Some(passes) = self.passes_by_key(slice, URL)? {
-            let mut start = 0;
-            for (end, passes) in self.section.url_ends(place)?.into_iter().zip(passes) {
-                if passes {
-                    events.extend(start..end);
-                }
-                start = end;
+        // Not set while all events pass.
+        let mut selected: Option<Vec<u32>> = None;
+        if let Some(passes) = self.passes(URL)? {
+            let ends = self.section.url_ends(place)?;
+            let events = selected.insert(Vec::new());
+            for url in passing_positions(&self.section.keys(slice, URL)?, &passes) {
+                let start = url.checked_sub(1).map_or(0, |before| ends[before as usize]);
+                events.extend(start..ends[url as usize]);
             }
-        } else {
-            events.extend(0..slice.head.events as u32);
         }
         for named in self.plan.fields.iter().filter(|named| named.field != URL) {
             let Some(passes) = self.passes_by_key(slice, named.field)? else { continue };
-            if events.is_empty() || !passes.contains(&true) {
+            if selected.as_ref().is_some_and(Vec::is_empty) || !passes.contains(&true) {
                 return Ok(Vec::new());
             }
             if passes.contains(&false) {
-                self.section.event_keys(slice, place, named.field)?.filter(&mut events, &passes);
+                let keys = self.section.event_keys(slice, place, named.field)?;
+                match &mut selected {
+                    Some(events) => keys.filter(events, &passes),
+                    None => selected = Some(keys.select(&passes)),
+                }
             }
         }
-        Ok(events)
+        Ok(selected.unwrap_or_else(|| (0..slice.head.events as u32).collect()))
     }
 
     /// Returns for each key of a slice whether the request includes it; `None` if it includes all.
@@ -180,11 +183,11 @@ impl SiteScan<'_> {
 
     /// Replaces keys by their rows. `texts` has the text of each key.
     fn rows_by_key(&mut self, span: usize, texts: &[u32], mut keys: Vec<u32>) -> Vec<u32> {
-        let mut rows = vec![NO_ROW; texts.len()];
+        let mut rows = vec![0_u32; texts.len()];
         for &key in &keys {
-            rows[key as usize] = 0;
+            rows[key as usize] = 1;
         }
-        let used: Vec<u32> = (0..texts.len() as u32).filter(|&key| rows[key as usize] == 0).collect();
+        let used = passing_positions(&rows, &[false, true]);
         for (&key, row) in used.iter().zip(self.rows.rows_by_first_field(span, &gather(texts, &used))) {
             rows[key as usize] = row;
         }

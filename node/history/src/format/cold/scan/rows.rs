@@ -124,11 +124,16 @@ impl<'a> SiteRows<'a> {
         let is_salted: Vec<bool> = pages.iter().map(|page| unsalted_url(page).is_some()).collect();
         let mut kept = Vec::new();
         let mut by_span: BTreeMap<BucketStart, Vec<(u64, u32)>> = BTreeMap::new();
-        for (row, (&page, &start)) in keys.iter().zip(&self.starts).enumerate() {
-            if is_salted[page as usize] {
-                kept.push(row as u32);
-            } else {
-                by_span.entry(start).or_default().push((column.number(row), row as u32));
+        let mut pages = keys.iter().enumerate();
+        for run in self.starts.chunk_by(|a, b| a == b) {
+            let rows = by_span.entry(run[0]).or_default();
+            rows.reserve(run.len());
+            for (row, &page) in pages.by_ref().take(run.len()) {
+                if is_salted[page as usize] {
+                    kept.push(row as u32);
+                } else {
+                    rows.push((column.number(row), row as u32));
+                }
             }
         }
         for (start, mut rows) in by_span {
