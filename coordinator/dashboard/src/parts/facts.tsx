@@ -29,9 +29,13 @@ export function PartialBanner({ answers }: { answers: LiveState["answers"] }) {
   );
 }
 
+export function Pending() {
+  return <p class="pending" data-testid="pending">Waiting for the numbers …</p>;
+}
+
 /** Line in a panel whose own answer is missing or incomplete. The banner has the reasons, but may be scrolled out of sight. */
 export function Gap({ answer }: { answer: Answer | undefined }) {
-  if (!answer) return <p class="pending" data-testid="pending">Waiting for the numbers …</p>;
+  if (!answer) return <Pending />;
   const { isComplete, text } = completenessOf({ answer });
   return isComplete ? null : <p class="gap" data-testid="gap">{text}.</p>;
 }

@@ -12,7 +12,7 @@ import { keyOf, pageOf, titlesByPage } from "../now/url-table";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { Chart } from "../../parts/chart";
 import { ifComplete } from "../../answers/completeness";
-import { AnswerFacts } from "../../parts/facts";
+import { AnswerFacts, Pending } from "../../parts/facts";
 import { exact } from "../../text/format";
 import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
 import { measureFormat, measureTitle } from "../../text/measures";
@@ -141,6 +141,7 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
             <h2>{title} per hour</h2>
           </div>
           {!shown.hasHours && <p class="nothing">The dashboard shows hours only for today and the eight days before.</p>}
+          {shown.hasHours && !series && <Pending />}
           {series && (
             <Chart
               label={`${title} per hour on ${dayName(shown.later)} and ${dayName(shown.earlier)}`}
@@ -187,6 +188,7 @@ function Table({ title, days, rows }: { title: string; days: Days; rows: Compare
       <div class="panel-head">
         <h2>{title}</h2>
       </div>
+      {!rows && <Pending />}
       {rows?.length === 0 ? (
         <p class="nothing">Nothing was counted on {dayName(days.later)}.</p>
       ) : (
