@@ -4,7 +4,7 @@
 export interface Page {
   /** Headline. */
   title?: string;
-  /** Names of the authors, separated by commas. */
+  /** Full names of the authors with commas between them, or any names with U+001F. */
   author?: string;
   section?: string;
   /** Time of publication. A text has the form of RFC 3339. */
@@ -38,7 +38,7 @@ export interface EventDetails {
   /** Page of the event. Default: the current one. */
   url?: string;
   /** Texts to filter and group by. */
-  dimensions?: Record<string, string>;
+  dimensions?: Record<string, string | string[]>;
   /** Whole numbers for measures. */
   values?: Record<string, number>;
   /** Any JSON of up to 4,096 bytes. It is stored with the event, and counts in no number. */

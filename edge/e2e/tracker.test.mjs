@@ -382,7 +382,7 @@ const MARKUP = [
       ],
     })}`,
     "",
-    ["Ann’s storm & flood", "Ann Lee, Bo", "Weather", "2026-03-01T07:30:00Z"],
+    ["Ann’s storm & flood", ["Ann Lee", "Bo"], "Weather", "2026-03-01T07:30:00Z"],
   ],
   [
     "open-graph",
@@ -404,7 +404,9 @@ test("events have the headline, author, section and time of publication of their
       await page.waitForFunction(() => window.tidemark);
       await page.evaluate(() => tidemark("share"));
       await until(`the share of ${path}`, async () => (await world.sum(path, "shares")) === 1);
-      assert.deepEqual(await world.rows(path, ["views", "shares"], STORY), [[...expected, 1, 1]], name);
+      const [title, authors, ...others] = expected;
+      const rows = [authors].flat().map((author) => [title, author, ...others, 1, 1]);
+      assert.deepEqual(await world.rows(path, ["views", "shares"], STORY), rows, name);
     }
   });
 });

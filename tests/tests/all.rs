@@ -22,6 +22,7 @@ mod history;
 mod imports;
 mod large_values;
 mod left_out;
+mod lists_and_minutes;
 mod load;
 mod log_lines;
 mod mcp;

@@ -270,7 +270,7 @@ async fn a_malformed_query_is_400_and_names_the_field_and_what_would_be_valid() 
     for (query, field, hint) in [
         (json!({}), "site", "*"),
         (json!({"site": "example.com", "measures": ["likes"]}), "measures[0]", "views"),
-        (json!({"site": "example.com", "granularity": "1m"}), "granularity", "5m"),
+        (json!({"site": "example.com", "granularity": "2m"}), "granularity", "5m"),
         (json!({"site": "example.com", "groupBy": ["planet"]}), "groupBy[0]", "country"),
         (json!({"site": "example.com", "grupBy": ["url"]}), "grupBy", "groupBy"),
         (json!({"site": "example.com", "limit": "many"}), "limit", "u32"),

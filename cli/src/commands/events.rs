@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_client::{ClientError, QueryClient};
 use tidemark_coordinator::{events_to_csv, readable_url, stored_event_to_json};
+use tidemark_model::data::list;
 use tidemark_model::query::event_search::MAX_EVENTS;
 use tidemark_proto::v1;
 
@@ -237,7 +238,7 @@ impl EventsOptions {
         let site = if self.site == "*" { text("site") } else { String::new() };
         let fields = ["dimensions", "values"].into_iter().filter_map(|part| json[part].as_object()).flatten();
         let fields = fields.filter(|(_, value)| value.as_str() != Some("")).map(|(name, value)| {
-            format!("{name}={}", value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+            format!("{name}={}", value.as_str().map_or_else(|| value.to_string(), list::readable))
         });
         // Texts are valid UTF-8.
         let properties = event.event.as_ref().map(|event| String::from_utf8_lossy(&event.properties));

@@ -39,6 +39,7 @@ const REMARKS: &[(&str, &str)] = &[
     ("published_at", "time of its publication"),
     ("previous_url", "page of the same site whose link the reader followed"),
     ("link_place", "position of a clicked link on its page"),
+    ("tag", "topics of the page"),
     ("views", "events of the kind \"view\""),
     ("visitors", "distinct visitors: small numbers exactly, large ones with a standard error of 0.81 %"),
     ("engaged_ms", "attention, in milliseconds"),

@@ -29,6 +29,7 @@ pub mod fingerprint;
 pub mod frame;
 pub mod hot_keys;
 pub mod json;
+pub mod list;
 pub mod measure;
 pub(crate) mod pages;
 pub mod post;

@@ -12,6 +12,7 @@ pub mod export;
 mod fill;
 mod limits;
 mod measures;
+mod minutes;
 pub mod partial;
 pub mod scan;
 mod statistic;
@@ -22,18 +23,21 @@ pub mod versus;
 mod wire;
 
 pub use measures::{split_measures, split_ratio, split_statistic};
+pub use minutes::MINUTE_STEPS;
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
 pub use wire::{parse_calendar, with_site_calendar};
 
 use crate::data::active;
 use crate::data::calendar::Calendar;
 use crate::data::dictionary::hash_text;
+use crate::data::list::ListDimension;
 use crate::data::measure::MeasureColumn;
-use crate::data::schema::{Aggregate, KIND_FIELD, MORE_PREFIX, Measure, is_ad_hoc};
+use crate::data::schema::{Aggregate, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, Measure, is_ad_hoc};
 pub use crate::data::similar;
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use derived::Formula;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +67,8 @@ pub struct Query {
     pub to: EventTime,
     /// Width of a time step.
     pub granularity: Granularity,
+    /// Range in whole minutes, if steps of five minutes are divided into [`minutes`].
+    minutes: Option<Range<EventTime>>,
     /// Calendar of the time steps.
     pub calendar: Calendar,
     /// Starts of the recent steps, if they are not simply computed. See [`steps::starts`].
@@ -152,6 +158,11 @@ impl Field {
             Self::Site | Self::Url => None,
         }
     }
+
+    /// Returns the dimension, if its values are lists.
+    pub fn list(&self) -> Option<ListDimension> {
+        ListDimension::from_name(self.dimension()?)
+    }
 }
 
 /// Number in an answer.
@@ -221,6 +232,8 @@ pub enum Predicate {
     Part(ValuePart),
     /// URLs in all their spellings. [`Predicate::match_urls`] makes it from a condition as it was written.
     Url(Box<UrlPredicate>),
+    /// Lists of which the whole text or any item satisfies a condition. A negated condition must hold for all of these.
+    List(ListDimension, Box<Self>),
 }
 
 /// One of several disjoint parts of all values, by the hash of the value.
@@ -264,7 +277,35 @@ impl Predicate {
             Self::NotContains(text) => !value.contains(text),
             Self::Part(part) => part.includes(value),
             Self::Url(urls) => urls.passes(None, value),
+            Self::List(list, on_item) => {
+                let mut texts = match **on_item {
+                    // Parts divide the rows of an answer.
+                    Self::Part(_) => list.groups(value).into_iter().chain(None),
+                    _ => list.split(value).into_iter().chain(Some(value)),
+                };
+                let passes = |text| on_item.passes(text);
+                if on_item.is_negated() { texts.all(passes) } else { texts.any(passes) }
+            }
         }
+    }
+
+    /// Adapts a condition as it was written to the values of a field: to the names of sites, or to lists.
+    #[must_use]
+    pub fn for_field(self, field: &Field) -> Self {
+        match field.list() {
+            Some(list) => Self::List(list, Box::new(self)),
+            None if *field == Field::Site => self.with_site_names(),
+            None => self,
+        }
+    }
+
+    /// Returns the condition on a single value, which may be an item of a list.
+    pub fn on_item(&self) -> &Self {
+        if let Self::List(_, on_item) = self { on_item } else { self }
+    }
+
+    fn is_negated(&self) -> bool {
+        matches!(self, Self::NotIn(_) | Self::NotPrefix(_) | Self::NotSuffix(_) | Self::NotContains(_))
     }
 }
 
@@ -327,7 +368,7 @@ impl Query {
 
     /// Returns whether the query is a page of an export.
     pub fn is_part(&self) -> bool {
-        self.filters.iter().any(|filter| matches!(filter.predicate, Predicate::Part(_)))
+        self.filters.iter().any(|filter| matches!(filter.predicate.on_item(), Predicate::Part(_)))
     }
 
     pub(crate) fn max_limit(&self) -> usize {
@@ -375,6 +416,7 @@ impl Query {
             .iter()
             .chain(self.filters.iter().map(|filter| &filter.field))
             .filter_map(Field::dimension)
+            .chain(self.has_minute_steps().then_some(MINUTE_FIELD))
     }
 
     /// Returns the definition of a column; `None` for `active`, which no events store.

@@ -111,12 +111,22 @@ test("a card without an answer says so", async ({ page }) => {
   await page.route(/Analytics\/Subscribe/, () => undefined);
   await open(page, "");
   await expect(page.getByTestId("table-country").getByText("Waiting for the numbers")).toBeVisible();
+  await open(page, "view=days");
+  await expect(page.getByRole("region", { name: /per hour/ }).getByText("Waiting for the numbers")).toBeVisible();
+});
+
+test("each co-author has the views of a story, and a link under its headline", async ({ page }) => {
+  await cluster.send(story("/joint", NOW - HOUR, 3, "Ann Lee, Bo Chen", "").map((view) => ({ ...view, site: "joint.example" })));
+  await open(page, "view=url&url=/joint&range=24h", "joint.example");
+  await expect(page.getByTitle("All pages of this author")).toHaveText(["Ann Lee", "Bo Chen"]);
+  await page.getByRole("link", { name: "Bo Chen" }).click();
+  await expect(page.getByTestId("url-row").getByTestId("views")).toHaveText(["3"]);
 });
 
 test("times of publication and clicks on links are neither cards nor charts, and have names as filters", async ({ page }) => {
   await open(page, "where.published_at=2026-12-24T18:05:00Z&where.previous_url=/caf%25C3%25A9");
   await expect(page.getByTestId("chip")).toContainText(["Published 24 Dec 2026, 18:05", "Previous page /café"]);
-  await expect(page.locator("[data-panel=content] h2 :is(button, option)")).toHaveText(["Sections", "Authors", "Headlines"]);
+  await expect(page.locator("[data-panel=content] h2 :is(button, option)")).toHaveText(["Sections", "Authors", "Tags", "Headlines"]);
   await expect(page.getByTestId("measures")).toContainText("Shares");
   await expect(page.getByTestId("measures")).not.toContainText(/click|continued/i);
 });

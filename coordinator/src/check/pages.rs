@@ -8,6 +8,7 @@ use super::event::{CountedEvent, without_query};
 use super::report::{Finding, PageRow, counted, quoted};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tidemark_model::data::list;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 
@@ -93,7 +94,7 @@ impl<'a> Page<'a> {
             views: self.views.len(),
             story: self.is_story(),
             title: self.fact("title").to_owned(),
-            author: self.fact("author").to_owned(),
+            author: list::readable(self.fact("author")),
             section: self.fact("section").to_owned(),
             published_at: self.fact("published_at").to_owned(),
             engaged_ms: self.engaged_ms,

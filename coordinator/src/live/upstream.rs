@@ -20,8 +20,8 @@ use std::time::Duration;
 use tidemark_model::data::active::ACTIVE_INTERVAL;
 use tidemark_model::data::schema::ACTIVE;
 use tidemark_model::data::time::BUCKET_SECONDS;
-use tidemark_model::query::SiteSelection;
 use tidemark_model::query::change::{QueryFingerprint, diff, token};
+use tidemark_model::query::{MINUTE_STEPS, SiteSelection};
 use tidemark_proto::v1;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -125,11 +125,15 @@ impl Upstream {
         // The query is valid, because it was parsed before.
         let sites = context.queries.parse(&query).map_or(SiteSelection::All, |query| query.site);
         let listener = notifier.listen(&sites);
-        let has_active = query.measures.iter().any(|measure| measure == ACTIVE);
+        let period_seconds = match query.granularity.as_str() {
+            _ if query.measures.iter().any(|measure| measure == ACTIVE) => ACTIVE_INTERVAL.as_secs(),
+            MINUTE_STEPS => 60,
+            _ => BUCKET_SECONDS.into(),
+        };
         let task = UpstreamTask {
             query,
             fingerprint,
-            has_active,
+            period_seconds,
             min_pause: interval * 4 / 5,
             interval,
             context,
@@ -151,8 +155,8 @@ impl Upstream {
 struct UpstreamTask {
     query: v1::Query,
     fingerprint: QueryFingerprint,
-    /// True if the query asks for `active`, which changes as time passes.
-    has_active: bool,
+    /// Interval in which the answer changes by time alone.
+    period_seconds: u64,
     interval: Duration,
     /// Minimum time between the starts of two answers.
     min_pause: Duration,
@@ -227,8 +231,7 @@ impl UpstreamTask {
 
     /// Returns the time until the answer changes even without new events.
     fn until_next_step(&self) -> Duration {
-        let seconds = if self.has_active { ACTIVE_INTERVAL.as_secs() } else { u64::from(BUCKET_SECONDS) };
-        let period_ms = seconds * 1000;
+        let period_ms = self.period_seconds * 1000;
         let now_ms = self.context.queries.now().as_unix_ms().rem_euclid(period_ms as i64) as u64;
         Duration::from_millis(period_ms - now_ms)
     }

@@ -23,7 +23,7 @@ pub(crate) fn of_query(query: &Query) -> HeaderValue {
     let groups: Vec<&str> = query.group_by.iter().map(|field| field.name()).collect();
     let by = if groups.is_empty() { String::new() } else { format!("by {}", groups.join(" ")) };
     let filters = query.filters.iter().map(|filter| condition(filter.field.name(), &filter.predicate));
-    let range = range(&query.calendar, query.from, query.to);
+    let range = range(&query.calendar, query.range().start, query.range().end);
     header(query.site.name(), &[&by, &conditions(filters), &range])
 }
 
@@ -61,6 +61,7 @@ fn condition(field: &str, predicate: &Predicate) -> String {
         Predicate::NotPrefix(text) | Predicate::NotSuffix(text) | Predicate::NotContains(text) => {
             ("not", text.clone())
         }
+        Predicate::List(_, on_item) => return condition(field, on_item),
         Predicate::Part(_) | Predicate::Url(_) => return String::new(),
     };
     let values = if values.is_empty() { "none" } else { &values };

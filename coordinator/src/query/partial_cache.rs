@@ -10,7 +10,6 @@ use crate::cluster::routing::ReadRouting;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidemark_model::cluster::member::View;
-use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::Query;
 use tidemark_proto::v1;
 
@@ -45,10 +44,10 @@ struct AnswerInputs {
 impl PartialCache {
     /// Clears the cache if it belongs to another query, for example to an earlier time range.
     pub(super) fn set_query(&mut self, query: &Query) {
-        // `as_of` differs in each repetition, and a new bucket changes the running step and the filled ones. Within a bucket it affects
+        // `as_of` differs in each repetition, and a new bucket or minute changes the running step and the filled ones. In between it affects
         // only `active`, which nodes cover with the version of their reply.
         let mut query = query.clone();
-        query.as_of = BucketStart::containing(query.as_of).time();
+        query.as_of = query.last_tick();
         if self.query.as_ref() != Some(&query) {
             *self = Self { query: Some(query), ..Self::default() };
         }

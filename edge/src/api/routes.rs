@@ -40,7 +40,8 @@ const EVENT: Shape = Object(
         Field::optional("time", TIME).about("RFC 3339 or Unix milliseconds."),
         Field::optional("userAgent", Text).about("User agent of the visitor, if a server sends the event."),
         Field::optional("address", Text).about("IP address of the visitor, if a server sends the event."),
-        Field::optional("dimensions", Map(&Text)),
+        Field::optional("dimensions", Map(&Shape::Either(&[Text, Shape::TEXTS])))
+            .about("Only author and tag can be lists."),
         Field::optional("values", Map(&Integer)),
         Field::optional("properties", Any),
     ],

@@ -34,14 +34,13 @@ impl EventFilter {
             };
             let mut predicate = Predicate::parse(&filter)?;
             let queried = match &field {
+                Field::Site => Some(query::Field::Site),
                 Field::Url => Some(query::Field::Url),
                 Field::Dimension(name) => Some(query::Field::Dimension(name.clone())),
                 _ => None,
             };
-            if field == Field::Site {
-                predicate = predicate.with_site_names();
-            }
             if let Some(queried) = queried {
+                predicate = predicate.for_field(&queried);
                 // Each event is tested alone, so a URL keeps its parameters.
                 predicate.match_urls(
                     &queried,

@@ -174,7 +174,9 @@ pub(crate) fn select_segments(
         }
         selected.add_commits(query, day, &needed, &request, filter);
     }
-    if query.has_ad_hoc_names() {
+    if query.has_minute_steps() {
+        selected.drop_days_without_times();
+    } else if query.has_ad_hoc_names() {
         selected.note_days_of_sums();
     }
     selected
@@ -204,6 +206,17 @@ impl SelectedSegments {
         if let Some((first, last)) = days.clone().min().zip(days.max()) {
             self.gaps.insert(format!(
                 "days from {first} to {last} (UTC) have only the sums of an earlier release: ask for later days, or for names of the schema"
+            ));
+        }
+    }
+
+    /// Replaces all files but raw events by a gap.
+    fn drop_days_without_times(&mut self) {
+        let sums = self.segments.extract_if(.., |file| !is_table(&file.segment)).map(|file| file.day);
+        let days: BTreeSet<DayStart> = self.cold.drain(..).flat_map(|file| file.days).chain(sums).collect();
+        if let Some((first, last)) = days.first().zip(days.last()) {
+            self.gaps.insert(format!(
+                "{first} to {last} (UTC) has no raw events left for steps of a minute: ask for later days, or with granularity 5m"
             ));
         }
     }

@@ -1,4 +1,4 @@
-"""Page views with a value in each of the 20 dimensions and 6 values of the default schema."""
+"""Page views with a value in 20 dimensions and all 6 values of the default schema."""
 
 import numpy as np
 import pyarrow as pa

@@ -6,6 +6,7 @@ use crate::show::grid::{Align, Grid, clean};
 use std::collections::BTreeSet;
 use tidemark_coordinator::check::{EventRow, Outcome, PageRow, Report, Severity, Verdict};
 use tidemark_coordinator::{isolated, readable_url};
+use tidemark_model::data::list;
 
 /// Events that one report prints at most, so that the lines of a busy site stay readable.
 const EVENTS_AT_A_TIME: usize = 8;
@@ -59,7 +60,7 @@ fn event_lines(event: &EventRow) -> String {
     if event.outcome == Outcome::View {
         parts.extend((!event.source.is_empty()).then(|| format!("source {}", isolated(&event.source))));
         let dimensions = event.dimensions.iter().filter(|(name, _)| !OF_SOURCE.contains(&name.as_str()));
-        fields.extend(dimensions.map(|(name, value)| format!("{name}={}", isolated(value))));
+        fields.extend(dimensions.map(|(name, value)| format!("{name}={}", isolated(&list::readable(value)))));
     }
     let ignored = event.ignored_dimensions.iter().chain(&event.ignored_values);
     fields.extend(ignored.map(|name| format!("IGNORED {}", isolated(name))));

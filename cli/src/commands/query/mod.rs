@@ -16,6 +16,7 @@ use std::time::Duration;
 use tidemark_client::{ClientError, QueryClient};
 use tidemark_coordinator::{answer_to_csv, answer_to_json, explanation_to_json, rows_to_csv};
 use tidemark_model::data::time::{Clock as _, EventTime, Granularity};
+use tidemark_model::query::MINUTE_STEPS;
 use tidemark_model::query::export::{PageOutcome, Pages};
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_model::query::split_measures;
@@ -79,7 +80,7 @@ pub(crate) struct QueryOptions {
     #[arg(long, alias = "to-time", value_name = "TIME", allow_hyphen_values = true)]
     to: Option<String>,
 
-    /// Length of the time steps: 5m, 1h, 1d, 1w, 1month, or all for a single step
+    /// Length of the time steps: 1m, 5m, 1h, 1d, 1w, 1month, or all for a single step
     #[arg(long, value_name = "WIDTH", value_parser = granularity, default_value = "all")]
     granularity: String,
 
@@ -130,6 +131,9 @@ pub(crate) struct QueryOptions {
 }
 
 fn granularity(text: &str) -> Result<String, String> {
+    if text == MINUTE_STEPS {
+        return Ok(text.to_owned());
+    }
     text.parse::<Granularity>()
         .map(|granularity| granularity.name().to_owned())
         .map_err(|error| error.to_string())

@@ -5,7 +5,9 @@
 
 use crate::commands::query::condition;
 use std::collections::{BTreeMap, BTreeSet};
+use tidemark_model::data::list::ListDimension;
 use tidemark_model::data::schema::ACTIVE;
+use tidemark_model::query::MAX_LIMIT;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -113,7 +115,10 @@ impl WatchModel {
             let r#in = self.trend_rows.iter().cloned().collect();
             filters.push(v1::Filter { dimension: group.clone(), r#in, ..v1::Filter::default() });
         }
+        // A filter on a list also returns the other items of its events.
+        let has_lists = self.query.group_by.iter().any(|group| ListDimension::from_name(group).is_some());
         Some(v1::Query {
+            limit: if has_lists { MAX_LIMIT as u32 } else { self.query.limit },
             from: "-1h".into(),
             to: String::new(),
             granularity: "5m".into(),

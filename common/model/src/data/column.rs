@@ -26,6 +26,11 @@ impl RowSet {
         self
     }
 
+    /// Returns the position of one of the rows.
+    pub(crate) fn position(&self, row: usize) -> u32 {
+        row.checked_sub(self.range.len()).map_or((self.range.start + row) as u32, |at| self.rest[at])
+    }
+
     /// Returns the positions in the order of the rows.
     pub(crate) fn positions(&self) -> impl Iterator<Item = u32> + '_ {
         (self.range.start as u32..self.range.end as u32).chain(self.rest.iter().copied())

@@ -235,6 +235,7 @@ impl Frame {
         match source {
             DimensionSource::Column(at) => Some(&self.dictionaries[at]),
             DimensionSource::Kind => Some(&*self.kinds).filter(|kinds| !kinds.is_empty()),
+            DimensionSource::Minute => None,
             DimensionSource::More(name) => self.more.as_ref()?.texts(name),
         }
     }

@@ -150,8 +150,9 @@ impl MeasureColumn {
 
     /// Copies these rows, in this order.
     pub fn pick(&self, rows: &[u32]) -> Self {
-        fn pick<T: Clone>(values: &[T], rows: &[u32]) -> Vec<T> {
-            rows.iter().map(|&row| values[row as usize].clone()).collect()
+        fn pick<T: Clone + Default>(values: &[T], rows: &[u32]) -> Vec<T> {
+            // Rows beyond the end are empty.
+            rows.iter().map(|&row| values.get(row as usize).cloned().unwrap_or_default()).collect()
         }
         match self {
             Self::Integers(values) => Self::Integers(pick(values, rows)),

@@ -10,6 +10,7 @@ pub mod recent;
 
 use crate::data::canonical;
 use crate::data::json::{self, BrokenArray, Elements, WrongValue};
+use crate::data::list::ListDimension;
 use crate::data::sender_clock::SenderClock;
 use serde::Serialize;
 use serde_json::Value;
@@ -179,7 +180,7 @@ impl<'a> JsonEvent<'a> {
 
     fn set_dimensions(&mut self, raw: &RawValue) -> Result<(), WrongValue> {
         for (name, raw) in set_fields("dimensions", raw, r#"{"name": "text"}"#)? {
-            let value = text(&format!("dimensions.{name}"), raw)?;
+            let value = dimension(&name, raw)?;
             self.dimensions.insert(name, value);
         }
         Ok(())
@@ -249,6 +250,17 @@ fn is_null(raw: &RawValue) -> bool {
 
 fn text(field: &str, raw: &RawValue) -> Result<String, WrongValue> {
     json::text(field, json::value(field, raw)?)
+}
+
+fn dimension(name: &str, raw: &RawValue) -> Result<String, WrongValue> {
+    let field = format!("dimensions.{name}");
+    match (json::value(&field, raw)?, ListDimension::from_name(name.trim())) {
+        (Value::Array(items), Some(list)) => {
+            let items = items.into_iter().filter(|item| !item.is_null()).map(|item| json::text(&field, item));
+            Ok(list.join(items.collect::<Result<Vec<_>, _>>()?.iter().map(String::as_str)))
+        }
+        (value, _) => json::text(&field, value),
+    }
 }
 
 fn site(raw: &RawValue) -> Result<String, WrongValue> {

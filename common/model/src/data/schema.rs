@@ -9,7 +9,7 @@ mod lists;
 mod sources;
 
 pub use lists::SchemaLists;
-pub use sources::{DimensionSource, KIND_FIELD, MORE_PREFIX, is_ad_hoc};
+pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::event::OTHER_REQUEST;
 use crate::data::visits::is_mark;
@@ -18,7 +18,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
-pub const DEFAULT_DIMENSIONS: [&str; 20] = [
+pub const DEFAULT_DIMENSIONS: [&str; 21] = [
     "referrer",
     "channel",
     "campaign",
@@ -39,6 +39,7 @@ pub const DEFAULT_DIMENSIONS: [&str; 20] = [
     "published_at",
     PREVIOUS_URL,
     "link_place",
+    "tag",
 ];
 
 /// Dimension with the page of the same site whose link a reader followed.

@@ -233,7 +233,7 @@ impl Granularity {
 
 /// Error of an unknown granularity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{} is not a granularity: give 5m, 1h, 1d, 1w, 1month or all", quoted(.0))]
+#[error("{} is not a granularity: give 1m, 5m, 1h, 1d, 1w, 1month or all", quoted(.0))]
 pub struct GranularityError(String);
 
 impl FromStr for Granularity {

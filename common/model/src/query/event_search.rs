@@ -166,8 +166,8 @@ fn parse_filters(
             name => EventField::Query(parse_field(name, schema, format!("filters[{at}].dimension"))?),
         };
         let mut predicate = Predicate::parse(filter);
-        if field == EventField::Query(Field::Site) {
-            predicate = predicate.map(Predicate::with_site_names);
+        if let EventField::Query(field) = &field {
+            predicate = predicate.map(|predicate| predicate.for_field(field));
         }
         Ok((field, predicate.map_err(|message| QueryError::new(format!("filters[{at}]"), message))?))
     };

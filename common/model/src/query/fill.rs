@@ -38,7 +38,8 @@ fn steps(query: &Query) -> impl Iterator<Item = u32> + '_ {
         (end > start).then_some(end)
     });
     let starts = starts.take_while(|&start| start < query.to && start <= query.as_of);
-    starts.map(|start| query.step_of(start))
+    let steps = starts.flat_map(|start| query.steps_within(query.step_of(start))).map(|(step, _)| step);
+    steps.filter(|&step| i64::from(step) * 1000 <= query.as_of.as_unix_ms())
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Limits on the texts and lists of queries and searches. They are checked before anything else reads a request.
 
-use super::{MAX_FILTER_VALUES, MAX_PARTS, QueryError};
+use super::{MAX_FILTER_VALUES, MAX_PARTS, MINUTE_STEPS, QueryError};
 use tidemark_proto::v1;
 
 /// Longest name, time or other setting, in bytes.
@@ -24,6 +24,13 @@ pub(super) fn check_query(wire: &v1::Query) -> Result<(), QueryError> {
         for (at, name) in names.iter().enumerate() {
             check_name(&format!("{field}[{at}]"), name)?;
         }
+    }
+    if wire.granularity == MINUTE_STEPS && wire.group_by.len() == MAX_PARTS {
+        // The minute takes the place of a group.
+        return Err(QueryError::new(
+            "groupBy",
+            format!("has {MAX_PARTS} entries: give fewer with steps of a minute"),
+        ));
     }
     check_filters(&wire.filters)
 }

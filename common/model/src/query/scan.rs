@@ -9,6 +9,7 @@
 
 mod changes;
 mod groups;
+mod lists;
 mod part;
 mod result;
 mod rows;
@@ -34,6 +35,7 @@ pub use crate::released::scan_order;
 pub use changes::is_near_limit;
 pub use changes::scan_changes;
 pub use groups::Groups;
+use lists::ListTargets;
 use part::{Part, Period, SelectedRows, note_facts, parts_of};
 pub use result::{ScanContext, ScanResult};
 use rows::SiteScan;
@@ -196,6 +198,13 @@ fn scan_part(
 ) {
     waiting.resize_with(out.measures.len(), PendingHashes::default);
     let offset = if part.period == Period::Then { query.columns.len() } else { 0 };
+    let mut merge = |site: &SiteRows<'_>, rows: TargetRows<'_>, out: &mut Partial| {
+        out.fit_measures();
+        for &(measure, column) in columns.iter().filter(|(measure, _)| part.feeds(measure)) {
+            let to = column + offset;
+            merge_column(part, site, measure, query, rows, (&mut out.measures[to], &mut waiting[to]));
+        }
+    };
     for site in part.sites(query) {
         if query.group_by.contains(&Field::Url) {
             out.salted_urls.extend(salted_urls(site.urls()).map(str::to_owned));
@@ -205,17 +214,15 @@ fn scan_part(
             continue;
         }
         let scan = SiteScan::new(&site, query, context);
-        let each;
-        let rows = if mask.is_empty() && part.has_one_target(query) {
-            TargetRows::All(scan.out_row(part.step, 0, &[], out))
+        if mask.is_empty() && part.has_one_target(query) {
+            merge(&site, TargetRows::All(scan.out_row(part.step, 0, &[], out)), out);
+        } else if query.group_by.iter().any(|field| field.list().is_some()) {
+            for (rows, targets) in ListTargets::new(&scan, &mask, part.step, out).pairs() {
+                merge(&site.pick(&rows), TargetRows::Each(&targets), out);
+            }
         } else {
-            each = scan.rows(&mask, |url, ids| scan.out_row(part.step, url, ids, out));
-            TargetRows::Each(&each)
-        };
-        out.fit_measures();
-        for &(measure, column) in columns.iter().filter(|(measure, _)| part.feeds(measure)) {
-            let to = column + offset;
-            merge_column(part, &site, measure, query, rows, (&mut out.measures[to], &mut waiting[to]));
+            let targets = scan.rows(&mask, |url, ids| scan.out_row(part.step, url, ids, out));
+            merge(&site, TargetRows::Each(&targets), out);
         }
     }
 }

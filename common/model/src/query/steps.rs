@@ -6,6 +6,7 @@
 //! Invariant: each bucket of a range counts in exactly one step, also if clocks change.
 
 use super::Query;
+use super::minutes::minute_start;
 use crate::data::calendar::Calendar;
 use crate::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
 use std::sync::Arc;
@@ -103,8 +104,12 @@ impl Query {
     /// Start of the first step in the range that has not ended; its numbers still grow. With granularity `all`, only the open
     /// bucket counts as unfinished.
     pub fn running_from(&self) -> Option<EventTime> {
-        let running = self.calendar.step_start(self.granularity, BucketStart::containing(self.as_of)).time();
-        Some(running.max(self.from)).filter(|&start| start < self.to)
+        let running = match self.minutes {
+            Some(_) => minute_start(self.as_of),
+            None => self.calendar.step_start(self.granularity, BucketStart::containing(self.as_of)).time(),
+        };
+        let range = self.range();
+        Some(running.max(range.start)).filter(|&start| start < range.end)
     }
 
     /// End of the buckets to compare, if it is before the end of the range: only those that have ended. See [`versus`](super::versus) for
@@ -156,7 +161,7 @@ impl Query {
     /// Returns whether a step has at least one bucket that has ended, so that it can be compared. `step` is its start in seconds
     /// since the Unix epoch.
     pub fn is_comparable(&self, step: u32) -> bool {
-        let first_end = i64::from(step) + i64::from(BUCKET_SECONDS);
+        let first_end = i64::from(step - step % BUCKET_SECONDS) + i64::from(BUCKET_SECONDS);
         first_end.saturating_mul(1000) <= self.as_of.as_unix_ms()
     }
 }

@@ -139,9 +139,7 @@ impl Predicate {
         if !holds_urls(field) {
             return false;
         }
-        let is_negated =
-            matches!(self, Self::NotIn(_) | Self::NotPrefix(_) | Self::NotSuffix(_) | Self::NotContains(_));
-        let mut matching = UrlPredicate { is_negated, ..UrlPredicate::default() };
+        let mut matching = UrlPredicate { is_negated: self.is_negated(), ..UrlPredicate::default() };
         let mut lacks_parameters = false;
         match &*self {
             Self::In(urls) | Self::NotIn(urls) => {
@@ -163,7 +161,7 @@ impl Predicate {
             Self::Contains(text) | Self::NotContains(text) => {
                 matching.add_text(Anchor::Anywhere, text, field, site);
             }
-            Self::Part(_) | Self::Url(_) => return false,
+            Self::Part(_) | Self::Url(_) | Self::List(..) => return false,
         }
         *self = matching.into_predicate();
         lacks_parameters

@@ -14,7 +14,7 @@ use crate::data::schema::{Aggregate, KIND_FIELD, MORE_PREFIX, Schema, is_ad_hoc}
 use crate::data::time::{BUCKET_SECONDS, EventTime, Granularity, parse_offset};
 use crate::query::measures::ParsedMeasures;
 use crate::query::similar::did_you_mean;
-use crate::query::{StoredUrls, limits, steps};
+use crate::query::{MINUTE_STEPS, StoredUrls, limits, minutes, steps};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_proto::v1;
@@ -32,10 +32,12 @@ impl Query {
         let site = parse_site(&wire.site)?;
         let granularity = match wire.granularity.as_str() {
             "" => Granularity::All,
+            MINUTE_STEPS => Granularity::FiveMinutes,
             text => text.parse().map_err(|error| QueryError::new("granularity", error))?,
         };
         let calendar = parse_calendar(wire)?;
-        let (from, to) = parse_range(wire, granularity, &calendar, now)?;
+        let range = parse_range(wire, &calendar, now)?;
+        let (from, to) = steps::whole_steps(&calendar, granularity, range);
         let ParsedMeasures { measures, columns, definitions } =
             ParsedMeasures::parse(&wire.measures, schema)?;
         check_active(&columns, granularity, to, now)?;
@@ -54,6 +56,7 @@ impl Query {
             from,
             to,
             granularity,
+            minutes: (wire.granularity == MINUTE_STEPS).then(|| minutes::whole_minutes(range)),
             step_starts: steps::starts(&calendar, granularity, (from, to), now),
             calendar,
             measures,
@@ -79,9 +82,10 @@ impl Query {
                 SiteSelection::One(site) => site.clone(),
                 SiteSelection::All => "*".to_owned(),
             },
-            from: self.from.to_string(),
-            to: self.to.to_string(),
-            granularity: self.granularity.name().to_owned(),
+            from: self.range().start.to_string(),
+            to: self.range().end.to_string(),
+            granularity: if self.has_minute_steps() { MINUTE_STEPS } else { self.granularity.name() }
+                .to_owned(),
             measures: self.measures.iter().map(|measure| measure.name.clone()).collect(),
             group_by: self.group_by.iter().map(|field| field.name().to_owned()).collect(),
             filters: self.filters.iter().map(filter_to_wire).collect(),
@@ -155,7 +159,6 @@ pub(super) fn parse_site(text: &str) -> Result<SiteSelection, QueryError> {
 
 fn parse_range(
     wire: &v1::Query,
-    granularity: Granularity,
     calendar: &Calendar,
     now: EventTime,
 ) -> Result<(EventTime, EventTime), QueryError> {
@@ -170,7 +173,7 @@ fn parse_range(
     if from >= to {
         return Err(QueryError::new("to", format!("{to} is not after from, {from}")));
     }
-    Ok(steps::whole_steps(calendar, granularity, (from, to)))
+    Ok((from, to))
 }
 
 /// `active` refers to the current time, so it has no past steps.
@@ -273,8 +276,7 @@ fn parse_filters(filters: &[v1::Filter], schema: &Schema) -> Result<Vec<Filter>,
         let field = parse_any_field(&filter.dimension, schema, format!("filters[{at}].dimension"))?;
         let predicate =
             parse_predicate(filter).map_err(|message| QueryError::new(format!("filters[{at}]"), message))?;
-        let predicate = if field == Field::Site { predicate.with_site_names() } else { predicate };
-        Ok(Filter { field, predicate })
+        Ok(Filter { predicate: predicate.for_field(&field), field })
     });
     parsed.collect()
 }
@@ -344,7 +346,7 @@ fn parse_part(text: &str) -> Result<ValuePart, String> {
 fn filter_to_wire(filter: &Filter) -> v1::Filter {
     let list = |values: &BTreeSet<String>| values.iter().cloned().collect();
     let mut wire = v1::Filter { dimension: filter.field.name().to_owned(), ..v1::Filter::default() };
-    match &filter.predicate {
+    match filter.predicate.on_item() {
         Predicate::In(values) => wire.r#in = list(values),
         Predicate::NotIn(values) => wire.not_in = list(values),
         Predicate::Prefix(prefix) => wire.prefix = Some(prefix.clone()),
@@ -354,6 +356,7 @@ fn filter_to_wire(filter: &Filter) -> v1::Filter {
         Predicate::Contains(text) => wire.contains = Some(text.clone()),
         Predicate::NotContains(text) => wire.not_contains = Some(text.clone()),
         Predicate::Part(part) => wire.part = Some(format!("{}/{}", part.index, part.count)),
+        Predicate::List(..) => unreachable!("an item is no list"),
         Predicate::Url(_) => unreachable!("a query is encoded before its URLs are matched"),
     }
     wire
@@ -530,7 +533,7 @@ mod tests {
             (error(|query| query.from = "last week".into()), "from", "RFC 3339"),
             (error(|query| query.to = "-2h".into()), "to", "not after"),
             (error(|query| query.to = "2200-01-01T00:00:00Z".into()), "to", "2106"),
-            (error(|query| query.granularity = "1m".into()), "granularity", "5m, 1h, 1d, 1w, 1month or all"),
+            (error(|query| query.granularity = "2m".into()), "granularity", "5m, 1h, 1d, 1w, 1month or all"),
             (error(|query| query.measures = list(&["views", "likes"])), "measures[1]", "engaged_ms"),
             (error(|query| query.measures = list(&["load_ms"])), "measures[0]", ".p95"),
             (error(|query| query.measures = list(&["load_ms.p420"])), "measures[0]", ".p95"),

@@ -14,6 +14,7 @@ const TITLES: Record<string, [one: string, many: string]> = {
   section: ["Section", "Sections"],
   title: ["Headline", "Headlines"],
   author: ["Author", "Authors"],
+  tag: ["Tag", "Tags"],
   published_at: ["Published", "Times of publication"],
   previous_url: ["Previous page", "Previous pages"],
   link_place: ["Place of the link", "Places of links"],
@@ -48,6 +49,7 @@ const EMPTY: Record<string, string> = {
   campaign: "No campaign",
   section: "No section",
   author: "No author",
+  tag: "No tag",
   published_at: "No date",
   previous_url: "None on this site",
   visit_source: "Direct or unknown",
@@ -152,6 +154,11 @@ export function pageOf(site: string, url: string): string | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Returns the value of a single event's dimension, with commas between the items of a list. */
+export function readableList(value: string): string {
+  return value.split("\u001f").filter(Boolean).join(", ");
 }
 
 /** Name for all values beyond the limit of a dimension. It cannot be used as a filter. */

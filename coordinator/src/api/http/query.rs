@@ -96,7 +96,7 @@ pub(super) async fn get(
 /// Returns the query with absolute times, so that all pages of an export have the same range.
 fn with_fixed_range(query: v1::Query, parsed: &Query) -> v1::Query {
     // `active` refers to the current time, so its range has to end now.
-    let to = if parsed.active_from().is_some() { query.to } else { parsed.to.to_string() };
+    let to = if parsed.active_from().is_some() { query.to } else { parsed.range().end.to_string() };
     // The parsed query has the inputs of derived measures instead.
     v1::Query { to, measures: query.measures, order_by: query.order_by, ..parsed.to_wire() }
 }

@@ -131,7 +131,7 @@ fn query_fields() -> Value {
         ),
         "granularity": {
             "type": "string",
-            "enum": ["all", "5m", "1h", "1d", "1w", "1month"],
+            "enum": ["all", "1m", "5m", "1h", "1d", "1w", "1month"],
             "description": "Width of a time step. Default: all, one step for the whole period.",
         },
         "measures": list(

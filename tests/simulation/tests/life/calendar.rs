@@ -53,6 +53,7 @@ impl Calendar {
     pub(crate) fn step_start(&self, granularity: &str, time: i64) -> i64 {
         let local = self.local(time);
         let days_into_step = match granularity {
+            "1m" => return floor(time, MINUTE),
             "all" | "5m" => return floor(time, BUCKET),
             "1h" => return floor(time, MINUTE) - i64::from(local.minute()) * MINUTE,
             "1d" => 0,
@@ -67,6 +68,7 @@ impl Calendar {
     /// Returns the start of the step after the one that starts at `start`.
     pub(crate) fn next_step(&self, granularity: &str, start: i64) -> i64 {
         match granularity {
+            "1m" => start + MINUTE,
             "all" | "5m" => start + BUCKET,
             "1h" => start + HOUR,
             "1d" => self.add_days(start, 1),

@@ -1,7 +1,7 @@
 //! The model: a list of acknowledged events, and a loop that answers a question. It follows docs/querying.md and docs/numbers.md, and
 //! shares no code with the product.
 
-use crate::calendar::{BUCKET, DAY, floor};
+use crate::calendar::{BUCKET, DAY, MINUTE, floor};
 use crate::measures::{self, Number};
 use crate::question::{Question, Ranges};
 use crate::settings::FEW_VALUES;
@@ -76,7 +76,8 @@ impl Model {
         let values = ValuesByBucket::collect(&self.events, question);
         let mut groups: BTreeMap<RowKey, Group<'_>> = BTreeMap::new();
         for counted in &self.events {
-            let bucket = floor(counted.event.time, BUCKET);
+            let bucket =
+                floor(counted.event.time, if question.granularity == "1m" { MINUTE } else { BUCKET });
             let is_current = ranges.current.contains(&bucket);
             let is_earlier = ranges.earlier.contains(&bucket) || ranges.earlier_open == Some(bucket);
             if !(is_current || is_earlier) || (question.site != "*" && question.site != counted.event.site) {
@@ -90,18 +91,19 @@ impl Model {
                 continue;
             }
             let names = question.group_by.iter().map(|field| values.field(counted, field, limit));
-            let names: Vec<String> = names.collect::<Option<_>>()?;
-            if is_current {
-                groups.entry((ranges.step(bucket), names.clone())).or_default().current.push(counted);
-            }
-            if is_earlier {
-                let group = groups.entry((ranges.step_compared_with(bucket), names)).or_default();
-                let events = if ranges.earlier.contains(&bucket) {
-                    &mut group.earlier
-                } else {
-                    &mut group.earlier_open
-                };
-                events.push(counted);
+            for names in combinations(&names.collect::<Option<Vec<_>>>()?) {
+                if is_current {
+                    groups.entry((ranges.step(bucket), names.clone())).or_default().current.push(counted);
+                }
+                if is_earlier {
+                    let group = groups.entry((ranges.step_compared_with(bucket), names)).or_default();
+                    let events = if ranges.earlier.contains(&bucket) {
+                        &mut group.earlier
+                    } else {
+                        &mut group.earlier_open
+                    };
+                    events.push(counted);
+                }
             }
         }
         let mut rows = Rows::new();
@@ -111,6 +113,14 @@ impl Model {
         }
         Some(rows)
     }
+}
+
+/// Returns all ways to take one item of each value.
+fn combinations(values: &[String]) -> Vec<Vec<String>> {
+    let Some((last, others)) = values.split_last() else { return vec![Vec::new()] };
+    let with_items =
+        |names: Vec<String>| last.split('\u{1f}').map(move |item| [&names[..], &[item.to_owned()]].concat());
+    combinations(others).into_iter().flat_map(with_items).collect()
 }
 
 impl Group<'_> {

@@ -38,7 +38,8 @@ const MEASURES: [&str; 27] = [
     "distribution(load_ms, *).p75",
     "count(share)/views",
 ];
-const FIELDS: [&str; 9] = ["url", "url", "url", "site", "kind", "country", "device", "topic", "previous_url"];
+const FIELDS: [&str; 10] =
+    ["url", "url", "url", "site", "kind", "country", "device", "topic", "tag", "previous_url"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Question {
@@ -126,6 +127,10 @@ impl Question {
         // The model does not compare a running month with a shorter one.
         let is_running = end + 33 * DAY > now || matches!(to, Moment::Ago(_));
         let versus = versus.filter(|_| granularity != "1month" || !is_running);
+        // Minutes need raw events, and the model knows only the bucket in which a post arrives.
+        let is_recent = matches!(from, Moment::At(_) | Moment::Ago(_)) && now - start < 12 * HOUR;
+        let has_minutes = is_recent && versus.is_none() && !quirks.contains(&Quirk::ReceiverTimes);
+        let granularity = if has_minutes && dice.one_in(3) { "1m" } else { granularity };
         let count = dice.pick(&[1, 2, 4]);
         let mut measures = dice.several(&MEASURES, count);
         if granularity == "all" && versus.is_none() && now - start > HOUR && dice.one_in(3) {
@@ -255,13 +260,13 @@ impl Filter {
     }
 
     pub(crate) fn passes(&self, value: &str) -> bool {
-        let matches = match &self.test {
+        let matches = |value: &str| match &self.test {
             Test::In(texts) => texts.iter().any(|text| escaped(text) == value),
             Test::Prefix(text) => value.starts_with(&escaped(text)),
             Test::Suffix(text) => value.ends_with(&escaped(text)),
             Test::Contains(text) => value.contains(&escaped(text)),
         };
-        matches != self.is_negated
+        value.split('\u{1f}').any(matches) != self.is_negated
     }
 
     fn to_wire(&self) -> v1::Filter {

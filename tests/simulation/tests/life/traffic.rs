@@ -12,6 +12,7 @@ pub(crate) const VISITORS: [&str; 6] = ["ann", "bob", "cem", "dee", "eve", "fay"
 pub(crate) const COUNTRIES: [&str; 3] = ["DE", "IN", "US"];
 pub(crate) const DEVICES: [&str; 2] = ["desktop", "mobile"];
 pub(crate) const TOPICS: [&str; 3] = ["art", "law", "sport"];
+const TAGS: [&str; 3] = ["art", "law\u{1f}art", "law\u{1f}sport\u{1f}love"];
 
 /// Event as its sender writes it.
 #[derive(Clone, Debug, Default)]
@@ -45,9 +46,12 @@ impl Event {
             event.visitor = dice.pick(&VISITORS).to_owned();
         }
         event.dimensions.insert("device", dice.pick(&DEVICES).to_owned());
-        for (name, values) in
-            [("country", COUNTRIES), ("topic", TOPICS), ("previous_url", ["/", "/news/", "/list"])]
-        {
+        for (name, values) in [
+            ("country", COUNTRIES),
+            ("topic", TOPICS),
+            ("tag", TAGS),
+            ("previous_url", ["/", "/news/", "/list"]),
+        ] {
             if !dice.one_in(3) {
                 event.dimensions.insert(name, dice.pick(&values).to_owned());
             }

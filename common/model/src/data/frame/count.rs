@@ -6,6 +6,7 @@
 //! Between two blocks of a shard come those of all other shards. Few of its tables are then left in the CPU caches, and counting would mostly wait
 //! for memory. So all lookups of a step are prefetched first ([`prefetch`](crate::data::dictionary::prefetch)).
 
+use super::events::ACTIVE_FLAG;
 use super::more::MoreRecords;
 use super::{Cells, Frame, SPECIAL_IDS};
 use crate::data::active::{MAX_DELAY, interval_of};
@@ -254,7 +255,7 @@ impl Frame {
             let time_ms = block.time_ms[event as usize];
             let visitor = block.visitor[event as usize];
             let is_active = visitor != 0 && kind != ignored_kind && timeliness.is_active(time_ms);
-            if is_active { u64::from(interval_of(self.start, time_ms)) + 1 } else { 0 }
+            u64::from(interval_of(self.start, time_ms)) + u64::from(if is_active { ACTIVE_FLAG } else { 0 })
         }));
         let mut used_values = 0;
         for (column, name) in columns.values.iter_mut().zip(self.schema.values()) {

@@ -7,6 +7,7 @@
 //! storing an event. So events stay as they are, and queries add them up.
 
 use super::more::MoreRecords;
+use crate::data::active::ACTIVE_INTERVAL;
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;
 use crate::data::measure::unique::{PendingHashes, Unique};
@@ -14,12 +15,16 @@ use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::schema::{Aggregate, Measure, Schema};
 use std::borrow::Cow;
 
+/// Added to the interval of an event that makes its visitor active. All intervals of a bucket are below it.
+pub(super) const ACTIVE_FLAG: u32 = 32;
+const INTERVALS_PER_MINUTE: u32 = 60 / ACTIVE_INTERVAL.as_secs() as u32;
+
 /// Columns of events, in the order of arrival.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EventColumns {
     /// Ids in the frame's dictionary of kinds.
     pub(crate) kind: Column,
-    /// Interval of ten seconds in which the visitor was active, plus one. 0 if `active` ignores the event.
+    /// Interval of ten seconds within the bucket, with or without [`ACTIVE_FLAG`].
     pub(crate) interval: Column,
     /// Hash of the visitor, or 0.
     pub(crate) visitor: Column,
@@ -84,7 +89,16 @@ impl EventColumns {
 
     /// Returns for each of these events if its visitor was active in the intervals from `first` on.
     pub(crate) fn active(&self, from: &RowSet, first: u8) -> Vec<bool> {
-        self.interval.ids(from).iter().map(|&interval| interval > u32::from(first)).collect()
+        self.interval.ids(from).iter().map(|&interval| interval >= ACTIVE_FLAG + u32::from(first)).collect()
+    }
+
+    /// Returns for each of these events if it is in this minute of the bucket.
+    pub(crate) fn in_minute(&self, from: &RowSet, minute: u32) -> Vec<bool> {
+        self.interval
+            .ids(from)
+            .iter()
+            .map(|&interval| interval % ACTIVE_FLAG / INTERVALS_PER_MINUTE == minute)
+            .collect()
     }
 
     /// Adds the active visitors of these events to the sets of their target rows.

@@ -10,7 +10,7 @@ use crate::data::dictionary::mix;
 use crate::data::measure::unique::{PendingHashes, Unique};
 use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::pages::SiteUrls;
-use crate::data::schema::{Aggregate, DimensionSource, Measure};
+use crate::data::schema::{Aggregate, DimensionSource, MINUTE_FIELD, Measure};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -65,10 +65,26 @@ impl<'a> SiteRows<'a> {
         matches!(self.frame.columns.cells, Cells::Events(_))
     }
 
-    /// Returns the rows of some distinct URLs. Only events can be read that way: measures are read as a range.
+    /// Returns the rows of some distinct URLs. That suits only events: measures would have to be copied.
     pub(crate) fn of_urls(&self, urls: &[u32]) -> Self {
         let rows = self.frame.columns.rows_of_urls(&self.rows, self.id, urls.iter().copied());
         Self { rows, ..*self }
+    }
+
+    /// Returns the rows at these positions, which may repeat.
+    pub(crate) fn pick(&self, positions: &[u32]) -> Self {
+        let rest = positions.iter().map(|&at| self.rows.position(at as usize)).collect();
+        Self { rows: RowSet { range: 0..0, rest }, ..*self }
+    }
+
+    /// Returns for each row if it is known to be in this minute of the bucket.
+    pub(crate) fn in_minute(&self, minute: u32) -> Vec<bool> {
+        if let Cells::Events(events) = &self.frame.columns.cells {
+            return events.in_minute(&self.rows, minute);
+        }
+        let source = self.frame.schema.dimension_source(MINUTE_FIELD);
+        let wanted = self.frame.texts(source).and_then(|texts| texts.find(&minute.to_string()));
+        self.ids(source).iter().map(|&id| Some(id) == wanted).collect()
     }
 
     /// Returns for each row if it has one of these URLs.
@@ -156,8 +172,12 @@ impl<'a> SiteRows<'a> {
                 events.merge_into(&self.rows, names, measure, to, (out, pending));
             }
             Cells::Measures(measures) => {
-                if let Some(at) = schema.measure_index(&measure.name) {
+                let Some(at) = schema.measure_index(&measure.name) else { return };
+                if self.rows.rest.is_empty() {
                     out.merge_range(&measures[at], self.rows.range.clone(), to, pending);
+                } else {
+                    let positions: Vec<u32> = self.rows.positions().collect();
+                    out.merge_range(&measures[at].pick(&positions), 0..positions.len(), to, pending);
                 }
             }
         }

@@ -8,6 +8,9 @@ use crate::data::visits::{VISIT_START, is_mark};
 /// Name of the kind of events among dimensions. Names in a schema have no dots.
 pub const KIND_FIELD: &str = "event.kind";
 
+/// Name of the minute of events within their bucket, from `0` to `4`. Rows have it among their dimensions for steps of a minute.
+pub const MINUTE_FIELD: &str = "event.minute";
+
 /// Beginning of the name of a dimension that the schema lacks. Tables have these in their column `more`.
 pub const MORE_PREFIX: &str = "more.";
 
@@ -18,6 +21,8 @@ pub enum DimensionSource<'a> {
     Column(usize),
     /// Their kind.
     Kind,
+    /// The minute of their time. Only raw events have it.
+    Minute,
     /// The dimension of this name among those that their schema lacks. Only raw events have these.
     More(&'a str),
 }
@@ -55,6 +60,7 @@ impl Schema {
         match self.dimension_index(name).or(as_sent) {
             Some(at) => DimensionSource::Column(at),
             None if name == KIND_FIELD => DimensionSource::Kind,
+            None if name == MINUTE_FIELD => DimensionSource::Minute,
             None => DimensionSource::More(sent_as),
         }
     }
@@ -90,9 +96,9 @@ impl Schema {
         dimensions: impl IntoIterator<Item = &'a str>,
         measures: impl IntoIterator<Item = &'a Measure>,
     ) -> Vec<&'a str> {
-        let dimensions = dimensions
-            .into_iter()
-            .filter(|name| matches!(self.dimension_source(name), DimensionSource::More(_)));
+        let dimensions = dimensions.into_iter().filter(|name| {
+            matches!(self.dimension_source(name), DimensionSource::Minute | DimensionSource::More(_))
+        });
         let measures = measures.into_iter().filter(|measure| !self.has_input(measure));
         dimensions.chain(measures.map(|measure| measure.name.as_str())).collect()
     }

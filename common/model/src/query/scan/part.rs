@@ -19,6 +19,8 @@ pub(super) struct Part<'a> {
     pub(super) frame: &'a Frame,
     /// Start of the step, seconds since the Unix epoch.
     pub(super) step: u32,
+    /// Only the events of this minute of the bucket.
+    minute: Option<u32>,
     pub(super) period: Period,
     /// An earlier part of the same frame has added its facts already.
     pub(super) has_noted_facts: bool,
@@ -45,7 +47,21 @@ pub(super) enum Period {
 
 impl<'a> Part<'a> {
     fn new(frame: &'a Frame, step: u32, period: Period) -> Self {
-        Self { frame, step, period, has_noted_facts: false, sites: OnceCell::new() }
+        Self { frame, step, minute: None, period, has_noted_facts: false, sites: OnceCell::new() }
+    }
+
+    /// Returns the part itself, or one for each of its minutes.
+    fn divide(self, query: &Query) -> impl Iterator<Item = Self> {
+        query.steps_within(self.step).enumerate().map(move |(at, (step, minute))| Self {
+            minute,
+            has_noted_facts: at > 0,
+            ..Self::new(self.frame, step, self.period)
+        })
+    }
+
+    /// Returns true if the part includes the events of all times in its frame.
+    pub(super) fn has_all_times(&self) -> bool {
+        self.period != Period::Active && self.minute.is_none()
     }
 
     /// Returns the rows of the sites that the query reads.
@@ -60,7 +76,7 @@ impl<'a> Part<'a> {
 
     /// Returns whether all selected rows of a site go to one row of the answer.
     pub(super) fn has_one_target(&self, query: &Query) -> bool {
-        self.period != Period::Active
+        self.has_all_times()
             && query.group_by.iter().all(|field| *field == Field::Site)
             && query.filters.iter().all(|filter| matches!(filter.field, Field::Site | Field::Url))
     }
@@ -77,9 +93,16 @@ impl<'a> Part<'a> {
             Some(urls) if site.has_events() => (Cow::Owned(site.of_urls(&urls)), Vec::new()),
             Some(urls) => (Cow::Borrowed(site), site.url_mask(&urls)),
         };
-        let mask = match self.period {
-            Period::Now | Period::Then => mask,
-            Period::Active => site.active(first_interval(self.frame.start(), query.as_of)),
+        let mask = match (self.period, self.minute) {
+            (Period::Active, _) => site.active(first_interval(self.frame.start(), query.as_of)),
+            (_, None) => mask,
+            (_, Some(minute)) => {
+                let mut in_minute = site.in_minute(minute);
+                for (is_included, has_url) in in_minute.iter_mut().zip(mask) {
+                    *is_included &= has_url;
+                }
+                in_minute
+            }
         };
         SelectedRows { site, mask }
     }
@@ -93,12 +116,14 @@ pub(super) fn parts_of<'a>(frames: &[&'a Frame], query: &Query) -> Vec<Part<'a>>
         let start = frame.start().time();
         let already = parts.len();
         if (query.from..query.to).contains(&start) {
-            parts.push(Part::new(frame, query.step_of(start), Period::Now));
+            parts.extend(Part::new(frame, query.step_of(start), Period::Now).divide(query));
         }
         if let Some((from, to)) = versus
             && (from..to).contains(&start)
         {
-            parts.push(Part::new(frame, query.step_of(query.compared_with(start)), Period::Then));
+            parts.extend(
+                Part::new(frame, query.step_of(query.compared_with(start)), Period::Then).divide(query),
+            );
         }
         // Segments have no log of active visitors. A frame without active visitors still matters to the limit on values.
         let is_segment = matches!(frame.origin, FrameOrigin::Segment | FrameOrigin::Day);

@@ -23,7 +23,7 @@ use std::borrow::Cow;
 /// One pass over the rows of a site.
 pub(super) struct SiteScan<'a> {
     site: &'a SiteRows<'a>,
-    query: &'a Query,
+    pub(super) query: &'a Query,
     /// By dimension of the frame. Set only for those that the query uses.
     cutoffs: Vec<Option<ValueCutoff>>,
     /// By group of the query. Set for the dimensions that the frame has.
@@ -122,30 +122,29 @@ impl<'a> SiteScan<'a> {
 
     /// Returns the row of `out` for this URL and these ids of grouped dimensions.
     pub(super) fn out_row(&self, step: u32, url: u32, ids: &[u32], out: &mut Partial) -> u32 {
-        let mut ids = ids.iter();
         let mut key: SmallVec<[u32; 4]> = SmallVec::new();
-        for (group, field) in self.query.group_by.iter().enumerate() {
-            let id = match field {
-                Field::Site => {
-                    let name = site_name(self.site.name);
-                    out.intern(group, &name, hash_text(&name))
-                }
-                Field::Url => {
-                    // The page's hash depends on the site, so it does not identify a URL of several sites.
-                    let url = url_of(self.site.urls().get(url));
-                    out.intern(group, url, hash_text(url))
-                }
-                Field::Dimension(_) => {
-                    let id = ids.next().copied().unwrap_or(UNSET_ID);
-                    match self.group_texts[group] {
-                        None => out.intern(group, "", hash_text("")),
-                        Some(texts) => out.intern(group, texts.get(id), texts.hash_of(id)),
-                    }
-                }
-            };
-            let Some(id) = id else { return NO_ROW };
+        for (group, (text, hash)) in self.key_texts(url, ids).enumerate() {
+            let Some(id) = out.intern(group, &text, hash) else { return NO_ROW };
             key.push(id);
         }
         out.row(step, &key)
+    }
+
+    /// Returns the text of each group, with its hash.
+    pub(super) fn key_texts(&self, url: u32, ids: &[u32]) -> impl Iterator<Item = (Cow<'a, str>, u64)> {
+        let mut ids = ids.iter();
+        self.query.group_by.iter().zip(&self.group_texts).map(move |(field, texts)| {
+            let text = match field {
+                Field::Site => site_name(self.site.name),
+                // The page's hash depends on the site, so it does not identify a URL of several sites.
+                Field::Url => url_of(self.site.urls().get(url)).into(),
+                Field::Dimension(_) => match (ids.next().copied().unwrap_or(UNSET_ID), texts) {
+                    (id, Some(texts)) => return (texts.get(id).into(), texts.hash_of(id)),
+                    (_, None) => "".into(),
+                },
+            };
+            let hash = hash_text(&text);
+            (text, hash)
+        })
     }
 }

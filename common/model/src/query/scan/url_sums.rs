@@ -377,7 +377,7 @@ fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, context: &Scan
         Some(measure) => site.sums_by_url(measure, urls),
         None => vec![0; site.urls().len()],
     };
-    if query.filters.is_empty() && part.period != Period::Active && site.has_all_urls() {
+    if query.filters.is_empty() && part.has_all_times() && site.has_all_urls() {
         return (0..).zip(sums_of(site, None)).map(|(page, sum)| PageSum { page, sum }).collect();
     }
     let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, None), query);

@@ -5,7 +5,7 @@
 
 import { useState } from "preact/hooks";
 import { exact } from "../../text/format";
-import { dimensionTitle, readableUrl } from "../../text/names";
+import { dimensionTitle, readableList, readableUrl } from "../../text/names";
 import type { Navigate } from "../../state/hooks";
 import "./check.css";
 import { type CheckRequest, type EventRow, type Finding, type PageRow, type Report, useReport } from "./report";
@@ -182,7 +182,7 @@ function EventEntry({ event, isOpened, onToggle }: { event: EventRow; isOpened: 
     ["Counts in", measures.join(", ") || "nothing"],
     ["Visitor", visitor],
     ["Ignored", ignored],
-    ...Object.entries(dimensions).map(([name, value]): [string, string] => [dimensionTitle(name), value]),
+    ...Object.entries(dimensions).map(([name, value]): [string, string] => [dimensionTitle(name), readableList(value)]),
     ...Object.entries(values),
   ];
   return (

@@ -5,7 +5,7 @@
 
 import { useMemo, useState } from "preact/hooks";
 import type { StoredEvent } from "../../gen/tidemark/v1/stored_events_pb";
-import { dimensionTitle, readableUrl } from "../../text/names";
+import { dimensionTitle, readableList, readableUrl } from "../../text/names";
 import { exact } from "../../text/format";
 import { type ViewProps, useConnectionReport } from "../../parts/problems";
 import { siteFormat } from "../../state/zone";
@@ -158,7 +158,7 @@ function fieldsOf(stored: StoredEvent, visitor: string): [title: string, value: 
   const { event, sealedAtMs, commit, committedAtMs, handedOn, id } = stored;
   if (!event) return [];
   const moment = (ms: bigint) => siteFormat(MOMENT).format(Number(ms));
-  const dimensions = Object.entries(event.dimensions).map(([name, value]): [string, string] => [dimensionTitle(name), value]);
+  const dimensions = Object.entries(event.dimensions).map(([name, value]): [string, string] => [dimensionTitle(name), readableList(value)]);
   const values = Object.entries(event.values).map(([name, value]): [string, string] => [name, value.toString()]);
   const committed = committedAtMs > 0n ? `commit ${commit}, ${moment(committedAtMs)}` : `commit ${commit}`;
   return [

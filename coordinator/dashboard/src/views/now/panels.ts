@@ -23,7 +23,7 @@ const DEVICES = ["device", "browser", "os"];
 /** Dimensions of requests and visitors. All others describe the content. */
 const OTHERS = ["visitor_type", "request", "status"];
 /** Dimensions of the content in the order of their tabs, before those of the configuration. */
-const BYLINE = ["section", "author"];
+const BYLINE = ["section", "author", "tag"];
 /** Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list. */
 export const UNLISTED = ["published_at", "previous_url", "link_place"];
 /** Dimensions that are the same for all events of a visit. */

@@ -8,8 +8,8 @@ import { entries, number, text } from "../../answers/answer";
 import { OTHER, publicationOf } from "../../text/names";
 
 const DIMENSIONS = ["published_at", "section", "author"];
-/** Number of combinations that are read. A page has several after a correction. */
-const VARIANTS = 10;
+/** Number of combinations that are read. A page has one for each author, and more after a correction. */
+const VARIANTS = 50;
 
 /** Page with a time of publication. */
 export interface Story {
@@ -23,7 +23,7 @@ export interface Story {
 export interface Byline {
   published: number | undefined;
   section: string;
-  author: string;
+  authors: string[];
 }
 
 /** Returns the query, if the schema has any of the dimensions. Filters of readers do not change who wrote a page. */
@@ -38,5 +38,8 @@ export function bylineQuery(scope: Scope, url: string): Record<string, Query> {
 export function bylineOf(answer: Answer | undefined, count: string): Byline {
   const rows = entries(answer).filter((row) => number(row[count]));
   const first = (dimension: string) => rows.map((row) => text(row, dimension)).find((value) => value !== "" && value !== OTHER) ?? "";
-  return { published: publicationOf(first("published_at")), section: first("section"), author: first("author") };
+  // Co-authors have the same views. A name that was corrected has fewer.
+  const named = rows.filter((row) => !["", OTHER].includes(text(row, "author")));
+  const authors = named.filter((row) => 2 * (number(row[count]) ?? 0) > (number(named[0]?.[count]) ?? 0)).map((row) => text(row, "author"));
+  return { published: publicationOf(first("published_at")), section: first("section"), authors: [...new Set(authors)] };
 }

@@ -109,23 +109,23 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
 
 /** Author and section, each a link to its pages, and the time of publication. */
 function BylineLinks({ byline, address, navigate }: { byline: Byline } & Pick<ViewProps, "address" | "navigate">) {
-  const link = (dimension: "author" | "section") => {
-    const change = { view: "now", where: { [dimension]: [byline[dimension]] } } as const;
+  const link = (dimension: "author" | "section", value: string) => {
+    const change = { view: "now", where: { [dimension]: [value] } } as const;
     const open = (event: MouseEvent) => {
       if (event.metaKey || event.ctrlKey || event.shiftKey) return;
       event.preventDefault();
       navigate(change);
     };
     return (
-      <a class="byline" href={location.pathname + formatAddress({ ...address, ...change })} title={`All pages of this ${dimension}`} onClick={open}>
-        <bdi>{byline[dimension]}</bdi>
+      <a key={value} class="byline" href={location.pathname + formatAddress({ ...address, ...change })} title={`All pages of this ${dimension}`} onClick={open}>
+        <bdi>{value}</bdi>
       </a>
     );
   };
   return (
     <>
-      {byline.author !== "" && link("author")}
-      {byline.section !== "" && link("section")}
+      {byline.authors.map((author) => link("author", author))}
+      {byline.section !== "" && link("section", byline.section)}
       {byline.published !== undefined && <span data-testid="published">Published {dateAndTime(byline.published)}</span>}
     </>
   );

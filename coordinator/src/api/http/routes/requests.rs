@@ -8,8 +8,9 @@ pub(super) const FROM: Field = Field::optional("from", Text)
     .about("RFC 3339, a day, `today`, `yesterday`, or relative to now.")
     .example("-1h");
 pub(super) const TO: Field = Field::optional("to", Text).about("Exclusive end, in the forms of `from`.");
-const GRANULARITY: Field = Field::optional("granularity", Choice(&["all", "5m", "1h", "1d", "1w", "1month"]))
-    .about("Width of a time step.");
+const GRANULARITY: Field =
+    Field::optional("granularity", Choice(&["all", "1m", "5m", "1h", "1d", "1w", "1month"]))
+        .about("Width of a time step.");
 const MEASURES: Field =
     Field::optional("measures", Shape::TEXTS).about("Numbers to return.").example("views");
 const GROUP_BY: Field =
@@ -125,7 +126,8 @@ const EVENT: Shape = Object(
         Field::optional("kind", Text).about("By default `view`."),
         Field::optional("visitor", Text).about("Any text. Only its hash is stored."),
         Field::optional("id", Text).about("Events of a site with the same id count once."),
-        Field::optional("dimensions", Map(&Text)),
+        Field::optional("dimensions", Map(&Shape::Either(&[Text, Shape::TEXTS])))
+            .about("Only author and tag can be lists."),
         Field::optional("values", Map(&Integer)),
         Field::optional("properties", Any),
     ],

@@ -72,7 +72,7 @@ impl ColdFooter {
             let field = match schema.dimension_source(name) {
                 DimensionSource::Column(at) => DIMENSIONS + at,
                 DimensionSource::Kind => KIND,
-                DimensionSource::More(_) => continue,
+                DimensionSource::Minute | DimensionSource::More(_) => continue,
             };
             dimensions.push((field, Field::Dimension(name.to_owned())));
         }
@@ -211,9 +211,12 @@ impl ColdPlan {
         let has_one_key = named
             .predicates
             .iter()
-            .any(|predicate| matches!(predicate, Predicate::In(keys) if keys.len() == 1));
-        let numbers_add_up =
-            (named.is_grouped || has_one_key) && matches!(slice.head.visitors, Visitors::Numbers(_));
+            .any(|predicate| matches!(predicate.on_item(), Predicate::In(keys) if keys.len() == 1));
+        // An item can be in the lists of several keys. Without events, the scan reports that.
+        let joins_keys = named.name.list().is_some() && slice.events.is_some();
+        let numbers_add_up = !joins_keys
+            && (named.is_grouped || has_one_key)
+            && matches!(slice.head.visitors, Visitors::Numbers(_));
         let lacks = |aggregate: &Aggregate| match aggregate {
             Aggregate::Count | Aggregate::Sum(_) => false,
             Aggregate::Unique => !numbers_add_up && self.request.purpose != Purpose::Rank,

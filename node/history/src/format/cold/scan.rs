@@ -7,6 +7,7 @@ mod events;
 mod rows;
 
 use super::footer::{IndexedSlice, TotalsPlace};
+use super::numbers::passing_positions;
 use super::plan::{ColdPlan, Source};
 use super::request::Purpose;
 use super::section::SectionReader;
@@ -204,6 +205,16 @@ impl SiteScan<'_> {
         if source == Source::Events {
             facts.rows_scanned += slice.head.events as u64;
         }
+        if let Source::KeyTotals(field) = source
+            && self.plan.reads(source)
+            && self.adds_visitors_of_lists(slice, field)?
+        {
+            facts.note_gap(format!(
+                "{} keeps only totals of some days, so visitors by {} can be too high: ask without visitors",
+                self.site,
+                dimensions[field - DIMENSIONS]
+            ));
+        }
         let named = self.plan.fields.iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
         let capped = named.filter(|&dimension| slice.head.is_capped(dimension));
         facts.capped.extend(capped.map(|dimension| dimensions[dimension].clone()));
@@ -221,6 +232,21 @@ impl SiteScan<'_> {
             facts.history_digest = facts.history_digest.wrapping_add(digest);
         }
         Ok(())
+    }
+
+    /// Returns true if the request counts visitors, and an item is in the lists of several keys. Their totals may share visitors.
+    fn adds_visitors_of_lists(&mut self, slice: &IndexedSlice, field: usize) -> Result<bool, SegmentError> {
+        let list =
+            self.plan.fields.iter().find(|named| named.field == field).and_then(|named| named.name.list());
+        let Some(list) = list.filter(|_| self.plan.has(|aggregate| *aggregate == Aggregate::Unique)) else {
+            return Ok(false);
+        };
+        let texts = self.section.texts(field)?;
+        let passes = self.passes(field)?;
+        let mut keys = self.section.keys(slice, field)?;
+        keys.retain(|&key| passes.as_ref().is_none_or(|passes| passes[key as usize]));
+        let mut seen = BTreeSet::new();
+        Ok(!keys.iter().flat_map(|&key| list.split(texts.text(key))).all(|item| seen.insert(item)))
     }
 
     /// Returns true if a URL of the slice has pages in several shards. The row of any other URL comes from one node.
@@ -258,9 +284,11 @@ impl SiteScan<'_> {
     ) -> Result<(), SegmentError> {
         let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
         let mut keys = self.section.keys(slice, field)?;
-        let mut positions: Vec<u32> = (0..keys.len() as u32).collect();
-        if let Some(passes) = self.passes(field)? {
-            positions.retain(|&at| passes[keys[at as usize] as usize]);
+        let positions = match self.passes(field)? {
+            Some(passes) => passing_positions(&keys, &passes),
+            None => (0..keys.len() as u32).collect(),
+        };
+        if positions.len() < keys.len() {
             keys = positions.iter().map(|&at| keys[at as usize]).collect();
         }
         if keys.is_empty() {

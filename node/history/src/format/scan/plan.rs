@@ -391,7 +391,7 @@ impl Projection {
                 _ if names.contains(name) => continue,
                 _ if has_events => {}
                 DimensionSource::Column(at) => dimensions.push(at),
-                DimensionSource::Kind | DimensionSource::More(_) => continue,
+                DimensionSource::Kind | DimensionSource::Minute | DimensionSource::More(_) => continue,
             }
             names.push(name.clone());
         }

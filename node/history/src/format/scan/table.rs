@@ -44,6 +44,7 @@ pub(crate) fn planned_columns(plan: &ReadPlan, index: &TableIndex) -> Vec<TableC
     columns.extend(projected.dimensions().iter().map(|name| match stored.dimension_source(name) {
         DimensionSource::Column(at) => TableColumn::Dimension(at),
         DimensionSource::Kind => TableColumn::Kind,
+        DimensionSource::Minute => TableColumn::Time,
         DimensionSource::More(_) => TableColumn::More,
     }));
     columns.push(TableColumn::Kind);
@@ -188,6 +189,14 @@ impl TableReader<'_> {
         let mut values = match self.columns.plan.segment.head.schema.dimension_source(name) {
             DimensionSource::Column(at) => self.texts(group, TableColumn::Dimension(at), spans)?,
             DimensionSource::Kind => self.texts(group, TableColumn::Kind, spans)?,
+            DimensionSource::Minute => {
+                let mut texts = TextRows::unset(0).texts;
+                let minutes = ["0", "1", "2", "3", "4"].map(|minute| texts.push(minute));
+                let times_ms = self.integers(group, TableColumn::Time, spans)?;
+                let rows =
+                    times_ms.iter().map(|time_ms| minutes[(time_ms / 60_000) as usize % minutes.len()]);
+                TextRows { texts, rows: rows.collect() }
+            }
             DimensionSource::More(name) => {
                 let mut texts = TextRows::unset(0).texts;
                 let rows =
