@@ -42,7 +42,7 @@ pub(crate) struct CountScratch {
     dimensions: Vec<Vec<u32>>,
 }
 
-/// What the time of sealing means for events of a bucket. The time of counting has no part, so that the result is a function of the blocks.
+/// Effect of the time of sealing on events of a bucket. The time of counting has no part, so that the result is a function of the blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Timeliness {
     /// The bucket had closed.
