@@ -260,7 +260,7 @@
       // Content systems escape JSON as if it were HTML.
       about[name] = (text + "").replace(/&amp;/g, "&").replace(/&#(\d+);/g, function (_, code) {
         return String.fromCharCode(code);
-      }).replace(/\s+/g, " ").trim().slice(0, name == "author" ? 999 : 200);
+      }).replace(/\s+/g, " ").trim().slice(0, 200);
     }
     // A time without a zone would differ between readers.
     time = new Date(about.published.replace(/[T ]([\d:.]+)$/, "T$1Z")).toJSON();
