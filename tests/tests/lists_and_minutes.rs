@@ -64,7 +64,7 @@ async fn check_lists(http: &Http, day: EventTime) {
             json!([["/joint", "sea", 2, 2], ["/joint", "storm", 2, 2]]),
         ),
         (json!({"filters": author("in", json!(["Ann Lee"]))}), json!([[3, 2]])),
-        (json!({"filters": author("in", json!(["Ann Lee, Bo Chen"]))}), json!([[1, 1]])),
+        (json!({"filters": author("in", json!(["Ann Lee, Bo Chen"]))}), json!([[2, 2]])),
         (json!({"filters": author("prefix", json!("Bo"))}), json!([[2, 2]])),
         (json!({"filters": author("notIn", json!(["Bo Chen", ""]))}), json!([[2, 1]])),
     ] {

@@ -30,7 +30,7 @@ pub use wire::{parse_calendar, with_site_calendar};
 use crate::data::active;
 use crate::data::calendar::Calendar;
 use crate::data::dictionary::hash_text;
-use crate::data::list::ListDimension;
+use crate::data::list::{self, ListDimension};
 use crate::data::measure::MeasureColumn;
 use crate::data::schema::{Aggregate, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, Measure, is_ad_hoc};
 pub use crate::data::similar;
@@ -232,7 +232,7 @@ pub enum Predicate {
     Part(ValuePart),
     /// URLs in all their spellings. [`Predicate::match_urls`] makes it from a condition as it was written.
     Url(Box<UrlPredicate>),
-    /// Lists of which the whole text or any item satisfies a condition. A negated condition must hold for all of these.
+    /// Lists of which any item, or the whole text with separators or commas, satisfies a condition. A negated condition must hold for all of these.
     List(ListDimension, Box<Self>),
 }
 
@@ -278,11 +278,13 @@ impl Predicate {
             Self::Part(part) => part.includes(value),
             Self::Url(urls) => urls.passes(None, value),
             Self::List(list, on_item) => {
-                let mut texts = match **on_item {
+                let with_commas = value.contains(list::SEPARATOR).then(|| list::readable(value));
+                let (items, whole_texts) = match **on_item {
                     // Parts divide the rows of an answer.
-                    Self::Part(_) => list.groups(value).into_iter().chain(None),
-                    _ => list.split(value).into_iter().chain(Some(value)),
+                    Self::Part(_) => (list.groups(value), [None, None]),
+                    _ => (list.split(value), [Some(value), with_commas.as_deref()]),
                 };
+                let mut texts = items.into_iter().chain(whole_texts.into_iter().flatten());
                 let passes = |text| on_item.passes(text);
                 if on_item.is_negated() { texts.all(passes) } else { texts.any(passes) }
             }
