@@ -3,7 +3,7 @@
 //! By default, prost advances tonic's buffer byte by byte through a `BytesMut`. If the message is split off as `Bytes` first,
 //! decoding takes 20 to 40 percent less CPU time, and `bytes` fields are slices instead of copies.
 
-use bytes::Buf as _;
+use bytes::{Buf as _, BufMut as _};
 use std::marker::PhantomData;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -37,7 +37,7 @@ where
     }
 }
 
-/// Encodes a message directly into tonic's buffer.
+/// Encodes a message into a vector, and copies that: tonic's buffer makes a call for each byte of a varint.
 #[derive(Debug)]
 pub struct FastEncoder<T>(PhantomData<T>);
 
@@ -46,7 +46,8 @@ impl<T: prost::Message> Encoder for FastEncoder<T> {
     type Error = Status;
 
     fn encode(&mut self, item: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        item.encode(buffer).map_err(|error| Status::internal(format!("cannot encode the message: {error}")))
+        buffer.put_slice(&item.encode_to_vec());
+        Ok(())
     }
 }
 

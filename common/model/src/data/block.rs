@@ -21,6 +21,7 @@ use bytes::Bytes;
 pub(crate) use columns_ref::ColumnsRef;
 use columns_ref::NamedColumns;
 pub use group::BlockGroup;
+pub(crate) use group::GroupMember;
 use std::collections::BTreeSet;
 use std::fmt;
 use tidemark_proto::v1;
@@ -474,20 +475,16 @@ impl DecodedBlock {
         if dimensions.len() > MAX_BLOCK_COLUMNS || values.len() > MAX_BLOCK_COLUMNS {
             return Err(BlockError::Malformed("number of dimensions and values"));
         }
-        remove_unusable(dimensions);
-        remove_unusable(values);
+        adopt_names(dimensions, &mut self.dimensions, |column| &mut column.name);
+        adopt_names(values, &mut self.values, |column| &mut column.name);
         let texts = self.ends.len() as u32;
-        self.dimensions.resize_with(dimensions.len(), DimensionColumn::default);
         for (mine, wire) in self.dimensions.iter_mut().zip(dimensions) {
             column(wire.data, len, "dimensions")?
                 .read_ids(len, texts, &mut mine.ids)
                 .ok_or(BlockError::Malformed("dimensions"))?;
-            wire.copy_name(&mut mine.name);
         }
-        self.values.resize_with(values.len(), ValueColumn::default);
         for (mine, wire) in self.values.iter_mut().zip(values) {
             column(wire.data, len, "values")?.read_into(len, &mut mine.plus_one);
-            wire.copy_name(&mut mine.name);
         }
         let highest = self
             .values
@@ -532,6 +529,24 @@ pub(crate) fn is_too_large(plus_one: u64) -> bool {
     plus_one > MAX_VALUE as u64 + 1
 }
 
+/// Makes a column for each usable one on the wire. Most blocks have the names of the block before, which were checked then.
+fn adopt_names<C: Default>(
+    wire: &mut NamedColumns<'_>,
+    columns: &mut Vec<C>,
+    name_field: impl Fn(&mut C) -> &mut String,
+) {
+    if wire.len() == columns.len()
+        && wire.iter().zip(&mut *columns).all(|(wire, column)| wire.name == name_field(column).as_bytes())
+    {
+        return;
+    }
+    remove_unusable(wire);
+    columns.resize_with(wire.len(), C::default);
+    for (wire, column) in wire.iter().zip(columns) {
+        wire.copy_name(name_field(column));
+    }
+}
+
 /// Removes columns with a name that is too long, which earlier versions allowed, or with the name of an earlier one.
 fn remove_unusable(columns: &mut NamedColumns<'_>) {
     columns.retain(|column| column.name.len() <= MAX_NAME_BYTES);
@@ -549,10 +564,14 @@ fn column<'a>(data: &'a [u8], len: usize, what: &'static str) -> Result<UintColu
 /// Reads a column that contains its own number of entries: the first byte is their width.
 pub(crate) fn read_lengths(data: &[u8]) -> Option<impl ExactSizeIterator<Item = u64>> {
     let (&width, data) = data.split_first().unwrap_or((&1, data));
-    if !matches!(width, 1 | 2 | 4 | 8) || !data.len().is_multiple_of(width.into()) {
+    // A division would take as long as reading the column of a small block.
+    let shift = width.trailing_zeros();
+    let len = data.len() >> shift;
+    if !matches!(width, 1 | 2 | 4 | 8) || len << shift != data.len() {
         return None;
     }
-    Some(data.chunks_exact(width.into()).map(|entry| match *entry {
+    let entries = (0..len).map(move |at| &data[at << shift..][..width.into()]);
+    Some(entries.map(|entry| match *entry {
         [byte] => byte.into(),
         [low, high] => u16::from_le_bytes([low, high]).into(),
         _ => entry.iter().rfold(0, |value, &byte| value << 8 | u64::from(byte)),

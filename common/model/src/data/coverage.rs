@@ -6,15 +6,31 @@
 mod seq_set;
 
 use crate::data::block::{BlockId, ProducerId};
+use crate::data::dictionary::mix;
 use crate::data::sharding::ShardId;
 use seq_set::SeqSet;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
 use tidemark_proto::v1;
 
 /// Set of blocks of one shard, by producer and sequence number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    producers: BTreeMap<ProducerId, SeqSet>,
+    producers: HashMap<ProducerId, SeqSet, BuildHasherDefault<ProducerHasher>>,
+}
+
+/// Each block is looked up in several coverages, and producer ids are random already.
+#[derive(Default)]
+struct ProducerHasher(u64);
+
+impl Hasher for ProducerHasher {
+    fn write(&mut self, id: &[u8]) {
+        self.0 = id.as_chunks().0.iter().fold(self.0, |hash, &half| mix(hash ^ u64::from_le_bytes(half)));
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 impl Coverage {
@@ -83,6 +99,7 @@ impl Coverage {
                 self.producers.remove(producer);
             }
         }
+        self.producers.shrink_to(2 * self.producers.len());
     }
 
     /// Returns the blocks that both cover.
@@ -98,9 +115,11 @@ impl Coverage {
         (Self { producers: first }, Self { producers: others })
     }
 
-    /// Encodes the coverage for the wire.
+    /// Encodes the coverage for the wire. Equal sets have equal bytes.
     pub fn to_wire(&self) -> v1::Coverage {
-        let producers = self.producers.iter().map(|(producer, seqs)| v1::ProducerCoverage {
+        let mut producers: Vec<_> = self.producers.iter().collect();
+        producers.sort_unstable_by_key(|&(&producer, _)| producer);
+        let producers = producers.into_iter().map(|(producer, seqs)| v1::ProducerCoverage {
             producer: producer.to_wire(),
             ranges: to_wire(seqs),
         });
@@ -114,7 +133,7 @@ impl Coverage {
 
     /// Decodes the output of [`to_wire`](Self::to_wire); `None` if the input is malformed.
     pub fn from_wire(wire: &v1::Coverage) -> Option<Self> {
-        let mut producers = BTreeMap::new();
+        let mut producers = HashMap::default();
         for part in &wire.producers {
             let seqs = from_wire(&part.ranges)?;
             if producers.insert(ProducerId::from_wire(&part.producer)?, seqs).is_some() {

@@ -50,6 +50,7 @@ impl MeasureColumn {
     }
 
     /// Returns the count, sum or distinct visitors of a row; 0 for a distribution.
+    #[inline]
     pub fn number(&self, row: usize) -> u64 {
         match self {
             Self::Integers(integers) => integers.get(row).copied().unwrap_or(0),
@@ -238,31 +239,41 @@ fn merge_pairs<T>(mine: &mut [T], theirs: &[T], from: &[u32], to: &[u32], mut me
     }
 }
 
-/// Resizes a column. It grows by half instead of doubling, because rows are most of the memory.
+/// Resizes a column. It grows by half or a third instead of doubling, because rows are most of the memory.
 pub(crate) fn grow<T: Clone + Default>(values: &mut Vec<T>, len: usize) {
     make_room(values, len.saturating_sub(values.len()));
     values.resize(len, T::default());
 }
 
-/// Appends to a column, which grows by half as well.
+/// Appends to a column, which grows in the same steps.
 pub(crate) fn extend<T: Copy>(values: &mut Vec<T>, more: &[T]) {
     make_room(values, more.len());
     values.extend_from_slice(more);
 }
 
-/// Appends to texts that are stored end to end, which grow by half as well.
+/// Appends to texts that are stored end to end, which grow in the same steps.
 pub(crate) fn push_text(all: &mut String, text: &str) {
     if all.len() + text.len() > all.capacity() {
-        all.reserve_exact(text.len().max(all.len() / 2).max(CACHE_LINE_BYTES));
+        all.reserve_exact(growth::<u8>(all.len(), text.len()));
     }
     all.push_str(text);
 }
 
 pub(crate) fn make_room<T>(values: &mut Vec<T>, more: usize) {
     if values.len() + more > values.capacity() {
-        let least = (CACHE_LINE_BYTES / size_of::<T>().max(1)).max(4);
-        values.reserve_exact(more.max(values.len() / 2).max(least));
+        values.reserve_exact(growth::<T>(values.len(), more));
     }
+}
+
+/// Returns the entries to reserve for `more`. Sizes are powers of two and the halves between them: allocators round others up, and waste the rest.
+fn growth<T>(len: usize, more: usize) -> usize {
+    let entry_bytes = size_of::<T>().max(1);
+    let least = (CACHE_LINE_BYTES / entry_bytes).max(4);
+    if more > len / 2 {
+        return more.max(least);
+    }
+    let needed_bytes = (len + more.max(len / 8).max(least)) * entry_bytes;
+    needed_bytes.next_multiple_of(needed_bytes.next_power_of_two() / 4) / entry_bytes - len
 }
 
 fn sketches_to_wire<T>(values: &[T], encode: impl Fn(&T, &mut Vec<u8>)) -> v1::MeasureColumn {

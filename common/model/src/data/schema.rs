@@ -152,12 +152,12 @@ impl Schema {
     /// Returns true if a sender expects this dimension in answers, and the schema lacks it. A dimension of the default schema is on every event, so its
     /// absence is intended.
     pub fn misses_dimension(&self, name: &str) -> bool {
-        self.dimension_index(name).is_none() && !DEFAULT_DIMENSIONS.contains(&name)
+        !DEFAULT_DIMENSIONS.contains(&name) && self.dimension_index(name).is_none()
     }
 
     /// Returns true if a sender expects this value in answers, and no measure reads it. See [`misses_dimension`](Self::misses_dimension).
     pub fn misses_value(&self, name: &str) -> bool {
-        !self.reads_value(name) && !AUTOMATIC_VALUES.contains(&name)
+        !AUTOMATIC_VALUES.contains(&name) && !self.reads_value(name)
     }
 
     /// Returns true if some measure reads the value of this name.

@@ -22,8 +22,8 @@ impl<D: Deref<Target = [u8]>> UintColumn<D> {
         if data.is_empty() {
             return Some(Self { data, width: 0 });
         }
-        let width = data.len().checked_div(len)?;
-        (matches!(width, 1 | 2 | 4 | 8) && width * len == data.len()).then_some(Self { data, width })
+        let width = [1, 2, 4, 8].into_iter().find(|&width| len.checked_mul(width) == Some(data.len()))?;
+        Some(Self { data, width })
     }
 
     /// Replaces `out` by the `len` entries.

@@ -98,13 +98,28 @@ impl<'a> NamedColumn<'a> {
         }
     }
 
-    fn decode(mut input: &'a [u8]) -> Option<Self> {
+    /// Decodes a column. That of a small block is a name and data, each with a length of one byte.
+    #[inline]
+    fn decode(input: &'a [u8]) -> Option<Self> {
+        if let &[name_key, name_bytes @ ..0x80, ref rest @ ..] = input
+            && let Some((name, &[data_key, data_bytes @ ..0x80, ref data @ ..])) =
+                rest.split_at_checked(name_bytes.into())
+            && (u64::from(name_key), u64::from(data_key)) == (NAME, DATA)
+            && data.len() == usize::from(data_bytes)
+            && name.is_ascii()
+        {
+            return Some(Self { name, data });
+        }
+        Self::decode_fields(input)
+    }
+
+    #[inline(never)]
+    fn decode_fields(mut input: &'a [u8]) -> Option<Self> {
         let mut column = Self::default();
         while !input.is_empty() {
             match take_varint(&mut input)? {
                 NAME => {
-                    column.name = take_bytes(&mut input)
-                        .filter(|name| name.is_ascii() || std::str::from_utf8(name).is_ok())?
+                    column.name = take_bytes(&mut input).filter(|name| std::str::from_utf8(name).is_ok())?
                 }
                 DATA => column.data = take_bytes(&mut input)?,
                 other => skip(other, 2, &mut input)?,

@@ -65,7 +65,15 @@ impl Clone for Unique {
 
 impl Unique {
     /// Adds a hash. All of its bits must be well distributed.
+    #[inline]
     pub fn insert(&mut self, hash: u64) {
+        match self {
+            Self::Registers(registers) => observe(registers, hash),
+            _ => self.insert_in_any_form(hash),
+        }
+    }
+
+    fn insert_in_any_form(&mut self, hash: u64) {
         match self {
             Self::Registers(registers) => observe(registers, hash),
             Self::Counted(_) | Self::Mixed(_) => self.hashes_mut().insert(hash),
@@ -216,18 +224,16 @@ impl Unique {
         }
         put_varint(ENCODED_SPARSE, out);
         put_varint(set as u64, out);
-        // Without a branch on each register, which the processor cannot predict.
-        let mut slots = vec![0_u16; set + 1];
-        let mut found = 0;
-        for (slot, &rank) in (0..).zip(registers.iter()) {
-            slots[found] = slot;
-            found += usize::from(rank > 0);
-        }
         let mut next = 0;
-        for &slot in &slots[..set] {
-            put_varint((slot - next).into(), out);
-            out.push(registers[usize::from(slot)]);
-            next = slot + 1;
+        for (first, ranks) in (0..).step_by(64).zip(registers.as_chunks().0) {
+            let mut bitmap = set_registers(ranks);
+            while bitmap != 0 {
+                let slot = first + bitmap.trailing_zeros() as usize;
+                put_varint((slot - next) as u64, out);
+                out.push(registers[slot]);
+                next = slot + 1;
+                bitmap &= bitmap - 1;
+            }
         }
     }
 
@@ -393,7 +399,7 @@ impl PendingHashes {
     }
 
     /// Adds hashes to the set of this row, now or later.
-    pub(crate) fn insert_all(&mut self, sets: &mut [Unique], row: u32, mut hashes: Vec<u64>) {
+    pub fn insert_all(&mut self, sets: &mut [Unique], row: u32, mut hashes: Vec<u64>) {
         match &mut sets[row as usize] {
             _ if hashes.is_empty() => {}
             // Defers the hashes, because many small tables would otherwise each copy the whole set.
@@ -432,6 +438,18 @@ const ENCODED_DENSE: u64 = EXACT_MAX as u64 + 1;
 const ENCODED_SPARSE: u64 = EXACT_MAX as u64 + 2;
 const ENCODED_ANONYMOUS: u64 = EXACT_MAX as u64 + 3;
 
+/// Returns a bit for each register that is set. It tests eight at a time, because the processor cannot predict a branch on each.
+fn set_registers(ranks: &[u8; 64]) -> u64 {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    /// Moves the lowest bit of each byte into the highest byte.
+    const GATHER: u64 = 0x0102_0408_1020_4080;
+    ranks.as_chunks().0.iter().rfold(0, |bitmap, &ranks| {
+        // Ranks are below 128, so the sum carries into no other byte.
+        let is_set = u64::from_le_bytes(ranks).wrapping_add(0x7F * ONES) >> 7 & ONES;
+        bitmap << 8 | is_set.wrapping_mul(GATHER) >> 56
+    })
+}
+
 fn decode_sparse(input: &mut &[u8]) -> Option<Box<[u8; REGISTERS]>> {
     let set = take_varint(input)?;
     let mut registers = Box::new([0; REGISTERS]);
@@ -469,6 +487,7 @@ fn registers_of(hashes: &[u64]) -> Box<[u8; REGISTERS]> {
     registers
 }
 
+#[inline]
 fn observe(registers: &mut [u8; REGISTERS], hash: u64) {
     let slot = (hash >> (64 - PRECISION)) as usize;
     // The guard bit limits the rank if all remaining bits are zero.
