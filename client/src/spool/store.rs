@@ -38,10 +38,9 @@ impl BlockStore {
         done: impl FnOnce(Result<(), AppendError>) + Send + 'static,
     ) {
         let buckets = vec![bucket(id.seq)];
-        match self.journal.reserve(id, &block) {
-            Ok(space) => {
-                self.journal.append_reserved(&self.plug(), space, id, buckets, block, Box::new(done))
-            }
+        let plug = self.plug();
+        match self.journal.reserve(&plug, id, &block) {
+            Ok(space) => self.journal.append_reserved(&plug, space, id, buckets, block, Box::new(done)),
             // A reservation overestimates the size, so the block may still fit.
             Err(_) => self.journal.append(id, buckets, block, Box::new(done)),
         }

@@ -57,11 +57,18 @@ impl JournalInner {
 
     /// Checks that writes succeed, and that the last one has returned.
     pub(crate) fn check_disk(&self) -> Result<(), Full> {
-        if let Some(why) = self.health.failure() {
-            return Err(Full::Failing { why });
-        }
+        self.check_health()?;
         let waited = self.queue.lock().stalled_for(self.disk.now());
         if waited >= STALLED_AFTER { Err(Full::Stalled { waited }) } else { Ok(()) }
+    }
+
+    pub(crate) fn check_health(&self) -> Result<(), Full> {
+        self.health.failure().map_or(Ok(()), |why| Err(Full::Failing { why }))
+    }
+
+    pub(crate) fn refresh_budget(&self) {
+        let queued = self.queue.lock().queued_bytes();
+        self.budget.refresh(queued);
     }
 
     /// Deletes files that are no longer in the index. Only the writer calls this.

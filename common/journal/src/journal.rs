@@ -180,9 +180,9 @@ impl Journal {
     /// outcome of its first copy. A block that failed is tried again. A block without buckets is reported as kept and not
     /// written, because no commit could ever cover it.
     pub fn append(&self, id: BlockId, buckets: Vec<BucketStart>, block: v1::Block, done: AppendCallback) {
-        self.refresh_budget();
-        self.append_in(None, id, buckets, block, done);
         let inner = &self.handle.inner;
+        inner.refresh_budget();
+        self.append_in(None, id, buckets, block, done);
         inner.queue.submit(inner.disk.now());
     }
 
@@ -196,10 +196,9 @@ impl Journal {
     ///
     /// # Errors
     /// If the journal does not accept the block now. The caller must not count it.
-    pub fn reserve(&self, id: BlockId, block: &v1::Block) -> Result<Reservation, AppendError> {
+    pub fn reserve(&self, plug: &Plug, id: BlockId, block: &v1::Block) -> Result<Reservation, AppendError> {
         let inner = &self.handle.inner;
-        inner.check_disk()?;
-        self.refresh_budget();
+        plug.check_disk()?;
         let mut state = inner.queue.lock();
         if state.closing() {
             return Err(AppendError::Closed);
@@ -214,8 +213,7 @@ impl Journal {
         let bytes = record_bytes(block, most_buckets);
         let load = DiskLoad { on_disk: index.totals().disk_bytes, queued: state.queued_bytes() };
         drop(index);
-        inner.budget.check(bytes, load)?;
-        inner.budget.reserve(bytes);
+        inner.budget.reserve(bytes, load)?;
         state.reserve(bytes);
         Ok(reservation(bytes))
     }
@@ -280,10 +278,9 @@ impl Journal {
         }
         if !is_reserved {
             let load = DiskLoad { on_disk, queued: state.queued_bytes() };
-            if let Err(full) = inner.budget.check(bytes, load) {
+            if let Err(full) = inner.budget.reserve(bytes, load) {
                 return Err((done, Err(full.into())));
             }
-            inner.budget.reserve(bytes);
         }
         state.push(AppendJob { id, buckets, block, bytes, done });
         Ok(())
@@ -418,7 +415,7 @@ impl Journal {
     fn check_space(&self, bytes: u64) -> Result<(), Full> {
         let inner = &self.handle.inner;
         inner.check_disk()?;
-        self.refresh_budget();
+        inner.refresh_budget();
         let queued = inner.queue.lock().queued_bytes();
         let on_disk = inner.index().totals().disk_bytes;
         inner.budget.check(bytes, DiskLoad { on_disk, queued })
@@ -437,12 +434,6 @@ impl Journal {
             kept: inner.kept.load(Ordering::Relaxed),
             lag: oldest.map_or(Duration::ZERO, |at| inner.disk.now().saturating_duration_since(at)),
         }
-    }
-
-    fn refresh_budget(&self) {
-        let inner = &self.handle.inner;
-        let queued = inner.queue.lock().queued_bytes();
-        inner.budget.refresh(queued);
     }
 
     /// Writes and syncs the queued blocks, and unlocks the folder. Later appends fail. Blocks can still be read.

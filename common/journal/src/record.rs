@@ -92,7 +92,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, salt: Salt, id: BlockId, buckets: &[Buck
     for number in [length as u32, VERSION, buckets.len() as u32, id.shard.get()] {
         out.extend_from_slice(&number.to_le_bytes());
     }
-    out.extend_from_slice(&id.producer.to_wire());
+    out.extend_from_slice(&id.producer.as_u128().to_be_bytes());
     out.extend_from_slice(&id.seq.to_le_bytes());
     for bucket in buckets {
         out.extend_from_slice(&bucket.as_unix_seconds().to_le_bytes());

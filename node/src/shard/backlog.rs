@@ -99,7 +99,9 @@ pub(crate) fn offer(
     if waiting.blocks.bytes() >= BACKLOG_BYTES || !incoming.reaches_all_owners(id.shard, resources) {
         return Some(incoming);
     }
-    let Ok(space) = resources.journal.reserve(id, &incoming.block) else { return Some(incoming) };
+    let Ok(space) = resources.journal.reserve(&incoming.plug, id, &incoming.block) else {
+        return Some(incoming);
+    };
     // In this order: a block is among the committed ones before it leaves the journal.
     if !space.is_for_new_block() || resources.committed_blocks.contains(id) {
         return Some(incoming);

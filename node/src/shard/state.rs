@@ -139,7 +139,7 @@ impl ShardState {
             return Err(ApplyError::CommitsUnknown);
         }
         // This comes first: a counted block that cannot be journaled causes a rebuild of the shard.
-        let space = self.resources.journal.reserve(id, block).map_err(ApplyError::Journal)?;
+        let space = self.resources.journal.reserve(&incoming.plug, id, block).map_err(ApplyError::Journal)?;
         let origin = match targets {
             Some(WriteTargets { is_retry: false, .. }) => BlockOrigin::Producer,
             _ => BlockOrigin::Replica,

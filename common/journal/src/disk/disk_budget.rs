@@ -75,9 +75,12 @@ impl DiskBudget {
     /// Checks that a record of `bytes` fits. With 0, checks that one as large as the last refused one does: a journal with room for a
     /// few bytes accepts no blocks.
     pub(crate) fn check(&self, bytes: u64, load: DiskLoad) -> Result<(), Full> {
-        let mut free_space = self.lock();
+        self.check_in(&mut self.lock(), bytes, load)
+    }
+
+    fn check_in(&self, free_space: &mut FreeSpace, bytes: u64, load: DiskLoad) -> Result<(), Full> {
         let needed = if bytes == 0 { free_space.refused.max(1) } else { bytes };
-        let fits = self.fits(needed, load, &free_space);
+        let fits = self.fits(needed, load, free_space);
         if fits.is_err() {
             // A record that is larger than the journal would make it look full for ever.
             free_space.refused = needed.min(self.limit_bytes.map_or(u64::MAX, |limit| limit / 4));
@@ -104,10 +107,12 @@ impl DiskBudget {
         Some(self.lock().free).filter(|&free| free < u64::MAX)
     }
 
-    /// Reserves space for an accepted record.
-    pub(crate) fn reserve(&self, bytes: u64) {
+    /// Reserves space for a record, if it [fits](Self::check).
+    pub(crate) fn reserve(&self, bytes: u64, load: DiskLoad) -> Result<(), Full> {
         let mut free_space = self.lock();
+        self.check_in(&mut free_space, bytes, load)?;
         free_space.reserved = free_space.reserved.saturating_add(bytes);
+        Ok(())
     }
 
     /// Discards the last measurement, because a write failed or a file was deleted.

@@ -196,7 +196,7 @@ fn a_block_fits_into_its_reservation_whatever_is_appended_meanwhile() {
     }
     let is_full =
         |error: AppendError| matches!(error, AppendError::Full(Full::Limit { limit_bytes: 900, .. }));
-    let reserve = |seq| journal.reserve(id(1, 2, seq), &block(1, 2, seq, 100));
+    let reserve = |seq| journal.reserve(&journal.plug(), id(1, 2, seq), &block(1, 2, seq, 100));
     let space = reserve(3).unwrap();
     assert!(is_full(reserve(4).unwrap_err()) && is_full(append(&journal, 5, &[1], 100).unwrap_err()));
     let _live_block = reserve(0).expect("a live block needs no space");
@@ -212,7 +212,7 @@ fn a_reservation_that_is_not_used_frees_its_space() {
     let dir = tempdir().unwrap();
     let disk = TestDisk::default();
     let (journal, _) = reopen(&disk, JournalConfig { limit_bytes: Some(300), ..config(dir.path(), 1 << 20) });
-    let space = journal.reserve(id(1, 2, 0), &block(1, 2, 0, 100)).unwrap();
+    let space = journal.reserve(&journal.plug(), id(1, 2, 0), &block(1, 2, 0, 100)).unwrap();
     append(&journal, 1, &[1], 100).unwrap_err();
     drop(space);
     append(&journal, 1, &[1], 100).unwrap();

@@ -313,7 +313,7 @@ fn plugged_blocks_are_written_when_the_plug_is_dropped_or_with_another_block() {
     let plug = journal.plug();
     let append_plugged = |seq| {
         let (done, outcome) = done();
-        let space = journal.reserve(id(1, 2, seq), &block(1, 2, seq, 100)).unwrap();
+        let space = journal.reserve(&plug, id(1, 2, seq), &block(1, 2, seq, 100)).unwrap();
         journal.append_reserved(&plug, space, id(1, 2, seq), vec![bucket(1)], block(1, 2, seq, 100), done);
         outcome
     };

@@ -9,6 +9,7 @@
 
 use crate::disk::FileNumber;
 use crate::error::AppendError;
+use foldhash::fast::RandomState;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -44,9 +45,9 @@ pub(crate) struct QueueState {
     /// Size of the blocks whose outcome is open, and of reservations.
     queued_bytes: u64,
     /// Blocks whose outcome is open, with the further callbacks that wait for it.
-    open: HashMap<BlockId, Vec<AppendCallback>>,
+    open: HashMap<BlockId, Vec<AppendCallback>, RandomState>,
     /// Last queued block of each shard. Outcomes come in the order of the queue.
-    newest: HashMap<ShardId, BlockId>,
+    newest: HashMap<ShardId, BlockId, RandomState>,
     /// Time since which `jobs` wait for the writer; `None` if there are none, or all are behind a plug.
     submitted: Option<Instant>,
     /// The same time for the blocks that the writer has.
@@ -189,8 +190,9 @@ impl Queue {
         if !state.jobs.is_empty() {
             state.taken = state.submitted.take().or(Some(now));
         }
+        let next_jobs = VecDeque::with_capacity(state.jobs.len().next_power_of_two());
         WriterBatch {
-            jobs: std::mem::take(&mut state.jobs),
+            jobs: std::mem::replace(&mut state.jobs, next_jobs),
             dead_files: std::mem::take(&mut state.dead_files),
             closing: state.closing,
         }

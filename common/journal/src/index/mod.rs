@@ -4,12 +4,15 @@
 //! Does not own: files, and the thread that writes them.
 //!
 //! Invariants:
-//! * A block is live while it is in the list of at least one of its buckets. `LiveBlock::uncovered` is the number of those lists.
+//! * A block is live while it is in the list of at least one of its buckets. Its slot counts those lists.
 //! * A list is in append order. File numbers and the offsets in a file only grow, so that is the order of (file, offset) too.
 
+mod slots;
+
 use crate::disk::FileNumber;
+use slots::Slots;
 use std::collections::BTreeMap;
-use tidemark_model::data::block::{BlockId, ProducerId};
+use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -41,27 +44,6 @@ pub(crate) struct RecordLocation {
     pub(crate) offset: u64,
 }
 
-/// Live block, in 48 bytes. Its buckets are not stored here: their lists have the block's position.
-struct LiveBlock {
-    producer: ProducerId,
-    seq: u64,
-    shard: ShardId,
-    uncovered: u32,
-    at: RecordLocation,
-}
-
-const _: () = assert!(size_of::<LiveBlock>() <= 64);
-
-impl LiveBlock {
-    fn id(&self) -> BlockId {
-        BlockId { producer: self.producer, shard: self.shard, seq: self.seq }
-    }
-
-    fn entry(&self) -> Entry {
-        Entry { id: self.id(), at: self.at }
-    }
-}
-
 #[derive(Clone, Copy, Debug, Default)]
 struct FileUsage {
     bytes: u64,
@@ -88,8 +70,7 @@ pub(crate) struct Trimmed {
 /// Index of the live blocks.
 #[derive(Default)]
 pub(crate) struct Index {
-    slots: Vec<LiveBlock>,
-    unused: Vec<u32>,
+    slots: Slots,
     /// By shard: the identities of its live blocks, as ranges.
     live: Vec<Coverage>,
     lists: BTreeMap<(ShardId, BucketStart), Vec<u32>>,
@@ -117,14 +98,7 @@ impl Index {
         if buckets.is_empty() || !self.live[id.shard.index()].insert(id.producer, id.seq) {
             return false;
         }
-        let slot = LiveBlock {
-            producer: id.producer,
-            seq: id.seq,
-            shard: id.shard,
-            uncovered: buckets.len() as u32,
-            at,
-        };
-        let number = self.put(slot);
+        let number = self.slots.insert(Entry { id, at }, buckets.len());
         for &bucket in buckets {
             self.lists.entry((id.shard, bucket)).or_default().push(number);
         }
@@ -132,19 +106,6 @@ impl Index {
         self.totals.live_bytes += u64::from(at.bytes);
         self.totals.blocks += 1;
         true
-    }
-
-    fn put(&mut self, slot: LiveBlock) -> u32 {
-        match self.unused.pop() {
-            Some(number) => {
-                self.slots[number as usize] = slot;
-                number
-            }
-            None => {
-                self.slots.push(slot);
-                (self.slots.len() - 1) as u32
-            }
-        }
     }
 
     /// Returns `true` if the block is live.
@@ -164,13 +125,13 @@ impl Index {
     /// Returns the live blocks of a bucket, in append order.
     pub(crate) fn blocks_of(&self, shard: ShardId, bucket: BucketStart) -> Vec<Entry> {
         let list = self.lists.get(&(shard, bucket)).map(Vec::as_slice).unwrap_or_default();
-        list.iter().map(|&slot| self.slots[slot as usize].entry()).collect()
+        list.iter().map(|&slot| self.slots.entry(shard, slot)).collect()
     }
 
     /// Returns each live block of a shard once, in append order.
     pub(crate) fn blocks(&self, shard: ShardId) -> Vec<Entry> {
         let lists = self.lists_of(shard).flat_map(|(_, list)| list);
-        let mut entries: Vec<Entry> = lists.map(|&slot| self.slots[slot as usize].entry()).collect();
+        let mut entries: Vec<Entry> = lists.map(|&slot| self.slots.entry(shard, slot)).collect();
         entries.sort_unstable_by_key(|entry| (entry.at.file, entry.at.offset));
         entries.dedup();
         entries
@@ -178,14 +139,16 @@ impl Index {
 
     /// Returns the place of the live block that was appended last.
     pub(crate) fn last_place(&self) -> Option<(FileNumber, u64)> {
-        let last = |list: &Vec<u32>| list.last().map(|&slot| self.slots[slot as usize].entry().place());
-        self.lists.values().filter_map(last).max()
+        self.lists
+            .iter()
+            .filter_map(|(&(shard, _), list)| Some(self.slots.entry(shard, *list.last()?).place()))
+            .max()
     }
 
     /// Returns the live blocks of a shard that were appended after a place, in append order.
     pub(crate) fn blocks_after(&self, shard: ShardId, place: (FileNumber, u64)) -> Vec<Entry> {
         let new = |list: &Vec<u32>| {
-            let entries = list.iter().rev().map(|&slot| self.slots[slot as usize].entry());
+            let entries = list.iter().rev().map(|&slot| self.slots.entry(shard, slot));
             entries.take_while(|entry| entry.place() > place).collect::<Vec<Entry>>()
         };
         let mut entries: Vec<Entry> = self.lists_of(shard).flat_map(|(_, list)| new(list)).collect();
@@ -196,7 +159,7 @@ impl Index {
 
     /// Returns the buckets in which a block is uncovered.
     pub(crate) fn buckets_of(&self, id: &BlockId) -> Vec<BucketStart> {
-        let has_it = |list: &[u32]| list.iter().any(|&slot| self.slots[slot as usize].id() == *id);
+        let has_it = |list: &[u32]| list.iter().any(|&slot| self.slots.entry(id.shard, slot).id == *id);
         self.lists_of(id.shard).filter(|(_, list)| has_it(list)).map(|((_, bucket), _)| *bucket).collect()
     }
 
@@ -216,9 +179,9 @@ impl Index {
     /// Returns the buckets with live blocks, in the order of the oldest block of each.
     pub(crate) fn buckets_by_age(&self) -> Vec<BucketStart> {
         let mut oldest: BTreeMap<BucketStart, (FileNumber, u64)> = BTreeMap::new();
-        for (&(_, bucket), list) in &self.lists {
+        for (&(shard, bucket), list) in &self.lists {
             let Some(&first) = list.first() else { continue };
-            let place = self.slots[first as usize].entry().place();
+            let place = self.slots.entry(shard, first).place();
             let earliest = oldest.entry(bucket).or_insert(place);
             *earliest = place.min(*earliest);
         }
@@ -233,34 +196,29 @@ impl Index {
         let Some(list) = self.lists.get_mut(&(shard, bucket)) else { return trimmed };
         let mut emptied = Vec::new();
         list.retain(|&number| {
-            let slot = &mut self.slots[number as usize];
-            let keep = !covered.contains(slot.producer, slot.seq);
-            if !keep {
-                slot.uncovered -= 1;
-            }
-            if slot.uncovered == 0 {
-                emptied.push(number);
+            let entry = self.slots.entry(shard, number);
+            let keep = !covered.contains(entry.id.producer, entry.id.seq);
+            if !keep && self.slots.cover(number) {
+                emptied.push(entry);
             }
             keep
         });
         if list.is_empty() {
             self.lists.remove(&(shard, bucket));
         }
-        let mut ids: Vec<BlockId> = emptied.iter().map(|&number| self.slots[number as usize].id()).collect();
+        let mut ids: Vec<BlockId> = emptied.iter().map(|entry| entry.id).collect();
         // Event ids are hashes. In any other order, collecting them would take quadratic time.
         ids.sort_unstable_by_key(|id| id.seq);
         self.live[shard.index()].subtract(&ids.into_iter().collect());
-        for number in emptied {
-            trimmed.files.extend(self.remove(number));
+        for entry in emptied {
+            trimmed.files.extend(self.remove(entry.at));
         }
         trimmed.active_is_dead = self.active_is_dead();
         trimmed
     }
 
     /// Removes a block that is in no list. Returns its file if that has no other live block.
-    fn remove(&mut self, number: u32) -> Option<FileNumber> {
-        let at = self.slots[number as usize].at;
-        self.unused.push(number);
+    fn remove(&mut self, at: RecordLocation) -> Option<FileNumber> {
         self.totals.live_bytes -= u64::from(at.bytes);
         self.totals.blocks -= 1;
         self.files.get_mut(&at.file)?.live -= 1;
