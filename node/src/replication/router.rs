@@ -71,7 +71,7 @@ pub(crate) struct FullOwners {
 impl FullOwners {
     /// Returns the refusal of a block that one of them owns.
     pub(crate) fn refusal(&self, block: &v1::Block) -> Option<&v1::Refusal> {
-        let shard = self.shards.shard(block.shard)?;
+        let shard = self.shards.shard(block.shard).filter(|_| !self.refusals.is_empty())?;
         self.routing.placement.writers(shard).find_map(|owner| self.refusals.get(&owner.id))
     }
 }

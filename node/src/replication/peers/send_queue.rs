@@ -50,6 +50,11 @@ pub(crate) struct OutgoingBlocks {
 }
 
 impl OutgoingBlocks {
+    pub(crate) fn with_capacity(blocks: usize) -> Self {
+        let blocks = blocks.min(BLOCKS);
+        Self { blocks: Vec::with_capacity(blocks), writers: Vec::with_capacity(blocks), bytes: 0 }
+    }
+
     pub(crate) fn has_room_for(&self, block: &v1::Block) -> bool {
         self.fits(1, block.encoded_len())
     }

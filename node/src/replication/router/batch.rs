@@ -79,7 +79,7 @@ impl BatchInFlight {
         while self.settled.is_empty() {
             match std::future::poll_fn(|context| self.poll_event(context)).await? {
                 BatchEvent::Replied { positions, acks } => self.add_reply(router, positions, acks),
-                BatchEvent::RetryDue { positions } => self.send(router, positions, true),
+                BatchEvent::RetryDue { positions } => self.send(router, positions.into_iter(), true),
             }
         }
         Some(std::mem::take(&mut self.settled))
@@ -107,10 +107,11 @@ impl BatchInFlight {
     }
 
     /// Sends blocks to their current owners.
-    fn send(&mut self, router: &Router, positions: impl IntoIterator<Item = usize>, is_retry: bool) {
+    fn send(&mut self, router: &Router, positions: impl ExactSizeIterator<Item = usize>, is_retry: bool) {
         let routing = Arc::clone(&router.routing.borrow());
-        let mut local_positions = Vec::new();
-        let mut local_blocks = Vec::new();
+        let count = positions.len();
+        let mut local_positions = Vec::with_capacity(count);
+        let mut local_blocks = Vec::with_capacity(count);
         let mut messages = Vec::new();
         for position in positions {
             let Some(in_flight) = &mut self.blocks[position] else { continue };
@@ -130,7 +131,7 @@ impl BatchInFlight {
                     let targets = Some(targets.clone());
                     local_blocks.push(LocalBlock { block: block.clone(), targets, permit: permit.clone() });
                 } else {
-                    let message = message_with_room(&mut messages, writer, block);
+                    let message = message_with_room(&mut messages, writer, block, count);
                     message.positions.push(position);
                     message.blocks.push(block.clone(), &targets);
                 }
@@ -156,6 +157,7 @@ impl BatchInFlight {
         mut acks: Result<Vec<v1::BlockAck>, PeerError>,
     ) {
         let mut retries = Vec::new();
+        self.settled.reserve(positions.len());
         for (at, position) in positions.into_iter().enumerate() {
             let Some(in_flight) = &mut self.blocks[position] else { continue };
             let ack = match &mut acks {
@@ -187,12 +189,16 @@ impl BatchInFlight {
 impl BlockInFlight {
     /// Returns the merged acknowledgement if this one is the last.
     fn add_ack(&mut self, ack: v1::BlockAck) -> Option<v1::BlockAck> {
-        self.ack = Some(match self.ack.take() {
+        let merged = match self.ack.take() {
             Some(other) => merge(other, ack),
             None => ack,
-        });
+        };
         self.missing_replies = self.missing_replies.saturating_sub(1);
-        self.ack.take_if(|_| self.missing_replies == 0)
+        if self.missing_replies == 0 {
+            return Some(merged);
+        }
+        self.ack = Some(merged);
+        None
     }
 }
 
@@ -201,11 +207,16 @@ fn message_with_room<'a, 'm>(
     messages: &'m mut Vec<PeerMessage<'a>>,
     peer: &'a Member,
     block: &v1::Block,
+    batch_blocks: usize,
 ) -> &'m mut PeerMessage<'a> {
     let last = messages.iter().rposition(|message| message.peer.id == peer.id);
     let at = last.filter(|&at| messages[at].blocks.has_room_for(block)).unwrap_or(messages.len());
     if at == messages.len() {
-        messages.push(PeerMessage { peer, positions: Vec::new(), blocks: OutgoingBlocks::default() });
+        messages.push(PeerMessage {
+            peer,
+            positions: Vec::new(),
+            blocks: OutgoingBlocks::with_capacity(batch_blocks),
+        });
     }
     &mut messages[at]
 }

@@ -47,7 +47,8 @@ impl Router {
         on_settled: OnSettled,
     ) {
         let RoundsState { pacing, next, due } = &mut *self.rounds.0.lock();
-        next.batches.push(BatchInRound { start: next.blocks.len(), settled: Vec::new(), on_settled });
+        let settled = Vec::with_capacity(blocks.len());
+        next.batches.push(BatchInRound { start: next.blocks.len(), settled, on_settled });
         next.bytes += blocks.iter().map(|admitted| admitted.block.columns.len()).sum::<usize>();
         next.blocks.extend(blocks);
         let latest = pacing.arrive(sender, next.bytes, Instant::now());

@@ -83,7 +83,8 @@ impl BlockSender {
     /// Checks blocks and sends them to their owners. Events with unacceptable times are removed here, and nowhere else.
     fn accept(&mut self, blocks: Vec<v1::Block>, slot: Arc<OwnedSemaphorePermit>) {
         let inner = Arc::clone(&self.inner);
-        let times = inner.acceptance.rules().times_for_block(inner.clock.now());
+        let now = inner.clock.now();
+        let times = inner.acceptance.rules().times_for_block(now);
         let full_owners = inner.router.full_owners(blocks.iter());
         let mut outdated = Vec::new();
         let mut early_acks = Vec::new();
@@ -91,7 +92,7 @@ impl BlockSender {
         let mut received = Vec::with_capacity(blocks.len());
         for block in blocks {
             let event_count = block.event_count;
-            let ack = match (inner.admit(&block, times, &self.caller), full_owners.refusal(&block)) {
+            let ack = match (inner.admit(&block, times, now, &self.caller), full_owners.refusal(&block)) {
                 (Err(refusal), _) if refusal.reason() == RefusalReason::BadSealTime => {
                     outdated.push((block, refusal));
                     continue;
@@ -168,14 +169,20 @@ impl ReceivedBlock {
 
 impl Inner {
     /// Checks size, seal time, identity, sites and quotas of a block, and reserves memory for it.
-    fn admit(&self, block: &v1::Block, times: TimeRules, caller: &Caller) -> Result<Permit, v1::Refusal> {
+    fn admit(
+        &self,
+        block: &v1::Block,
+        times: TimeRules,
+        now: EventTime,
+        caller: &Caller,
+    ) -> Result<Permit, v1::Refusal> {
         let size_bytes = block.encoded_len();
         if size_bytes > MAX_BATCH_BYTES {
             let message = format!("the block has {size_bytes} bytes; at most {MAX_BATCH_BYTES} are possible");
             return Err(refusal(RefusalReason::TooLarge, message));
         }
         let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
-        if let Err(wrong) = times.check_seal_time(sealed_at, self.clock.now()) {
+        if let Err(wrong) = times.check_seal_time(sealed_at, now) {
             return Err(refusal(RefusalReason::BadSealTime, wrong.to_owned()));
         }
         BlockId::of(block, self.rules.shards).map_err(|error| v1::Refusal::from(&ApplyError::from(error)))?;
@@ -188,7 +195,7 @@ impl Inner {
             for (site, events) in site_events.iter() {
                 *by_site.entry(canonical::site_name(site)).or_default() += events;
             }
-            self.quotas.take(&by_site, size_bytes, self.clock.now()).map_err(|over| {
+            self.quotas.take(&by_site, size_bytes, now).map_err(|over| {
                 self.log_refusal(&over);
                 v1::Refusal::from(over)
             })?;
