@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 mod questions;
+mod summaries;
 
 use crate::world::{
     Format, TestEvent, World, after, assert_same, bucket, day, days, events, naive, new_schema,
@@ -150,6 +151,10 @@ impl ColdWorld {
             ask(&self.world, &query, Reading::Planned).await.0,
             plain_loop(&self.world, &query, |_| String::new())
         );
+        self.assert_verified().await;
+    }
+
+    async fn assert_verified(&self) {
         let verifier =
             Verifier::new(self.world.store.clone(), self.world.catalog.clone(), &self.world.settings(99));
         let report = verifier.verify(bucket(day(), 0), after(nth_day(70))).await.unwrap();

@@ -231,7 +231,7 @@ fn has_any(numbers: &[Option<u64>]) -> bool {
     numbers.iter().any(|number| number.unwrap_or(0) > 0)
 }
 
-fn rows_of(answer: &v1::Answer, query: &Query) -> Rows {
+pub(super) fn rows_of(answer: &v1::Answer, query: &Query) -> Rows {
     let text = |value: &v1::Value| match &value.kind {
         Some(Kind::Text(text)) => text.clone(),
         other => panic!("{other:?} is no text"),

@@ -10,8 +10,9 @@ use super::builder::LocalDay;
 use super::slice::{SliceHead, Visitors, after_buckets, field_count};
 use crate::format::{FormatError, SegmentError};
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use prost::Message;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::canonical::spellings_in;
@@ -77,6 +78,23 @@ pub(super) struct IndexMessage {
     /// xxh3-64 of each chunk of a large section.
     #[prost(fixed64, repeated, tag = "4")]
     pub(super) checksums: Vec<u64>,
+    #[prost(message, optional, tag = "5")]
+    pub(super) summary: Option<SummaryMessage>,
+}
+
+/// See [`SummaryPlace`].
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct SummaryMessage {
+    #[prost(uint32, tag = "1")]
+    pub(super) pages: u32,
+    #[prost(uint32, tag = "2")]
+    pub(super) names: u32,
+    #[prost(uint32, tag = "3")]
+    pub(super) names_per_measure: u32,
+    #[prost(bool, tag = "4")]
+    pub(super) has_salts: bool,
+    #[prost(uint32, repeated, tag = "5")]
+    pub(super) summed_keys: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -90,14 +108,14 @@ pub(super) struct SliceMessage {
     events: u32,
     /// Number of keys by field.
     #[prost(uint32, repeated, tag = "4")]
-    keys: Vec<u32>,
+    pub(super) keys: Vec<u32>,
     #[prost(uint32, tag = "5")]
     fact_rows: u32,
     /// Block of its events; not set if only totals are kept.
     #[prost(uint32, optional, tag = "6")]
     block: Option<u32>,
     #[prost(bool, tag = "7")]
-    has_totals: bool,
+    pub(super) has_totals: bool,
     /// Length of the list of visitors.
     #[prost(uint32, tag = "8")]
     listed: u32,
@@ -179,6 +197,16 @@ pub(super) enum Chunk {
 pub(super) enum FieldPart {
     /// Texts of all slices, ascending. The first one is empty.
     Texts,
+    /// Summary of the URL: the hash of each page, in eight bytes without compression.
+    Hashes,
+    /// Summary of the URL: the keys of the largest and the salted pages.
+    NamedKeys,
+    /// Their texts.
+    Names,
+    /// Summary: the keys of all slices with totals.
+    SummedKeys,
+    /// By measure: the sum of the totals of each of these.
+    Sums(u8),
     /// For each slice: the positions of its keys among the texts, each as the distance from the one before.
     Keys,
     /// By measure: for each slice with totals, a number for each key.
@@ -213,6 +241,11 @@ impl Chunk {
             Self::Events(EventColumn::Bucket, block) => (7, 0, block),
             Self::Events(EventColumn::Key(field), block) => (8, field, block),
             Self::Events(EventColumn::Value(value), block) => (9, value, block),
+            Self::Field(field, FieldPart::Hashes) => (10, field, 0),
+            Self::Field(field, FieldPart::NamedKeys) => (10, field, 1),
+            Self::Field(field, FieldPart::Names) => (10, field, 2),
+            Self::Field(field, FieldPart::SummedKeys) => (10, field, 3),
+            Self::Field(field, FieldPart::Sums(measure)) => (11, field, measure.into()),
         };
         u64::from(part) << 12 | u64::from(position) << 4 | kind
     }
@@ -252,20 +285,33 @@ pub(super) struct EventsPlace {
     pub(super) list: Entries,
 }
 
+#[derive(Debug)]
+pub(super) struct SummaryPlace {
+    /// Number of texts of the URL.
+    pub(super) pages: usize,
+    pub(super) names: Entries,
+    /// This many of the largest pages of each measure have names.
+    pub(super) names_per_measure: usize,
+    pub(super) has_salts: bool,
+    /// By field. Empty if only one slice has totals.
+    pub(super) summed_keys: Vec<Entries>,
+}
+
 /// Validated index of a section.
 #[derive(Debug)]
 pub(super) struct SectionIndex {
+    pub(super) summary: Option<SummaryPlace>,
     pub(super) slices: Vec<IndexedSlice>,
     /// Lengths of the lists that [`Entries`] refer to.
     pub(super) lengths: Vec<usize>,
     /// By number of the chunk: its bytes in the file, and their checksum if the section is large.
-    chunks: BTreeMap<u64, (Range<u64>, Option<u64>)>,
+    chunks: HashMap<u64, (Range<u64>, Option<u64>), RandomState>,
 }
 
 /// Lists of entries, which grow as slices are added.
 #[derive(Default)]
 struct Lists {
-    positions: BTreeMap<Chunk, usize>,
+    positions: HashMap<Chunk, usize, RandomState>,
     lengths: Vec<usize>,
 }
 
@@ -279,18 +325,27 @@ impl Lists {
         Entries { range: start..self.lengths[list], list }
     }
 
-    fn by_field(&mut self, part: FieldPart, slice: &SliceMessage) -> Vec<Entries> {
-        (0..)
-            .zip(&slice.keys)
-            .map(|(field, &keys)| self.append(Chunk::Field(field, part), keys as usize))
-            .collect()
+    fn by_field(&mut self, part: FieldPart, keys: &[u32]) -> Vec<Entries> {
+        (0..).zip(keys).map(|(field, &keys)| self.append(Chunk::Field(field, part), keys as usize)).collect()
+    }
+
+    fn place_summary(&mut self, summary: &SummaryMessage, fields: usize) -> Option<SummaryPlace> {
+        let pages = summary.pages as usize;
+        let is_valid = (1..=MAX_ENTRIES).contains(&pages) && [0, fields].contains(&summary.summed_keys.len());
+        is_valid.then(|| SummaryPlace {
+            pages,
+            names: self.append(Chunk::Field(0, FieldPart::NamedKeys), summary.names as usize),
+            names_per_measure: summary.names_per_measure as usize,
+            has_salts: summary.has_salts,
+            summed_keys: self.by_field(FieldPart::SummedKeys, &summary.summed_keys),
+        })
     }
 
     fn place(&mut self, slice: &SliceMessage, fields: usize) -> Option<IndexedSlice> {
         let head = slice.head().filter(|_| slice.keys.len() == fields)?;
         let totals = slice.has_totals.then(|| TotalsPlace {
             site: self.append(Chunk::SiteTotals(0), 1),
-            by_key: self.by_field(FieldPart::Totals(0), slice),
+            by_key: self.by_field(FieldPart::Totals(0), &slice.keys),
         });
         let events = slice.block.map(|block| EventsPlace {
             block,
@@ -299,7 +354,7 @@ impl Lists {
             list: self.append(Chunk::Events(EventColumn::List, block), head.visitors.listed()),
         });
         let facts = self.append(Chunk::Facts(0), slice.fact_rows as usize);
-        Some(IndexedSlice { head, facts, keys: self.by_field(FieldPart::Keys, slice), totals, events })
+        Some(IndexedSlice { head, facts, keys: self.by_field(FieldPart::Keys, &slice.keys), totals, events })
     }
 }
 
@@ -311,7 +366,11 @@ impl SectionIndex {
             let mut lists = Lists::default();
             let slices = message.slices.iter().map(|slice| lists.place(slice, field_count(schema)));
             let slices = slices.collect::<Option<_>>()?;
-            let mut chunks = BTreeMap::new();
+            let summary = match &message.summary {
+                Some(summary) => Some(lists.place_summary(summary, field_count(schema))?),
+                None => None,
+            };
+            let mut chunks = HashMap::with_capacity_and_hasher(message.chunks.len(), RandomState::default());
             let mut start = section.start;
             for (position, (&chunk, &size)) in message.chunks.iter().zip(&message.sizes).enumerate() {
                 let end = start.checked_add(size).filter(|&end| end <= section.end)?;
@@ -319,7 +378,7 @@ impl SectionIndex {
                 start = end;
             }
             let is_bounded = lists.lengths.iter().all(|&len| len <= MAX_ENTRIES);
-            is_bounded.then_some(Self { slices, lengths: lists.lengths, chunks })
+            is_bounded.then_some(Self { summary, slices, lengths: lists.lengths, chunks })
         };
         decode().ok_or_else(|| "the index of a site is malformed".into())
     }

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! file:     a section for each site, then the footer
-//! section:  facts, totals of the site | for the URL and each dimension: texts, keys, totals | columns of events, in blocks
+//! section:  facts, totals of the site | for the URL and each dimension: texts, summary, keys, totals | columns of events, in blocks
 //! ```
 //!
 //! A section has *slices*: the events of a site in one local day, sorted by URL, kind and bucket. The *keys* of a slice are the texts that it uses.
@@ -27,6 +27,7 @@ mod scan;
 mod section;
 mod single_events;
 mod slice;
+mod summary;
 mod totals;
 mod write;
 

@@ -6,7 +6,7 @@
 //! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
 //! have no percentiles, and distinct visitors only as numbers. They know neither kinds nor measures outside the table's schema. Events have every answer.
 
-use super::footer::{Chunk, ColdFooter, EventColumn, FieldPart, IndexedSlice, SectionIndex};
+use super::footer::{Chunk, ColdFooter, EventColumn, FieldPart, IndexedSlice, SectionIndex, SummaryPlace};
 use super::request::{ColdRequest, Purpose};
 use super::slice::{DIMENSIONS, KIND, URL, Visitors};
 use crate::format::{SegmentError, merge_ranges};
@@ -33,6 +33,24 @@ impl Source {
     pub(super) const fn lacks_shards(self) -> bool {
         matches!(self, Self::SiteTotals | Self::KeyTotals(1..))
     }
+}
+
+/// Pages whose texts a scan knows, beside the salted ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PageNames {
+    All,
+    /// Those that the summary names. A ranking leaves the others out.
+    Largest,
+    /// Those that the request lists, if it names the URL at all.
+    Listed,
+}
+
+/// Use of a section's summary.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SectionPlan {
+    pub(super) names: PageNames,
+    /// Span and field, if the sums stand for the totals of all slices.
+    pub(super) sums: Option<(usize, usize)>,
 }
 
 /// Field that a request filters or groups by.
@@ -117,15 +135,73 @@ impl ColdPlan {
         }
         let index = SectionIndex::decode(index, &section, self.footer.schema());
         let index = index.map_err(|error| error.unreadable(self.footer.path()))?;
+        let section_plan = self.plan_section(&index);
         let mut chunks = BTreeSet::new();
         for slice in index.slices.iter().filter(|slice| !self.spans_of(slice).is_empty()) {
             match self.request.purpose {
                 Purpose::Events => self.add_all_event_chunks(slice, &mut chunks),
-                _ => self.add_chunks(slice, &mut chunks),
+                _ => self.add_chunks(slice, section_plan, &mut chunks),
             }
+        }
+        if let Some(summary) = &index.summary
+            && self.request.purpose != Purpose::Events
+            && chunks.remove(&Chunk::Field(URL as u8, FieldPart::Texts))
+        {
+            let parts = self.page_parts(section_plan.names, summary);
+            chunks.extend(parts.into_iter().map(|part| Chunk::Field(URL as u8, part)));
         }
         let places = chunks.into_iter().filter_map(|chunk| index.place(chunk));
         Ok(places.map(|(range, _)| range.clone()).collect())
+    }
+
+    pub(super) fn plan_section(&self, index: &SectionIndex) -> SectionPlan {
+        let Some(summary) = &index.summary else { return SectionPlan { names: PageNames::All, sums: None } };
+        let span = only(index.slices.iter().map(|slice| self.only_span(slice)));
+        let source =
+            only(index.slices.iter().filter(|slice| slice.totals.is_some()).map(|slice| self.source(slice)));
+        let whole = match (span, source) {
+            (Some(span), Some(Source::KeyTotals(field))) if self.request.purpose != Purpose::Export => {
+                Some((span, field))
+            }
+            _ => None,
+        };
+        let ranks_named = self.request.first_pages.is_some_and(|count| count <= summary.names_per_measure)
+            && self.measures.len() == 1
+            && summary.pages > summary.names_per_measure;
+        let names = match self.url_field() {
+            None => PageNames::Listed,
+            Some(_) if self.listed_pages().is_some() => PageNames::Listed,
+            Some(url) if whole.is_some() && ranks_named && url.predicates.is_empty() => PageNames::Largest,
+            Some(_) => PageNames::All,
+        };
+        SectionPlan { names, sums: whole.filter(|_| !summary.summed_keys.is_empty()) }
+    }
+
+    /// Returns the chunks from which a scan knows the pages.
+    fn page_parts(&self, names: PageNames, summary: &SummaryPlace) -> Vec<FieldPart> {
+        let mut parts = match names {
+            PageNames::All => vec![FieldPart::Texts],
+            PageNames::Listed if !summary.has_salts => vec![FieldPart::Hashes],
+            PageNames::Listed => vec![FieldPart::Hashes, FieldPart::NamedKeys, FieldPart::Names],
+            PageNames::Largest => vec![FieldPart::NamedKeys, FieldPart::Names],
+        };
+        parts.extend(self.request.shards.as_ref().map(|_| FieldPart::Hashes));
+        parts
+    }
+
+    pub(super) fn url_field(&self) -> Option<&NamedField> {
+        self.fields.first().filter(|named| named.field == URL)
+    }
+
+    /// Returns the only pages or URLs that can pass, if the request lists them.
+    pub(super) fn listed_pages(&self) -> Option<Vec<&str>> {
+        if let Some(pages) = &self.request.pages {
+            return Some(pages.iter().map(String::as_str).collect());
+        }
+        self.url_field()?.predicates.iter().find_map(|predicate| match predicate {
+            Predicate::In(urls) => Some(urls.iter().map(String::as_str).collect()),
+            _ => None,
+        })
     }
 
     fn add_all_event_chunks(&self, slice: &IndexedSlice, chunks: &mut BTreeSet<Chunk>) {
@@ -139,7 +215,7 @@ impl ColdPlan {
         chunks.extend(columns.map(|column| Chunk::Events(column, place.block)));
     }
 
-    fn add_chunks(&self, slice: &IndexedSlice, chunks: &mut BTreeSet<Chunk>) {
+    fn add_chunks(&self, slice: &IndexedSlice, section_plan: SectionPlan, chunks: &mut BTreeSet<Chunk>) {
         if self.has_first_shard() {
             chunks.extend([0, 1, 2].map(Chunk::Facts));
         }
@@ -147,6 +223,12 @@ impl ColdPlan {
         match self.source(slice).filter(|source| self.reads(*source)) {
             None | Some(Source::Missing) => {}
             Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
+            Some(Source::KeyTotals(field)) if section_plan.sums.is_some() => {
+                // The facts about visitors depend on the keys of each slice.
+                let keys = self.has(|aggregate| *aggregate == Aggregate::Unique).then_some(FieldPart::Keys);
+                let parts = measures.map(FieldPart::Sums).chain([FieldPart::Texts, FieldPart::SummedKeys]);
+                chunks.extend(parts.chain(keys).map(|part| Chunk::Field(field as u8, part)));
+            }
             Some(Source::KeyTotals(field)) => {
                 chunks.extend(self.fields.iter().flat_map(|named| text_chunks(named.field)));
                 chunks.extend(measures.map(|measure| Chunk::Field(field as u8, FieldPart::Totals(measure))));
@@ -282,4 +364,10 @@ impl ColdPlan {
 /// Returns the chunks that turn the keys of a field into texts.
 fn text_chunks(field: usize) -> [Chunk; 2] {
     [FieldPart::Texts, FieldPart::Keys].map(|part| Chunk::Field(field as u8, part))
+}
+
+/// Returns the value that all of these have.
+fn only<T: PartialEq>(mut values: impl Iterator<Item = Option<T>>) -> Option<T> {
+    let first = values.next()?;
+    values.all(|value| value == first).then_some(first)?
 }

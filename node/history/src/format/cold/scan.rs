@@ -1,14 +1,15 @@
 //! Adds up the events and totals of a cold table, into a frame for each span.
 //!
 //! Owns: reading the source that the planner chose for each slice, and the facts of that read.
-//! Does not own: the choice (`plan`), single events (`events`), the rows of a site (`rows`).
+//! Does not own: the choice (`plan`), single events (`events`), the rows of a site (`rows`), texts and filters (`texts`).
 
 mod events;
 mod rows;
+mod texts;
 
-use super::footer::{IndexedSlice, TotalsPlace};
+use super::footer::{Chunk, Entries, FieldPart, IndexedSlice, TotalsPlace};
 use super::numbers::passing_positions;
-use super::plan::{ColdPlan, Source};
+use super::plan::{ColdPlan, SectionPlan, Source};
 use super::request::Purpose;
 use super::section::SectionReader;
 use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
@@ -18,19 +19,15 @@ use bytes::Bytes;
 use rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use texts::KnownTexts;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::frame::{Frame, SiteFacts};
-use tidemark_model::data::hot_keys::{pages_of, unsalted_url, url_of};
+use tidemark_model::data::hot_keys::unsalted_url;
 use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::builder::{FrameBuilder, PackedTexts, TextList as _};
+use tidemark_model::data::rows::builder::{FrameBuilder, TextList as _};
 use tidemark_model::data::schema::{Aggregate, Measure, Schema, is_ad_hoc};
-use tidemark_model::data::sharding::page_hash;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::Predicate;
 use tidemark_model::query::partial::PartialFacts;
-
-/// Number of texts that can be tested while all salted pages of one URL are looked up.
-const TEXTS_PER_LOOKUP: usize = 32;
 
 /// Rows of a cold table.
 #[derive(Debug, Default)]
@@ -64,10 +61,13 @@ impl ColdPlan {
             FrameBuilder::new(Arc::new(self.schema()), self.footer.shards(), self.request.value_limit, None);
         let mut rows = ColdRows::default();
         for position in self.sites() {
+            let section = SectionReader::open(&self.footer, position, parts.clone())?;
             let scan = SiteScan {
                 plan: self,
                 site: &self.footer.site(position).name,
-                section: SectionReader::open(&self.footer, position, parts.clone())?,
+                section_plan: self.plan_section(&section.index),
+                section,
+                pages: None,
                 rows: SiteRows::new(self),
                 passes: HashMap::new(),
                 salted_pages: None,
@@ -114,9 +114,12 @@ struct SiteScan<'a> {
     plan: &'a ColdPlan,
     site: &'a str,
     section: SectionReader,
+    section_plan: SectionPlan,
+    /// Pages from the summary, once they are needed.
+    pages: Option<KnownTexts>,
     rows: SiteRows<'a>,
     /// By field and text: true if the request includes it.
-    passes: HashMap<usize, Arc<Vec<bool>>>,
+    passes: HashMap<usize, Option<Arc<Vec<bool>>>>,
     /// Positions among the texts of URLs, once they are needed.
     salted_pages: Option<Vec<u32>>,
 }
@@ -127,7 +130,9 @@ impl SiteScan<'_> {
         let facts = &mut result.facts;
         let index = Arc::clone(&self.section.index);
         let mut site_facts: BTreeMap<usize, SiteFacts> = BTreeMap::new();
-        for slice in index.slices.iter().filter(|slice| !plan.spans_of(slice).is_empty()) {
+        let slices = index.slices.iter().filter(|slice| !plan.spans_of(slice).is_empty());
+        self.add_sums()?;
+        for slice in slices.clone() {
             if plan.has_first_shard() {
                 self.add_facts(slice, &mut site_facts)?;
             }
@@ -136,6 +141,7 @@ impl SiteScan<'_> {
             match (source, &slice.totals, &slice.events) {
                 _ if !plan.reads(source) => {}
                 (Source::SiteTotals, Some(place), _) => self.add_site_totals(slice, place)?,
+                (Source::KeyTotals(_), ..) if self.section_plan.sums.is_some() => {}
                 (Source::KeyTotals(field), Some(place), _) => self.add_key_totals(slice, place, field)?,
                 (Source::Events, _, Some(place)) => self.add_events(slice, place)?,
                 _ => facts.note_gap(format!(
@@ -154,9 +160,13 @@ impl SiteScan<'_> {
             );
         }
         if let Some(count) = plan.request.first_pages.filter(|_| !self.rows.is_empty()) {
-            self.rows.keep_first_pages(count, &*self.section.texts(URL)?, &mut result.left_out);
+            let pages = self.texts(URL)?;
+            self.rows.keep_first_pages(count, &pages, &mut result.left_out);
         }
-        self.note_salted_urls(&mut result.salted_urls)?;
+        // Otherwise the pages may not have been fetched.
+        if slices.clone().any(|slice| plan.source(slice) == Some(Source::Events)) {
+            self.note_salted_urls(&mut result.salted_urls)?;
+        }
         self.finish(builder)
     }
 
@@ -165,7 +175,9 @@ impl SiteScan<'_> {
         let fields = &self.plan.fields;
         let has_url_rows = fields.iter().any(|named| named.field == URL && named.is_grouped);
         if has_url_rows && fields.iter().any(|named| named.field != URL && !named.predicates.is_empty()) {
-            urls.extend(self.section.texts(URL)?.iter().filter_map(unsalted_url).map(str::to_owned));
+            urls.extend(
+                self.texts(URL)?.iter().filter_map(|(_, page)| unsalted_url(page)).map(str::to_owned),
+            );
         }
         Ok(())
     }
@@ -254,8 +266,8 @@ impl SiteScan<'_> {
         let salted = match &self.salted_pages {
             Some(salted) => salted,
             None => {
-                let pages = self.section.texts(URL)?;
-                let salted = (0..).zip(pages.iter()).filter_map(|(at, page)| unsalted_url(page).map(|_| at));
+                let pages = self.texts(URL)?;
+                let salted = pages.iter().filter_map(|(at, page)| unsalted_url(page).map(|_| at));
                 self.salted_pages.insert(salted.collect())
             }
         };
@@ -283,7 +295,29 @@ impl SiteScan<'_> {
         field: usize,
     ) -> Result<(), SegmentError> {
         let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
-        let mut keys = self.section.keys(slice, field)?;
+        let keys = self.section.keys(slice, field)?;
+        self.add_by_key(span, field, keys, &place.by_key[field], Some(slice))
+    }
+
+    /// Adds the sums of the summary, if they stand for the totals of all slices.
+    fn add_sums(&mut self) -> Result<(), SegmentError> {
+        let index = Arc::clone(&self.section.index);
+        let sums = self.section_plan.sums.filter(|&(_, field)| self.plan.reads(Source::KeyTotals(field)));
+        let (Some((span, field)), Some(summary)) = (sums, &index.summary) else { return Ok(()) };
+        let entries = &summary.summed_keys[field];
+        let keys = self.section.positions(field, FieldPart::SummedKeys, entries)?;
+        self.add_by_key(span, field, keys, entries, None)
+    }
+
+    /// Adds the totals of a slice, or the sums of all slices.
+    fn add_by_key(
+        &mut self,
+        span: usize,
+        field: usize,
+        mut keys: Vec<u32>,
+        entries: &Entries,
+        slice: Option<&IndexedSlice>,
+    ) -> Result<(), SegmentError> {
         let positions = match self.passes(field)? {
             Some(passes) => passing_positions(&keys, &passes),
             None => (0..keys.len() as u32).collect(),
@@ -295,66 +329,35 @@ impl SiteScan<'_> {
             return Ok(());
         }
         let rows = self.rows.rows_by_first_field(span, &keys);
-        let seed = hash_text(self.site) ^ u64::from(slice.head.first.as_unix_seconds());
+        let part = if slice.is_some() { FieldPart::Totals } else { FieldPart::Sums };
+        let exported = slice.filter(|_| self.plan.request.purpose == Purpose::Export);
         for ((column, _), measure) in self.rows.measures().zip(&self.plan.measures) {
             let Some(measure) = measure.totals else { continue };
-            let totals = self.section.key_totals(field, measure, &place.by_key[field])?;
+            let totals = self.section.numbers(Chunk::Field(field as u8, part(measure as u8)), entries)?;
             let totals = rows.iter().map(|&row| row as usize).zip(totals.gather(&positions, |total| total));
-            match column {
-                MeasureColumn::Integers(sums) => {
+            match (column, exported) {
+                (MeasureColumn::Integers(sums), _) => {
                     for (row, total) in totals {
                         sums[row] = sums[row].saturating_add(total);
                     }
                 }
-                MeasureColumn::Uniques(sets) if self.plan.request.purpose == Purpose::Export => {
+                (MeasureColumn::Uniques(sets), Some(slice)) => {
+                    let seed = hash_text(self.site) ^ u64::from(slice.head.first.as_unix_seconds());
                     for (row, visitors) in totals {
                         for number in 0..visitors.min(slice.head.events as u64) {
                             sets[row].insert(made_up_hash(seed, (row as u64) << 32 | number));
                         }
                     }
                 }
-                MeasureColumn::Uniques(sets) => {
+                (MeasureColumn::Uniques(sets), None) => {
                     for (row, visitors) in totals {
                         sets[row].add_anonymous(visitors);
                     }
                 }
-                MeasureColumn::Distributions(_) => {}
+                (MeasureColumn::Distributions(_), _) => {}
             }
         }
         Ok(())
-    }
-
-    /// Returns for each text of a field whether the request includes it; `None` if it includes all.
-    fn passes(&mut self, field: usize) -> Result<Option<Arc<Vec<bool>>>, SegmentError> {
-        let request = &self.plan.request;
-        let named = self.plan.fields.iter().find(|named| named.field == field);
-        let predicates = named.map_or(&[][..], |named| &named.predicates);
-        let pages = request.pages.as_ref().filter(|_| field == URL);
-        let shards = request.shards.as_ref().filter(|_| field == URL);
-        if predicates.is_empty() && pages.is_none() && shards.is_none() {
-            return Ok(None);
-        }
-        if !self.passes.contains_key(&field) {
-            let count = self.plan.footer.shards();
-            let passes = |text: &str| {
-                let value = if field == URL { url_of(text) } else { text };
-                predicates.iter().all(|predicate| predicate.passes_on(self.site, value))
-                    && shards.is_none_or(|shards| shards.contains(count.shard_of(page_hash(self.site, text))))
-            };
-            let texts = self.section.texts(field)?;
-            let by_text = match find_listed(&texts, field, pages.map(Vec::as_slice), predicates) {
-                None => texts.iter().map(passes).collect(),
-                Some(listed) => {
-                    let mut by_text = vec![false; texts.text_count()];
-                    for at in listed {
-                        by_text[at as usize] = passes(texts.text(at));
-                    }
-                    by_text
-                }
-            };
-            self.passes.insert(field, Arc::new(by_text));
-        }
-        Ok(self.passes.get(&field).cloned())
     }
 
     fn finish(mut self, builder: &mut FrameBuilder<'_>) -> Result<(), SegmentError> {
@@ -363,7 +366,7 @@ impl SiteScan<'_> {
         }
         let mut texts = Vec::new();
         for named in &self.plan.fields {
-            let of_field = self.section.texts(named.field)?;
+            let of_field = self.texts(named.field)?;
             let passing =
                 self.passes(named.field)?.and_then(|passes| passes.iter().position(|&passes| passes));
 
@@ -372,22 +375,4 @@ impl SiteScan<'_> {
         self.rows.finish(self.site, &texts, builder);
         Ok(())
     }
-}
-
-/// Returns the positions of the only texts that can pass, if the request lists them.
-fn find_listed(
-    texts: &PackedTexts,
-    field: usize,
-    pages: Option<&[String]>,
-    predicates: &[Predicate],
-) -> Option<Vec<u32>> {
-    if let Some(pages) = pages {
-        return Some(pages.iter().filter_map(|page| texts.binary_search(page)).collect());
-    }
-    predicates.iter().find_map(|predicate| match predicate {
-        Predicate::In(urls) if field == URL && urls.len() * TEXTS_PER_LOOKUP <= texts.text_count() => Some(
-            urls.iter().flat_map(|url| pages_of(url)).filter_map(|page| texts.binary_search(&page)).collect(),
-        ),
-        _ => None,
-    })
 }

@@ -5,7 +5,7 @@
 
 use super::codec::Decoder;
 use super::footer::{
-    Chunk, ColdFooter, Entries, EventColumn, EventsPlace, FieldPart, IndexedSlice, SectionIndex,
+    Chunk, ColdFooter, Entries, EventColumn, EventsPlace, FieldPart, IndexedSlice, SectionIndex, SummaryPlace,
 };
 use super::numbers::Numbers;
 use super::slice::{Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
@@ -156,7 +156,7 @@ impl SectionReader {
     fn totals(&mut self, slice: &IndexedSlice) -> Result<Option<Totals>, SegmentError> {
         let Some(place) = &slice.totals else { return Ok(None) };
         let mut totals = Vec::new();
-        for measure in 0..self.footer.schema().measures().len() {
+        for measure in 0..self.measure_count() {
             let mut by_key = Vec::new();
             for (field, entries) in place.by_key.iter().enumerate() {
                 by_key.push(self.key_totals(field, measure, entries)?.to_wide().into_owned());
@@ -181,16 +181,60 @@ impl SectionReader {
         if texts.iter().next() != Some("") {
             return Err(self.invalid("its first text is not empty"));
         }
+        if field == URL
+            && self.index.summary.as_ref().is_some_and(|summary| summary.pages != texts.text_count())
+        {
+            return Err(self.invalid("its summary has other pages than it has"));
+        }
         Ok(Arc::clone(self.texts.entry(field).or_insert(Arc::new(texts))))
     }
 
     /// Returns the positions of a slice's keys among the texts.
     pub(super) fn keys(&mut self, slice: &IndexedSlice, field: usize) -> Result<Vec<u32>, SegmentError> {
-        let distances = self.numbers(Chunk::Field(field as u8, FieldPart::Keys), &slice.keys[field])?;
-        let Some(keys) = running_sums(&distances, self.texts(field)?.text_count() as u64 - 1) else {
-            return Err(self.invalid("a key has no text"));
-        };
-        Ok(keys)
+        self.positions(field, FieldPart::Keys, &slice.keys[field])
+    }
+
+    /// Returns the positions of any keys among the texts.
+    pub(super) fn positions(
+        &mut self,
+        field: usize,
+        part: FieldPart,
+        keys: &Entries,
+    ) -> Result<Vec<u32>, SegmentError> {
+        let distances = self.numbers(Chunk::Field(field as u8, part), keys)?;
+        running_sums(&distances, self.text_count(field)? as u64 - 1)
+            .ok_or_else(|| self.invalid("a key has no text"))
+    }
+
+    pub(super) fn text_count(&mut self, field: usize) -> Result<usize, SegmentError> {
+        match &self.index.summary {
+            Some(summary) if field == URL => Ok(summary.pages),
+            _ => Ok(self.texts(field)?.text_count()),
+        }
+    }
+
+    pub(super) fn measure_count(&self) -> usize {
+        self.footer.schema().measures().len()
+    }
+
+    /// Returns the hash of each page, little-endian.
+    pub(super) fn page_hashes(&self, summary: &SummaryPlace) -> Result<Bytes, SegmentError> {
+        let hashes = self.bytes(Chunk::Field(URL as u8, FieldPart::Hashes))?;
+        if hashes.len() != summary.pages * size_of::<u64>() {
+            return Err(self.invalid("a page has no hash"));
+        }
+        Ok(hashes)
+    }
+
+    /// Returns the positions and texts of the pages that the summary names.
+    pub(super) fn named_pages(
+        &mut self,
+        summary: &SummaryPlace,
+    ) -> Result<(Vec<u32>, PackedTexts), SegmentError> {
+        let positions = self.positions(URL, FieldPart::NamedKeys, &summary.names)?;
+        let bytes = self.bytes(Chunk::Field(URL as u8, FieldPart::Names))?;
+        let names = self.decoder.texts(&bytes).ok().filter(|names| names.text_count() == positions.len());
+        Ok((positions, names.ok_or_else(|| self.invalid("the names of its pages are malformed"))?))
     }
 
     /// Calls `add` with each fact of a slice.
@@ -353,7 +397,7 @@ impl SectionReader {
         self.numbers(Chunk::Events(EventColumn::Value(value as u8), place.block), &place.events)
     }
 
-    fn numbers(&mut self, chunk: Chunk, entries: &Entries) -> Result<Numbers, SegmentError> {
+    pub(super) fn numbers(&mut self, chunk: Chunk, entries: &Entries) -> Result<Numbers, SegmentError> {
         let slot = if let Chunk::Events(column, _) = chunk { Chunk::Events(column, 0) } else { chunk };
         if self.numbers.get(&slot).is_none_or(|(decoded, _)| *decoded != chunk) {
             let bytes = self.bytes(chunk)?;

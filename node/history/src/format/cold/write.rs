@@ -6,9 +6,11 @@
 use super::codec::Encoder;
 use super::footer::{
     Chunk, EventColumn, FieldPart, FooterMessage, IndexMessage, MAGIC, SiteMessage, SliceMessage,
+    SummaryMessage,
 };
 use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED};
 use super::slice::{Events, KIND, Slice, URL, field_count};
+use super::summary::Summary;
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
 use crate::day::DayStart;
 use crate::format::{EncodedSegment, WriteError};
@@ -268,8 +270,8 @@ impl SectionWriter {
         Ok(())
     }
 
-    /// Sorts the texts of a field, and turns its keys into distances between their positions.
-    fn close_texts(&mut self, field: usize, encoder: &mut Encoder) -> Result<(), WriteError> {
+    /// Sorts the texts of a field, and turns its keys into distances between their positions. Returns the ids in that order.
+    fn close_texts(&mut self, field: usize, encoder: &mut Encoder) -> Result<Vec<u32>, WriteError> {
         let dictionary = &self.texts[field];
         let ids = dictionary.sorted_ids();
         let mut positions = vec![0; ids.len()];
@@ -288,14 +290,31 @@ impl SectionWriter {
                 *key = position - std::mem::replace(&mut previous, position);
             }
         }
-        Ok(())
+        Ok(ids)
+    }
+
+    fn add_summary(
+        &mut self,
+        page_ids: &[u32],
+        encoder: &mut Encoder,
+    ) -> Result<Option<SummaryMessage>, WriteError> {
+        let pages: Vec<&str> = page_ids.iter().map(|&id| self.texts[URL].get(id)).collect();
+        let Some(summary) = Summary::new(&self.site.name, &pages, &self.slices, &self.open) else {
+            return Ok(None);
+        };
+        self.encoded.insert(Chunk::Field(URL as u8, FieldPart::Hashes), summary.hashes);
+        self.encoded.insert(Chunk::Field(URL as u8, FieldPart::Names), encoder.texts(&summary.names)?);
+        self.open.extend(summary.numbers);
+        Ok(Some(summary.message))
     }
 
     /// Appends the section to a file. Returns its entry for the footer.
     fn finish(mut self, encoder: &mut Encoder, file: &mut Vec<u8>) -> Result<SiteMessage, WriteError> {
-        for field in 0..self.texts.len() {
+        let page_ids = self.close_texts(URL, encoder)?;
+        for field in URL + 1..self.texts.len() {
             self.close_texts(field, encoder)?;
         }
+        let summary = self.add_summary(&page_ids, encoder)?;
         self.close_chunks(encoder, |_| true)?;
         for (measure, column) in (0..).zip(&self.site_totals).filter(|_| self.site_total_rows > 0) {
             self.encoded
@@ -305,7 +324,7 @@ impl SectionWriter {
 
         let start = file.len();
         let is_small = self.encoded.values().map(Vec::len).sum::<usize>() <= SMALL_SECTION_BYTES;
-        let mut index = IndexMessage { slices: self.slices, ..IndexMessage::default() };
+        let mut index = IndexMessage { slices: self.slices, summary, ..IndexMessage::default() };
         for (chunk, bytes) in self.encoded {
             index.chunks.push(chunk.number());
             index.sizes.push(bytes.len() as u64);

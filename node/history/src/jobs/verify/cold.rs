@@ -1,4 +1,4 @@
-//! Verifies cold tables by themselves: all checksums, the events against the receipts, and the totals against the events.
+//! Verifies cold tables by themselves: all checksums, the events against the receipts, the totals against the events, and summaries against the totals.
 
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use crate::day::DayStart;
@@ -27,11 +27,13 @@ pub(super) async fn verify_table(
         let schema = Arc::clone(footer.schema());
         let verify = move || {
             let heads = section.heads().into_iter().enumerate();
-            for (position, head) in
-                heads.filter(|(_, head)| range.start <= head.last && head.first < range.end)
-            {
+            let heads = heads.filter(|(_, head)| range.start <= head.last && head.first < range.end);
+            for (nth, (position, head)) in heads.enumerate() {
+                let of_summary = if nth == 0 { section.summary_inconsistency(&site)? } else { None };
                 report.cold_events += head.events as u64;
-                if let Some(stored) = section.slice(position)?.inconsistency(&schema) {
+                if let Some(stored) =
+                    section.slice(position)?.inconsistency(&schema).or(of_summary.map(str::to_owned))
+                {
                     let day = ComparedPart::Day(DayStart::of(head.first));
                     report.add(
                         Difference::of(day, DifferenceKind::Object, stored, "what its events give").on(&site),

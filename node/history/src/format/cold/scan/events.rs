@@ -6,10 +6,14 @@ use crate::format::cold::footer::{EventsPlace, IndexedSlice};
 use crate::format::cold::numbers::passing_positions;
 use crate::format::cold::slice::{KIND, URL};
 use std::borrow::Cow;
+use tidemark_model::data::measure::unique::{PendingHashes, Unique};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::schema::Aggregate;
 use tidemark_model::query::scan::Groups;
+
+/// Events per row from which visitors are gathered by row first. A set that takes them one by one sorts them several times.
+const MANY_EVENTS_PER_ROW: usize = 16;
 
 impl SiteScan<'_> {
     pub(super) fn add_events(
@@ -71,9 +75,10 @@ impl SiteScan<'_> {
                 (MeasureColumn::Uniques(sets), _) => {
                     let list = self.section.list(place)?;
                     let list = list.to_wide();
-                    for (event, row) in counted.filter(|&(event, _)| visitors[event] != 0) {
-                        pending.insert(sets, row, slice.head.visitors.hash(visitors[event], &list));
-                    }
+                    let counted = counted.filter(|&(event, _)| visitors[event] != 0);
+                    let hashes =
+                        counted.map(|(event, row)| (row, slice.head.visitors.hash(visitors[event], &list)));
+                    add_visitors(hashes, events.len(), sets, pending);
                 }
             }
         }
@@ -195,6 +200,27 @@ impl SiteScan<'_> {
             *key = rows[*key as usize];
         }
         keys
+    }
+}
+
+/// Adds the hashes of some events to the sets of their rows.
+fn add_visitors(
+    hashes: impl Iterator<Item = (u32, u64)>,
+    events: usize,
+    sets: &mut [Unique],
+    pending: &mut PendingHashes,
+) {
+    let gathered_rows = if events >= sets.len() * MANY_EVENTS_PER_ROW { sets.len() } else { 0 };
+    let mut by_row = vec![Vec::new(); gathered_rows];
+    for (row, hash) in hashes {
+        match (&mut sets[row as usize], by_row.get_mut(row as usize)) {
+            (set @ Unique::Registers(_), _) => set.insert(hash),
+            (_, Some(gathered)) => gathered.push(hash),
+            (_, None) => pending.insert(sets, row, hash),
+        }
+    }
+    for (row, hashes) in (0..).zip(by_row) {
+        pending.insert_all(sets, row, hashes);
     }
 }
 

@@ -3,15 +3,15 @@
 //! Owns: finding the row of a span and a key, and the measures of the rows.
 //! Does not own: merging rows with equal keys, which the builder of frames does.
 
+use super::texts::KnownTexts;
 use crate::format::cold::plan::ColdPlan;
-use crate::format::cold::slice::URL;
+use foldhash::fast::RandomState;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use tidemark_model::data::hot_keys::unsalted_url;
 use tidemark_model::data::measure::unique::PendingHashes;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
-use tidemark_model::data::rows::builder::{FrameBuilder, PackedTexts, RowColumns, RowMeasures, TextColumn};
+use tidemark_model::data::rows::builder::{FrameBuilder, RowColumns, RowMeasures, TextColumn, TextList as _};
 use tidemark_model::data::time::BucketStart;
 
 /// Rows of a site. A key has the position of a text for each field that the request groups by.
@@ -23,11 +23,13 @@ pub(super) struct SiteRows<'a> {
     keys: Vec<Vec<u32>>,
     measures: Vec<MeasureColumn>,
     pending: Vec<PendingHashes>,
-    /// For keys of at most one field, by text: its newest row. Slices ascend by time, so an older row is rarely needed again.
+    /// By the first text of a key: its first row in its newest span. Slices ascend by time, so an older row is rarely needed again.
     newest: Vec<u32>,
-    /// For longer keys: the rows of the span `indexed_span`.
-    by_key: HashMap<Vec<u32>, u32>,
+    /// Further rows of the span `indexed_span`. Most pages have none: they have one title and one author.
+    by_key: HashMap<Vec<u32>, u32, RandomState>,
     indexed_span: usize,
+    /// A text has returned to an earlier span, in which it may now have two rows.
+    has_split_rows: bool,
 }
 
 impl<'a> SiteRows<'a> {
@@ -39,8 +41,9 @@ impl<'a> SiteRows<'a> {
             measures: plan.definitions().map(|measure| MeasureColumn::new(&measure.aggregate)).collect(),
             pending: plan.definitions().map(|_| PendingHashes::default()).collect(),
             newest: Vec::new(),
-            by_key: HashMap::new(),
+            by_key: HashMap::default(),
             indexed_span: 0,
+            has_split_rows: false,
         }
     }
 
@@ -51,26 +54,31 @@ impl<'a> SiteRows<'a> {
     /// Returns a row for a key in a span.
     pub(super) fn row(&mut self, span: usize, key: &[u32]) -> u32 {
         let start = self.plan.request.spans[span].first;
-        let row = if key.len() <= 1 {
-            let text = key.first().map_or(0, |&text| text as usize);
-            if self.newest.len() <= text {
-                self.newest.resize(text + 1, NO_ROW);
-            }
-            &mut self.newest[text]
+        let text = key.first().map_or(0, |&text| text as usize);
+        if self.newest.len() <= text {
+            self.newest.resize(text + 1, NO_ROW);
+        }
+        let first = self.newest[text];
+        let new = self.starts.len() as u32;
+        if self.starts.get(first as usize) != Some(&start) {
+            self.has_split_rows |= self.starts.get(first as usize) > Some(&start);
+            self.newest[text] = new;
+        } else if self.keys.iter().zip(key).all(|(column, &text)| column[first as usize] == text) {
+            return first;
         } else {
             if std::mem::replace(&mut self.indexed_span, span) != span {
-                self.by_key = HashMap::new();
+                self.by_key = HashMap::default();
             }
-            self.by_key.entry(key.to_vec()).or_insert(NO_ROW)
-        };
-        if self.starts.get(*row as usize) != Some(&start) {
-            *row = self.starts.len() as u32;
-            self.starts.push(start);
-            for (column, &text) in self.keys.iter_mut().zip(key) {
-                column.push(text);
+            if let Some(&row) = self.by_key.get(key) {
+                return row;
             }
+            self.by_key.insert(key.to_vec(), new);
         }
-        *row
+        self.starts.push(start);
+        for (column, &text) in self.keys.iter_mut().zip(key) {
+            column.push(text);
+        }
+        new
     }
 
     /// Returns a row for each of these texts of the request's first field, which ascend. Only an export groups by further fields: they are not set.
@@ -90,6 +98,7 @@ impl<'a> SiteRows<'a> {
         let rows = texts.iter().map(|&text| {
             let row = &mut self.newest[text as usize];
             if self.starts.get(*row as usize) != Some(&start) {
+                self.has_split_rows |= self.starts.get(*row as usize) > Some(&start);
                 *row = self.starts.len() as u32;
                 self.starts.push(start);
                 keys.push(text);
@@ -107,41 +116,52 @@ impl<'a> SiteRows<'a> {
         self.measures.iter_mut().zip(&mut self.pending)
     }
 
-    /// Drops all pages of each span except the `count` largest and the salted ones. Raises `left_out` to the largest number that it drops.
+    /// Drops all pages of each span except the `count` largest known ones and the salted ones. Raises `left_out` to the largest number that it drops.
     pub(super) fn keep_first_pages(
         &mut self,
         count: usize,
-        pages: &PackedTexts,
+        pages: &KnownTexts,
         left_out: &mut BTreeMap<BucketStart, u64>,
     ) {
-        if self.starts.len() <= count {
+        // Two small rows of a page could exceed the bound together.
+        if (self.starts.len() <= count || self.has_split_rows) && pages.are_all() {
             return;
         }
         for (column, pending) in self.measures() {
             column.finish(pending);
         }
         let ([keys], [column]) = (&mut self.keys[..], &mut self.measures[..]) else { return };
-        let is_salted: Vec<bool> = pages.iter().map(|page| unsalted_url(page).is_some()).collect();
+        // Not set for unknown pages.
+        let mut is_salted = vec![None; pages.text_count()];
+        for (at, page) in pages.iter() {
+            is_salted[at as usize] = Some(unsalted_url(page).is_some());
+        }
+        let mut leave_out = |start, largest: u64| {
+            let most = left_out.entry(start).or_default();
+            *most = largest.max(*most);
+        };
         let mut kept = Vec::new();
         let mut by_span: BTreeMap<BucketStart, Vec<(u64, u32)>> = BTreeMap::new();
         let mut pages = keys.iter().enumerate();
         for run in self.starts.chunk_by(|a, b| a == b) {
             let rows = by_span.entry(run[0]).or_default();
-            rows.reserve(run.len());
+            let mut largest_unknown = None;
             for (row, &page) in pages.by_ref().take(run.len()) {
-                if is_salted[page as usize] {
-                    kept.push(row as u32);
-                } else {
-                    rows.push((column.number(row), row as u32));
+                match is_salted[page as usize] {
+                    Some(true) => kept.push(row as u32),
+                    Some(false) => rows.push((column.number(row), row as u32)),
+                    None => largest_unknown = largest_unknown.max(Some(column.number(row))),
                 }
+            }
+            if let Some(largest) = largest_unknown {
+                leave_out(run[0], largest);
             }
         }
         for (start, mut rows) in by_span {
             if rows.len() > count {
                 let (_, &mut (largest, _), _) =
                     rows.select_nth_unstable_by_key(count, |&(number, _)| Reverse(number));
-                let most = left_out.entry(start).or_default();
-                *most = largest.max(*most);
+                leave_out(start, largest);
                 rows.truncate(count);
             }
             kept.extend(rows.into_iter().map(|(_, row)| row));
@@ -153,12 +173,7 @@ impl<'a> SiteRows<'a> {
     }
 
     /// Adds the rows to frames. `texts` has those of each named field, and the position of the one that rows have if they are not grouped by it.
-    pub(super) fn finish(
-        mut self,
-        site: &str,
-        texts: &[(Arc<PackedTexts>, u32)],
-        builder: &mut FrameBuilder<'_>,
-    ) {
+    pub(super) fn finish(mut self, site: &str, texts: &[(KnownTexts, u32)], builder: &mut FrameBuilder<'_>) {
         for (column, pending) in self.measures() {
             column.finish(pending);
         }
@@ -169,10 +184,10 @@ impl<'a> SiteRows<'a> {
             ids.push(if named.is_grouped { grouped.next().unwrap_or_default() } else { vec![*passing; len] });
         }
         let mut columns: Vec<TextColumn<'_>> =
-            texts.iter().zip(&ids).map(|((texts, _), rows)| TextColumn { texts: &**texts, rows }).collect();
+            texts.iter().zip(&ids).map(|((texts, _), rows)| TextColumn { texts, rows }).collect();
         let no_url = vec![String::new()];
         let zeros = vec![0; len];
-        let has_urls = self.plan.fields.first().is_some_and(|named| named.field == URL);
+        let has_urls = self.plan.url_field().is_some();
         builder.add(&RowColumns {
             sites: vec![(site, len)],
             buckets: &self.starts,

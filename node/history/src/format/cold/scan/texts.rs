@@ -1,0 +1,164 @@
+//! Texts of a field, as far as a scan needs them.
+//!
+//! Owns: finding pages through the summary of a section, and the texts that a request includes.
+//! Does not own: the choice between all texts and the summary (`plan`).
+//!
+//! A listed page is found by its hash of 64 bits. Among a million pages, one lookup in 10^13 finds another page.
+
+use super::SiteScan;
+use crate::format::SegmentError;
+use crate::format::cold::footer::SummaryPlace;
+use crate::format::cold::plan::PageNames;
+use crate::format::cold::slice::URL;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tidemark_model::data::hot_keys::{pages_of, unsalted_url, url_of};
+use tidemark_model::data::rows::builder::{PackedTexts, TextList};
+use tidemark_model::data::sharding::page_hash;
+
+/// Number of texts that can be tested while all salted pages of one URL are looked up.
+const TEXTS_PER_LOOKUP: usize = 32;
+
+/// All texts of a field, or some pages, which include the salted ones. The others read as empty. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct KnownTexts {
+    texts: Arc<PackedTexts>,
+    /// Position of each among all texts, ascending; not set if all are known.
+    positions: Option<Arc<[u32]>>,
+    count: usize,
+}
+
+impl KnownTexts {
+    /// Returns the texts with their positions, ascending.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &str)> {
+        let position = |at: usize| self.positions.as_ref().map_or(at as u32, |positions| positions[at]);
+        self.texts.iter().enumerate().map(move |(at, text)| (position(at), text))
+    }
+
+    pub(super) const fn are_all(&self) -> bool {
+        self.positions.is_none()
+    }
+
+    fn with_positions(positions: Vec<u32>, texts: PackedTexts, summary: &SummaryPlace) -> Self {
+        Self { texts: Arc::new(texts), positions: Some(positions.into()), count: summary.pages }
+    }
+}
+
+impl TextList for KnownTexts {
+    fn text(&self, at: u32) -> &str {
+        match &self.positions {
+            None => self.texts.text(at),
+            Some(positions) => positions.binary_search(&at).map_or("", |known| self.texts.text(known as u32)),
+        }
+    }
+
+    fn text_count(&self) -> usize {
+        self.count
+    }
+}
+
+impl SiteScan<'_> {
+    pub(super) fn texts(&mut self, field: usize) -> Result<KnownTexts, SegmentError> {
+        if let (URL, Some(pages)) = (field, &self.pages) {
+            return Ok(pages.clone());
+        }
+        let index = Arc::clone(&self.section.index);
+        let pages = match (field, self.section_plan.names, &index.summary) {
+            (URL, PageNames::Listed, Some(summary)) => self.find_listed_pages(summary)?,
+            (URL, PageNames::Largest, Some(summary)) => {
+                let (positions, names) = self.section.named_pages(summary)?;
+                KnownTexts::with_positions(positions, names, summary)
+            }
+            _ => {
+                let texts = self.section.texts(field)?;
+                return Ok(KnownTexts { count: texts.text_count(), texts, positions: None });
+            }
+        };
+        Ok(self.pages.insert(pages).clone())
+    }
+
+    /// Returns for each text of a field whether the request includes it; `None` if it includes all.
+    pub(super) fn passes(&mut self, field: usize) -> Result<Option<Arc<Vec<bool>>>, SegmentError> {
+        if !self.passes.contains_key(&field) {
+            let mut passes = self.apply_filters(field)?;
+            if field == URL {
+                self.remove_other_shards(&mut passes)?;
+            }
+            self.passes.insert(field, passes.map(Arc::new));
+        }
+        Ok(self.passes[&field].clone())
+    }
+
+    fn apply_filters(&mut self, field: usize) -> Result<Option<Vec<bool>>, SegmentError> {
+        let plan = self.plan;
+        let named = plan.fields.iter().find(|named| named.field == field);
+        let predicates = named.map_or(&[][..], |named| &named.predicates);
+        let pages = plan.request.pages.as_ref().filter(|_| field == URL);
+        if predicates.is_empty() && pages.is_none() {
+            return Ok(None);
+        }
+        let texts = self.texts(field)?;
+        let mut passes = vec![false; texts.count];
+        let test = |(at, text): (u32, &str)| {
+            let value = if field == URL { url_of(text) } else { text };
+            passes[at as usize] = pages
+                .is_none_or(|pages| pages.binary_search_by(|page| page.as_str().cmp(text)).is_ok())
+                && predicates.iter().all(|predicate| predicate.passes_on(self.site, value));
+        };
+        let find = |page: &str| texts.texts.binary_search(page).map(|at| (at, texts.text(at)));
+        match plan.listed_pages().filter(|_| field == URL && texts.are_all()) {
+            Some(listed) if pages.is_some() => listed.into_iter().filter_map(find).for_each(test),
+            Some(urls) if urls.len() * TEXTS_PER_LOOKUP <= texts.count => {
+                urls.into_iter().flat_map(pages_of).filter_map(|page| find(&page)).for_each(test);
+            }
+            _ => texts.iter().for_each(test),
+        }
+        Ok(Some(passes))
+    }
+
+    fn remove_other_shards(&mut self, passes: &mut Option<Vec<bool>>) -> Result<(), SegmentError> {
+        let plan = self.plan;
+        let Some(shards) = &plan.request.shards else { return Ok(()) };
+        let shard_count = plan.footer.shards();
+        let count = self.section.text_count(URL)?;
+        let passes = passes.get_or_insert_with(|| vec![true; count]);
+        if let Some(summary) = &self.section.index.summary {
+            for (passes, &hash) in passes.iter_mut().zip(self.section.page_hashes(summary)?.as_chunks().0) {
+                *passes = *passes && shards.contains(shard_count.shard_of(u64::from_le_bytes(hash)));
+            }
+        } else {
+            for (passes, page) in passes.iter_mut().zip(self.section.texts(URL)?.iter()) {
+                *passes = *passes && shards.contains(shard_count.shard_of(page_hash(self.site, page)));
+            }
+        }
+        Ok(())
+    }
+
+    fn find_listed_pages(&mut self, summary: &SummaryPlace) -> Result<KnownTexts, SegmentError> {
+        let plan = self.plan;
+        let listed = plan.listed_pages().into_iter().flatten().filter(|page| unsalted_url(page).is_none());
+        let by_hash: BTreeMap<u64, &str> = listed.map(|page| (page_hash(self.site, page), page)).collect();
+        // By the lowest bits of a hash. Nearly all pages end here.
+        let mut may_be_listed = vec![false; 1 << u16::BITS];
+        for &hash in by_hash.keys() {
+            may_be_listed[usize::from(hash as u16)] = true;
+        }
+        let mut found: BTreeMap<u32, &str> = BTreeMap::new();
+        for (at, &hash) in (0..).zip(self.section.page_hashes(summary)?.as_chunks().0) {
+            let hash = u64::from_le_bytes(hash);
+            if may_be_listed[usize::from(hash as u16)] {
+                found.extend(by_hash.get(&hash).map(|&page| (at, page)));
+            }
+        }
+        // These come last: salt 0 has the hash of its URL.
+        let (named, names) =
+            if summary.has_salts { self.section.named_pages(summary)? } else { Default::default() };
+        found.extend(named.into_iter().zip(names.iter()).filter(|(_, page)| unsalted_url(page).is_some()));
+
+        let mut texts = PackedTexts::default();
+        for page in found.values() {
+            texts.push(page);
+        }
+        Ok(KnownTexts::with_positions(found.into_keys().collect(), texts, summary))
+    }
+}

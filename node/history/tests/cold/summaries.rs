@@ -1,0 +1,116 @@
+//! Sections with many pages answer through their summaries.
+
+use super::questions::{cold_tables, plain_loop, read};
+use super::{ColdWorld, NEW_YORK};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tidemark_history::format::cold::{ColdRequest, ColdRows, OldEvents, Purpose};
+use tidemark_model::data::time::EventTime;
+use tidemark_model::query::Query;
+use tidemark_model::query::answer::answer;
+use tidemark_model::query::condition::parse_filter;
+use tidemark_model::query::scan::{ScanContext, scan_all};
+use tidemark_proto::v1;
+
+const SITE: &str = "site0.com";
+
+/// Two days with totals and a small one, whose largest page occurs on no other day. One URL is salted in some batches.
+async fn many_pages(timezone: &'static str, form: OldEvents) -> ColdWorld {
+    let mut cold = ColdWorld::new(timezone, form).await;
+    for (day, count) in [(0, 17_000), (1, 17_000), (2, 300)] {
+        cold.commit_day(day, count, |at, event| {
+            event.site = SITE.to_owned();
+            event.url = match at % 10 {
+                0..5 if day == 2 => "/late".to_owned(),
+                0 => ["/hot", "/hot#0", "/hot#7"][at % 3].to_owned(),
+                1..7 => return,
+                _ => format!("/archive/{}", (at + day as usize * 500) % 3_001),
+            };
+        })
+        .await;
+    }
+    cold.compact().await;
+    for event in cold.world.events.iter_mut().filter(|event| event.url.starts_with("/hot")) {
+        event.url.truncate("/hot".len());
+    }
+    cold
+}
+
+fn question(cold: &ColdWorld, group: &str, filter: &str, measures: &str) -> Query {
+    let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+    let filters = filter.split_whitespace().map(|filter| parse_filter(filter).unwrap()).collect();
+    let site = SITE.to_owned();
+    cold.question(v1::Query {
+        site,
+        group_by: list(group),
+        filters,
+        measures: list(measures),
+        ..v1::Query::default()
+    })
+}
+
+async fn assert_answers(cold: &ColdWorld) {
+    for (group, filter, measures) in [
+        ("url", "", "views bytes"),
+        ("country", "", "views visitors"),
+        ("", "url=/hot", "views visitors"),
+        ("url", "url=/hot,/late,/archive/7,/page/3,/nowhere", "views visitors"),
+        ("url country", "url=/hot,/archive/2999", "views load_ms.p95"),
+        ("url", "url=/archive/7,/page/3 url!=/page/3", "views"),
+        ("url", "country=country2", "views"),
+    ] {
+        cold.assert_answer(&question(cold, group, filter, measures)).await;
+    }
+}
+
+/// Asserts that no page has more views than a ranking reports and admits to have left out. Returns the latter.
+async fn assert_ranking(cold: &ColdWorld, first_pages: usize) -> u64 {
+    let query = question(cold, "url", "", "views");
+    let mut reported: BTreeMap<_, u64> = BTreeMap::new();
+    let mut bound = 0;
+    for (segment, days) in cold_tables(&cold.world) {
+        let request = ColdRequest {
+            purpose: Purpose::Rank,
+            first_pages: Some(first_pages),
+            ..ColdRequest::of_query(&query, &days)
+        };
+        let bytes = cold.world.store.get(&segment.path).await.unwrap();
+        let ColdRows { frames, left_out, .. } = read(&cold.world, &segment, &bytes, request).unwrap();
+        bound += left_out.values().sum::<u64>();
+        let frames: Vec<_> = frames.iter().map(Arc::as_ref).collect();
+        let answer =
+            answer(scan_all(&frames, &query, &ScanContext::default()).partial, &query, EventTime::MAX);
+        for (key, numbers) in super::questions::rows_of(&answer, &query) {
+            *reported.entry(key).or_default() += numbers[0].unwrap();
+        }
+    }
+    for (key, numbers) in plain_loop(&cold.world, &query, |_| String::new()) {
+        let least = reported.remove(&key).unwrap_or(0);
+        let most = if key.1 == ["/hot"] { least } else { least + bound };
+        assert!((least..=most).contains(&numbers[0].unwrap()), "{key:?}");
+    }
+    assert_eq!(reported, BTreeMap::new());
+    bound
+}
+
+#[tokio::test]
+async fn listed_pages_and_sums_have_the_numbers_of_the_events() {
+    for timezone in ["UTC", NEW_YORK] {
+        let mut cold = many_pages(timezone, OldEvents::Anonymous).await;
+        assert_answers(&cold).await;
+        cold.expire_through(4).await;
+        assert_answers(&cold).await;
+        cold.assert_answers(1, 4).await;
+        cold.assert_verified().await;
+    }
+}
+
+#[tokio::test]
+async fn a_ranking_admits_the_pages_that_have_no_names() {
+    let mut cold = many_pages("UTC", OldEvents::Anonymous).await;
+    assert!(assert_ranking(&cold, 1_024).await < 10);
+    cold.expire_through(4).await;
+    // The summary knows only days with totals, so it does not name the page of the small day. One more page takes all texts.
+    assert!(assert_ranking(&cold, 2_048).await > 50);
+    assert!(assert_ranking(&cold, 2_049).await < 10);
+}
