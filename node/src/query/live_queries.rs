@@ -6,13 +6,13 @@
 //! The cache has the node's part of the answer without truncation: all rows of closed buckets and history, and of open buckets up to a
 //! position. While the same buckets are closed and there are no new commits, the cached rows and the events after the positions are the current
 //! part. Otherwise everything is read and cached again. Visitors of the last five minutes
-//! change with time, so they are read each time.
+//! change with time, so they are read each time. The top URLs of many large days are not cached here, but ranked for each update.
 
 use super::memory::ShardViews;
 use super::partial_cache::{CacheBasis, CacheEntry, CacheKey, CachedPartial, merge_active};
 use super::read::{ReadResult, ReadScope};
 use super::{NodePartial, QueryExecutor, QueryRefused};
-use crate::query::plan::ReadPass;
+use crate::query::plan::{ReadPass, ranks_each_update};
 use crate::query::query_context::QueryContext;
 use crate::shard::ShardReader;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Partial, TooManyRows};
-use tidemark_model::query::scan::{ScanContext, ScanResult};
+use tidemark_model::query::scan::{ScanContext, ScanResult, ranks_urls_by_sums};
 
 /// Partial for a caller that repeats a query.
 pub(crate) struct LivePartial {
@@ -54,6 +54,13 @@ impl QueryExecutor {
     ) -> Result<LivePartial, QueryRefused> {
         let _admitted = self.admitted.try_acquire().map_err(|_| QueryRefused::Busy(self.max_queries))?;
         let entry = self.partial_cache.entry(CacheKey::of(&query, &shards));
+        if entry.rows.load(Ordering::Relaxed) == 0
+            && ranks_urls_by_sums(&query)
+            && !entry.is_too_large.load(Ordering::Relaxed)
+        {
+            let snapshot = self.snapshot(&shards, &self.query_context(&query, &scan_context, now)).await;
+            entry.is_too_large.fetch_or(ranks_each_update(&query, &snapshot), Ordering::Relaxed);
+        }
         if !entry.is_too_large.load(Ordering::Relaxed) {
             match self.answer_from_cache(&entry, &shards, &query, &scan_context, now, known_version).await {
                 Err(QueryRefused::TooManyRows(_)) if query.has_shard_local_groups() => {}

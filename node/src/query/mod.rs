@@ -51,6 +51,8 @@ use tokio::sync::Semaphore;
 
 /// Tries of a pass. Each change of the commits during a read requires another one.
 const TRIES: usize = 5;
+/// Weight of a large ranking of all URLs, which may use hundreds of megabytes and therefore excludes a second one. That of first pages weighs 1.
+const FULL_RANKING_PERMITS: u32 = 3;
 
 /// This node's part of an answer.
 #[derive(Debug)]
@@ -97,7 +99,7 @@ pub(crate) struct QueryExecutor {
     /// Limits concurrent scans to one per core.
     scanning: Semaphore,
     cores: usize,
-    /// Queries that rank the URLs of a long range: one at a time.
+    /// Queries that rank the URLs of a long range.
     ordering: Semaphore,
     timeout: Duration,
     metrics: NodeMeter,
@@ -131,7 +133,7 @@ impl QueryExecutor {
             max_queries,
             scanning: Semaphore::new(cores),
             cores,
-            ordering: Semaphore::new(1),
+            ordering: Semaphore::new(FULL_RANKING_PERMITS as usize + 1),
             timeout,
             metrics,
             history,
@@ -237,8 +239,9 @@ impl QueryExecutor {
         let part = match strategy {
             Strategy::OnePass => self.read_all_groups(scope).await?,
             Strategy::Ranked { by, is_large } => {
-                // One large read at a time: each may use hundreds of megabytes. The semaphore is never closed.
-                let _turn = if is_large { self.ordering.acquire().await.ok() } else { None };
+                let permits = if matches!(by, Ranking::FirstPages(_)) { 1 } else { FULL_RANKING_PERMITS };
+                // The semaphore is never closed.
+                let _turn = if is_large { self.ordering.acquire_many(permits).await.ok() } else { None };
                 self.rank_and_read(by, ReadScope { narrows_segments: is_large, ..scope }).await?
             }
             Strategy::Halves => self.answer_in_halves(scope).await?,

@@ -16,12 +16,12 @@ use std::fmt;
 use std::sync::Arc;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{
     DistinctCounts, ScanResult, TooManyUrls, UrlSums, ranks_urls_by_bounds, ranks_urls_by_sums, scan_all,
     scan_order_untruncated, scan_winners, scan_without_active,
 };
+use tidemark_model::query::{Field, Predicate, Query};
 
 /// Stored rows from which a pass loads only the columns and URLs that it needs. With fewer, both passes share what the first one has loaded.
 pub(super) const MANY_ROWS: u64 = 250_000;
@@ -29,6 +29,8 @@ pub(super) const MANY_ROWS: u64 = 250_000;
 pub(super) const LARGE_SEGMENT_ROWS: u64 = 16_384;
 /// Segments up to which a query takes two passes even if they have few rows. Many small ones are faster to read once.
 const FEW_SEGMENTS: usize = 16;
+/// Listed URLs up to which a query takes one pass.
+const FEW_URLS: usize = 256;
 
 /// Pages of each cold table that rank the URLs at first: at least this many, and this many for each row of the answer. Most pages of a long range have a
 /// few views, and adding them all up takes about twice as long.
@@ -71,7 +73,7 @@ pub(super) struct Attempt {
 pub(super) enum Strategy {
     /// Reads all rows with all measures.
     OnePass,
-    /// Ranks the rows by one measure. A second pass reads the first rows, unless the ranking has all their numbers. Large reads run one at a
+    /// Ranks the rows by one measure. A second pass reads the first rows, unless the ranking has all their numbers. Few large reads run at a
     /// time, and each of their passes loads only the columns and URLs that it needs.
     Ranked { by: Ranking, is_large: bool },
     /// Plans for half of the shards at a time, so that fewer rows are in memory.
@@ -99,7 +101,7 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
 
     let mut strategies = Vec::new();
     // A page of an export has all of its rows, so a ranking would drop none.
-    let drops_rows = !query.is_part();
+    let drops_rows = !query.is_part() && !lists_few_urls(query);
     if drops_rows && ranks_urls && (has_few_segments || is_large) {
         if has_cold_tables && can_omit_small_pages(query) {
             let pages = FIRST_PAGES.max(query.limit.saturating_mul(FIRST_PAGES_PER_ROW));
@@ -148,6 +150,23 @@ fn can_rank_rows(query: &Query, shards: ShardScope) -> bool {
     let has_all_rows =
         query.has_shard_local_groups() || shards.asked == shards.all && query.benefits_from_two_passes();
     has_all_rows && !query.needs_only_order_measure()
+}
+
+/// Returns true if a filter leaves so few URLs that a ranking would cost more than it saves.
+fn lists_few_urls(query: &Query) -> bool {
+    let mut filters = query.filters.iter().filter(|filter| filter.field == Field::Url);
+    ranks_urls_by_sums(query)
+        && filters.any(|filter| matches!(&filter.predicate, Predicate::In(urls) if urls.len() <= FEW_URLS))
+}
+
+/// Returns true if a live query should be ranked for each update. Caching all of its rows would read all measures of all URLs after each commit.
+pub(super) fn ranks_each_update(query: &Query, snapshot: &Snapshot) -> bool {
+    let cold_days: usize = snapshot.files.cold.iter().map(|file| file.days.len()).sum();
+    cold_days > 1
+        && can_omit_small_pages(query)
+        && snapshot.stored_rows >= MANY_ROWS
+        && can_rank_urls(query, snapshot.shards)
+        && !lists_few_urls(query)
 }
 
 /// The bound on omitted pages holds for one spelling of a site.

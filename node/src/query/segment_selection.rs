@@ -75,8 +75,14 @@ pub(crate) fn whole_days(query: &Query, history: &History) -> BTreeSet<DayStart>
 fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
     match day.form() {
         DayForm::Commits | DayForm::Expired => false,
-        // Memory may still have the tables of a day that the query divides.
-        DayForm::Compacted { .. } => day_fit(query, &day.division()) == DayFit::Exact,
+        // Memory may still have the tables of a day at the edge of the range, and they let a read skip the other buckets.
+        DayForm::Compacted { .. } => {
+            // Nodes of 0.3.0 divide a day by its tables, and would apply the limit on values differently.
+            let is_plain =
+                query.all_dimensions().is_empty() && !query.has_ad_hoc_names() && !query.has_minute_steps();
+            let has_day = |(from, to)| from <= day.start().time() && day.start().end() <= to;
+            (ranges_of(query).any(has_day) && is_plain) || day_fit(query, &day.division()) == DayFit::Exact
+        }
         DayForm::Cold { .. } => true,
         DayForm::Rows { days, .. } => {
             // Late values share the limit with those of their bucket, which only five-minute rows still show.

@@ -17,6 +17,11 @@ const NOW: EventTime = EventTime::from_unix_ms(1 << 40);
 
 /// Plans a case like `by=url cold=12`. By default the query is for views, and the node has all eight shards in memory.
 fn plan_case(case: &str) -> Plan {
+    let (query, snapshot) = parse_case(case);
+    plan(&query, snapshot)
+}
+
+fn parse_case(case: &str) -> (Query, Snapshot) {
     let mut wire = v1::Query { site: "example.com".into(), limit: 10, ..v1::Query::default() };
     let shards = ShardScope { asked: 8, all: 8 };
     let mut snapshot = Snapshot { shards, files: SelectedSegments::default(), stored_rows: 0 };
@@ -27,6 +32,11 @@ fn plan_case(case: &str) -> Plan {
             "by" => wire.group_by = value.split(',').map(String::from).collect(),
             "measure" => wire.measures = value.split(',').map(String::from).collect(),
             "where" => wire.filters.push(parse_filter(value).unwrap()),
+            "urls" => {
+                let urls: Vec<String> =
+                    (0..value.parse().unwrap()).map(|url: usize| format!("/{url}")).collect();
+                wire.filters.push(parse_filter(&format!("url={}", urls.join(","))).unwrap());
+            }
             "part" => wire.filters.push(v1::Filter {
                 dimension: "url".into(),
                 part: Some(value.into()),
@@ -44,7 +54,7 @@ fn plan_case(case: &str) -> Plan {
     }
     let mut query = Query::parse(&wire, &Schema::default(), NOW).unwrap();
     query.has_spread_urls = has_spread_urls;
-    plan(&query, snapshot)
+    (query, snapshot)
 }
 
 fn segment() -> SelectedSegment {
@@ -110,12 +120,28 @@ fn the_query_and_its_sources_decide_the_strategies() {
         ("by=url cold=12 top=257", "first-4112 sums all SUMS"),
         ("by=url cold=12 rows=250000 measure=visitors,views", "FIRST-4096 SUMS ROWS all halves"),
         ("by=url cold=12 where=country=DE", "first-4096 sums all SUMS"),
+        ("by=url cold=12 urls=256", "all SUMS"),
+        ("by=url cold=12 urls=257", "first-4096 sums all SUMS"),
         ("by=url cold=12 versus=week", "sums rows all SUMS"),
         ("by=url cold=12 spellings=2", "sums all SUMS"),
     ] {
         let names: Vec<String> =
             plan_case(case).attempts.iter().map(|attempt| name(attempt.strategy)).collect();
         assert_eq!(names.join(" "), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_live_list_of_many_large_days_is_ranked_instead_of_cached() {
+    for (case, expected) in [
+        ("by=url cold=2 rows=250000", true),
+        ("by=url cold=1 rows=250000", false),
+        ("by=url cold=2 rows=249999", false),
+        ("by=url cold=2 rows=250000 urls=18", false),
+        ("by=country cold=2 rows=250000", false),
+    ] {
+        let (query, snapshot) = parse_case(case);
+        assert_eq!(ranks_each_update(&query, &snapshot), expected, "{case}");
     }
 }
 
