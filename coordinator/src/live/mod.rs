@@ -44,7 +44,7 @@ const MAX_PER_STREAM: usize = 32;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of upstreams that query the nodes at the same time; others wait. Single queries have a limit of their own.
+/// Maximum number of upstreams that query the nodes at the same time; others wait. Long ranges and single queries have limits of their own.
 const MAX_CONCURRENT_ANSWERS: usize = 8;
 
 pub(crate) struct Subscriptions {
@@ -66,8 +66,9 @@ impl Subscriptions {
         shutdown: CancellationToken,
     ) -> Self {
         let permits = Semaphore::new(MAX_CONCURRENT_ANSWERS);
+        let long_range_permits = Semaphore::new(MAX_CONCURRENT_ANSWERS);
         Self {
-            context: Arc::new(UpstreamContext { queries, peers, permits, metrics }),
+            context: Arc::new(UpstreamContext { queries, peers, permits, long_range_permits, metrics }),
             upstreams: Arc::default(),
             notifier: Mutex::default(),
             permits: Arc::new(Semaphore::new(max.get().min(Semaphore::MAX_PERMITS))),

@@ -12,7 +12,9 @@ use super::error::SubscriptionError;
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
 use crate::output::answer_json::change_event;
-use crate::query::{AnswerError, BUSY_RETRY, QueryService, RefreshCache, is_from_other_region};
+use crate::query::{
+    AnswerError, BUSY_RETRY, QueryService, RefreshCache, has_long_range, is_from_other_region,
+};
 use bytes::Bytes;
 use dashmap::DashMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -36,6 +38,8 @@ pub(super) struct UpstreamContext {
     pub(super) peers: Arc<Peers>,
     /// Limits the number of upstreams that query the nodes at the same time.
     pub(super) permits: Semaphore,
+    /// The same for long ranges, so that the view of a year does not keep all others waiting.
+    pub(super) long_range_permits: Semaphore,
     pub(super) metrics: CoordinatorMetrics,
 }
 
@@ -123,7 +127,9 @@ impl Upstream {
         let (publisher, state) = watch::channel(UpstreamState::Pending);
         let fingerprint = QueryFingerprint::of(&query);
         // The query is valid, because it was parsed before.
-        let sites = context.queries.parse(&query).map_or(SiteSelection::All, |query| query.site);
+        let parsed = context.queries.parse(&query);
+        let has_long_range = parsed.as_ref().is_ok_and(has_long_range);
+        let sites = parsed.map_or(SiteSelection::All, |query| query.site);
         let listener = notifier.listen(&sites);
         let period_seconds = match query.granularity.as_str() {
             _ if query.measures.iter().any(|measure| measure == ACTIVE) => ACTIVE_INTERVAL.as_secs(),
@@ -133,6 +139,7 @@ impl Upstream {
         let task = UpstreamTask {
             query,
             fingerprint,
+            has_long_range,
             period_seconds,
             min_pause: interval * 4 / 5,
             interval,
@@ -155,6 +162,7 @@ impl Upstream {
 struct UpstreamTask {
     query: v1::Query,
     fingerprint: QueryFingerprint,
+    has_long_range: bool,
     /// Interval in which the answer changes by time alone.
     period_seconds: u64,
     interval: Duration,
@@ -194,8 +202,10 @@ impl UpstreamTask {
     }
 
     async fn answer(&mut self) -> Result<Option<v1::Answer>, AnswerError> {
+        let permits =
+            if self.has_long_range { &self.context.long_range_permits } else { &self.context.permits };
         // Acquiring cannot fail, because the semaphore is never closed.
-        let _permit = self.context.permits.acquire().await;
+        let _permit = permits.acquire().await;
         self.context.queries.refresh(&self.query, &mut self.cache).await
     }
 

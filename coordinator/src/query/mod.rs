@@ -39,6 +39,7 @@ use latency::LatencyTracker;
 use node_partial::CollectedPartials;
 use partial_cache::PartialCache;
 use quotas::{QuotaPermit, QuotaTracker, SiteQuotas};
+pub(crate) use refresh::has_long_range;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

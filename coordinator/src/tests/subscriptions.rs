@@ -100,6 +100,43 @@ async fn the_first_update_is_the_answer_and_later_ones_are_changes() {
     assert!(start.elapsed() < EVERY / 10, "a change after a pause shows at once: {:?}", start.elapsed());
 }
 
+/// Subscribes to a range while the node takes some seconds. Returns the seconds until the first answer, and whether it is complete.
+async fn first_answer(cluster: &PausedCluster, from: &str, node_seconds: u64) -> (u64, bool) {
+    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_secs(node_seconds)));
+    let start = Instant::now();
+    let mut subscriber = Subscriber::of(cluster, v1::Query { from: from.into(), ..by_url(10) }).await;
+    subscriber.next().await;
+    (start.elapsed().as_secs(), subscriber.json()["facts"]["complete"] == true)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_range_may_take_longer_and_keeps_no_short_one_waiting() {
+    let cluster = PausedCluster::of(1).await;
+    cluster.ingest(views([1]));
+    assert_eq!(first_answer(&cluster, "-13d", 5).await, (2, false));
+    assert_eq!(first_answer(&cluster, "-15d", 5).await, (5, true));
+    assert_eq!(first_answer(&cluster, "-16d", 21).await, (20, false));
+
+    let mut years = Vec::new();
+    for limit in 1..=9 {
+        years.push(Subscriber::of(&cluster, v1::Query { from: "-365d".into(), ..by_url(limit) }).await);
+    }
+    tokio::time::sleep(EVERY).await;
+    assert_eq!(first_answer(&cluster, "-1h", 0).await, (0, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_range_that_was_fast_shows_an_outage_at_the_usual_time() {
+    let cluster = PausedCluster::of(1).await;
+    let mut subscriber = Subscriber::of(&cluster, v1::Query { from: "-365d".into(), ..by_url(10) }).await;
+    subscriber.settle().await;
+    cluster.nodes[0].set_behavior(Behavior::HangsOn(NodeCall::Partial));
+    let start = Instant::now();
+    cluster.ingest(views([1]));
+    subscriber.next().await;
+    assert_eq!((start.elapsed().as_secs(), &subscriber.json()["facts"]["complete"]), (2, &json!(false)));
+}
+
 #[tokio::test(start_paused = true)]
 async fn under_steady_events_updates_are_four_fifths_of_the_cadence_apart() {
     let cluster = PausedCluster::of(2).await;
