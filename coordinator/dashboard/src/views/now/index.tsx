@@ -4,7 +4,7 @@
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { type Queries, useLive } from "../../live";
-import { type Entry, text } from "../../answers/answer";
+import { type Entry, entries, text } from "../../answers/answer";
 import { Breakdown, panelAnswers, panelFilters } from "../../parts/breakdown";
 import { AnswerFacts } from "../../parts/facts";
 import { currentAnswers, useConsistentAnswers, useLastAnswers } from "../../answers/last-answers";
@@ -19,7 +19,7 @@ import { type Scope, TOP_URLS, allUrlQueries, overviewQueries, scopeOfUrls } fro
 import { useScope } from "./scope";
 import { HEADLINE_ANSWERS, MAX_HEADLINE_PAGES, exactHeadlinesQuery, headlinePagesQuery, headlineUrls, matchingHeadlines, searchesHeadlines, topHeadlinesQuery } from "./search";
 import { UrlPanel } from "./url-panel";
-import { VisitPages, hasVisitPages, visitPagesQueries } from "./visit-pages";
+import { VisitPages, canShareTitles, hasVisitPages, visitPagesQueries } from "./visit-pages";
 
 const DayPanel = lazy(async () => (await import("../usual")).DayPanel);
 
@@ -38,7 +38,8 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
   const isNarrow = useMedia(NARROW);
   const [shown, setShown] = useState<string[]>([]);
   const [opened, setOpened] = useState("");
-  const whole = useMemo(() => ({ ...overviewQueries(scope, opened), ...visitPagesQueries(scope, opened) }), [scope, opened]);
+  const sharesTitles = !all && canShareTitles(scope, opened);
+  const whole = useMemo(() => ({ ...overviewQueries(scope, opened), ...visitPagesQueries(scope, opened, sharesTitles) }), [scope, opened, sharesTitles]);
   const ofUrls = useMemo(() => scopeOfUrls(scope), [scope]);
   const listed = useMemo(() => (all ? allUrlQueries(ofUrls, search) : pageQueries(ofUrls, shown)), [ofUrls, all, search, shown]);
   const [matchingUrls, setMatchingUrls] = useState<string[]>([]);
@@ -51,7 +52,12 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
   }, [topHeadlines, exactHeadlines, search]);
   useConnectionReport(known.connection, onConnection);
   const listing = ["urls", "now", "rising", "longest"].map((name) => known.answers[name]);
-  useEffect(() => setShown((before) => withNew(before, orderedPages(ofUrls, known.answers))), listing);
+  const visited = sharesTitles ? known.answers["visits.pages"] : undefined;
+  useEffect(() => {
+    // Both lists together make one query for the details.
+    if (sharesTitles && !(visited && listing.some(Boolean))) return;
+    setShown((before) => withNew(before, [...orderedPages(ofUrls, known.answers), ...entries(visited)]));
+  }, [...listing, visited]);
   const { answers, settings: read, isOld } = useConsistentAnswers(known, Object.keys(whole), scope, site);
   const lists = useLastAnswers(known, LISTS, `${site} ${scope.audience}`);
   const details = useLastAnswers(known, URL_DETAILS, `${site} ${scope.audience} ${scope.range.name} ${scope.measure}`);
@@ -79,7 +85,7 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
     <VisitPages
       key="visits"
       pages={answers["visits.pages"]}
-      titles={answers["visits.titles"]}
+      titles={answers["visits.titles"] ?? details["urlTitles"]}
       address={address}
       scope={read}
       isOpened={opened === "visits"}

@@ -76,13 +76,18 @@ export function hasVisitPages(scope: Scope): boolean {
   return tableOf(scope) !== undefined;
 }
 
+/** Returns true if the panel's pages get their titles together with the top URLs. For many days, that costs less than the titles of all pages. */
+export function canShareTitles(scope: Scope, opened: string): boolean {
+  return hasVisitPages(scope) && scope.range.granularity === "1d" && opened !== PANEL && !isByRate(scope);
+}
+
 /** Returns the queries of the panel. */
-export function visitPagesQueries(scope: Scope, opened: string): Record<string, Query> {
+export function visitPagesQueries(scope: Scope, opened: string, sharesTitles: boolean): Record<string, Query> {
   const table = tableOf(scope);
   if (!table) return {};
   const query = pagesQuery(scope, table, opened === PANEL || isByRate(scope) ? MORE_VALUES : TOP_VALUES + 1);
   const titles = { ...query, measures: [query.orderBy], groupBy: [...pageColumns(scope), "title"], limit: MORE_VALUES } as Query;
-  return { "visits.pages": query, ...(hasTitles(scope.schema) && { "visits.titles": titles }) };
+  return { "visits.pages": query, ...(hasTitles(scope.schema) && !sharesTitles && { "visits.titles": titles }) };
 }
 
 function pagesQuery(scope: Scope, { count, rate, base }: VisitTable, limit: number): Query {
