@@ -9,7 +9,7 @@ import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import pyarrow as pa
 
@@ -52,7 +52,7 @@ def questions(end: int) -> list[Question]:
     ]
 
 
-def compare(count: int, program: pathlib.Path, folder: pathlib.Path) -> None:
+def compare(count: int, program: pathlib.Path, beside: pathlib.Path | None, folder: pathlib.Path) -> None:
     """Runs the whole comparison. Exits with 1 if an answer differs from the exact one of DuckDB."""
     end = int(time.time()) // DAY_SECONDS * DAY_SECONDS
     with tempfile.TemporaryDirectory(prefix="run-", dir=folder) as name:
@@ -62,9 +62,10 @@ def compare(count: int, program: pathlib.Path, folder: pathlib.Path) -> None:
         report(f"generating {count:,} events")
         file = run / "events.arrow"
         year_events.write(file, count, end - DAYS * DAY_SECONDS)
-        costs = fill(program, run / "tidemark", events.read(file), end)
+        send(program, run / "tidemark", events.read(file).to_batches())
+        costs = compact(program, run / "tidemark", count, end)
         report(costs)
-        answers = ask_tidemark(program, run, end) | ask_running_node(program, run, end) | ask_others(file, run, end)
+        answers = ask_tidemark(program, beside, run, end) | ask_running_node(program, run, end) | ask_others(file, run, end)
     for at, question in enumerate(questions(end)):
         for system, of_system in answers.items():
             check(f"{system}: {question.name}", question, of_system[at][0], answers["DuckDB"][at][0])
@@ -74,25 +75,28 @@ def compare(count: int, program: pathlib.Path, folder: pathlib.Path) -> None:
         print(f"| {question.name} |", " | ".join(of_system[at][1] for of_system in answers.values()), "|")
 
 
-def fill(program: pathlib.Path, folder: pathlib.Path, table: pa.Table, end: int) -> str:
-    """Sends the events, and lets a node compact them. Returns a text about the costs."""
+def send(program: pathlib.Path, folder: pathlib.Path, days: Iterable[pa.RecordBatch]) -> None:
     report("sending events to Tidemark")
     flags = ["--accept-late", "2years", "--compact-after", "2years", "--settle", "1s", "--keep", "0s"]
     with contextlib.closing(NodeProcess(program, folder, flags)) as node:
-        for day in table.to_batches():
+        for day in days:
             columns = [column.dictionary_encode() if pa.types.is_string(column.type) else column for column in day.columns]
             blocks = unpack(BlockMaker(pa.table(columns, names=day.schema.names), node.shard_count).batches())
             node.wait(lambda status: status.journal_blocks < JOURNAL_BLOCKS)
             node.send(blocks)
         node.settle()
+
+
+def compact(program: pathlib.Path, folder: pathlib.Path, count: int, end: int) -> str:
+    """Lets a node compact the events. Returns a text about the costs."""
     report("compacting days and months")
     with contextlib.closing(NodeProcess(program, folder, ["--compact-after", "0s"])) as node:
         until_idle(node, 3)
-        cpu_us = cpu_seconds(node.pid) * 1e6 / table.num_rows
+        cpu_us = cpu_seconds(node.pid) * 1e6 / count
         status = pathlib.Path(f"/proc/{node.pid}/status").read_text().splitlines()
         peak_mb = next(int(line.split()[1]) for line in status if line.startswith("VmHWM:")) // 1024
     history = folder / "data" / "history"
-    day_events = table.num_rows / DAYS
+    day_events = count / DAYS
     yesterday = time.strftime("%Y-%m-%d", time.gmtime(end - DAY_SECONDS))
     month = folder_bytes(history / "months") / (day_events * (DAYS - RAW_DAYS))
     cold = folder_bytes(history / "days" / yesterday) / day_events
@@ -117,7 +121,7 @@ def timed(ask: Callable[[Question], Answer], question: Question) -> tuple[Answer
     return first, f"{number(first.seconds * 1000)}, {number(warm * 1000)}"
 
 
-def ask_tidemark(program: pathlib.Path, run: pathlib.Path, end: int) -> dict[str, list[tuple[Answer, str]]]:
+def ask_tidemark(program: pathlib.Path, beside: pathlib.Path | None, run: pathlib.Path, end: int) -> dict[str, list[tuple[Answer, str]]]:
     """Asks each question of a node that has just started, without anything in a cache of the node or of the system."""
     report("asking Tidemark")
     history = run / "tidemark" / "data" / "history"
@@ -129,8 +133,11 @@ def ask_tidemark(program: pathlib.Path, run: pathlib.Path, end: int) -> dict[str
             until_idle(node, 1)
             return timed(lambda asked: node.ask_between(asked, asked.since, end), question)
 
-    local, distant = [], []
+    local, distant, other = [], [], []
     for question in questions(end):
+        if beside:
+            drop_from_page_cache(history)
+            other.append(first_answers(NodeProcess(beside, run / "tidemark", settings), question))
         drop_from_page_cache(history)
         local.append(first_answers(NodeProcess(program, run / "tidemark", settings), question))
         shutil.rmtree(run / "distant" / "data", ignore_errors=True)
@@ -140,17 +147,20 @@ def ask_tidemark(program: pathlib.Path, run: pathlib.Path, end: int) -> dict[str
         distant.append((answer, f"{times} ({store.range_requests - before})"))
         report(f"{question.name}: {local[-1][1]}; {distant[-1][1]}")
     store.shutdown()
-    return {"Tidemark, disk": local, "50 ms away (requests)": distant}
+    return {"Tidemark, disk": local, "50 ms away (requests)": distant} | ({"other version, disk": other} if beside else {})
 
 
 def ask_running_node(program: pathlib.Path, run: pathlib.Path, end: int) -> dict[str, list[tuple[Answer, str]]]:
     """Asks one node all questions in turn, with the files in the page cache, as the other systems are asked."""
-    history = run / "tidemark" / "data" / "history"
-    for path in (*history.rglob("*.cold"), *history.glob("raw/*/*.parquet")):
-        path.read_bytes()
+    load_into_page_cache(run / "tidemark" / "data" / "history")
     with contextlib.closing(NodeProcess(program, run / "tidemark", ["--query-timeout", "60s"])) as node:
         until_idle(node, 1)
         return {"running": [timed(lambda asked: node.ask_between(asked, asked.since, end), question) for question in questions(end)]}
+
+
+def load_into_page_cache(history: pathlib.Path) -> None:
+    for path in (*history.rglob("*.cold"), *history.glob("raw/*/*.parquet")):
+        path.read_bytes()
 
 
 def drop_from_page_cache(folder: pathlib.Path) -> None:

@@ -6,6 +6,8 @@ node commits 24 tables a day and not 288.
 """
 
 import pathlib
+import time
+from collections.abc import Iterator
 
 import numpy as np
 import pyarrow as pa
@@ -15,6 +17,7 @@ from bench.peers import events
 DAYS, DAY_SECONDS = 365, 86_400
 STORIES_A_DAY, STORY_DAYS, ARCHIVE_URLS = 60, 1.5, 200_000
 REFERRERS, VISITORS_PER_VIEW = 2_000, 0.45
+AUTHORS, SECTIONS, SOURCES, INTERNAL_SHARE = 120, 12, 40, 0.4
 SITE = events.site_name(0)
 
 
@@ -29,6 +32,47 @@ def zipf(random: np.random.Generator, values: int, exponent: float, count: int) 
 
 def write(path: pathlib.Path, count: int, start: int) -> None:
     """Writes about `count` events from the midnight `start` on. Each batch of the file is a day."""
+    days = generate(count, start)
+    first = next(days)
+    with pa.ipc.new_file(path, first.schema) as file:
+        file.write_batch(first)
+        for day in days:
+            file.write_batch(day)
+
+
+def page_names(start: int) -> dict[str, list[str]]:
+    """Returns the texts of the dimensions that a tracker and an edge add."""
+    pages = range(ARCHIVE_URLS + DAYS * STORIES_A_DAY)
+    published = (time.gmtime(start + (page - ARCHIVE_URLS) * DAY_SECONDS // STORIES_A_DAY) for page in pages)
+    return {
+        "title": [f"Some words of a title, number {page}" for page in pages],
+        "published_at": [time.strftime("%Y-%m-%dT%H:%M:%SZ", moment) for moment in published],
+        "author": [f"Author {number}" for number in range(AUTHORS)],
+        "section": [f"Section {number}" for number in range(SECTIONS)],
+        "source": ["", *(f"Source {number}" for number in range(SOURCES))],
+        "channel": ["internal", "search", "social", "referral"],
+        "previous_url": ["", *map(events.url_name, pages)],
+    }
+
+
+def page_columns(random: np.random.Generator, url: np.ndarray, referrer: np.ndarray) -> dict[str, np.ndarray]:
+    is_internal = random.random(len(url)) < INTERNAL_SHARE
+    source = np.where(is_internal, 0, referrer % SOURCES + 1)
+    return {
+        "title": url,
+        "published_at": url,
+        "author": url % AUTHORS,
+        "section": url % SECTIONS,
+        "source": source,
+        "channel": np.minimum(source, 3),
+        "previous_url": np.where(is_internal, random.permutation(url) + 1, 0),
+        "visit_start": (~is_internal).astype(np.uint32),
+        "visit_view": np.ones(len(url), np.uint32),
+    }
+
+
+def generate(count: int, start: int, with_pages: bool = False) -> Iterator[pa.RecordBatch]:
+    """Yields the days. `with_pages` adds the headlines, bylines, sources and visits that the dashboard shows."""
     random = np.random.default_rng(42)
     count = max(count // DAYS, 1)
     names = {
@@ -38,6 +82,7 @@ def write(path: pathlib.Path, count: int, start: int) -> None:
         "referrer": [referrer_name(number) for number in range(REFERRERS)],
         "country": [events.country_name(number) for number in range(events.COUNTRIES)],
         "device": list(events.DEVICES),
+        **(page_names(start) if with_pages else {}),
     }
     dictionaries = {name: pa.array(texts) for name, texts in names.items()}
 
@@ -60,13 +105,11 @@ def write(path: pathlib.Path, count: int, start: int) -> None:
             "engaged_ms": random.integers(0, events.LONGEST_ENGAGED_MS, count, dtype=np.uint32),
             "load_ms": random.lognormal(np.log(events.LOAD_MS_MEDIAN), events.LOAD_MS_SIGMA, count).astype(np.uint32),
         }
+        if with_pages:
+            columns |= page_columns(random, columns["url"], columns["referrer"])
         # Plain texts: each batch would carry the dictionary of the whole year into each system.
         for name, dictionary in dictionaries.items():
             columns[name] = dictionary.take(columns[name].astype(np.int32))
         return pa.record_batch(columns)
 
-    first = batch(0)
-    with pa.ipc.new_file(path, first.schema) as file:
-        file.write_batch(first)
-        for day in range(1, DAYS):
-            file.write_batch(batch(day))
+    return map(batch, range(DAYS))
