@@ -37,7 +37,8 @@ const FEW_URLS: usize = 256;
 const FIRST_PAGES: usize = 4_096;
 const FIRST_PAGES_PER_ROW: usize = 16;
 /// Tables of a few days add fewer pages: what they leave out is small beside the sums of a long range.
-const FIRST_PAGES_PER_DAY: usize = 512;
+const FIRST_PAGES_PER_DAY: usize = 128;
+const MIN_FIRST_PAGES: usize = 512;
 
 /// Data of a query, as the node has it when the query begins.
 pub(super) struct Snapshot {
@@ -134,7 +135,7 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
 
 /// Returns the pages that a cold table of some days adds to [`Ranking::FirstPages`].
 pub(super) fn first_pages_for_days(most: usize, days: usize, query: &Query) -> usize {
-    (days * FIRST_PAGES_PER_DAY).max(query.limit * FIRST_PAGES_PER_ROW).min(most)
+    (days * FIRST_PAGES_PER_DAY).max(MIN_FIRST_PAGES).max(query.limit * FIRST_PAGES_PER_ROW).min(most)
 }
 
 /// Returns true if the node may drop rows before it has read all their measures: no other node has rows of the same groups.

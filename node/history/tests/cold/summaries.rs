@@ -57,6 +57,8 @@ async fn assert_answers(cold: &ColdWorld) {
         ("url", "url=/hot,/late,/archive/7,/page/3,/nowhere", "views visitors"),
         ("url country", "url=/hot,/archive/2999", "views load_ms.p95"),
         ("url", "url=/archive/7,/page/3 url!=/page/3", "views"),
+        ("url", "url=/hot,/page/3", "visitors bytes load_ms.p95"),
+        ("url site kind", "url=/page/3,/page/4", "views"),
         ("url", "country=country2", "views"),
     ] {
         cold.assert_answer(&question(cold, group, filter, measures)).await;

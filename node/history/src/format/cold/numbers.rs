@@ -61,6 +61,34 @@ impl Numbers {
         with_slice!(self, |numbers| wide(numbers.iter().copied().fold(0, Ord::max)))
     }
 
+    /// Returns the largest number that is not at one of these positions.
+    pub(super) fn max_except(&self, positions: &[u32]) -> u64 {
+        with_slice!(self, |numbers| {
+            let mut others = numbers.to_vec();
+            for &at in positions {
+                others[at as usize] = 0;
+            }
+            wide(others.into_iter().fold(0, Ord::max))
+        })
+    }
+
+    /// Returns the sum up to each number; `None` if all together exceed `most`.
+    pub(super) fn running_sums(&self, most: u32) -> Option<Vec<u32>> {
+        // A chunk has too few numbers to overflow 64 bits with such ones.
+        if self.max() > most.into() {
+            return None;
+        }
+        let mut sums = vec![0; self.1.len()];
+        let mut sum = 0;
+        with_slice!(self, |numbers| {
+            for (up_to, &number) in sums.iter_mut().zip(numbers) {
+                sum += wide(number);
+                *up_to = sum as u32;
+            }
+        });
+        (sum <= most.into()).then_some(sums)
+    }
+
     pub(super) fn to_wide(&self) -> Cow<'_, [u64]> {
         match &*self.0 {
             Decoded::U64(all) => Cow::Borrowed(&all[self.1.clone()]),

@@ -5,6 +5,7 @@
 //!
 //! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
 //! have no percentiles, and distinct visitors only as numbers. They know neither kinds nor measures outside the table's schema. Events have every answer.
+//! If only some measures need them, the others still come from totals.
 
 use super::footer::{Chunk, ColdFooter, EventColumn, FieldPart, IndexedSlice, SectionIndex, SummaryPlace};
 use super::request::{ColdRequest, Purpose};
@@ -49,8 +50,12 @@ pub(super) enum PageNames {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SectionPlan {
     pub(super) names: PageNames,
-    /// Span and field, if the sums stand for the totals of all slices.
-    pub(super) sums: Option<(usize, usize)>,
+    /// Span that has all slices.
+    pub(super) span: Option<usize>,
+    /// Field whose sums stand for the totals of all slices.
+    pub(super) sums: Option<usize>,
+    /// All visitors of a URL are known to be in one shard.
+    is_unsalted: bool,
 }
 
 /// Field that a request filters or groups by.
@@ -76,7 +81,7 @@ pub struct ColdPlan {
 
 #[derive(Clone, Debug)]
 pub(super) struct PlannedMeasure {
-    definition: Measure,
+    pub(super) definition: Measure,
     /// Position in the table's schema. Only such measures have totals.
     pub(super) totals: Option<usize>,
 }
@@ -155,13 +160,15 @@ impl ColdPlan {
     }
 
     pub(super) fn plan_section(&self, index: &SectionIndex) -> SectionPlan {
-        let Some(summary) = &index.summary else { return SectionPlan { names: PageNames::All, sums: None } };
+        let Some(summary) = &index.summary else {
+            return SectionPlan { names: PageNames::All, span: None, sums: None, is_unsalted: false };
+        };
         let span = only(index.slices.iter().map(|slice| self.only_span(slice)));
         let source =
             only(index.slices.iter().filter(|slice| slice.totals.is_some()).map(|slice| self.source(slice)));
         let whole = match (span, source) {
-            (Some(span), Some(Source::KeyTotals(field))) if self.request.purpose != Purpose::Export => {
-                Some((span, field))
+            (Some(_), Some(Source::KeyTotals(field))) if self.request.purpose != Purpose::Export => {
+                Some(field)
             }
             _ => None,
         };
@@ -174,7 +181,12 @@ impl ColdPlan {
             Some(url) if whole.is_some() && ranks_named && url.predicates.is_empty() => PageNames::Largest,
             Some(_) => PageNames::All,
         };
-        SectionPlan { names, sums: whole.filter(|_| !summary.summed_keys.is_empty()) }
+        SectionPlan {
+            names,
+            span,
+            sums: whole.filter(|_| !summary.summed_keys.is_empty()),
+            is_unsalted: !summary.has_salts,
+        }
     }
 
     /// Returns the chunks from which a scan knows the pages.
@@ -242,13 +254,18 @@ impl ColdPlan {
                 let mut columns: Vec<EventColumn> =
                     fields.iter().map(|&field| EventColumn::Key(field as u8)).collect();
                 columns.extend(self.only_span(slice).is_none().then_some(EventColumn::Bucket));
-                columns.extend(
-                    self.definitions()
-                        .filter_map(|measure| self.value_of(measure))
-                        .map(|value| EventColumn::Value(value as u8)),
-                );
-                if self.has(|aggregate| *aggregate == Aggregate::Unique) {
-                    columns.extend([EventColumn::List, EventColumn::Visitor]);
+                for measure in &self.measures {
+                    if let Some((field, totals)) =
+                        self.totals_beside_events(slice, section_plan, measure).zip(measure.totals)
+                    {
+                        chunks.insert(Chunk::Field(field as u8, FieldPart::Totals(totals as u8)));
+                    } else if measure.definition.aggregate == Aggregate::Unique {
+                        columns.extend([EventColumn::List, EventColumn::Visitor]);
+                    } else {
+                        columns.extend(
+                            self.value_of(&measure.definition).map(|value| EventColumn::Value(value as u8)),
+                        );
+                    }
                 }
                 chunks.extend(columns.into_iter().map(|column| Chunk::Events(column, place.block)));
             }
@@ -289,6 +306,34 @@ impl ColdPlan {
             [only] if only.field != KIND => only,
             _ => return None,
         };
+        let mut with_totals = self.measures.iter().filter(|measure| measure.totals.is_some());
+        with_totals
+            .all(|measure| self.adds_up(slice, named, &measure.definition.aggregate))
+            .then_some(Source::KeyTotals(named.field))
+    }
+
+    /// Returns the field whose totals have a measure, although other measures need the events of the slice.
+    pub(super) fn totals_beside_events(
+        &self,
+        slice: &IndexedSlice,
+        section_plan: SectionPlan,
+        measure: &PlannedMeasure,
+    ) -> Option<usize> {
+        let [named] = &self.fields[..] else { return None };
+        let has_totals = named.field != KIND && slice.totals.is_some() && measure.totals.is_some();
+        // The nodes of other shards may read the events instead.
+        let has_all_events =
+            self.request.shards.is_none() || (named.field == URL && section_plan.is_unsalted);
+        let is_whole = self.request.purpose == Purpose::Answer && self.only_span(slice).is_some();
+        (has_totals
+            && has_all_events
+            && is_whole
+            && self.adds_up(slice, named, &measure.definition.aggregate))
+        .then_some(named.field)
+    }
+
+    /// Returns true if the totals of a field's keys add up to the numbers of the rows.
+    fn adds_up(&self, slice: &IndexedSlice, named: &NamedField, aggregate: &Aggregate) -> bool {
         // The visitors of several keys overlap, and so do those of slices that have a list.
         let has_one_key = named
             .predicates
@@ -299,14 +344,11 @@ impl ColdPlan {
         let numbers_add_up = !joins_keys
             && (named.is_grouped || has_one_key)
             && matches!(slice.head.visitors, Visitors::Numbers(_));
-        let lacks = |aggregate: &Aggregate| match aggregate {
-            Aggregate::Count | Aggregate::Sum(_) => false,
-            Aggregate::Unique => !numbers_add_up && self.request.purpose != Purpose::Rank,
-            Aggregate::Distribution(_) | Aggregate::Active => true,
-        };
-        let mut with_totals = self.measures.iter().filter(|measure| measure.totals.is_some());
-        (!with_totals.any(|measure| lacks(&measure.definition.aggregate)))
-            .then_some(Source::KeyTotals(named.field))
+        match aggregate {
+            Aggregate::Count | Aggregate::Sum(_) => true,
+            Aggregate::Unique => numbers_add_up || self.request.purpose == Purpose::Rank,
+            Aggregate::Distribution(_) | Aggregate::Active => false,
+        }
     }
 
     /// Returns whether this reader adds the rows of a source, and not the reader of another shard.

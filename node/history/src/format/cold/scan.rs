@@ -8,8 +8,7 @@ mod rows;
 mod texts;
 
 use super::footer::{Chunk, Entries, FieldPart, IndexedSlice, TotalsPlace};
-use super::numbers::passing_positions;
-use super::plan::{ColdPlan, SectionPlan, Source};
+use super::plan::{ColdPlan, PageNames, SectionPlan, Source};
 use super::request::Purpose;
 use super::section::SectionReader;
 use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
@@ -68,6 +67,7 @@ impl ColdPlan {
                 section_plan: self.plan_section(&section.index),
                 section,
                 pages: None,
+                unnamed_total: None,
                 rows: SiteRows::new(self),
                 passes: HashMap::new(),
                 salted_pages: None,
@@ -117,6 +117,8 @@ struct SiteScan<'a> {
     section_plan: SectionPlan,
     /// Pages from the summary, once they are needed.
     pages: Option<KnownTexts>,
+    /// Largest total of a page that a ranking has left out, because the summary does not name it.
+    unnamed_total: Option<u64>,
     rows: SiteRows<'a>,
     /// By field and text: true if the request includes it.
     passes: HashMap<usize, Option<Arc<Vec<bool>>>>,
@@ -159,15 +161,28 @@ impl SiteScan<'_> {
                 &of_span,
             );
         }
-        if let Some(count) = plan.request.first_pages.filter(|_| !self.rows.is_empty()) {
-            let pages = self.texts(URL)?;
-            self.rows.keep_first_pages(count, &pages, &mut result.left_out);
-        }
+        self.keep_first_pages(&mut result.left_out)?;
         // Otherwise the pages may not have been fetched.
         if slices.clone().any(|slice| plan.source(slice) == Some(Source::Events)) {
             self.note_salted_urls(&mut result.salted_urls)?;
         }
         self.finish(builder)
+    }
+
+    /// Drops the small pages of a ranking. Raises `left_out` to the largest number that one of them can have.
+    fn keep_first_pages(&mut self, left_out: &mut BTreeMap<BucketStart, u64>) -> Result<(), SegmentError> {
+        let mut leave_out = |start, largest: u64| {
+            let most = left_out.entry(start).or_default();
+            *most = largest.max(*most);
+        };
+        if let (Some(total), Some(span)) = (self.unnamed_total, self.section_plan.span) {
+            leave_out(self.plan.request.spans[span].first, total);
+        }
+        if let Some(count) = self.plan.request.first_pages.filter(|_| !self.rows.is_empty()) {
+            let pages = self.texts(URL)?;
+            self.rows.keep_first_pages(count, &pages, self.unnamed_total.unwrap_or(0), leave_out);
+        }
+        Ok(())
     }
 
     /// Adds the URLs that have salted pages, if rows of URLs are filtered by a dimension. Without such a filter the rows show these pages.
@@ -302,8 +317,10 @@ impl SiteScan<'_> {
     /// Adds the sums of the summary, if they stand for the totals of all slices.
     fn add_sums(&mut self) -> Result<(), SegmentError> {
         let index = Arc::clone(&self.section.index);
-        let sums = self.section_plan.sums.filter(|&(_, field)| self.plan.reads(Source::KeyTotals(field)));
-        let (Some((span, field)), Some(summary)) = (sums, &index.summary) else { return Ok(()) };
+        let sums = self.section_plan.sums.filter(|&field| self.plan.reads(Source::KeyTotals(field)));
+        let (Some(span), Some(field), Some(summary)) = (self.section_plan.span, sums, &index.summary) else {
+            return Ok(());
+        };
         let entries = &summary.summed_keys[field];
         let keys = self.section.positions(field, FieldPart::SummedKeys, entries)?;
         self.add_by_key(span, field, keys, entries, None)
@@ -318,22 +335,31 @@ impl SiteScan<'_> {
         entries: &Entries,
         slice: Option<&IndexedSlice>,
     ) -> Result<(), SegmentError> {
-        let positions = match self.passes(field)? {
-            Some(passes) => passing_positions(&keys, &passes),
-            None => (0..keys.len() as u32).collect(),
+        let plan = self.plan;
+        let part = if slice.is_some() { FieldPart::Totals } else { FieldPart::Sums };
+        let chunk = |measure: usize| Chunk::Field(field as u8, part(measure as u8));
+        let positions = match plan.measures.first().and_then(|measure| measure.totals) {
+            Some(order) if field == URL && self.section_plan.names == PageNames::Largest => {
+                let totals = self.section.numbers(chunk(order), entries)?;
+                self.select_named(&keys, &totals)?
+            }
+            _ => self.select_keys(field, &keys)?,
         };
-        if positions.len() < keys.len() {
-            keys = positions.iter().map(|&at| keys[at as usize]).collect();
-        }
+        keys = positions.iter().map(|&at| keys[at as usize]).collect();
         if keys.is_empty() {
             return Ok(());
         }
         let rows = self.rows.rows_by_first_field(span, &keys);
-        let part = if slice.is_some() { FieldPart::Totals } else { FieldPart::Sums };
+        let with_events = slice.filter(|slice| plan.source(slice) == Some(Source::Events));
         let exported = slice.filter(|_| self.plan.request.purpose == Purpose::Export);
         for ((column, _), measure) in self.rows.measures().zip(&self.plan.measures) {
+            if with_events
+                .is_some_and(|slice| plan.totals_beside_events(slice, self.section_plan, measure).is_none())
+            {
+                continue;
+            }
             let Some(measure) = measure.totals else { continue };
-            let totals = self.section.numbers(Chunk::Field(field as u8, part(measure as u8)), entries)?;
+            let totals = self.section.numbers(chunk(measure), entries)?;
             let totals = rows.iter().map(|&row| row as usize).zip(totals.gather(&positions, |total| total));
             match (column, exported) {
                 (MeasureColumn::Integers(sums), _) => {

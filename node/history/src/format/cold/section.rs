@@ -202,7 +202,8 @@ impl SectionReader {
         keys: &Entries,
     ) -> Result<Vec<u32>, SegmentError> {
         let distances = self.numbers(Chunk::Field(field as u8, part), keys)?;
-        running_sums(&distances, self.text_count(field)? as u64 - 1)
+        distances
+            .running_sums(self.text_count(field)? as u32 - 1)
             .ok_or_else(|| self.invalid("a key has no text"))
     }
 
@@ -308,8 +309,7 @@ impl SectionReader {
     pub(super) fn url_ends(&mut self, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
         let runs = self.numbers(Chunk::Events(EventColumn::Key(URL as u8), place.block), &place.urls)?;
         let events = place.events.range.len() as u32;
-        let ends =
-            running_sums(&runs, events.into()).filter(|ends| ends.last().copied().unwrap_or(0) == events);
+        let ends = runs.running_sums(events).filter(|ends| ends.last().copied().unwrap_or(0) == events);
         ends.ok_or_else(|| self.invalid("its URLs have other events than it has"))
     }
 
@@ -371,20 +371,15 @@ impl SectionReader {
         place: &EventsPlace,
     ) -> Result<Vec<u32>, SegmentError> {
         let codes = self.numbers(Chunk::Events(EventColumn::Visitor, place.block), &place.events)?;
-        let mut highest = 0_u64;
-        let mut is_valid = true;
-        let number = |code: u64| {
-            highest += u64::from(code == 1);
-            let distance = code.saturating_sub(2);
-            is_valid &= code == 0 || distance < highest;
-            if code == 0 { 0 } else { highest.wrapping_sub(distance) as u32 }
-        };
-        let numbers = codes.map(number);
         let visitors = slice.head.visitors;
-        if !is_valid || !matches!(visitors, Visitors::Numbers(_)) && highest != visitors.listed() as u64 {
-            return Err(self.invalid("the numbers of its visitors are malformed"));
+        match decode_visitors(codes.map(|code| u32::try_from(code).unwrap_or(u32::MAX))) {
+            Some((numbers, highest))
+                if matches!(visitors, Visitors::Numbers(_)) || highest as usize == visitors.listed() =>
+            {
+                Ok(numbers)
+            }
+            _ => Err(self.invalid("the numbers of its visitors are malformed")),
         }
-        Ok(numbers)
     }
 
     /// Returns the hash or pseudonym of each visitor.
@@ -421,12 +416,14 @@ impl SectionReader {
     }
 }
 
-/// Returns the sum up to each number; `None` if all together exceed `most`, which must fit 32 bits.
-fn running_sums(numbers: &Numbers, most: u64) -> Option<Vec<u32>> {
-    let mut sum = 0_u64;
-    let sums = numbers.map(|number| {
-        sum = sum.saturating_add(number);
-        sum as u32
-    });
-    (sum <= most).then_some(sums)
+/// Turns the codes of [`EventColumn::Visitor`] into numbers. Returns these and the highest one; `None` if a code refers to no earlier visitor.
+fn decode_visitors(mut codes: Vec<u32>) -> Option<(Vec<u32>, u32)> {
+    let mut highest = 0;
+    let mut is_valid = true;
+    for code in &mut codes {
+        highest += u32::from(*code == 1);
+        is_valid &= *code <= highest + 1;
+        *code = if *code == 0 { 0 } else { highest.wrapping_sub(code.saturating_sub(2)) };
+    }
+    is_valid.then_some((codes, highest))
 }

@@ -4,16 +4,19 @@ use super::SiteScan;
 use crate::format::SegmentError;
 use crate::format::cold::footer::{EventsPlace, IndexedSlice};
 use crate::format::cold::numbers::passing_positions;
+use crate::format::cold::plan::{PageNames, PlannedMeasure};
 use crate::format::cold::slice::{KIND, URL};
 use std::borrow::Cow;
+use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::{PendingHashes, Unique};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::TextList as _;
-use tidemark_model::data::schema::Aggregate;
 use tidemark_model::query::scan::Groups;
 
 /// Events per row from which visitors are gathered by row first. A set that takes them one by one sorts them several times.
 const MANY_EVENTS_PER_ROW: usize = 16;
+/// Adjacent events of one row from which their values are recorded together.
+const LONG_RUN: usize = 1_024;
 
 impl SiteScan<'_> {
     pub(super) fn add_events(
@@ -29,10 +32,14 @@ impl SiteScan<'_> {
         let plan = self.plan;
         let kind_texts = self.section.texts(KIND)?;
         let kind_keys = self.section.keys(slice, KIND)?;
-        let has_visitors = plan.has(|aggregate| *aggregate == Aggregate::Unique);
-        let visitors =
-            if has_visitors { gather(&self.section.visitors(slice, place)?, &events) } else { Vec::new() };
-        for ((column, pending), measure) in self.rows.measures().zip(plan.definitions()) {
+        let section_plan = self.section_plan;
+        let totals_field = |measure| plan.totals_beside_events(slice, section_plan, measure);
+        if let (Some(field), Some(totals)) = (plan.measures.iter().find_map(totals_field), &slice.totals) {
+            self.add_key_totals(slice, totals, field)?;
+        }
+        let columns =
+            self.rows.measures().zip(&plan.measures).filter(|(_, measure)| totals_field(measure).is_none());
+        for ((column, pending), PlannedMeasure { definition: measure, .. }) in columns {
             let counts: Vec<bool> =
                 kind_keys.iter().map(|&kind| measure.counts(kind_texts.text(kind))).collect();
             if !counts.contains(&true) {
@@ -50,35 +57,22 @@ impl SiteScan<'_> {
                     .map(|(&row, counts)| if counts { row } else { NO_ROW })
                     .collect();
             }
-            // Positions among the selected events, with their rows.
-            let counted = rows.iter().copied().enumerate().filter(|&(_, row)| row != NO_ROW);
             let values = plan.value_of(measure).map(|value| self.section.values(place, value)).transpose()?;
             let values = values.map(|values| values.gather(&events, |value| value));
             match (column, values.as_deref()) {
-                (MeasureColumn::Integers(counts), None) => {
-                    for (_, row) in counted {
-                        counts[row as usize] = counts[row as usize].saturating_add(1);
-                    }
-                }
+                (MeasureColumn::Integers(counts), None) => add_amounts(&rows, std::iter::repeat(1), counts),
                 (MeasureColumn::Integers(sums), Some(values)) => {
-                    for (event, row) in counted {
-                        sums[row as usize] =
-                            sums[row as usize].saturating_add(values[event].saturating_sub(1));
-                    }
+                    add_amounts(&rows, values.iter().map(|plus_one| plus_one.saturating_sub(1)), sums);
                 }
                 (MeasureColumn::Distributions(distributions), values) => {
-                    let values = values.unwrap_or_default();
-                    for (event, row) in counted.filter(|&(event, _)| values[event] != 0) {
-                        distributions[row as usize].record(values[event] - 1);
-                    }
+                    record_values(&rows, values.unwrap_or_default(), distributions);
                 }
                 (MeasureColumn::Uniques(sets), _) => {
+                    let visitors = gather(&self.section.visitors(slice, place)?, &events);
                     let list = self.section.list(place)?;
                     let list = list.to_wide();
-                    let counted = counted.filter(|&(event, _)| visitors[event] != 0);
-                    let hashes =
-                        counted.map(|(event, row)| (row, slice.head.visitors.hash(visitors[event], &list)));
-                    add_visitors(hashes, events.len(), sets, pending);
+                    let form = slice.head.visitors;
+                    add_visitors(&rows, &visitors, |number| form.hash(number, &list), sets, pending);
                 }
             }
         }
@@ -89,10 +83,15 @@ impl SiteScan<'_> {
     fn select(&mut self, slice: &IndexedSlice, place: &EventsPlace) -> Result<Vec<u32>, SegmentError> {
         // Not set while all events pass.
         let mut selected: Option<Vec<u32>> = None;
-        if let Some(passes) = self.passes(URL)? {
+        if self.passes(URL)?.is_some() {
+            let keys = self.section.keys(slice, URL)?;
+            let urls = self.select_keys(URL, &keys)?;
+            if urls.is_empty() {
+                return Ok(Vec::new());
+            }
             let ends = self.section.url_ends(place)?;
             let events = selected.insert(Vec::new());
-            for url in passing_positions(&self.section.keys(slice, URL)?, &passes) {
+            for url in urls {
                 let start = url.checked_sub(1).map_or(0, |before| ends[before as usize]);
                 events.extend(start..ends[url as usize]);
             }
@@ -145,6 +144,16 @@ impl SiteScan<'_> {
             _ => {}
         }
 
+        let mut columns = Vec::new();
+        let mut texts_by_key = Vec::new();
+        for &field in &grouped {
+            columns.push(self.selected_keys(slice, place, field, events)?);
+            texts_by_key.push(self.section.keys(slice, field)?);
+        }
+        if !is_divided && let Some(rows) = self.rows_by_run(spans.start, &columns, &texts_by_key) {
+            return Ok(rows);
+        }
+
         let mut groups = Groups::new(events.len());
         if is_divided {
             // Buckets without a span get the position after the last one.
@@ -157,11 +166,8 @@ impl SiteScan<'_> {
                 events.iter().map(|&event| by_bucket[buckets[event as usize] as usize]).collect();
             groups.split(&ids, spans.len() + 1);
         }
-        let mut texts_by_key = Vec::new();
-        for field in grouped {
-            let texts = self.section.keys(slice, field)?;
-            groups.split(&self.selected_keys(slice, place, field, events)?, texts.len());
-            texts_by_key.push(texts);
+        for (keys, texts) in columns.iter().zip(&texts_by_key) {
+            groups.split(keys, texts.len());
         }
         let mut key = Vec::new();
         Ok(groups.rows(|ids| {
@@ -173,6 +179,37 @@ impl SiteScan<'_> {
         }))
     }
 
+    /// Returns the rows of events if most have the keys of the event before, as with the titles and authors of pages.
+    fn rows_by_run(
+        &mut self,
+        span: usize,
+        columns: &[Vec<u32>],
+        texts_by_key: &[Vec<u32>],
+    ) -> Option<Vec<u32>> {
+        let len = columns.first()?.len();
+        let mut is_last = vec![0_u8; len];
+        *is_last.last_mut()? = 1;
+        for keys in columns {
+            for ((is_last, key), next) in is_last.iter_mut().zip(keys).zip(&keys[1..]) {
+                *is_last |= u8::from(key != next);
+            }
+        }
+        let lasts = passing_positions(&is_last, &[false, true]);
+        if lasts.len() > len / 4 {
+            return None;
+        }
+        let mut rows = Vec::with_capacity(len);
+        let mut key = Vec::new();
+        for last in lasts {
+            key.clear();
+            key.extend(
+                columns.iter().zip(texts_by_key).map(|(keys, texts)| texts[keys[last as usize] as usize]),
+            );
+            rows.resize(last as usize + 1, self.rows.row(span, &key));
+        }
+        Some(rows)
+    }
+
     fn selected_keys(
         &mut self,
         slice: &IndexedSlice,
@@ -181,6 +218,9 @@ impl SiteScan<'_> {
         events: &[u32],
     ) -> Result<Vec<u32>, SegmentError> {
         Ok(match field {
+            URL if self.section_plan.names == PageNames::Listed => {
+                find_urls(events, &self.section.url_ends(place)?)
+            }
             URL => gather(&self.section.event_urls(place)?, events),
             _ => self.section.event_keys(slice, place, field)?.gather(events, |key| key as u32),
         })
@@ -203,16 +243,41 @@ impl SiteScan<'_> {
     }
 }
 
-/// Adds the hashes of some events to the sets of their rows.
+/// Adds an amount for each event. [`NO_ROW`] is beyond all rows.
+fn add_amounts(rows: &[u32], amounts: impl Iterator<Item = u64>, sums: &mut [u64]) {
+    for (&row, amount) in rows.iter().zip(amounts) {
+        if let Some(sum) = sums.get_mut(row as usize) {
+            *sum = sum.saturating_add(amount);
+        }
+    }
+}
+
+fn record_values(rows: &[u32], plus_one: &[u64], distributions: &mut [Distribution]) {
+    let mut start = 0;
+    for run in rows.chunk_by(|a, b| a == b) {
+        let values = plus_one[start..][..run.len()].iter().filter_map(|plus_one| plus_one.checked_sub(1));
+        start += run.len();
+        match distributions.get_mut(run[0] as usize) {
+            Some(distribution) if run.len() >= LONG_RUN => distribution.record_all(values.collect()),
+            Some(distribution) => values.for_each(|value| distribution.record(value)),
+            None => {}
+        }
+    }
+}
+
 fn add_visitors(
-    hashes: impl Iterator<Item = (u32, u64)>,
-    events: usize,
+    rows: &[u32],
+    visitors: &[u32],
+    hash: impl Fn(u32) -> u64,
     sets: &mut [Unique],
     pending: &mut PendingHashes,
 ) {
-    let gathered_rows = if events >= sets.len() * MANY_EVENTS_PER_ROW { sets.len() } else { 0 };
+    let gathered_rows = if rows.len() >= sets.len() * MANY_EVENTS_PER_ROW { sets.len() } else { 0 };
     let mut by_row = vec![Vec::new(); gathered_rows];
-    for (row, hash) in hashes {
+    for (&row, &visitor) in
+        rows.iter().zip(visitors).filter(|&(&row, &visitor)| row != NO_ROW && visitor != 0)
+    {
+        let hash = hash(visitor);
         match (&mut sets[row as usize], by_row.get_mut(row as usize)) {
             (set @ Unique::Registers(_), _) => set.insert(hash),
             (_, Some(gathered)) => gathered.push(hash),
@@ -222,6 +287,17 @@ fn add_visitors(
     for (row, hashes) in (0..).zip(by_row) {
         pending.insert_all(sets, row, hashes);
     }
+}
+
+/// Returns the position of each event's URL. Fast if the events, which ascend, have few URLs.
+fn find_urls(events: &[u32], url_ends: &[u32]) -> Vec<u32> {
+    let mut urls = Vec::with_capacity(events.len());
+    while let Some(&event) = events.get(urls.len()) {
+        let url = url_ends.partition_point(|&end| end <= event);
+        let run = events[urls.len()..].partition_point(|&event| event < url_ends[url]);
+        urls.resize(urls.len() + run.max(1), url as u32);
+    }
+    urls
 }
 
 fn gather(column: &[u32], positions: &[u32]) -> Vec<u32> {

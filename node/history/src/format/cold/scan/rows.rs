@@ -116,12 +116,14 @@ impl<'a> SiteRows<'a> {
         self.measures.iter_mut().zip(&mut self.pending)
     }
 
-    /// Drops all pages of each span except the `count` largest known ones and the salted ones. Raises `left_out` to the largest number that it drops.
+    /// Drops all pages of each span except the `count` largest known ones and the salted ones. Reports the largest numbers that it drops.
+    /// The rows of unknown pages lack at most `unnamed_total`.
     pub(super) fn keep_first_pages(
         &mut self,
         count: usize,
         pages: &KnownTexts,
-        left_out: &mut BTreeMap<BucketStart, u64>,
+        unnamed_total: u64,
+        mut leave_out: impl FnMut(BucketStart, u64),
     ) {
         // Two small rows of a page could exceed the bound together.
         if (self.starts.len() <= count || self.has_split_rows) && pages.are_all() {
@@ -136,10 +138,6 @@ impl<'a> SiteRows<'a> {
         for (at, page) in pages.iter() {
             is_salted[at as usize] = Some(unsalted_url(page).is_some());
         }
-        let mut leave_out = |start, largest: u64| {
-            let most = left_out.entry(start).or_default();
-            *most = largest.max(*most);
-        };
         let mut kept = Vec::new();
         let mut by_span: BTreeMap<BucketStart, Vec<(u64, u32)>> = BTreeMap::new();
         let mut pages = keys.iter().enumerate();
@@ -154,7 +152,7 @@ impl<'a> SiteRows<'a> {
                 }
             }
             if let Some(largest) = largest_unknown {
-                leave_out(run[0], largest);
+                leave_out(run[0], unnamed_total.saturating_add(largest));
             }
         }
         for (start, mut rows) in by_span {

@@ -8,6 +8,7 @@
 use super::SiteScan;
 use crate::format::SegmentError;
 use crate::format::cold::footer::SummaryPlace;
+use crate::format::cold::numbers::{Numbers, passing_positions};
 use crate::format::cold::plan::PageNames;
 use crate::format::cold::slice::URL;
 use std::collections::BTreeMap;
@@ -37,6 +38,21 @@ impl KnownTexts {
 
     pub(super) const fn are_all(&self) -> bool {
         self.positions.is_none()
+    }
+
+    /// Returns the positions of the known texts among keys, which ascend.
+    pub(super) fn find_in(&self, keys: &[u32]) -> Vec<u32> {
+        let Some(known) = &self.positions else { return (0..keys.len() as u32).collect() };
+        let mut found = Vec::new();
+        let mut at = 0;
+        for &text in known.iter() {
+            // Keys are distinct, so the text is at most as far away as its number is.
+            let Some(&key) = keys.get(at) else { break };
+            let end = keys.len().min(at + text.saturating_sub(key) as usize);
+            at += keys[at..end].partition_point(|&key| key < text);
+            found.extend((keys.get(at) == Some(&text)).then_some(at as u32));
+        }
+        found
     }
 
     fn with_positions(positions: Vec<u32>, texts: PackedTexts, summary: &SummaryPlace) -> Self {
@@ -87,6 +103,30 @@ impl SiteScan<'_> {
             self.passes.insert(field, passes.map(Arc::new));
         }
         Ok(self.passes[&field].clone())
+    }
+
+    /// Returns the positions of the keys that the request includes.
+    pub(super) fn select_keys(&mut self, field: usize, keys: &[u32]) -> Result<Vec<u32>, SegmentError> {
+        let Some(passes) = self.passes(field)? else { return Ok((0..keys.len() as u32).collect()) };
+        if field == URL && self.section_plan.names == PageNames::Listed && self.plan.url_field().is_some() {
+            let mut listed = self.texts(URL)?.find_in(keys);
+            listed.retain(|&at| passes[keys[at as usize] as usize]);
+            return Ok(listed);
+        }
+        Ok(passing_positions(keys, &passes))
+    }
+
+    /// Returns the positions of the included keys that the summary names, and leaves the other pages out of the ranking.
+    pub(super) fn select_named(&mut self, keys: &[u32], totals: &Numbers) -> Result<Vec<u32>, SegmentError> {
+        let mut named = self.texts(URL)?.find_in(keys);
+        if named.len() < keys.len() {
+            self.unnamed_total =
+                Some(self.unnamed_total.unwrap_or(0).saturating_add(totals.max_except(&named)));
+        }
+        if let Some(passes) = self.passes(URL)? {
+            named.retain(|&at| passes[keys[at as usize] as usize]);
+        }
+        Ok(named)
     }
 
     fn apply_filters(&mut self, field: usize) -> Result<Option<Vec<bool>>, SegmentError> {
