@@ -22,8 +22,7 @@ pub struct RefreshCache {
     pub(super) probe: PartialCache,
     /// Partials of the lookups of its URLs.
     pub(super) lookups: Vec<PartialCache>,
-    /// Longest time that the nodes have needed; not set until they have all replied in time, and again after they have not.
-    pub(super) slowest: Option<std::time::Duration>,
+    pub(super) times: super::refresh::RefreshTimes,
 }
 
 /// Partials of the last answer to a query, by node address and requested shards.

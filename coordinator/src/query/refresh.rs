@@ -19,18 +19,39 @@ use tokio::time::Instant;
 const LONG_RANGE: Duration = Duration::from_secs(14 * 86_400);
 /// Time limit for such a range, unless that of queries is longer. A subscriber asks again anyway, so giving up early only repeats the work.
 const LONG_RANGE_TIMEOUT: Duration = Duration::from_secs(20);
+const MISSES_PER_LONG_ATTEMPT: u64 = 32;
 
 pub(crate) fn has_long_range(query: &Query) -> bool {
     query.to.since(query.from) > LONG_RANGE
 }
 
-impl QueryService {
-    /// A long range that has proved to be fast gets the usual limit, so that it shows an outage as early as others.
-    fn refresh_timeout(&self, query: &Query, slowest: Option<Duration>) -> Duration {
-        let needed = slowest.map_or(LONG_RANGE_TIMEOUT, |slowest| LONG_RANGE_TIMEOUT.min(2 * slowest));
-        if has_long_range(query) { self.settings.timeout.max(needed) } else { self.settings.timeout }
+/// Outcomes of the earlier answers to a query.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RefreshTimes {
+    /// Longest time in which all nodes have replied.
+    slowest: Option<Duration>,
+    /// Answers since the last such one.
+    misses: u64,
+}
+
+impl RefreshTimes {
+    /// Returns the time that a long range may need. One that has proved to be fast shows an outage as early as others. During an outage few
+    /// attempts wait long, so that the other shards stay up to date.
+    fn needed(self) -> Duration {
+        match self.slowest {
+            _ if self.misses % MISSES_PER_LONG_ATTEMPT == 1 => LONG_RANGE_TIMEOUT,
+            None if self.misses == 0 => LONG_RANGE_TIMEOUT,
+            slowest => LONG_RANGE_TIMEOUT.min(2 * slowest.unwrap_or_default()),
+        }
     }
 
+    fn note(&mut self, took: Duration, has_all_shards: bool) {
+        self.misses = if has_all_shards { 0 } else { self.misses + 1 };
+        self.slowest = self.slowest.max(has_all_shards.then_some(took));
+    }
+}
+
+impl QueryService {
     /// Answers a query that is repeated. Nodes without changes since the partials in `cache` do not send them again. Returns `None` if
     /// the answer is the same as the last one.
     pub(crate) async fn refresh(
@@ -41,7 +62,8 @@ impl QueryService {
         let derived = DerivedQuery::of(query, &self.settings.schema);
         let asked = Arc::new(self.parse(query)?);
         let started = Instant::now();
-        let timeout = self.refresh_timeout(&asked, cache.slowest);
+        let needed = if has_long_range(&asked) { cache.times.needed() } else { Duration::ZERO };
+        let timeout = self.settings.timeout.max(needed);
         let deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
         let (query, unknown_urls) =
             self.with_stored_urls(&self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
@@ -54,7 +76,7 @@ impl QueryService {
             .as_ref()
             .map(|probe| self.collector(&self.peers, probe, &measures, deadline, Some(&cache.probe)));
         let (collected, probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
-        cache.slowest = cache.slowest.max(Some(started.elapsed())).filter(|_| collected.missing.is_empty());
+        cache.times.note(started.elapsed(), collected.missing.is_empty());
         let can_differ = cache.answer.update(&collected, &self.peers.routing());
         if let Some(probed) = &probed {
             cache.probe.update(probed, &self.peers.routing());
@@ -77,8 +99,27 @@ impl QueryService {
         let answer = self.most_complete(own, &query.site, elsewhere).await;
         if is_from_other_region(&answer) {
             // Unchanged partials of the own nodes say nothing about this answer.
-            *cache = RefreshCache::default();
+            *cache = RefreshCache { times: cache.times, ..RefreshCache::default() };
         }
         Ok(Some(finish(derived, answer).await))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_attempts_of_an_outage_wait_long() {
+        let mut times = RefreshTimes::default();
+        times.note(Duration::from_secs(3), true);
+        for attempt in 0..40 {
+            assert_eq!(
+                times.needed().as_secs(),
+                if [1, 33].contains(&attempt) { 20 } else { 6 },
+                "{attempt}"
+            );
+            times.note(times.needed(), false);
+        }
     }
 }

@@ -57,7 +57,7 @@ export function NowView({ address, schema, sites, navigate, onConnection }: View
     // Both lists together make one query for the details.
     if (sharesTitles && !(visited && listing.some(Boolean))) return;
     setShown((before) => withNew(before, [...orderedPages(ofUrls, known.answers), ...entries(visited)]));
-  }, [...listing, visited]);
+  }, [...listing, visited, sharesTitles]);
   const { answers, settings: read, isOld } = useConsistentAnswers(known, Object.keys(whole), scope, site);
   const lists = useLastAnswers(known, LISTS, `${site} ${scope.audience}`);
   const details = useLastAnswers(known, URL_DETAILS, `${site} ${scope.audience} ${scope.range.name} ${scope.measure}`);
@@ -140,7 +140,7 @@ function useHeadlineQueries(scope: Scope, search: string, urls: string[]): Queri
 
 /** Returns the URLs to query details for. URLs that left the table stay for a while, because each change of the set is a new query. */
 function withNew(before: string[], pages: Entry[]): string[] {
-  const urls = pages.map((row) => text(row, "url"));
+  const urls = [...new Set(pages.map((row) => text(row, "url")))];
   if (urls.every((url) => before.includes(url))) return before;
   const together = [...new Set([...before, ...urls])];
   return (together.length > MAX_SHOWN ? urls : together).toSorted();
