@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { type Page, expect, test } from "@playwright/test";
+import { rowsOf } from "../src/views/authors/rows";
 import { type Event, SITE, TestCluster } from "./cluster";
 import { useAssets } from "./dashboard";
 
@@ -129,4 +130,14 @@ test("times of publication and clicks on links are neither cards nor charts, and
   await expect(page.locator("[data-panel=content] h2 :is(button, option)")).toHaveText(["Sections", "Authors", "Tags", "Headlines"]);
   await expect(page.getByTestId("measures")).toContainText("Shares");
   await expect(page.getByTestId("measures")).not.toContainText(/click|continued/i);
+});
+
+test("exit pages of many days have their headlines", async ({ page }) => {
+  await open(page, "range=30d&panel.visits=exit");
+  await expect(page.getByTestId("visit-page").first()).toContainText("Headline of /sport/10");
+});
+
+test("authors have no numbers of stories while those are pending", () => {
+  const totals = { columns: ["author", "views"], rows: [["Ann", 221]], facts: undefined };
+  expect(rowsOf({ totals }, "author", "views", 0, 1)).toMatchObject([{ author: "Ann", views: 221, stories: null, new_stories: null }]);
 });

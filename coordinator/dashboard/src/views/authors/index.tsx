@@ -97,7 +97,9 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   const [isOpened, setOpened] = useState(false);
   const { unsorted, isDated } = useMemo(() => {
     const now = Date.now() / 1_000;
-    return { unsorted: pages ? rowsOf(answers, dimension, count, range.start ?? now - range.seconds, range.end ?? now) : [], isDated: hasPublications(pages) };
+    // The stories of many days take much longer than the other numbers, so their columns follow.
+    const isShown = pages !== undefined || range.granularity === "1d";
+    return { unsorted: isShown ? rowsOf(answers, dimension, count, range.start ?? now - range.seconds, range.end ?? now) : [], isDated: hasPublications(pages) };
   }, [totals, pages, ended, dimension, scope]);
   // A column of dashes says nothing.
   const columns = columnsOf(scope, isDated).filter(({ name }) => unsorted.some((row) => number(row[name]) !== null));
@@ -132,7 +134,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
         </h2>
         {rows.length > 0 && <Export name={title} scope={scope} headings={headings} rows={() => rows.map((row) => Object.fromEntries(exported.map((name) => [name, row[name]])))} />}
       </div>
-      <Gap answer={totals} />
+      <Gap answer={pages && totals} />
       {totals?.facts?.complete && pages && rows.length === 0 && (
         <p class="nothing">{unnamed && scope.audience === "people" && Object.keys(scope.where).length === 0 ? MISSING[dimension] : `No ${title.toLowerCase()} were read ${during(range)}.`}</p>
       )}

@@ -60,8 +60,8 @@ export function rowsOf({ totals, pages, ended }: Record<string, Answer | undefin
       const time = number(row["engaged_ms"]) || null;
       return {
         ...row,
-        stories: stories.get(value)?.all.size ?? 0,
-        new_stories: stories.get(value)?.published.size ?? 0,
+        stories: pages ? (stories.get(value)?.all.size ?? 0) : null,
+        new_stories: pages ? (stories.get(value)?.published.size ?? 0) : null,
         engaged_ms: time,
         time_per_view_ms: time && time / (number(row[count]) ?? 1),
         change_rate: trend(now, then),
