@@ -21,7 +21,8 @@ class DistantStore(http.server.ThreadingHTTPServer):
     def __init__(self, folder: pathlib.Path) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.files = {file.relative_to(folder).as_posix(): file for file in sorted(folder.rglob("*")) if file.is_file()}
-        self.written: dict[str, bytes] = {}
+        # A node that starts on the folder itself deletes the rules of the one before.
+        self.written = {key: self.files.pop(key).read_bytes() for key in list(self.files) if key.startswith("rules/")}
         self.lock = threading.Lock()
         # Requests for parts of objects, which is how queries read.
         self.range_requests = 0

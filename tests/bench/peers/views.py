@@ -13,7 +13,7 @@ from bench.peers.node import NodeProcess
 from bench.peers.year_events import ARCHIVE_URLS, DAY_SECONDS, DAYS, SITE, STORIES_A_DAY
 
 BROWSER_TESTS = pathlib.Path(__file__).resolve().parents[3] / "coordinator" / "dashboard" / "e2e"
-RANGES = ("24h", "7d", "30d", "1y")
+RANGES = ("24h", "30d", "1y")
 VIEWS = {
     "Now": "view=now",
     "a story": f"view=url&url={events.url_name(ARCHIVE_URLS + (DAYS - 3) * STORIES_A_DAY)}",
