@@ -96,8 +96,9 @@ impl Site {
     /// and name `path`.
     async fn assert_only(&self, damaged: &[DayStart], granularity: Option<&str>, path: &str) {
         for day in self.days {
-            for step in ["1d", "5m"] {
-                let views = ask_in_steps(&self.cluster.http, day.time(), day.end(), step).await;
+            // A whole compacted day comes from its cold table, and a part of it from its raw events.
+            for (step, from) in [("1d", day.time()), ("5m", day.time().plus(5 * MINUTE))] {
+                let views = ask_in_steps(&self.cluster.http, from, day.end(), step).await;
                 if damaged.contains(&day) && granularity.is_none_or(|only| only == step) {
                     views.assert_honest(&self.counts(day));
                     assert!(!views.is_complete(), "{path}: {day} in {step}: {}", views.facts);
