@@ -259,7 +259,11 @@ fn record_values(rows: &[u32], plus_one: &[u64], distributions: &mut [Distributi
         start += run.len();
         match distributions.get_mut(run[0] as usize) {
             Some(distribution) if run.len() >= LONG_RUN => distribution.record_all(values.collect()),
-            Some(distribution) => values.for_each(|value| distribution.record(value)),
+            Some(distribution) => {
+                for value in values {
+                    distribution.record(value);
+                }
+            }
             None => {}
         }
     }
