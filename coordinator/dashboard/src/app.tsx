@@ -5,7 +5,7 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { type Connection, client } from "./live";
-import { NowView } from "./views/now";
+import { NowView } from "./views/traffic";
 import { lazy } from "./parts/lazy";
 import { ConnectionBanner } from "./frame/connection-banner";
 import { Header } from "./frame/header";

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import type { Answer, Query } from "../live";
-import { type Scope, hasTitles, titlesOf } from "../views/now/queries";
+import { type Scope, hasTitles, titlesOf } from "../views/traffic/queries";
 import { allRows } from "./all-rows";
 import { type Entry, text } from "../answers/answer";
 import { OTHER, valueName } from "../text/names";

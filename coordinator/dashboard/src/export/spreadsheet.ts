@@ -2,7 +2,7 @@
 //
 // Does not own: the CSV format and its protection against formulas (saved-file.ts).
 
-import type { Scope } from "../views/now/queries";
+import type { Scope } from "../views/traffic/queries";
 import { mainMeasure } from "../state/schema";
 import { zoneTitle } from "../state/zone";
 import { type Entry, number, text } from "../answers/answer";

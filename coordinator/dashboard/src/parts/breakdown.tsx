@@ -2,8 +2,8 @@
 
 import type { ComponentChildren } from "preact";
 import type { Answer } from "../live";
-import type { PanelChoice } from "../views/now/panels";
-import { type Scope, TOP_VALUES, valuesQuery } from "../views/now/queries";
+import type { PanelChoice } from "../views/traffic/panels";
+import { type Scope, TOP_VALUES, valuesQuery } from "../views/traffic/queries";
 import type { Navigate } from "../state/hooks";
 import { type Filters, toggleFilter } from "../state/address";
 import { during } from "../state/ranges";

@@ -1,7 +1,7 @@
 // Completeness, freshness and precision of answers, as the page shows them.
 
 import type { Answer, LiveState } from "../live";
-import { UNLISTED } from "../views/now/panels";
+import { UNLISTED } from "../views/traffic/panels";
 import { zoneTitle } from "../state/zone";
 import { completenessOf } from "../answers/completeness";
 import { dimensionTitle } from "../text/names";

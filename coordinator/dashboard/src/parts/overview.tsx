@@ -1,10 +1,10 @@
 // Figures, chart over time and load time of the Now and URL views.
 //
-// Owns: the layout of the numbers. Does not own: the queries (views/now/queries.ts).
+// Owns: the layout of the numbers. Does not own: the queries (views/traffic/queries.ts).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Answer } from "../live";
-import { type Scope, countOf, figuresOf, hasActive, loadOf } from "../views/now/queries";
+import { type Scope, countOf, figuresOf, hasActive, loadOf } from "../views/traffic/queries";
 import type { Navigate } from "../state/hooks";
 import { useNotes } from "../state/notes";
 import { STEP_SECONDS, during, neighbourOf, rangeOf, spanName, todayOf } from "../state/ranges";

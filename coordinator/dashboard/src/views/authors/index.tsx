@@ -4,8 +4,8 @@
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { type Queries, useLive } from "../../live";
-import { type Scope, countOf } from "../now/queries";
-import { useScope } from "../now/scope";
+import { type Scope, countOf } from "../traffic/queries";
+import { useScope } from "../traffic/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { MISSING } from "../../parts/breakdown";
 import { Export } from "../../export/export";

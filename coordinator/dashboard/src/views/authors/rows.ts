@@ -3,7 +3,7 @@
 // Owns: their queries, their numbers and their order. Does not own: the table (index.tsx).
 
 import type { Answer, Query } from "../../live";
-import { type Scope, ALL_URLS, countOf, filtersOf, pageColumns } from "../now/queries";
+import { type Scope, ALL_URLS, countOf, filtersOf, pageColumns } from "../traffic/queries";
 import { type Entry, entries, number, text, trend } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
 import { publicationOf, valueName } from "../../text/names";

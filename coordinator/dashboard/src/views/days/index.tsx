@@ -5,10 +5,10 @@
 import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
 import { type Answer, type Queries, useLive } from "../../live";
-import { type Scope, countOf, figuresOf, filtersOf, hasTitles, pageColumns, titlesOf, MORE_VALUES, valuesQuery } from "../now/queries";
-import { useScope } from "../now/scope";
-import { UrlName } from "../now/url-name";
-import { keyOf, pageOf, titlesByPage } from "../now/url-table";
+import { type Scope, countOf, figuresOf, filtersOf, hasTitles, pageColumns, titlesOf, MORE_VALUES, valuesQuery } from "../traffic/queries";
+import { useScope } from "../traffic/scope";
+import { UrlName } from "../traffic/url-name";
+import { keyOf, pageOf, titlesByPage } from "../traffic/url-table";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { Chart } from "../../parts/chart";
 import { ifComplete } from "../../answers/completeness";

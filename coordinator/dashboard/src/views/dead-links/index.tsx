@@ -2,8 +2,8 @@
 
 import { useMemo, useState } from "preact/hooks";
 import { type Query, useLive } from "../../live";
-import { type Scope, filtersOf, pageColumns } from "../now/queries";
-import { useScope } from "../now/scope";
+import { type Scope, filtersOf, pageColumns } from "../traffic/queries";
+import { useScope } from "../traffic/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { AnswerFacts, Gap } from "../../parts/facts";

@@ -2,7 +2,7 @@
 
 import { useEffect, useMemo } from "preact/hooks";
 import { useLive } from "../../live";
-import { useScope } from "../now/scope";
+import { useScope } from "../traffic/scope";
 import { figure } from "../../answers/answer";
 import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
 import { NONE, exact, share } from "../../text/format";

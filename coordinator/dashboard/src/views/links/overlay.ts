@@ -7,7 +7,7 @@
 import SOURCE from "../../../../../edge/tracker/overlay.js?raw";
 import { type Answer, type Query, SERVER, client, refusalOf } from "../../live";
 import { answerOf } from "../../live/change";
-import { ALL_URLS } from "../now/queries";
+import { ALL_URLS } from "../traffic/queries";
 import { entries, text } from "../../answers/answer";
 import type { Schema } from "../../state/schema";
 import { type Answers, linkQueries } from "./queries";

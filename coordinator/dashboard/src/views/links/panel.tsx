@@ -2,9 +2,9 @@
 
 import type { ComponentChildren } from "preact";
 import type { Queries } from "../../live";
-import type { Scope } from "../now/queries";
-import { type Page, UrlName } from "../now/url-name";
-import { titlesByPage } from "../now/url-table";
+import type { Scope } from "../traffic/queries";
+import { type Page, UrlName } from "../traffic/url-name";
+import { titlesByPage } from "../traffic/url-table";
 import { entries } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { Gap } from "../../parts/facts";

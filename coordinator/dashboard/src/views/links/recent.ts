@@ -1,9 +1,9 @@
 // The last minutes of a page: their range, and the stories that rise in them.
 
 import type { Query } from "../../live";
-import { isRising } from "../now/page-orders";
-import { hasTitles } from "../now/queries";
-import { titlesByPage } from "../now/url-table";
+import { isRising } from "../traffic/page-orders";
+import { hasTitles } from "../traffic/queries";
+import { titlesByPage } from "../traffic/url-table";
 import { entries, number, text } from "../../answers/answer";
 import { clock } from "../../text/format";
 import { isOwnPath } from "../../text/names";

@@ -2,9 +2,9 @@
 
 import { useEffect, useMemo } from "preact/hooks";
 import { type Query, useLive } from "../../live";
-import { type Scope, countOf, filtersOf, hasActive, hasTitles, pageColumns } from "../now/queries";
-import { useScope } from "../now/scope";
-import { keyOf, titlesByPage } from "../now/url-table";
+import { type Scope, countOf, filtersOf, hasActive, hasTitles, pageColumns } from "../traffic/queries";
+import { useScope } from "../traffic/scope";
+import { keyOf, titlesByPage } from "../traffic/url-table";
 import { entries, figure, number, text } from "../../answers/answer";
 import { Chart } from "../../parts/chart";
 import { ifComplete } from "../../answers/completeness";

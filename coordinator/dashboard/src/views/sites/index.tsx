@@ -2,9 +2,9 @@
 
 import { useMemo } from "preact/hooks";
 import { type Answer, type Query, useLive } from "../../live";
-import { type Scope, countOf, filtersOf, hasActive } from "../now/queries";
-import { useScope } from "../now/scope";
-import { seriesBy, sparkLabel } from "../now/url-table";
+import { type Scope, countOf, filtersOf, hasActive } from "../traffic/queries";
+import { useScope } from "../traffic/scope";
+import { seriesBy, sparkLabel } from "../traffic/url-table";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
 import { AnswerFacts } from "../../parts/facts";

@@ -3,7 +3,7 @@
 // Owns: their query, and the rule that makes a page a story. Does not own: the comparison of stories (usual).
 
 import type { Answer, Query } from "../../live";
-import { type Scope, countOf } from "../now/queries";
+import { type Scope, countOf } from "../traffic/queries";
 import { entries, number, text } from "../../answers/answer";
 import { OTHER, publicationOf } from "../../text/names";
 

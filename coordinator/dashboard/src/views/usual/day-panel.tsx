@@ -3,7 +3,7 @@
 // Owns: the words. Does not own: the choice of the days (day.ts).
 
 import { useMemo } from "preact/hooks";
-import { type Scope, countOf, filtersOf } from "../now/queries";
+import { type Scope, countOf, filtersOf } from "../traffic/queries";
 import type { Elapsed } from "../../parts/chart";
 import { counted } from "../../text/format";
 import { measureTitle } from "../../text/measures";

@@ -2,7 +2,7 @@
 //
 // Owns: the words. Does not own: the sample (story.ts).
 
-import { type Scope, countOf } from "../now/queries";
+import { type Scope, countOf } from "../traffic/queries";
 import type { Elapsed } from "../../parts/chart";
 import { counted, exact, timeSpan } from "../../text/format";
 import { measureTitle } from "../../text/measures";
