@@ -27,6 +27,11 @@ fn the_demo_starts_at_once_shows_traffic_and_its_commands_work() {
             "{command}: {text}"
         );
     }
+    let dashboard = demo.seen().iter().find_map(|line| line.trim().strip_prefix("Dashboard")).unwrap().trim();
+    for (path, expected) in [("v1/goals?site=demo.example", "Subscriptions"), ("demo/", "Most read")] {
+        let output = Command::new("curl").args(["-s", &format!("{dashboard}{path}")]).output().unwrap();
+        assert!(support::stdout(&output).contains(expected), "{path}: {output:?}");
+    }
     demo.signal("INT");
     assert_eq!(demo.exit_code(), 0);
 }

@@ -101,10 +101,9 @@ fn requests(newspaper: &Newspaper, hit: &Hit, random: &mut Random) -> Vec<Reques
         cached_share: 0.0,
     };
     match &hit.action {
-        Action::Share(_) | Action::ReadOn(_) => Vec::new(),
         Action::Crawl(bot) => vec![request(newspaper.bot_hash(*bot), BOTS[*bot].1, "HTTP/1.1")],
         Action::View { step, bytes, .. } => {
-            let reader = &step.reader;
+            let reader = &step.person.reader;
             let of_reader = || request(reader.hash, AGENTS[usize::from(reader.agent)].2, "HTTP/2.0");
             let (_, link_referrer, link_query, _) = LINKS[usize::from(reader.link)];
             let (referrer, query) = match &step.previous_page {
@@ -125,6 +124,8 @@ fn requests(newspaper: &Newspaper, hit: &Hit, random: &mut Random) -> Vec<Reques
             }
             requests
         }
+        // Other actions request no page, and the log has failed requests of its own.
+        _ => Vec::new(),
     }
 }
 

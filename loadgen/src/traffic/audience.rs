@@ -91,16 +91,28 @@ impl Audience {
 
     /// Draws a reader of this country who follows this link. The reader is new with the probability `new_share`.
     pub(super) fn reader(&self, random: &mut Random, link: usize, country: usize, new_share: f64) -> Reader {
-        let is_new = random.random_bool(new_share);
-        let hash = if is_new { random.random::<u64>().max(1) } else { self.returning_hash(random, country) };
-        let agent = by_weight(fraction(hash), self.profile.agents.iter().map(|agent| agent.share));
-        Reader { hash, link: link as u16, country: country as u16, agent: agent as u16, is_new }
+        self.ranked_reader(random, link, country, new_share).0
     }
 
-    fn returning_hash(&self, random: &mut Random, country: usize) -> u64 {
-        let country = &self.countries[country];
-        let rank = country.readers * random.random::<f64>().powi(self.profile.loyalty_exponent);
-        hash(self.seed, "reader", (country.first_reader + rank) as u64)
+    /// Draws like [`reader`](Self::reader), and adds the rank of a returning reader: from about 0 for the most frequent one to 1.
+    pub(super) fn ranked_reader(
+        &self,
+        random: &mut Random,
+        link: usize,
+        country: usize,
+        new_share: f64,
+    ) -> (Reader, Option<f64>) {
+        let is_new = random.random_bool(new_share);
+        let (hash, rank) = if is_new {
+            (random.random::<u64>().max(1), None)
+        } else {
+            let Country { first_reader, readers, .. } = self.countries[country];
+            let number =
+                (first_reader + readers * random.random::<f64>().powi(self.profile.loyalty_exponent)) as u64;
+            (hash(self.seed, "reader", number), Some((number as f64 - first_reader) / readers))
+        };
+        let agent = by_weight(fraction(hash), self.profile.agents.iter().map(|agent| agent.share));
+        (Reader { hash, link: link as u16, country: country as u16, agent: agent as u16, is_new }, rank)
     }
 
     pub(super) fn load_ms(&self, random: &mut Random, reader: &Reader) -> i64 {

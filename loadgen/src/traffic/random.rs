@@ -46,3 +46,18 @@ pub(super) fn by_weight(fraction: f64, weights: impl Iterator<Item = f64> + Clon
     }
     last
 }
+
+/// Series of decisions by error diffusion: the number of yeses differs from the sum of the probabilities by less than one.
+#[derive(Clone, Copy, Default)]
+pub(super) struct EvenChance {
+    owed: f64,
+}
+
+impl EvenChance {
+    pub(super) fn decide(&mut self, probability: f64) -> bool {
+        self.owed += probability.min(1.0);
+        let is_yes = self.owed >= 1.0;
+        self.owed = self.owed.fract();
+        is_yes
+    }
+}

@@ -3,6 +3,7 @@
 //! Owns: their names, ports and folders.
 //! Does not own: events and queries.
 
+use super::website::Website;
 use crate::commands::serve::{ProcessContext, VERSION};
 use crate::process::listen::{listen, listen_gossip, local_address};
 use crate::settings::access::AccessSettings;
@@ -48,6 +49,7 @@ impl DemoCluster {
         http: SocketAddr,
         folder: &Path,
         schema: &Arc<Schema>,
+        website: Website,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Self> {
         let process = ProcessContext::new();
@@ -103,11 +105,13 @@ impl DemoCluster {
                 .await?;
             nodes.push(node);
         }
+        let mut extensions = crate::commands::serve::coordinator_extensions(Vec::new());
+        extensions.push(Arc::new(website));
         let config = CoordinatorConfig {
             http,
             max_connections: of_coordinator,
             schema: Arc::clone(schema),
-            extensions: crate::commands::serve::coordinator_extensions(Vec::new()),
+            extensions,
             ..CoordinatorConfig::default()
         };
         let view = nodes[0].view();
@@ -151,6 +155,7 @@ impl DemoCluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tidemark_model::data::time::EventTime;
     use tokio::net::TcpListener;
 
     #[tokio::test]
@@ -159,12 +164,17 @@ mod tests {
         let holder = TcpListener::bind(any).await.unwrap();
         let taken = holder.local_addr().unwrap();
         let shutdown = CancellationToken::new();
+        let website = Website { seed: 1, started: EventTime::from_unix_ms(0) };
         let folder = tempfile::tempdir().unwrap();
-        let error =
-            DemoCluster::start(taken, any, folder.path(), &Arc::default(), &shutdown).await.err().unwrap();
+        let error = DemoCluster::start(taken, any, folder.path(), &Arc::default(), website, &shutdown)
+            .await
+            .err()
+            .unwrap();
         assert!(error.to_string().contains("--listen"), "{error}");
-        let error =
-            DemoCluster::start(any, taken, folder.path(), &Arc::default(), &shutdown).await.err().unwrap();
+        let error = DemoCluster::start(any, taken, folder.path(), &Arc::default(), website, &shutdown)
+            .await
+            .err()
+            .unwrap();
         assert!(error.to_string().contains("--http"), "{error}");
         shutdown.cancel();
     }

@@ -1,13 +1,15 @@
 //! `tidemark demo`: a cluster with traffic in one process.
 //!
 //! Owns: the flags, the range of the history, and the order in which the parts start and stop.
-//! Does not own: the parts (`history`, `cluster`, `traffic`, `intro`, `live`).
+//! Does not own: the parts (`history`, `cluster`, `website`, `goal`, `traffic`, `intro`, `live`).
 
 mod cluster;
+mod goal;
 mod history;
 mod intro;
 mod live;
 mod traffic;
+mod website;
 
 use crate::output;
 use crate::process::listen::listen;
@@ -73,12 +75,12 @@ pub(crate) struct DemoSettings {
 
     /// Days of history
     ///
-    /// Fewer days start sooner. The dashboard needs three weeks to show what is usual for a weekday.
+    /// Fewer days start sooner. The dashboard needs four weeks to show what is usual for a week.
     #[arg(
         long,
         value_name = "COUNT",
         value_parser = clap::value_parser!(u32).range(0..=365),
-        default_value_t = 23
+        default_value_t = 28
     )]
     days: u32,
 
@@ -143,9 +145,15 @@ pub(crate) async fn run(settings: &DemoSettings, shutdown: CancellationToken) ->
             output::print("\r\x1b[K")?;
         }
     }
+    let website = website::Website { seed: settings.seed, started: now };
     let cluster =
-        DemoCluster::start(settings.listen, settings.http, folder.path(), &schema, &shutdown).await?;
+        DemoCluster::start(settings.listen, settings.http, folder.path(), &schema, website, &shutdown)
+            .await?;
     let addresses = cluster.addresses();
+    if let Some(Err(error)) = shutdown.run_until_cancelled(goal::register(addresses.coordinator)).await {
+        // All other views work without the goal.
+        tracing::error!(%error, "cannot register the goal of the demo");
+    }
     output::print(&intro::text(&addresses, folder.path(), now.since(range.from.time()), &intro::program()))?;
 
     let traffic = TrafficGenerator::connect(&addresses, newspaper, range.until.time()).await?;

@@ -7,17 +7,10 @@ use std::ops::Range;
 pub(super) const HOUR_MS: i64 = 3_600_000;
 pub(super) const DAY_MS: i64 = 24 * HOUR_MS;
 
-/// Habits of a group of readers.
-pub(super) struct Habits {
-    pub(super) new_share: f64,
-    /// Probability that a reader opens another page.
-    pub(super) reads_on: f64,
-}
-
-pub(super) const USUAL_READERS: Habits = Habits { new_share: 0.54, reads_on: 0.53 };
-pub(super) const VIRAL_READERS: Habits = Habits { new_share: 0.885, reads_on: 0.2 };
-/// Average that results from [`USUAL_READERS`]; a test compares.
-pub(super) const PAGES_PER_VISIT: f64 = 2.1;
+/// Fraction of visits by new readers.
+pub(super) const NEW_READERS: f64 = 0.54;
+/// Average that results from the habits in `visit`; a test compares.
+pub(super) const PAGES_PER_VISIT: f64 = 2.2;
 /// Returning readers per visit of a day.
 pub(super) const RETURNING_PER_VISIT: f64 = 0.9;
 /// Requests of bots per page view.
@@ -121,8 +114,8 @@ pub(in crate::traffic) const LINKS: [(f64, &str, &str, f64); 20] = [
     (0.015, "https://bsky.app/", "", 0.0),
     (0.015, "https://chatgpt.com/", "", 0.05),
     (0.005, "https://www.perplexity.ai/", "", 0.0),
-    (0.075, "", "utm_source=newsletter&utm_medium=email&utm_campaign=morning-briefing", 0.05),
-    (0.02, "", "utm_source=newsletter&utm_medium=email&utm_campaign=weekend-reads", 0.05),
+    (0.075, "", "utm_source=Newsletter&utm_medium=email&utm_campaign=morning-briefing", 0.05),
+    (0.02, "", "utm_source=Newsletter&utm_medium=email&utm_campaign=weekend-reads", 0.05),
     (
         0.015,
         "https://www.facebook.com/",
@@ -135,7 +128,7 @@ pub(in crate::traffic) const LINKS: [(f64, &str, &str, f64); 20] = [
         "utm_source=google&utm_medium=cpc&utm_campaign=winter-subscription",
         0.4,
     ),
-    (0.01, "", "utm_source=app&utm_medium=push&utm_campaign=breaking-news", 0.0),
+    (0.01, "", "utm_source=App&utm_medium=push&utm_campaign=breaking-news", 0.0),
     (0.015, "https://en.wikipedia.org/", "", 0.1),
     (0.005, "https://www.harbourtown.example/visit/links", "", 0.6),
     (0.005, "https://coastal-walks.example/blog/best-routes", "", 0.1),
@@ -154,129 +147,93 @@ pub(super) const HOURS: [f64; 24] = [
 /// Visits by day of the week, from Monday on.
 pub(super) const WEEKDAYS: [f64; 7] = [1.10, 1.08, 1.07, 1.06, 1.02, 0.78, 0.89];
 /// Growth per day.
-pub(super) const GROWTH: f64 = 0.004;
+pub(super) const GROWTH: f64 = 0.0035;
+
+pub(super) struct Headline<'a> {
+    pub(super) section: &'static str,
+    /// With commas between them.
+    pub(super) tags: &'static str,
+    pub(super) title: &'a str,
+}
 
 pub(super) struct ViralStory {
-    pub(super) title: &'static str,
-    pub(super) section: &'static str,
+    pub(super) headline: Headline<'static>,
     /// Time from going viral until the present.
     pub(super) ago_ms: i64,
-    /// Additional visits at the peak, as a multiple of the average.
-    pub(super) peak: f64,
 }
 
 /// Oldest first.
 pub(super) const VIRAL_STORIES: [ViralStory; 3] = [
     ViralStory {
-        title: "The lighthouse keeper who answers every letter",
-        section: "culture",
+        headline: Headline {
+            section: "Culture",
+            tags: "Coast,History",
+            title: "The lighthouse keeper who answers every letter",
+        },
         ago_ms: 19 * DAY_MS + 5 * HOUR_MS,
-        peak: 3.0,
     },
     ViralStory {
-        title: "Ferry crew rescues 43 people and a dog",
-        section: "news",
+        headline: Headline {
+            section: "News",
+            tags: "Harbour,Transport",
+            title: "Ferry crew rescues 43 people and a dog",
+        },
         ago_ms: 8 * DAY_MS + 2 * HOUR_MS,
-        peak: 4.5,
     },
     ViralStory {
-        title: "A whale swims into the old harbour",
-        section: "news",
+        headline: Headline {
+            section: "News",
+            tags: "Harbour,Wildlife",
+            title: "A whale swims into the old harbour",
+        },
         ago_ms: 100 * 60_000,
-        peak: 2.2,
     },
 ];
 
-/// Subjects and news of a section. Each combination is a title.
+/// Articles in the order of publication, as lines of `section|tags|title`. The list repeats, with another district for each `{}`.
+pub(super) const HEADLINES: &str = include_str!("headlines.txt");
+/// Their number is a prime, so that each headline gets each district.
+pub(super) const DISTRICTS: [&str; 23] = [
+    "Northgate",
+    "Saltmarsh",
+    "Kingsquay",
+    "Millbrook",
+    "Westcliff",
+    "Ropewalk",
+    "Fernhill",
+    "Gullhaven",
+    "Stonewick",
+    "Larkfield",
+    "Redsands",
+    "Highmoor",
+    "Cobble End",
+    "Seaholme",
+    "Thornby",
+    "Whitecove",
+    "Brackwater",
+    "Marlpool",
+    "Dunmere",
+    "Foxley",
+    "Sandwold",
+    "Penwick",
+    "Hollowick",
+];
+
 pub(super) struct Section {
     pub(super) name: &'static str,
-    /// Articles on a working day.
-    pub(super) articles: usize,
-    pub(super) subjects: &'static [&'static str],
-    pub(super) news: &'static [&'static str],
+    /// True if regular readers prefer its articles, and others pay for them.
+    pub(super) is_in_depth: bool,
+    /// Positions in [`AUTHORS`].
+    pub(super) authors: Range<usize>,
 }
 
-pub(super) const SECTIONS: [Section; 6] = [
-    Section {
-        name: "news",
-        articles: 5,
-        subjects: &[
-            "Harbour bridge",
-            "Night bus line 7",
-            "Old town library",
-            "North beach",
-            "Central station",
-            "The fish market",
-            "Castle school",
-        ],
-        news: &[
-            "reopens after two years",
-            "closes for repairs until spring",
-            "gets a new name",
-            "to stay open at weekends",
-            "damaged by storm",
-            "is too small, says report",
-        ],
-    },
-    Section {
-        name: "politics",
-        articles: 2,
-        subjects: &["City council", "Mayor", "Planning committee", "Regional government"],
-        news: &[
-            "votes for cheaper tickets",
-            "delays decision on housing",
-            "approves budget for schools",
-            "answers questions about the harbour tunnel",
-            "wants more trees in the centre",
-        ],
-    },
-    Section {
-        name: "business",
-        articles: 2,
-        subjects: &["Shipyard", "Family bakery", "Wind farm operator", "Local bank", "Bicycle maker"],
-        news: &[
-            "hires 200 people",
-            "moves to the old port",
-            "reports a record year",
-            "looks for a successor",
-            "cuts prices",
-        ],
-    },
-    Section {
-        name: "sport",
-        articles: 3,
-        subjects: &[
-            "Harbour United",
-            "Women's rowing team",
-            "City marathon",
-            "Ice hockey club",
-            "Chess champion, 14,",
-        ],
-        news: &[
-            "wins in the last minute",
-            "loses again at home",
-            "breaks the record",
-            "signs a new coach",
-            "reaches the final",
-        ],
-    },
-    Section {
-        name: "culture",
-        articles: 1,
-        subjects: &["Film festival", "Jazz cellar", "Open-air theatre", "Maritime museum"],
-        news: &[
-            "announces its programme",
-            "celebrates 50 years",
-            "sells out in an hour",
-            "invites children for free",
-        ],
-    },
-    Section {
-        name: "opinion",
-        articles: 1,
-        subjects: &["Our harbour", "The new timetable", "Free parking"],
-        news: &["deserves better", "is a good idea, badly done", "costs us all", "can wait"],
-    },
+pub(super) static SECTIONS: [Section; 6] = [
+    Section { name: "News", is_in_depth: false, authors: 0..3 },
+    Section { name: "Politics", is_in_depth: true, authors: 2..4 },
+    Section { name: "Business", is_in_depth: true, authors: 4..5 },
+    Section { name: "Sport", is_in_depth: false, authors: 5..7 },
+    Section { name: "Culture", is_in_depth: false, authors: 7..9 },
+    Section { name: "Opinion", is_in_depth: true, authors: 3..5 },
 ];
 
 pub(super) const AUTHORS: [&str; 9] = [
@@ -292,11 +249,33 @@ pub(super) const AUTHORS: [&str; 9] = [
 ];
 
 /// Pages that readers find at any time: address, title and weight.
-pub(super) const LASTING: [(&str, &str, f64); 6] = [
+pub(super) const LASTING: [(&str, &str, f64); 5] = [
     ("/weather/", "Weather", 1.6),
     ("/tides/", "Tide times", 0.9),
     ("/traffic/", "Traffic and ferries", 0.7),
     ("/events/", "What's on", 0.6),
     ("/recipes/fish-pie/", "Fish pie like grandmother's", 0.5),
-    ("/subscribe/", "Subscribe", 0.3),
+];
+
+/// Pages of a purchase: address, title, and the fraction of readers who go on to the next one.
+pub(super) const CHECKOUT: [(&str, &str, f64); 3] = [
+    ("/subscribe/", "Subscribe", 0.4),
+    ("/subscribe/checkout/", "Checkout", 0.5),
+    ("/thanks/", "Thank you", 0.0),
+];
+pub(super) const MONTHLY_CENTS: i64 = 900;
+pub(super) const YEARLY_CENTS: i64 = 7_900;
+/// Fraction of subscriptions that are for a year.
+pub(super) const YEARLY_SHARE: f64 = 0.2;
+pub(super) const CURRENCY: &str = "GBP";
+/// Readiness to subscribe, by the first letters of the visit's channel. It is 1 for other channels.
+pub(super) const READINESS: [(&str, f64); 4] =
+    [("email", 6.0), ("paid", 3.0), ("direct", 0.5), ("social", 0.3)];
+
+/// Dead links: the page that has the link, and its target.
+pub(super) const DEAD_LINKS: [(&str, &str); 4] = [
+    ("/traffic/", "/ferries/summer-timetable/"),
+    ("/events/", "/events/harbour-festival/tickets/"),
+    ("/sport/", "/sport/league-tabel/"),
+    ("/recipes/fish-pie/", "/recipes/mashed-potatoes/"),
 ];

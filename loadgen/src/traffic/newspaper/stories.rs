@@ -1,90 +1,76 @@
 //! Pages of the newspaper: articles of each day, sections, and pages that are always useful.
 //!
-//! Owns: addresses and authors of articles, and the interest in them as they get older.
-//! Does not own: the number of visits.
+//! Owns: the publication of articles, and the interest in them as they get older.
+//! Does not own: the number of visits, the order of the `front_page`.
 
-use super::profile::{AUTHORS, DAY_MS, HOUR_MS, LASTING, SECTIONS, Section, VIRAL_STORIES};
-use super::rhythm::weekday;
-use crate::traffic::dimension;
+use super::front_page::Edition;
+use super::page::{Page, slug};
+use super::profile::{
+    CHECKOUT, DAY_MS, DISTRICTS, HEADLINES, HOUR_MS, Headline, LASTING, SECTIONS, VIRAL_STORIES,
+};
 use crate::traffic::random::{Random, by_weight, pick, stream};
-use bytes::Bytes;
-use jiff::Timestamp;
 use rand::RngExt as _;
 use std::sync::Arc;
-use tidemark_proto::v1::event::DimensionsEntry;
 
+const ARTICLES_PER_DAY: i64 = 12;
+/// Each article of a day has a slot of this length, from five o'clock on.
+const SLOT_MS: i64 = 90 * 60_000;
 /// Age after which an article is hardly read any more.
 const OLD_MS: i64 = 4 * DAY_MS;
 /// Time in which the interest in an article decreases to a third.
 const FADES_MS: f64 = 16.0 * HOUR_MS as f64;
 /// Interval of computing the interest in articles.
 const UPDATE_MS: i64 = 300_000;
+
 /// Time from the publication of a story until it goes viral.
-const UNNOTICED_MS: i64 = 2 * HOUR_MS;
+const UNNOTICED_MS: i64 = 20 * 60_000;
+/// Time in which a viral story reaches most of its visits.
+const RISE_MS: f64 = 25.0 * 60_000.0;
+/// Time in which the interest in a viral story halves.
+const HALVES_MS: f64 = 5.0 * HOUR_MS as f64;
+const MAX_VIRAL_SHARE: f64 = 0.36;
 
-pub(in crate::traffic) struct Page {
-    pub(in crate::traffic) url: Bytes,
-    pub(in crate::traffic) median_bytes: f64,
-    pub(super) median_engaged_ms: f64,
-    pub(super) title: DimensionsEntry,
-    pub(super) section: Option<DimensionsEntry>,
-    /// Present for articles.
-    pub(super) author: Option<DimensionsEntry>,
-    pub(super) published_at: Option<DimensionsEntry>,
-}
-
-impl Page {
-    fn plain(url: &str, title: &str, section: Option<&'static str>) -> Self {
-        Self {
-            url: url.to_owned().into(),
-            median_bytes: 64_000.0,
-            median_engaged_ms: 11_000.0,
-            title: dimension("title", title.to_owned()),
-            section: section.map(|section| dimension("section", section)),
-            author: None,
-            published_at: None,
-        }
-    }
-
-    fn front_of(section: &Section) -> Self {
-        let title = format!("{}{}", section.name[..1].to_uppercase(), &section.name[1..]);
-        Self::plain(&format!("/{}/", section.name), &title, Some(section.name))
-    }
-
-    fn article(title: &str, section: &'static str, published_ms: i64, random: &mut Random) -> Self {
-        let published = Timestamp::from_millisecond(published_ms).unwrap_or_default();
-        let day = published.strftime("%Y/%m/%d");
-        let words = title.to_lowercase().replace(['\'', ','], "");
-        let slug = words.replace(' ', "-");
-        Self {
-            median_bytes: random.random_range(35_000.0..160_000.0),
-            median_engaged_ms: random.random_range(22_000.0..75_000.0),
-            author: Some(dimension("author", pick(random, &AUTHORS))),
-            published_at: Some(dimension(
-                "published_at",
-                published.strftime("%Y-%m-%dT%H:%M:00Z").to_string(),
-            )),
-            ..Self::plain(&format!("/{section}/{day}/{slug}"), title, Some(section))
-        }
-    }
-}
-
-struct Article {
+pub(super) struct Article {
     published_ms: i64,
     popularity: f64,
+    /// At the last update.
     interest: f64,
-    page: Arc<Page>,
+    pub(super) page: Arc<Page>,
+}
+
+impl Article {
+    pub(super) fn interest_at(&self, time_ms: i64) -> f64 {
+        let age_ms = time_ms - self.published_ms;
+        if age_ms < 0 { 0.0 } else { self.popularity * (-age_ms as f64 / FADES_MS).exp() }
+    }
+}
+
+pub(super) struct ViralArticle {
+    pub(super) since_ms: i64,
+    pub(super) page: Arc<Page>,
+}
+
+impl ViralArticle {
+    /// Returns the fraction of occasional readers who come for this story instead of another page.
+    pub(super) fn share_at(&self, time_ms: i64) -> f64 {
+        let age_ms = (time_ms - self.since_ms).max(0) as f64;
+        MAX_VIRAL_SHARE * (1.0 - (-age_ms / RISE_MS).exp()) * 0.5_f64.powf(age_ms / HALVES_MS)
+    }
 }
 
 /// Pages, and the current interest in them.
 pub(super) struct Stories {
     seed: u64,
-    front: Arc<Page>,
-    sections: [Arc<Page>; SECTIONS.len()],
-    lasting: [Arc<Page>; LASTING.len()],
-    /// Viral stories with the times at which they go viral.
-    viral: [(i64, Arc<Page>); VIRAL_STORIES.len()],
-    recent: Vec<Article>,
+    now_ms: i64,
+    pub(super) front: Arc<Page>,
+    pub(super) sections: [Arc<Page>; 6],
+    pub(super) lasting: [Arc<Page>; LASTING.len()],
+    pub(super) checkout: [Arc<Page>; CHECKOUT.len()],
+    viral: [ViralArticle; VIRAL_STORIES.len()],
+    pub(super) recent: Vec<Article>,
+    pub(super) edition: Edition,
+    /// Average appeal of the articles that occasional readers open.
+    pub(super) mean_appeal: f64,
     next_day: i64,
     next_update_ms: i64,
 }
@@ -93,91 +79,104 @@ impl Stories {
     pub(super) fn new(seed: u64, now_ms: i64) -> Self {
         let mut random = stream(seed, "viral stories", 0);
         let viral = VIRAL_STORIES.map(|story| {
-            let viral_ms = now_ms - story.ago_ms;
-            let page = Page::article(story.title, story.section, viral_ms - UNNOTICED_MS, &mut random);
-            (viral_ms, Arc::new(page))
+            let since_ms = now_ms - story.ago_ms;
+            let page = Page::story(&story.headline, since_ms - UNNOTICED_MS, &mut random);
+            ViralArticle {
+                since_ms,
+                page: Arc::new(Page { median_engaged_ms: 58_000.0, appeal: 1.5, ..page }),
+            }
         });
         Self {
             seed,
+            now_ms,
             front: Arc::new(Page::plain("/", "Harbour Post", None)),
-            sections: SECTIONS.map(|section| Arc::new(Page::front_of(&section))),
-            lasting: LASTING.map(|(url, title, _)| Arc::new(Page::plain(url, title, None))),
+            sections: SECTIONS.each_ref().map(|section| {
+                Arc::new(Page::plain(&format!("/{}/", slug(section.name)), section.name, Some(section.name)))
+            }),
+            lasting: LASTING.map(|(url, title, _)| Arc::new(Page::plain(url, title, Some("Guides")))),
+            checkout: CHECKOUT.map(|(url, title, _)| Arc::new(Page::plain(url, title, None))),
             viral,
             recent: Vec::new(),
+            edition: Edition { links: Vec::new(), until_ms: i64::MIN },
+            mean_appeal: 1.0,
             next_day: i64::MIN,
             next_update_ms: i64::MIN,
         }
     }
 
-    /// Publishes new articles, and computes the interest in all of them.
+    /// Publishes new articles, computes the interest in all of them, and renews the front page.
     pub(super) fn update(&mut self, time_ms: i64) {
         if time_ms < self.next_update_ms {
             return;
         }
-        self.next_update_ms = time_ms + UPDATE_MS;
         let today = time_ms.div_euclid(DAY_MS);
         for day in self.next_day.max(today - OLD_MS / DAY_MS)..=today {
             self.publish(day);
         }
         self.next_day = today + 1;
         self.recent.retain(|article| article.published_ms + OLD_MS > time_ms);
-        for article in self.recent.iter_mut().filter(|article| article.published_ms <= time_ms) {
-            let age_ms = (time_ms - article.published_ms) as f64;
-            article.interest = article.popularity * (-age_ms / FADES_MS).exp();
+        let mut readers = 0.0;
+        let mut appeal = 0.0;
+        for article in &mut self.recent {
+            article.interest = article.interest_at(time_ms);
+            let weight = article.interest * article.page.taste(false);
+            readers += weight;
+            appeal += weight * article.page.appeal;
         }
+        self.mean_appeal = appeal / readers;
+        if time_ms >= self.edition.until_ms {
+            self.edition = Edition::arrange(self, self.now_ms, time_ms);
+        }
+        self.next_update_ms = self.edition.until_ms.min(time_ms + UPDATE_MS);
     }
 
     fn publish(&mut self, day: i64) {
         let random = &mut stream(self.seed, "articles", day as u64);
-        let is_weekend = weekday(day * DAY_MS) >= 5;
-        for section in &SECTIONS {
-            let articles = if is_weekend { section.articles.div_ceil(2) } else { section.articles };
-            for _ in 0..articles {
-                let title = format!("{} {}", pick(random, section.subjects), pick(random, section.news));
-                let published_ms = day * DAY_MS + random.random_range(5 * HOUR_MS..20 * HOUR_MS);
-                let page = Arc::new(Page::article(&title, section.name, published_ms, random));
-                // A few articles have most readers.
-                let popularity = random.random_range(0.05..1.0_f64).powf(-1.1);
-                self.recent.push(Article { published_ms, popularity, interest: 0.0, page });
-            }
+        let lines: Vec<&str> = HEADLINES.lines().collect();
+        for slot in 0..ARTICLES_PER_DAY {
+            let number = (day * ARTICLES_PER_DAY + slot).unsigned_abs() as usize;
+            let mut fields = lines[number % lines.len()].split('|');
+            let [section, tags, title] = std::array::from_fn(|_| fields.next().unwrap_or_default());
+            let title = &title.replace("{}", DISTRICTS[number % DISTRICTS.len()]);
+            let published_ms = day * DAY_MS + 5 * HOUR_MS + slot * SLOT_MS + random.random_range(0..SLOT_MS);
+            let page = Arc::new(Page::story(&Headline { section, tags, title }, published_ms, random));
+            let popularity = random.random_range(1.0..5.0);
+            self.recent.push(Article { published_ms, popularity, interest: 0.0, page });
         }
-    }
-
-    pub(super) fn front(&self) -> Arc<Page> {
-        Arc::clone(&self.front)
     }
 
     /// Draws the first page of a visit from outside, apart from the front page.
-    pub(super) fn landing(&self, random: &mut Random) -> Arc<Page> {
+    pub(super) fn landing(&self, random: &mut Random, is_regular: bool) -> Arc<Page> {
         match random.random_range(0..100) {
-            0..18 => self.lasting(random),
-            18..24 => pick(random, &self.sections),
-            _ => self.article(random),
+            0..12 => self.lasting(random),
+            12..17 => pick(random, &self.sections),
+            _ => self.article(random, is_regular),
         }
     }
 
-    /// Draws the page after `page`.
-    pub(super) fn next(&self, page: &Page, random: &mut Random) -> Arc<Page> {
-        match random.random_range(0..100) {
-            0..32 if page.url != self.front.url => self.front(),
-            32..48 => pick(random, &self.sections),
-            48..55 => self.lasting(random),
-            _ => self.article(random),
-        }
+    /// Draws the page after `page`, which is not the front page.
+    pub(super) fn next(&self, page: &Page, random: &mut Random, is_regular: bool) -> Arc<Page> {
+        let next = match random.random_range(0..100) {
+            0..34 => Arc::clone(&self.front),
+            34..44 => pick(random, &self.sections),
+            44..49 => self.lasting(random),
+            _ => self.article(random, is_regular),
+        };
+        if next.url == page.url { Arc::clone(&self.front) } else { next }
     }
 
     /// Returns the latest story that has gone viral by this time.
-    pub(super) fn viral(&self, time_ms: i64) -> Arc<Page> {
-        let story = self.viral.iter().rfind(|(viral_ms, _)| *viral_ms <= time_ms);
-        Arc::clone(story.map_or(&self.front, |(_, page)| page))
+    pub(super) fn viral(&self, time_ms: i64) -> Option<&ViralArticle> {
+        self.viral.iter().rfind(|story| story.since_ms <= time_ms)
     }
 
     fn lasting(&self, random: &mut Random) -> Arc<Page> {
         Arc::clone(&self.lasting[by_weight(random.random(), LASTING.iter().map(|page| page.2))])
     }
 
-    fn article(&self, random: &mut Random) -> Arc<Page> {
-        let position = by_weight(random.random(), self.recent.iter().map(|article| article.interest));
+    fn article(&self, random: &mut Random, is_regular: bool) -> Arc<Page> {
+        let weights = self.recent.iter().map(|article| article.interest * article.page.taste(is_regular));
+        let position = by_weight(random.random(), weights);
         Arc::clone(self.recent.get(position).map_or(&self.front, |article| &article.page))
     }
 }

@@ -1,10 +1,17 @@
 //! Tests of the newspaper's events.
 
+use super::profile::{DAY_MS, HOUR_MS};
 use super::*;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
+use tidemark_model::data::list::SEPARATOR;
+use tidemark_model::data::visits::{
+    self, VIEW_CONTINUED, VISIT_CONTINUED, VISIT_ENTRY, VISIT_SOURCE, VISIT_START, VISIT_STORY, VisitTracker,
+};
 
 const DAY: Duration = Duration::from_secs(86_400);
+/// Default of the demo.
+const RATE: f64 = 0.3;
 /// A Tuesday.
 const NOW: EventTime = EventTime::from_unix_ms(1_710_244_800_000);
 
@@ -61,17 +68,26 @@ fn events_have_what_a_dashboard_shows() {
         ("published_at", 20),
         ("previous_url", 20),
         ("request", 5),
+        ("reader", 3),
+        ("loyalty", 1),
+        ("tag", 15),
+        ("subdivision", 30),
+        ("city", 35),
+        ("link_place", 20),
     ] {
         assert!(values(name).len() >= least, "{name}: {:?}", values(name));
     }
-    let last_hour_ms = NOW.as_unix_ms() - 3_600_000;
-    let last_hour: Vec<&v1::Event> = some.iter().filter(|event| event.time_ms >= last_hour_ms).collect();
-    let is_shared = |event: &&&v1::Event| event.url.ends_with(b"a-whale-swims-into-the-old-harbour");
-    let shared = last_hour.iter().filter(is_shared).count();
-    assert!(shared * 10 > last_hour.len(), "{shared} of {} events", last_hour.len());
+    assert!(values("author").iter().any(|authors| authors.contains(SEPARATOR)));
+    assert!(some.iter().any(|event| event.kind == "newsletter_signup"));
+    for view in some.iter().filter(|event| event.kind == "view") {
+        assert_eq!(text(view, "subdivision").unwrap().split('-').next(), text(view, "country"));
+        assert!(text(view, "loyalty").is_none() || text(view, "visitor_type") == Some("returning"));
+    }
     let bots = some.iter().filter(|event| text(event, "device") == Some("bot")).count();
     assert!((0.04..0.2).contains(&(bots as f64 / some.len() as f64)), "{bots} of {}", some.len());
-    assert!(some.iter().all(|event| text(event, "device") == Some("bot") || event.kind != "http_request"));
+    let dead_links = some.iter().filter(|event| text(event, "status") == Some("4xx")).count();
+    assert!((5..60).contains(&dead_links), "{dead_links}");
+    assert_eq!(some.iter().filter(|event| event.kind == "http_request").count(), bots + dead_links);
 }
 
 #[test]
@@ -83,4 +99,172 @@ fn each_view_of_a_visit_but_the_last_has_a_mark() {
     let later = events.iter().filter(|event| event.kind == VIEW_CONTINUED);
     assert!(later.clone().all(|mark| mark.visitor_hash == 0 && text(mark, "channel") == Some("internal")));
     assert!(later.clone().any(|mark| text(mark, VISIT_SOURCE) == Some("Google")));
+}
+
+#[test]
+fn visits_have_the_dimensions_that_an_edge_gives_them() {
+    let names = [VISIT_ENTRY, VISIT_STORY, VISIT_SOURCE];
+    let mut tracker = VisitTracker::new(1 << 26);
+    let mut expected_mark = None;
+    // Visits of a returning reader may overlap, and an edge would join them.
+    for expected in
+        events(1, NOW.minus(DAY), NOW, 0.1).iter().filter(|event| text(event, "visitor_type") == Some("new"))
+    {
+        let values = names.map(|name| text(expected, name));
+        if visits::is_mark(crate::traffic::text(&expected.kind)) {
+            expected_mark = Some(values);
+            continue;
+        }
+        let mut event = v1::Event { values: Vec::new(), ..expected.clone() };
+        event.dimensions.retain(|entry| !entry.key.starts_with(b"visit_"));
+        let mark = tracker.place(&mut event, expected.time_ms).mark;
+        assert_eq!(names.map(|name| text(&event, name)), values, "{expected:?}");
+        assert_eq!(mark.as_ref().map(|mark| names.map(|name| text(mark, name))), expected_mark.take());
+    }
+}
+
+/// Returns the fraction of the events that have one of these values.
+fn share(events: &[&v1::Event], name: &str, values: &[&str]) -> f64 {
+    let matching =
+        events.iter().filter(|event| text(event, name).is_some_and(|value| values.contains(&value)));
+    matching.count() as f64 / events.len() as f64
+}
+
+#[test]
+fn regular_readers_and_buyers_prefer_other_stories_and_sources() {
+    let events = events(1, NOW.minus(2 * DAY), NOW, RATE);
+    let views: Vec<_> =
+        events.iter().filter(|event| event.kind == "view" && text(event, "author").is_some()).collect();
+    let in_depth = ["Politics", "Business", "Opinion"];
+    for (name, value) in [("loyalty", "loyal"), ("reader", "subscriber")] {
+        let (regular, others): (Vec<_>, Vec<_>) =
+            views.iter().copied().partition(|view| text(view, name) == Some(value));
+        assert!(
+            share(&regular, "section", &in_depth) > 1.8 * share(&others, "section", &in_depth),
+            "{value}"
+        );
+    }
+
+    let purchases: Vec<_> = events.iter().filter(|event| event.kind == SUBSCRIBE).collect();
+    assert!((80..135).contains(&purchases.len()), "{} in two days", purchases.len());
+    assert!(purchases.iter().all(|event| event.url == "/thanks/" && event.values[0].key == "revenue_cents"));
+    assert_eq!(share(&purchases, "currency", &["GBP"]), 1.0);
+    assert_eq!(share(&purchases, "reader", &["subscriber"]), 0.0);
+    assert!(
+        share(&purchases, VISIT_SOURCE, &["Newsletter"]) > 2.0 * share(&views, VISIT_SOURCE, &["Newsletter"])
+    );
+    let investigations = views.iter().filter(|view| text(view, "tag").unwrap().contains("Investigation"));
+    let urls: Vec<&str> = investigations.map(|view| crate::traffic::text(&view.url)).collect();
+    assert!(share(&purchases, VISIT_STORY, &urls) > 2.0 * urls.len() as f64 / views.len() as f64);
+}
+
+#[test]
+fn clicks_lead_to_the_links_of_the_front_page() {
+    let front = FrontPage::new(1, NOW, NOW);
+    let mut events = events(1, NOW.minus(DAY / 12), NOW, 1.0);
+    events.retain(|event| event.time_ms > NOW.as_unix_ms() - HOUR_MS / 6);
+    let places = events.iter().filter_map(|event| text(event, "link_place")?.parse::<usize>().ok());
+    let clicked: Vec<&str> = places.map(|place| front.links[place - 1].1.url.as_str()).collect();
+    let views =
+        events.iter().filter(|event| event.kind == "view" && text(event, "previous_url") == Some("/"));
+    assert!(clicked.len() > 50);
+    assert_eq!(clicked, views.map(|view| crate::traffic::text(&view.url)).collect::<Vec<_>>());
+}
+
+#[test]
+fn no_headline_repeats_within_a_month() {
+    let mut urls = HashMap::new();
+    for day in 0..31 {
+        for story in FrontPage::new(1, NOW, NOW.minus(day * DAY)).stories {
+            assert_eq!(*urls.entry(story.title).or_insert(story.url.clone()), story.url);
+        }
+    }
+}
+
+/// Returns a start on each day of the week, from Monday at 00:45 to Sunday at 23:15.
+fn start_times() -> impl Iterator<Item = i64> {
+    let monday_ms = NOW.as_unix_ms() - 36 * HOUR_MS;
+    (0..7).map(move |day| monday_ms + day * DAY_MS + (45 + day * 225) * 60_000)
+}
+
+/// Returns the hits between two times, for a demo that starts at `now_ms`.
+fn hits(now_ms: i64, from_ms: i64, until_ms: i64, rate: f64) -> impl Iterator<Item = Hit> {
+    let [now, warm_up, until] = [now_ms, from_ms - HOUR_MS / 2, until_ms].map(EventTime::from_unix_ms);
+    let mut newspaper = Newspaper::new(1, "demo.example", warm_up, now, rate);
+    newspaper.random = stream(1, "visits", from_ms as u64);
+    std::iter::from_fn(move || newspaper.next_hit_before(until)).filter(move |hit| hit.time_ms >= from_ms)
+}
+
+/// Returns views, visits, bounce rate, and reading time per view.
+fn figures(hits: impl Iterator<Item = Hit>) -> [f64; 4] {
+    let [mut views, mut visits, mut continued, mut reading_ms] = [0.0; 4];
+    for hit in hits {
+        match hit.action {
+            Action::View { step, engaged_ms, .. } => {
+                views += 1.0;
+                visits += f64::from(step.previous_page.is_none());
+                reading_ms += engaged_ms as f64;
+            }
+            Action::ReadOn(step) => continued += f64::from(step.previous_page.is_none()),
+            _ => {}
+        }
+    }
+    [views, visits, 1.0 - continued / visits, reading_ms / views]
+}
+
+#[test]
+fn the_present_is_a_good_day_at_any_hour_and_weekday() {
+    let mut failures = Vec::new();
+    for now_ms in start_times() {
+        let today_ms = now_ms % DAY_MS;
+        let week_ms = today_ms + rhythm::weekday(now_ms) as i64 * DAY_MS;
+        for length_ms in [today_ms, DAY_MS, week_ms] {
+            // Long periods get a lower rate, which is faster and has more noise.
+            let rate = RATE.min(8e6 / length_ms as f64);
+            let [current, earlier @ ..] = [0, 7, 14, 21].map(|days| {
+                let until_ms = now_ms - days * DAY_MS;
+                figures(hits(now_ms, until_ms - length_ms, until_ms, rate))
+            });
+            let ratios: [f64; 4] = std::array::from_fn(|figure| {
+                let mut values = earlier.map(|week| week[figure]);
+                values.sort_by(f64::total_cmp);
+                current[figure] / values[1]
+            });
+            println!("{now_ms}, {} min: {ratios:.3?}", length_ms / 60_000);
+            let [views, visits, bounces, reading] = ratios;
+            if !(1.09..1.22).contains(&views)
+                || !(1.05..1.2).contains(&visits)
+                || bounces > 1.0
+                || reading < 1.0
+            {
+                failures.push((now_ms, length_ms));
+            }
+        }
+    }
+    assert_eq!(failures, []);
+}
+
+#[test]
+fn one_of_many_young_stories_leads_at_any_hour_and_weekday() {
+    for now_ms in start_times() {
+        let mut views: HashMap<Bytes, usize> = HashMap::new();
+        let mut young = BTreeSet::new();
+        for hit in hits(now_ms, now_ms - HOUR_MS / 4, now_ms, RATE) {
+            let (Action::View { .. }, Some(byline)) = (&hit.action, &hit.page.byline) else { continue };
+            *views.entry(hit.page.url.clone()).or_default() += 1;
+            let published: jiff::Timestamp =
+                crate::traffic::text(&byline.published_at.value).parse().unwrap();
+            if now_ms - published.as_millisecond() < 2 * DAY_MS {
+                young.insert(hit.page.url.clone());
+            }
+        }
+        let lead = *views.values().max().unwrap() as f64 / views.values().sum::<usize>() as f64;
+        assert!((0.14..0.4).contains(&lead), "{now_ms}: {lead}");
+        assert!(
+            young.len() >= 12 && 3 * young.len() > 2 * views.len(),
+            "{now_ms}: {} of {}",
+            young.len(),
+            views.len()
+        );
+    }
 }

@@ -1,0 +1,133 @@
+//! Events of hits, with the dimensions that a tracker and an edge would give them.
+
+use super::page::Page;
+use super::profile::CURRENCY;
+use super::readers::{INTERNAL_LINK, Person, agent_dimensions};
+use super::{Action, Hit, Newspaper, VisitStep};
+use crate::traffic::audience::{Attribute, Reader};
+use crate::traffic::{dimension, value};
+use tidemark_model::data::event::OTHER_REQUEST;
+use tidemark_model::data::schema::PREVIOUS_URL;
+use tidemark_model::data::visits::{
+    VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_SOURCE, VISIT_START,
+    VISIT_STORY, VISIT_VIEW,
+};
+use tidemark_proto::v1::{self, event::DimensionsEntry};
+
+/// Kind of the event for a new subscription.
+pub const SUBSCRIBE: &str = "subscribe";
+/// Room for the dimensions of any event.
+const DIMENSIONS: usize = 28;
+
+impl Newspaper {
+    pub(super) fn event(&self, hit: &Hit) -> v1::Event {
+        match &hit.action {
+            Action::View { step, load_ms, engaged_ms, visit_ms, bytes } => {
+                let mut event = self.page_event("view", hit, step);
+                event.values = vec![
+                    value(VISIT_VIEW, 1),
+                    value("engaged_ms", *engaged_ms),
+                    value("load_ms", *load_ms),
+                    value("bytes", *bytes),
+                    value(VISIT_MS, *visit_ms),
+                ];
+                event.values.extend(step.previous_page.is_none().then(|| value(VISIT_START, 1)));
+                event
+            }
+            Action::Share(step) => self.page_event("share", hit, step),
+            Action::NewsletterSignup(step) => self.page_event("newsletter_signup", hit, step),
+            Action::Subscribe { step, revenue_cents } => {
+                let mut event = self.page_event(SUBSCRIBE, hit, step);
+                event.dimensions.push(dimension("currency", CURRENCY));
+                event.values.push(value("revenue_cents", *revenue_cents));
+                event
+            }
+            Action::Click { step, place } => {
+                let mut event = self.page_event("link_click", hit, step);
+                event.dimensions.push(dimension("link_place", place.to_string()));
+                event
+            }
+            Action::ReadOn(step) => {
+                let kind = if step.previous_page.is_none() { VISIT_CONTINUED } else { VIEW_CONTINUED };
+                v1::Event { visitor_hash: 0, ..self.page_event(kind, hit, step) }
+            }
+            Action::DeadLink { person, url } => {
+                let mut dimensions = self.reader_dimensions(person, INTERNAL_LINK);
+                dimensions.extend([
+                    dimension("request", "error"),
+                    dimension("status", "4xx"),
+                    dimension(PREVIOUS_URL, hit.page.url.clone()),
+                ]);
+                v1::Event {
+                    url: (*url).into(),
+                    dimensions,
+                    ..self.bare_event(OTHER_REQUEST, hit, person.reader.hash)
+                }
+            }
+            Action::Crawl(bot) => {
+                let agent = &self.bots[*bot];
+                let mut dimensions = agent_dimensions(agent);
+                dimensions.extend([
+                    dimension("country", "US"),
+                    dimension("request", agent.bot_class),
+                    dimension("channel", "direct"),
+                    dimension("status", "2xx"),
+                ]);
+                dimensions.extend(hit.page.section.clone());
+                let values = vec![value("bytes", hit.page.median_bytes as i64)];
+                v1::Event { dimensions, values, ..self.bare_event(OTHER_REQUEST, hit, self.bot_hash(*bot)) }
+            }
+        }
+    }
+
+    fn bare_event(&self, kind: &'static str, hit: &Hit, visitor_hash: u64) -> v1::Event {
+        v1::Event {
+            site: self.site.clone(),
+            url: hit.page.url.clone(),
+            time_ms: hit.time_ms,
+            kind: kind.into(),
+            visitor_hash,
+            ..v1::Event::default()
+        }
+    }
+
+    fn page_event(&self, kind: &'static str, hit: &Hit, step: &VisitStep) -> v1::Event {
+        v1::Event {
+            dimensions: self.dimensions(step, &hit.page),
+            ..self.bare_event(kind, hit, step.person.reader.hash)
+        }
+    }
+
+    fn reader_dimensions(&self, person: &Person, link: u16) -> Vec<DimensionsEntry> {
+        let mut dimensions = Vec::with_capacity(DIMENSIONS);
+        for attribute in (Reader { link, ..person.reader }).attributes() {
+            dimensions.extend_from_slice(self.audience.dimensions_of(attribute));
+        }
+        dimensions.extend(person.dimensions());
+        dimensions
+    }
+
+    fn dimensions(&self, step: &VisitStep, page: &Page) -> Vec<DimensionsEntry> {
+        let first_link = step.person.reader.link;
+        let link = if step.previous_page.is_none() { first_link } else { INTERNAL_LINK };
+        let mut dimensions = self.reader_dimensions(&step.person, link);
+        dimensions.extend([page.title.clone(), dimension("request", "page"), dimension("status", "2xx")]);
+        dimensions.extend(page.section.clone());
+        if let Some(byline) = &page.byline {
+            dimensions.extend([byline.authors.clone(), byline.tags.clone(), byline.published_at.clone()]);
+        }
+        dimensions.extend(
+            step.previous_page.as_ref().map(|previous| dimension(PREVIOUS_URL, previous.url.clone())),
+        );
+        dimensions.push(dimension(VISIT_ENTRY, step.entry_url.clone()));
+        dimensions.extend(step.story_url.clone().map(|url| dimension(VISIT_STORY, url)));
+        for entry in self.audience.dimensions_of(Attribute::Link(first_link)) {
+            match &entry.key[..] {
+                b"source" => dimensions.push(dimension(VISIT_SOURCE, entry.value.clone())),
+                b"campaign" => dimensions.push(dimension(VISIT_CAMPAIGN, entry.value.clone())),
+                _ => {}
+            }
+        }
+        dimensions
+    }
+}

@@ -1,0 +1,159 @@
+//! Readers of the newspaper: their loyalty, accounts and cities, and the links that bring them.
+//!
+//! Does not own: their identity and user agents (`audience`), the pages that they read (`visit`).
+//!
+//! Loyalty, account and city follow from a reader's identity, so they need no memory.
+
+use super::profile::{AGENTS, COUNTRIES, HOUR_MS, LINKS, NEW_READERS, NEWSLETTERS, RETURNING_PER_VISIT};
+use crate::traffic::audience::{Agent, Audience, AudienceProfile, Reader};
+use crate::traffic::dimension;
+use crate::traffic::random::{Random, by_weight, fraction, hash};
+use rand::RngExt as _;
+use tidemark_model::data::enrich::{self, LinkTags, UserAgent};
+use tidemark_proto::v1::event::DimensionsEntry;
+
+/// Position of the site's own pages among the links of the audience.
+pub(super) const INTERNAL_LINK: u16 = LINKS.len() as u16;
+/// Fraction of returning readers who are loyal. The least frequent of them come on about 6 of 14 days.
+const LOYAL_READERS: f64 = 0.2;
+const SUBSCRIBER: &str = "subscriber";
+const ACCOUNTS: [&str; 3] = [SUBSCRIBER, "registered", "anonymous"];
+
+/// Cities: subdivision (ISO 3166-2), name, and weight within the country.
+static CITIES: [(&str, &str, f64); 42] = [
+    ("GB-ENG", "London", 24.0),
+    ("GB-ENG", "Plymouth", 20.0),
+    ("GB-ENG", "Bristol", 12.0),
+    ("GB-ENG", "Manchester", 8.0),
+    ("GB-ENG", "Birmingham", 6.0),
+    ("GB-ENG", "Liverpool", 5.0),
+    ("GB-SCT", "Glasgow", 6.0),
+    ("GB-SCT", "Edinburgh", 5.0),
+    ("GB-WLS", "Cardiff", 7.0),
+    ("GB-NIR", "Belfast", 4.0),
+    ("IE-D", "Dublin", 6.0),
+    ("IE-CO", "Cork", 3.0),
+    ("IE-G", "Galway", 1.0),
+    ("US-NY", "New York", 9.0),
+    ("US-CA", "Los Angeles", 5.0),
+    ("US-CA", "San Francisco", 5.0),
+    ("US-MA", "Boston", 5.0),
+    ("US-IL", "Chicago", 3.0),
+    ("US-WA", "Seattle", 3.0),
+    ("US-TX", "Austin", 2.0),
+    ("US-FL", "Miami", 2.0),
+    ("DE-BE", "Berlin", 4.0),
+    ("DE-HH", "Hamburg", 4.0),
+    ("DE-BY", "Munich", 2.0),
+    ("FR-IDF", "Paris", 3.0),
+    ("FR-BRE", "Brest", 1.0),
+    ("CA-ON", "Toronto", 4.0),
+    ("CA-BC", "Vancouver", 2.0),
+    ("CA-NS", "Halifax", 1.0),
+    ("AU-NSW", "Sydney", 4.0),
+    ("AU-VIC", "Melbourne", 3.0),
+    ("AU-WA", "Perth", 1.0),
+    ("ES-MD", "Madrid", 2.0),
+    ("ES-AN", "Málaga", 3.0),
+    ("NL-NH", "Amsterdam", 3.0),
+    ("NL-ZH", "Rotterdam", 2.0),
+    ("IN-MH", "Mumbai", 3.0),
+    ("IN-KA", "Bengaluru", 2.0),
+    ("PL-14", "Warsaw", 2.0),
+    ("PL-22", "Gdańsk", 1.0),
+    ("NZ-AUK", "Auckland", 2.0),
+    ("NZ-WGN", "Wellington", 1.0),
+];
+
+#[derive(Clone, Copy)]
+pub(in crate::traffic) struct Person {
+    pub(in crate::traffic) reader: Reader,
+    is_loyal: bool,
+    account: &'static str,
+    /// Position in [`CITIES`].
+    city: usize,
+}
+
+impl Person {
+    /// Draws a reader of this country, with the link that begins the visit.
+    pub(super) fn draw(audience: &Audience, random: &mut Random, country: usize, time_ms: i64) -> Self {
+        let (reader, rank) = audience.ranked_reader(random, 0, country, NEW_READERS);
+        let is_loyal = rank.is_some_and(|rank| rank < LOYAL_READERS);
+        let account_shares = match rank {
+            Some(_) if is_loyal => [0.55, 0.25, 0.2],
+            Some(_) => [0.1, 0.2, 0.7],
+            None => [0.0, 0.02, 0.98],
+        };
+        let account =
+            ACCOUNTS[by_weight(fraction(hash(reader.hash, "account", 0)), account_shares.into_iter())];
+        let (code, ..) = COUNTRIES[country];
+        let weights = CITIES
+            .iter()
+            .map(|(subdivision, _, weight)| if subdivision.starts_with(code) { *weight } else { 0.0 });
+        let city = by_weight(fraction(hash(reader.hash, "city", 0)), weights);
+        let mut person = Self { reader, is_loyal, account, city };
+        person.reader.link = draw_link(random, person.is_regular(), time_ms) as u16;
+        person
+    }
+
+    pub(super) fn is_subscriber(&self) -> bool {
+        self.account == SUBSCRIBER
+    }
+
+    /// Returns true for loyal readers and subscribers, who share their habits.
+    pub(super) fn is_regular(&self) -> bool {
+        self.is_loyal || self.is_subscriber()
+    }
+
+    /// Returns the dimensions that the audience does not have.
+    pub(super) fn dimensions(&self) -> impl Iterator<Item = DimensionsEntry> {
+        let (subdivision, city, _) = CITIES[self.city];
+        [dimension("reader", self.account), dimension("subdivision", subdivision), dimension("city", city)]
+            .into_iter()
+            .chain(self.is_loyal.then(|| dimension("loyalty", "loyal")))
+    }
+}
+
+fn draw_link(random: &mut Random, is_regular: bool, time_ms: i64) -> usize {
+    // Bookmarks, newsletters and the app have no referrer.
+    let habit = if is_regular { 4.0 } else { 0.65 };
+    let weights =
+        LINKS.iter().map(|(share, referrer, ..)| if referrer.is_empty() { share * habit } else { *share });
+    let link = by_weight(random.random(), weights);
+    let is_morning = (5..11).contains(&time_ms.div_euclid(HOUR_MS).rem_euclid(24));
+    let comes_directly = NEWSLETTERS.contains(&link) && !is_morning && random.random_bool(0.5);
+    if comes_directly { 0 } else { link }
+}
+
+pub(super) fn audience_profile(site: &str, visits_per_day: f64) -> AudienceProfile {
+    let mut links = LINKS.map(|(_, referrer, query, _)| link_dimensions(referrer, query, site)).to_vec();
+    links.push(link_dimensions(&format!("https://{site}/"), "", site));
+    let agents = AGENTS.map(|(share, median_load_ms, header)| Agent {
+        share,
+        median_load_ms,
+        dimensions: agent_dimensions(&enrich::agent(header.as_bytes())),
+    });
+    AudienceProfile {
+        links,
+        countries: COUNTRIES.map(|(code, share, _)| (code.into(), share)).into(),
+        agents: agents.into(),
+        returning_readers: visits_per_day * RETURNING_PER_VISIT,
+        // Some readers come several times a day, others every other week.
+        loyalty_exponent: 2,
+        load_ms_sigma: 0.45,
+    }
+}
+
+fn link_dimensions(referrer: &str, query: &str, site: &str) -> Vec<DimensionsEntry> {
+    let origin = enrich::origin(referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), site);
+    let mut dimensions = vec![dimension("channel", origin.channel.into_owned())];
+    dimensions.extend(origin.source.map(|source| dimension("source", source.into_owned())));
+    dimensions.extend(origin.referrer.map(|host| dimension("referrer", host.into_owned())));
+    dimensions.extend(origin.referrer_url.map(|url| dimension("referrer_url", url)));
+    dimensions.extend(origin.campaign.map(|campaign| dimension("campaign", campaign)));
+    dimensions
+}
+
+pub(super) fn agent_dimensions(agent: &UserAgent) -> Vec<DimensionsEntry> {
+    vec![dimension("device", agent.device), dimension("browser", agent.browser), dimension("os", agent.os)]
+}
