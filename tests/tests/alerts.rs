@@ -127,8 +127,8 @@ async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiv
     for event in &mut events {
         event["dimensions"] = json!({ "title": "Storm", "source": "Google" });
     }
-    // The views of two days ago are those of another weekday.
-    for (days, count) in [(1, 90), (2, 500), (8, 100), (15, 400), (29, 120)] {
+    // The views of two days ago are those of another weekday. Counting began 36 days ago, in the middle of the day.
+    for (days, count) in [(1, 90), (2, 500), (8, 100), (15, 200), (29, 120), (36, 5)] {
         for mut event in views("/", count, days_ago(days)) {
             event["dimensions"] = json!({ "source": "Bing" });
             events.push(event);
@@ -146,7 +146,7 @@ async fn a_test_sends_yesterday_beside_the_same_weekdays_and_reports_each_receiv
         "{report}"
     );
     let message = messages.recv().await.unwrap();
-    let title = "Test: example.com, Monday, 9 March: 240 views, 100% more than usual\n";
+    let title = "Test: example.com, Monday, 9 March: 240 views, better than usual (+100%)\n";
     assert!(message["text"].as_str().unwrap().starts_with(title), "{message}");
     assert_eq!(message["totals"]["views"], json!({ "value": 240, "aWeekEarlier": 100, "usual": 120 }));
     let storm = json!({

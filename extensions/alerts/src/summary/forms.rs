@@ -5,7 +5,8 @@
 //!
 //! Mail programs drop style sheets and block images, so the HTML has only tables and inline styles.
 
-use super::wording::{Line, Trend, Wording};
+use super::usual::Verdict;
+use super::wording::{Comparison, Line, Wording};
 use serde_json::{Value, json};
 
 const MUTED: &str = "color:#5f6b76";
@@ -82,11 +83,11 @@ fn html_row(line: &Line) -> String {
 }
 
 fn html_comparison(line: &Line) -> String {
-    let Some((trend, words)) = &line.comparison else { return String::new() };
-    let colour = match trend {
-        Trend::Up => "color:#17753c",
-        Trend::Down => "color:#b3261e",
-        Trend::Level => MUTED,
+    let Some(Comparison { verdict, words }) = &line.comparison else { return String::new() };
+    let colour = match verdict {
+        Some(Verdict::Better) => "color:#17753c",
+        Some(Verdict::Weaker) => "color:#b3261e",
+        Some(Verdict::AsUsual) | None => MUTED,
     };
     format!("<div style=\"font-size:13px;{colour}\">{}</div>", escaped(words))
 }

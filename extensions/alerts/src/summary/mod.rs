@@ -38,7 +38,7 @@ pub(crate) struct Summary {
     top: Vec<TopEntry>,
     /// Sources and sections with unusual views, by dimension.
     changes: Vec<(&'static str, Compared)>,
-    /// Earlier weeks with views in the same period; `None` if they were not compared, because data is missing.
+    /// Earlier weeks whose period was counted in full; `None` if they were not compared, because data is missing.
     weeks: Option<usize>,
     is_complete: bool,
 }
@@ -126,7 +126,7 @@ impl Summary {
 
     /// Returns the local date of a moment: `2026-12-21`.
     fn date(&self, time: EventTime) -> String {
-        self.calendar.format(time).chars().take("2026-12-21".len()).collect()
+        date_part(&self.calendar.format(time))
     }
 
     fn last_day(&self) -> EventTime {
@@ -150,6 +150,10 @@ impl Summary {
             pages::link(&self.site, name)
         }
     }
+}
+
+fn date_part(rfc3339: &str) -> String {
+    rfc3339.chars().take("2026-12-21".len()).collect()
 }
 
 /// Returns the dimension of the list in a summary.

@@ -6,12 +6,13 @@
 //! Incomplete numbers are never compared, because missing views would look like fewer views.
 
 use super::usual::{self, MAX_WEEKS, Usual};
-use super::{Compared, Summary, TopEntry, group};
+use super::{Compared, Summary, TopEntry, date_part, group};
 use crate::config::{VIEWS, VISITORS};
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::pages::Headlines;
 use crate::reading::rows::{Rows, one_of};
 use crate::reading::views::ReadError;
+use std::collections::{BTreeMap, BTreeSet};
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_proto::v1;
@@ -99,33 +100,80 @@ impl SummaryReader<'_> {
         if rows.is_complete { Ok(rows) } else { Err(ReadError::Incomplete) }
     }
 
-    async fn compare(&self, mut summary: Summary) -> Result<Summary, ReadError> {
-        let mut totals = Vec::new();
-        let mut top = Vec::new();
-        // A week without views was before the site's first event, or during an outage of its tracker.
-        let mut weeks_with_views = Vec::new();
-        let names: Vec<String> = summary.top.iter().map(|entry| entry.views.name.clone()).collect();
+    fn dates(&self, weeks_ago: i64) -> Vec<String> {
+        let calendar = self.api.calendar(self.site);
+        let mut dates = Vec::new();
+        let mut day = self.period.from;
+        while day < self.period.to {
+            dates.push(date_part(&calendar.format(calendar.add_days(day, -7 * weeks_ago))));
+            day = calendar.add_days(day, 1);
+        }
+        dates
+    }
+
+    /// Returns the numbers of the earlier weeks whose period was counted in full, from 1 for the last week.
+    async fn counted_weeks(&self, filters: &[v1::Filter]) -> Result<Vec<i64>, ReadError> {
+        let calendar = self.api.calendar(self.site);
+        let mut counted_dates = BTreeSet::new();
         for weeks_ago in 1..=MAX_WEEKS {
-            let week = self.complete(self.totals(weeks_ago)).await?;
-            let mut entries = Rows::default();
-            if week.total(0) > 0 {
-                weeks_with_views.push(weeks_ago);
-                if !names.is_empty() {
-                    let filters = vec![one_of(group(self.site), names.clone())];
-                    let query = v1::Query { filters, ..self.grouped(weeks_ago, group(self.site), TOP) };
-                    entries = self.complete(query).await?;
+            let days = v1::Query {
+                // Views on the day before the period prove that counting had begun.
+                from: calendar.add_days(self.period.from, -7 * weeks_ago - 1).to_string(),
+                granularity: "1d".to_owned(),
+                measures: vec![VIEWS.to_owned()],
+                filters: filters.to_vec(),
+                ..self.totals(weeks_ago)
+            };
+            for day in self.complete(days).await?.rows {
+                if day.count(0) > 0 {
+                    counted_dates.insert(date_part(day.group(0)));
                 }
             }
-            totals.push(week);
-            top.push(entries);
         }
+        Ok((1..=MAX_WEEKS)
+            .filter(|&week| usual::is_counted_in_full(&self.dates(week), &counted_dates))
+            .collect())
+    }
+
+    /// Repeats a query for each earlier week.
+    async fn earlier_weeks(&self, query: v1::Query) -> Result<BTreeMap<i64, Rows>, ReadError> {
+        let mut weeks = BTreeMap::new();
+        for weeks_ago in 1..=MAX_WEEKS {
+            let v1::Query { from, to, .. } = self.totals(weeks_ago);
+            weeks.insert(weeks_ago, self.complete(v1::Query { from, to, ..query.clone() }).await?);
+        }
+        Ok(weeks)
+    }
+
+    async fn compare_top(&self, top: &mut [TopEntry], counted_weeks: &[i64]) -> Result<(), ReadError> {
+        if top.is_empty() {
+            return Ok(());
+        }
+        let dimension = group(self.site);
+        let filters = vec![one_of(dimension, top.iter().map(|entry| entry.views.name.clone()).collect())];
+        let weeks = self.earlier_weeks(v1::Query { filters, ..self.grouped(0, dimension, TOP) }).await?;
+        for TopEntry { views, .. } in top {
+            let name = &views.name;
+            let counted = if self.site == ALL_SITES {
+                // Each site has its own first day.
+                self.counted_weeks(&[one_of(dimension, vec![name.clone()])]).await?
+            } else {
+                counted_weeks.to_vec()
+            };
+            views.week_earlier = Some(weeks[&1].count_of(name));
+            views.usual = Usual::since_first_count(counted.iter().map(|week| weeks[week].count_of(name)));
+        }
+        Ok(())
+    }
+
+    async fn compare(&self, mut summary: Summary) -> Result<Summary, ReadError> {
+        let counted_weeks = self.counted_weeks(&[]).await?;
+        let weeks = self.earlier_weeks(self.totals(0)).await?;
         for (at, total) in summary.totals.iter_mut().enumerate() {
-            total.set_earlier(totals.iter().map(|week| week.total(at)).collect());
+            total.week_earlier = Some(weeks[&1].total(at));
+            total.usual = Usual::since_first_count(counted_weeks.iter().map(|week| weeks[week].total(at)));
         }
-        for TopEntry { views, .. } in &mut summary.top {
-            let weeks = top.iter().map(|week| week.count_of(&views.name)).collect();
-            views.set_earlier(weeks);
-        }
+        self.compare_top(&mut summary.top, &counted_weeks).await?;
         let site_views = summary.totals.first().map_or(0, |views| views.value);
         for dimension in DIMENSIONS {
             if site_views == 0 || self.api.schema().dimension_index(dimension).is_none() {
@@ -133,22 +181,14 @@ impl SummaryReader<'_> {
             }
             let current = self.complete(self.grouped(0, dimension, VALUES)).await?;
             let mut earlier = Vec::new();
-            for &weeks_ago in &weeks_with_views {
+            for &weeks_ago in &counted_weeks {
                 earlier.push(self.complete(self.grouped(weeks_ago, dimension, VALUES)).await?);
             }
             for change in usual::changes(&current, &earlier, site_views) {
                 summary.changes.push((dimension, change));
             }
         }
-        summary.weeks = Some(weeks_with_views.len());
+        summary.weeks = Some(counted_weeks.len());
         Ok(summary)
-    }
-}
-
-impl Compared {
-    /// Sets the numbers of earlier weeks, the last week first. Weeks with 0 do not count: the page did not exist yet.
-    fn set_earlier(&mut self, weeks: Vec<u64>) {
-        self.week_earlier = weeks.first().copied();
-        self.usual = Usual::of(weeks.into_iter().filter(|&value| value > 0));
     }
 }

@@ -1,5 +1,6 @@
 //! Words, forms and statistics of summaries.
 
+use super::usual::Verdict;
 use super::*;
 use crate::reading::rows::{Row, Rows};
 
@@ -8,7 +9,7 @@ fn at(text: &str) -> EventTime {
 }
 
 fn compared(name: &str, value: u64, weeks: &[u64]) -> Compared {
-    let usual = Usual::of(weeks.iter().copied());
+    let usual = Usual::from_weeks(weeks.iter().copied());
     Compared { name: name.to_owned(), value, week_earlier: weeks.first().copied(), usual }
 }
 
@@ -35,21 +36,64 @@ fn message_of(summary: &Summary, occasion: Occasion) -> AlertMessage {
 }
 
 #[test]
-fn a_day_is_compared_with_the_median_and_says_if_there_are_too_few_weeks() {
+fn a_day_is_compared_with_the_usual_and_says_if_there_are_too_few_weeks() {
     for (weeks, title, remark) in [
-        (&[1_000, 90_000, 900][..], ", 20% more than usual", "median of 3 earlier Mondays."),
-        (&[1_000, 1_400, 1_100, 1_300], ", about the same as usual", "median of 4 earlier Mondays."),
-        (&[300, 300, 300], ", 4.0 times as many as usual", "No source or section stood out."),
-        (&[1_500, 100], ", 20% fewer than a week earlier", "3 earlier Mondays with views (2 so far)."),
+        (&[1_000, 1_100, 900][..], ", better than usual (+20%)", "middle half of 3 earlier Mondays."),
+        (&[1_540, 1_600, 700], ", as usual", "Percentages refer to their median."),
+        (&[1_000, 1_400, 1_100, 1_300], ", as usual", "middle half of 4 earlier Mondays."),
+        (&[1_240, 1_250, 1_260], ", weaker than usual (−4%)", "No source or section stood out."),
+        (&[100, 100, 100], ", better than usual (× 12)", "No source or section stood out."),
+        (
+            &[1_500, 100],
+            ", after 1,500 a week before",
+            "3 earlier Mondays that were counted in full (2 so far).",
+        ),
         (&[], "", "(0 so far)."),
     ] {
         let message = message_of(&monday(weeks), Occasion::Due);
         assert_eq!(message.title, format!("example.com, Monday, 21 December: 1,200 views{title}"));
         assert!(message.text().contains(remark), "{}", message.text());
+        let html = message.html.unwrap();
+        assert_eq!(html.contains("#17753c"), title.contains("better"), "green: {title}");
+        assert_eq!(html.contains("#b3261e"), title.contains("weaker"), "red: {title}");
     }
     let partial = Summary { is_complete: false, weeks: None, ..monday(&[]) };
     let message = message_of(&partial, Occasion::Due);
     assert!(message.title.ends_with("(incomplete)") && message.text().contains("Some data is missing"));
+}
+
+#[test]
+fn the_verdict_changes_one_past_the_rounded_quartiles() {
+    // A spreadsheet gives 107.5, 115.5 and 123.25.
+    let usual = Usual::from_weeks([130, 100, 121, 110].into_iter()).unwrap();
+    assert_eq!(usual.median, 116);
+    let verdicts = [107, 108, 123, 124].map(|views| usual.verdict(views).unwrap());
+    assert_eq!(verdicts, [Verdict::Weaker, Verdict::AsUsual, Verdict::AsUsual, Verdict::Better]);
+}
+
+#[test]
+fn fewer_than_ten_views_are_not_compared() {
+    for (views, end) in [(9, ": 9 views"), (10, ": 10 views, better than usual (+100%)")] {
+        let summary = Summary { totals: vec![compared("views", views, &[5; 3])], ..monday(&[5; 3]) };
+        let title = message_of(&summary, Occasion::Due).title;
+        assert!(title.ends_with(end), "{title}");
+    }
+}
+
+#[test]
+fn the_first_day_of_counting_and_days_without_views_are_not_usual() {
+    let counted = ["12-01", "12-02", "12-03", "12-05"].map(str::to_owned).into();
+    for (dates, expected) in
+        [(["12-01", "12-02"], false), (["12-02", "12-03"], true), (["12-03", "12-04"], false)]
+    {
+        assert_eq!(usual::is_counted_in_full(&dates.map(str::to_owned), &counted), expected, "{dates:?}");
+    }
+}
+
+#[test]
+fn weeks_before_the_first_view_of_a_page_are_not_usual() {
+    assert_eq!(Usual::since_first_count([30, 0, 20, 0, 0].into_iter()).unwrap().median, 20);
+    assert_eq!(Usual::since_first_count([30, 20, 0, 0, 0].into_iter()), None);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Owns: sentences, numbers and dates as people read them.
 //! Does not own: markup and escaping (`forms`).
 
-use super::usual::MIN_WEEKS;
+use super::usual::{MIN_WEEKS, Verdict};
 use super::{Compared, Summary, group};
 use crate::delivery::message::{printable, site_name};
 use crate::detection::summary::SummaryInterval;
@@ -13,10 +13,8 @@ use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::time::EventTime;
 
-/// Smaller differences, in percent, are "about as usual".
-const MIN_PERCENT: f64 = 5.0;
-/// From this multiple on, a percentage is hard to read.
-const MIN_MULTIPLE: f64 = 3.0;
+/// From this relative change on, a percentage is hard to read.
+const MIN_CHANGE_AS_FACTOR: f64 = 10.0;
 
 pub(super) struct Wording {
     /// Subject of a mail.
@@ -40,21 +38,20 @@ pub(super) struct Line {
     pub(super) link: Option<Url>,
     /// Number with its unit: `1,240 views`.
     pub(super) amount: String,
-    pub(super) comparison: Option<(Trend, String)>,
+    pub(super) comparison: Option<Comparison>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trend {
-    Up,
-    Down,
-    Level,
+pub(super) struct Comparison {
+    /// Only a comparison with the usual has a verdict.
+    pub(super) verdict: Option<Verdict>,
+    pub(super) words: String,
 }
 
 impl Line {
     /// Returns the amount and its comparison.
     pub(super) fn numbers(&self) -> String {
         match &self.comparison {
-            Some((_, words)) => format!("{}, {words}", self.amount),
+            Some(Comparison { words, .. }) => format!("{}, {words}", self.amount),
             None => self.amount.clone(),
         }
     }
@@ -75,7 +72,7 @@ impl Wording {
             label: String::new(),
             link: None,
             amount: amount(total.value, &total.name),
-            comparison: against_usual(total).or_else(|| against_last_week(total)),
+            comparison: if total.usual.is_some() { against_usual(total) } else { against_last_week(total) },
         };
         let totals: Vec<Line> = summary.totals.iter().map(total).collect();
         let caveat = if summary.is_complete { "" } else { " (incomplete)" };
@@ -134,9 +131,9 @@ fn remarks(summary: &Summary) -> Vec<String> {
         }
         None => "Earlier weeks could not be read, so nothing is compared with them.".to_owned(),
         Some(weeks) if weeks < MIN_WEEKS => {
-            format!("Too early to say what is usual: that takes {MIN_WEEKS} earlier {unit}s with views ({weeks} so far).")
+            format!("There is no usual yet. It takes {MIN_WEEKS} earlier {unit}s that were counted in full ({weeks} so far).")
         }
-        Some(weeks) => format!("Usual is the median of {weeks} earlier {unit}s."),
+        Some(weeks) => format!("Usual is the middle half of {weeks} earlier {unit}s. Percentages refer to their median."),
     });
     remarks
 }
@@ -152,28 +149,37 @@ fn amount(value: u64, plural: &str) -> String {
     format!("{} {unit}", thousands(value))
 }
 
-fn against_usual(number: &Compared) -> Option<(Trend, String)> {
-    Some(match number.usual?.median {
-        0 => (Trend::Up, "usually none".to_owned()),
-        median => comparison(number.value, median, "usual"),
-    })
+fn against_usual(number: &Compared) -> Option<Comparison> {
+    let usual = number.usual?;
+    let verdict = usual.verdict(number.value)?;
+    let name = match verdict {
+        Verdict::Better => "better than usual",
+        Verdict::AsUsual => "as usual",
+        Verdict::Weaker => "weaker than usual",
+    };
+    let words = match change(number.value, usual.median) {
+        Some(change) if verdict != Verdict::AsUsual => format!("{name} ({change})"),
+        _ => name.to_owned(),
+    };
+    Some(Comparison { verdict: Some(verdict), words })
 }
 
-fn against_last_week(number: &Compared) -> Option<(Trend, String)> {
+fn against_last_week(number: &Compared) -> Option<Comparison> {
     let earlier = number.week_earlier.filter(|&earlier| earlier > 0)?;
-    Some(comparison(number.value, earlier, "a week earlier"))
+    Some(Comparison { verdict: None, words: format!("after {} a week before", thousands(earlier)) })
 }
 
-fn comparison(value: u64, reference: u64, name: &str) -> (Trend, String) {
-    let multiple = value as f64 / reference as f64;
-    let percent = (multiple - 1.0).abs() * 100.0;
-    if percent < MIN_PERCENT {
-        (Trend::Level, format!("about the same as {name}"))
-    } else if multiple >= MIN_MULTIPLE {
-        (Trend::Up, format!("{multiple:.1} times as many as {name}"))
-    } else if value > reference {
-        (Trend::Up, format!("{percent:.0}% more than {name}"))
-    } else {
-        (Trend::Down, format!("{percent:.0}% fewer than {name}"))
+/// Formats the difference from the median, unless it rounds to 0%.
+fn change(value: u64, median: u64) -> Option<String> {
+    if median == 0 {
+        return Some("usually none".to_owned());
     }
+    let difference = value.abs_diff(median) as f64;
+    let ratio = difference / median as f64;
+    if ratio >= MIN_CHANGE_AS_FACTOR {
+        return Some(format!("× {}", thousands((ratio + 1.0).round() as u64)));
+    }
+    let percent = (difference * 100.0 / median as f64).round() as u64;
+    let sign = if value > median { '+' } else { '−' };
+    (percent > 0).then(|| format!("{sign}{}%", thousands(percent)))
 }
