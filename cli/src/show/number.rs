@@ -6,7 +6,8 @@ use tidemark_model::data::digits::thousands;
 use tidemark_model::data::schema::Measure;
 use tidemark_model::query::{split_ratio, split_statistic};
 
-const MINUTE_MS: u64 = 60_000;
+/// Shorter times are mostly load times, which people compare in milliseconds.
+const LONG_TIME_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MeasureUnit {
@@ -41,12 +42,12 @@ impl MeasureUnit {
     }
 }
 
-/// Formats a whole number with its unit: `1,234`, `180 ms`, `351.9 h`, `1.2 MiB`.
+/// Formats a whole number with its unit: `1,234`, `180 ms`, `2 h 5 min`, `1.2 MiB`.
 pub(crate) fn integer(number: u64, unit: MeasureUnit) -> String {
     match unit {
         // Only ratios are shares, and a ratio is not an integer.
         MeasureUnit::Count | MeasureUnit::Share | MeasureUnit::Ratio => thousands(number),
-        MeasureUnit::Milliseconds if number >= MINUTE_MS => long_time(number as f64),
+        MeasureUnit::Milliseconds if number >= LONG_TIME_MS => long_time(number as f64),
         MeasureUnit::Milliseconds => format!("{} ms", thousands(number)),
         MeasureUnit::Bytes => bytes(number as f64),
     }
@@ -61,18 +62,27 @@ pub(crate) fn decimal(number: f64, unit: MeasureUnit) -> String {
         }
         MeasureUnit::Count | MeasureUnit::Ratio => tenths(number),
         MeasureUnit::Share => format!("{} %", tenths(number * 100.0)),
-        MeasureUnit::Milliseconds if number >= MINUTE_MS as f64 => long_time(number),
+        MeasureUnit::Milliseconds if number >= LONG_TIME_MS as f64 => long_time(number),
         MeasureUnit::Milliseconds => format!("{} ms", tenths(number)),
         MeasureUnit::Bytes => bytes(number),
     }
 }
 
-/// Formats a time of a minute or more.
+/// Formats a time as the dashboard does: `46 s`, `1 min 34 s`, `2 h 5 min`.
 fn long_time(ms: f64) -> String {
-    // 59.96 minutes would be formatted as 60.0.
-    match ms / MINUTE_MS as f64 {
-        minutes if minutes < 59.95 => format!("{} min", tenths(minutes)),
-        minutes => format!("{} h", tenths(minutes / 60.0)),
+    let seconds = (ms / 1_000.0).round() as u64;
+    if seconds < 60 {
+        return format!("{seconds} s");
+    }
+    if seconds >= 100 * 3_600 {
+        return format!("{} h", thousands((ms / 3_600_000.0).round() as u64));
+    }
+    let (count, large_unit, small_unit) =
+        if seconds < 3_600 { (seconds, "min", "s") } else { ((ms / 60_000.0).round() as u64, "h", "min") };
+    let whole = format!("{} {large_unit}", count / 60);
+    match count % 60 {
+        0 => whole,
+        rest => format!("{whole} {rest} {small_unit}"),
     }
 }
 
@@ -167,15 +177,18 @@ mod tests {
         assert_eq!(integer(1_234, MeasureUnit::Milliseconds), "1,234 ms");
         assert_eq!(decimal(1_234.56, MeasureUnit::Milliseconds), "1,234.6 ms");
         for (number, text) in [
-            (59_999, "59,999 ms"),
-            (60_000, "1.0 min"),
-            (3_599_999, "1.0 h"),
-            (1_266_668_463, "351.9 h"),
-            (36_000_000_000, "10,000.0 h"),
+            (9_999, "9,999 ms"),
+            (10_000, "10 s"),
+            (59_999, "1 min"),
+            (94_000, "1 min 34 s"),
+            (3_599_999, "1 h"),
+            (7_500_000, "2 h 5 min"),
+            (1_266_668_463, "352 h"),
+            (36_000_000_000, "10,000 h"),
         ] {
             assert_eq!(integer(number, MeasureUnit::Milliseconds), text);
         }
-        assert_eq!(decimal(90_000.5, MeasureUnit::Milliseconds), "1.5 min");
+        assert_eq!(decimal(90_000.5, MeasureUnit::Milliseconds), "1 min 30 s");
         assert_eq!(decimal(-0.01, MeasureUnit::Count), "0.0");
         assert_eq!(
             [0.000_412_3, 2.5, 1_250.0].map(|ratio| decimal(ratio, MeasureUnit::Ratio)),
