@@ -59,6 +59,7 @@ use crate::api::http::AppState;
 use crate::cluster::peers::Peers;
 use crate::cluster::readiness::Readiness;
 use crate::cluster::regions::Regions;
+use crate::cluster::shared_links::SharedLinks;
 use crate::events::event_forwarder::EventForwarder;
 use crate::events::refused_events::{RefusedEventService, RefusedEventsApi};
 use crate::health::flow::FlowMonitor;
@@ -202,6 +203,8 @@ impl Coordinator {
         ));
         let schema = Arc::clone(&config.schema);
         let similar_sites = Arc::new(SimilarSites::new(Arc::clone(&peers)));
+        let shared_links = Arc::new(SharedLinks::new(Arc::clone(&peers), Arc::clone(&parts.clock)));
+        tokio::spawn(tasks.clone().run_until_cancelled_owned(Arc::clone(&shared_links).follow()));
         let events = EventForwarder::new(
             config.ingest_timeout,
             config.max_posts,
@@ -239,6 +242,7 @@ impl Coordinator {
             events,
             refused,
             readiness,
+            shared_links,
             node: config.node.clone(),
             body_permits: Semaphore::new(api::http::MAX_QUERY_BODIES),
             file_permits: Arc::new(Semaphore::new(api::http::MAX_FILES)),

@@ -1,1 +1,54 @@
-//! Tests of goals.
+//! Goals of sites in a whole cluster.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use super::notes::{cluster_with_sites, delete, listed};
+use serde_json::json;
+
+const PATH: &str = "/v1/goals?site=example.com";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_kind_or_page_is_one_goal_that_outlasts_its_node() {
+    let mut cluster = cluster_with_sites(2).await;
+    for goal in [
+        json!({ "name": " Signups ", "kind": "Signed Up" }),
+        json!({ "name": "Again", "kind": " Signed Up" }),
+        json!({ "name": "Thanks", "url": "https://www.example.com/thanks?utm_source=mail#top" }),
+        json!({ "name": "Again", "url": "/thanks" }),
+    ] {
+        assert_eq!(cluster.http.post(PATH, goal.to_string()).await.0, 200);
+    }
+    cluster.stop_node(0).await;
+    let goals = &listed(&cluster, "/v1/goals?site=Example.com").await["goals"];
+    let signups = json!({ "id": goals[0]["id"], "name": "Signups", "kind": "Signed Up" });
+    let thanks = json!({ "id": goals[1]["id"], "name": "Thanks", "url": "/thanks" });
+    assert_eq!(*goals, json!([signups, thanks]));
+    assert_eq!(listed(&cluster, "/v1/notes?site=example.com").await, json!({ "notes": [] }));
+    assert_eq!(delete(&cluster, "/v1/goals?site=..", &thanks["id"]).await, json!({ "goals": [] }));
+    assert_eq!(delete(&cluster, PATH, &signups["id"]).await, json!({ "goals": [thanks] }));
+    cluster.stop_node(1).await;
+    assert_eq!(cluster.http.get(PATH).await.0, 503);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn goals_are_checked_and_bounded() {
+    let cluster = cluster_with_sites(1).await;
+    for (goal, field) in [
+        (json!({ "name": "ü".repeat(121), "kind": "a" }), "name"),
+        (json!({ "name": "a" }), "kind"),
+        (json!({ "name": "a", "kind": "a", "url": "/" }), "kind"),
+        (json!({ "name": "a", "kind": " " }), "kind"),
+        (json!({ "name": "a", "kind": "a".repeat(65) }), "kind"),
+        (json!({ "name": "a", "kind": "visit_continued" }), "kind"),
+        (json!({ "name": "a", "kind": "http_request" }), "kind"),
+        (json!({ "name": "a", "url": "" }), "url"),
+    ] {
+        let (status, reply) = cluster.http.post(PATH, goal.to_string()).await;
+        assert_eq!((status, &reply["field"]), (400, &json!(field)), "{goal}: {reply}");
+    }
+    for number in (0..20).chain([0]) {
+        let goal = json!({ "name": "a", "kind": format!("{number:064}") });
+        assert_eq!(cluster.http.post(PATH, goal.to_string()).await.0, 200);
+    }
+    let (status, reply) = cluster.http.post(PATH, json!({ "name": "a", "url": "/" }).to_string()).await;
+    assert_eq!((status, &reply["message"]), (400, &json!("the site has 20 goals: delete some")));
+}

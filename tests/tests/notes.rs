@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 use std::time::Duration;
-use tidemark_history::notes;
+use tidemark_history::site_records::{self, SiteRecord as _};
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::Cluster;
@@ -12,7 +12,7 @@ use tidemark_tests::traffic::history_support::{noon, quick};
 
 const PATH: &str = "/v1/notes?site=example.com";
 
-async fn cluster_with_sites(nodes: usize) -> Cluster {
+pub(crate) async fn cluster_with_sites(nodes: usize) -> Cluster {
     let cluster = Cluster::start(nodes, 2, noon(), quick).await;
     cluster.until_history_is_read().await;
     let events = ["example.com", "..", "bücher.example"].map(|site| json!({ "site": site, "url": "/" }));
@@ -25,7 +25,7 @@ fn texts(reply: &Value) -> Vec<&str> {
     notes.iter().map(|note| note["text"].as_str().unwrap()).collect()
 }
 
-async fn listed(cluster: &Cluster, path: &str) -> Value {
+pub(crate) async fn listed(cluster: &Cluster, path: &str) -> Value {
     serde_json::from_str(&cluster.http.get(path).await.1).unwrap()
 }
 
@@ -46,10 +46,8 @@ async fn notes_belong_to_their_site_and_outlast_the_node_that_wrote_them() {
     assert_eq!(reply["notes"][0]["time"], "2019-05-01T07:30:00Z");
     assert_eq!(reply["notes"][1]["time"], "2026-03-10T12:00:00Z");
 
-    let address = &cluster.http_address;
-    for id in [reply["notes"][0]["id"].as_str().unwrap(), "../../identity"] {
-        let deleted = client(address).delete(format!("http://{address}{PATH}&id={id}")).send().await.unwrap();
-        assert_eq!(texts(&deleted.json().await.unwrap()), ["Newsletter sent"]);
+    for id in [&reply["notes"][0]["id"], &json!("../../identity")] {
+        assert_eq!(texts(&delete(&cluster, PATH, id).await), ["Newsletter sent"]);
     }
     cluster.stop_node(1).await;
     assert_eq!(cluster.http.get(PATH).await.0, 503);
@@ -80,7 +78,7 @@ async fn notes_are_bounded_and_a_damaged_one_hides_no_other() {
     let store = Store::open(&StoreLocation::Folder(history.clone())).unwrap();
     let write = async |time_ms| {
         let note = v1::Note { time_ms, text: "old".to_owned(), ..v1::Note::default() };
-        notes::write(&store, "example.com", &v1::Note { id: notes::id_of(&note), ..note }).await.unwrap();
+        site_records::write(&store, &note.for_site("example.com")).await.unwrap();
     };
     futures::future::join_all((0..999).map(&write)).await;
     std::fs::write(history.join("notes/example.com/damaged"), "?").unwrap();
@@ -88,4 +86,10 @@ async fn notes_are_bounded_and_a_damaged_one_hides_no_other() {
     assert_eq!(texts(&reply).len(), 1_000);
     let (status, reply) = cluster.http.post(PATH, json!({ "text": "one more" }).to_string()).await;
     assert_eq!((status, &reply["message"]), (400, &json!("the site has 1000 notes: delete some")));
+}
+
+pub(crate) async fn delete(cluster: &Cluster, path: &str, id: &Value) -> Value {
+    let address = &cluster.http_address;
+    let url = format!("http://{address}{path}&id={}", id.as_str().unwrap());
+    client(address).delete(url).send().await.unwrap().json().await.unwrap()
 }

@@ -7,6 +7,8 @@
 mod grpc;
 #[path = "routes/http.rs"]
 mod http;
+#[path = "routes/shared_link.rs"]
+mod shared_link;
 
 use super::generated::{check, with_rows};
 use reqwest::{Method, RequestBuilder};
@@ -24,7 +26,7 @@ use tidemark_tests::http::until_ready;
 
 const OURS: &str = "ours.example";
 const THEIRS: &str = "theirs.example";
-/// Word in all data of the other site: pages, rejected events, notes, and the name of its alert.
+/// Word in all data of the other site: pages, rejected events, notes, goals, links, and the name of its alert.
 const SECRET: &str = "confidential";
 /// Silence after which a stream has sent its first messages.
 const QUIET: Duration = Duration::from_millis(300);
@@ -96,6 +98,10 @@ impl Tenants {
             json!({"site": THEIRS, "events": [{"url": page}, {"url": page, "time": "2001-01-01T00:00:00Z"}]});
         self.post("/v1/events", &self.their_token, &events).await;
         self.post(&format!("/v1/notes?site={THEIRS}"), &self.their_token, &json!({"text": SECRET})).await;
+        let goal = json!({"name": SECRET, "kind": "signup"});
+        self.post(&format!("/v1/goals?site={THEIRS}"), &self.their_token, &goal).await;
+        let link = json!({"name": SECRET, "expires": "2100-01-01"});
+        self.post(&format!("/v1/shared-links?site={THEIRS}"), &self.their_token, &link).await;
         self.post("/v1/events", &self.our_token, &json!({"site": OURS, "url": "/"})).await;
         until("their data", WAIT_TIMEOUT, || async {
             self.their_data().await.iter().map(Value::to_string).find(|data| !data.contains(SECRET))
@@ -103,18 +109,23 @@ impl Tenants {
         .await;
     }
 
-    async fn post(&self, path: &str, token: &str, body: &Value) {
+    async fn post(&self, path: &str, token: &str, body: &Value) -> Value {
         let reply =
             request(&self.coordinator, Method::POST, path, Some(token)).json(body).send().await.unwrap();
         assert_eq!(reply.status(), 200, "{path}: {:?}", reply.text().await);
+        reply.json().await.unwrap()
     }
 
     /// Returns all that the other site has stored.
     async fn their_data(&self) -> Vec<Value> {
         let mut data = Vec::new();
-        for (route, field) in
-            [("query?groupBy=url&", "rows"), ("events/refused?", "events"), ("notes?", "notes")]
-        {
+        for (route, field) in [
+            ("query?groupBy=url&", "rows"),
+            ("events/refused?", "events"),
+            ("notes?", "notes"),
+            ("goals?", "goals"),
+            ("shared-links?", "links"),
+        ] {
             let path = format!("/v1/{route}site={THEIRS}");
             let reply =
                 request(&self.coordinator, Method::GET, &path, Some(&self.their_token)).send().await.unwrap();
@@ -177,7 +188,15 @@ async fn no_http_route_shows_or_changes_another_site() {
             revealing.push(operation.to_string());
         }
     }
-    for name in ["GET /v1/query", "POST /v1/query", "GET /v1/events", "GET /v1/notes", "GET /v1/alerts"] {
+    for name in [
+        "GET /v1/query",
+        "POST /v1/query",
+        "GET /v1/events",
+        "GET /v1/notes",
+        "GET /v1/goals",
+        "GET /v1/shared-links",
+        "GET /v1/alerts",
+    ] {
         assert!(revealing.iter().any(|other| other == name), "{name} is not in {revealing:?}");
     }
 }

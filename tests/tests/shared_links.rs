@@ -1,1 +1,244 @@
-//! Tests of shared links.
+//! Shared links in a whole cluster. `routes/shared_link.rs` walks through all routes with one.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use super::notes::{delete, listed};
+use super::tenants::until;
+use prost::Message as _;
+use reqwest::Response;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_history::site_records::SiteRecord as _;
+use tidemark_proto::v1;
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tidemark_tests::http::client;
+use tidemark_tests::traffic::history_support::{advance, noon, quick};
+
+const PATH: &str = "/v1/shared-links?site=example.com";
+const QUERY: &str = "v1/query?site=example.com";
+const WATCH: &str = "v1/watch?site=example.com";
+
+async fn newsroom(nodes: usize, clock: Arc<TestClock>) -> Cluster {
+    let cluster = Cluster::start(nodes, 8, clock, |node, coordinator| {
+        quick(node, coordinator);
+        coordinator.max_subscriptions = 6.try_into().unwrap();
+        coordinator.proxy_path = "/stats".parse().ok();
+    })
+    .await;
+    cluster.until_history_is_read().await;
+    let mut events = vec![json!({ "site": "other.example", "url": "/" })];
+    for (url, author) in [("/ann", json!("Ann")), ("/both", json!(["Ann", "Ben"])), ("/ben", json!("Ben"))] {
+        let dimensions = json!({ "author": author, "plan": "gold" });
+        events.push(json!({ "site": "example.com", "url": url, "visitor": url, "dimensions": dimensions }));
+    }
+    assert_eq!(cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"], 4);
+    cluster
+}
+
+fn new_link(fields: Value) -> String {
+    let mut link = json!({ "name": "A link", "expires": "2100-01-01" });
+    link.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    link.to_string()
+}
+
+/// Returns the path and the id.
+async fn share(cluster: &Cluster, fields: Value) -> (String, Value) {
+    let (status, reply) = cluster.http.post(PATH, new_link(fields)).await;
+    assert_eq!(status, 200, "{reply}");
+    (reply["path"].as_str().unwrap().to_owned(), reply["id"].clone())
+}
+
+async fn open(cluster: &Cluster, link: &str, path: &str) -> Response {
+    let address = &cluster.http_address;
+    client(address).get(format!("http://{address}{link}{path}")).send().await.unwrap()
+}
+
+async fn next_event(stream: &mut Response) -> String {
+    let mut event = String::new();
+    while !event.ends_with("\n\n") {
+        event += &String::from_utf8_lossy(&stream.chunk().await.unwrap().unwrap());
+    }
+    event
+}
+
+async fn until_ended(stream: Response) {
+    assert_eq!(stream.status(), 200);
+    tokio::time::timeout(WAIT_TIMEOUT, stream.bytes()).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_shows_only_the_traffic_of_its_author() {
+    let clock = noon();
+    advance(&clock, Duration::from_secs(30));
+    let cluster = newsroom(1, clock).await;
+    let (link, _) = share(&cluster, json!({ "author": "Ann" })).await;
+    for (parameters, rows) in [
+        ("measures=views,visitors,active", json!([[2, 2, 2]])),
+        ("groupBy=url&filter=author=Ben", json!([["/both", 1]])),
+        ("groupBy=url&filter=author!=Ann", json!([])),
+        ("groupBy=author", json!([["Ann", 2], ["Ben", 1]])),
+        ("measures=views/visitors,load_ms.p95", json!([[1.0, null]])),
+    ] {
+        assert_eq!(
+            listed(&cluster, &format!("{link}{QUERY}&{parameters}")).await["rows"],
+            rows,
+            "{parameters}"
+        );
+    }
+    let files = ["&format=csv", "&format=csv&limit=all", "&format=arrow", "&format=arrow&limit=9"];
+    for file in files {
+        let (_, text) = cluster.http.get(&format!("/stats{link}{QUERY}&groupBy=url{file}")).await;
+        assert!(text.contains("/both") && !text.contains("/ben") && !text.contains("plan"), "{file}: {text}");
+    }
+
+    let dimensions = [
+        "kind",
+        "event.kind",
+        "more.plan",
+        "more.author",
+        "currency",
+        "visit_entry",
+        "visit_story",
+        "referrer_url",
+        "previous_url",
+        "typo",
+    ];
+    let measures = [
+        "revenue_cents",
+        "count(signup)",
+        "views/revenue_cents",
+        "sum(revenue_cents)/views",
+        "bounce_rate.p95",
+        "typo",
+    ];
+    let mut hidden = measures.map(|name| format!("measures={name}")).to_vec();
+    hidden.extend(dimensions.iter().flat_map(|name| [format!("groupBy={name}"), format!("filter={name}=a")]));
+    for route in
+        files.map(|file| format!("{QUERY}{file}")).into_iter().chain([QUERY, WATCH].map(String::from))
+    {
+        for parameter in &hidden {
+            let (status, text) = cluster.http.get(&format!("{link}{route}&{parameter}")).await;
+            assert!(
+                status == 400 && text.contains("a shared link does not show"),
+                "{route}&{parameter}: {text}"
+            );
+        }
+    }
+    let (_, description) = cluster.http.get(&format!("{link}v1/describe")).await;
+    assert!(description.contains("bounce_rate") && description.contains("country"), "{description}");
+    assert!(!description.contains("revenue") && !description.contains("_url"), "{description}");
+    let (whole_site, _) = share(&cluster, json!({})).await;
+    assert_eq!(
+        listed(&cluster, &format!("{whole_site}{QUERY}&groupBy=previous_url")).await["rows"],
+        json!([["", 3]])
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn facts_name_nothing_outside_the_link() {
+    let clock = noon();
+    advance(&clock, Duration::from_secs(30));
+    let mut cluster = newsroom(2, clock).await;
+    let (link, _) = share(&cluster, json!({ "author": "Ann" })).await;
+    let same_query = format!("{WATCH}&measures=views&filter=author=Ann");
+    let mut editor = open(&cluster, "/", &same_query).await;
+    assert!(next_event(&mut editor).await.contains("plan"));
+    assert!(!next_event(&mut open(&cluster, &link, &same_query).await).await.contains("plan"));
+
+    cluster.lose_node(1).await;
+    assert!(cluster.http.get(&format!("/{QUERY}")).await.1.contains("n1"));
+    let facts = &listed(&cluster, &format!("{link}{QUERY}")).await["facts"];
+    assert_eq!(facts["complete"], false);
+    assert!(["n1", "127.0.0.1", "plan"].iter().all(|word| !facts.to_string().contains(word)), "{facts}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn streams_end_when_a_link_is_revoked_expires_or_cannot_be_confirmed() {
+    let clock = noon();
+    let mut cluster = newsroom(1, Arc::clone(&clock)).await;
+    let (revoked, id) = share(&cluster, json!({})).await;
+    let revoked_stream = open(&cluster, &revoked, WATCH).await;
+    let (expiring, _) = share(&cluster, json!({ "expires": "2026-03-10T12:00:01Z" })).await;
+    let expiring_stream = open(&cluster, &expiring, WATCH).await;
+    let (lasting, lasting_id) = share(&cluster, json!({})).await;
+    let lasting_stream = open(&cluster, &lasting, WATCH).await;
+    // Half of the subscriptions stay free for editors.
+    assert_eq!(open(&cluster, &lasting, WATCH).await.status(), 429);
+    assert_eq!(open(&cluster, "/", WATCH).await.status(), 200);
+
+    assert_eq!(
+        delete(&cluster, "/v1/shared-links?site=other.example", &lasting_id).await,
+        json!({ "links": [] })
+    );
+    delete(&cluster, PATH, &id).await;
+    until_ended(revoked_stream).await;
+    advance(&clock, Duration::from_secs(1));
+    for link in [expiring.as_str(), &revoked, "/v1/shared/made-up/"] {
+        assert_eq!(open(&cluster, link, QUERY).await.status(), 401);
+        assert!(cluster.http.get(link).await.1.contains("This link has ended"));
+    }
+    until_ended(expiring_stream).await;
+    assert_eq!(listed(&cluster, PATH).await["links"].as_array().unwrap().len(), 1);
+
+    cluster.stop_node(0).await;
+    until_ended(lasting_stream).await;
+    assert_eq!(open(&cluster, &lasting, "session").await.status(), 503);
+    cluster.start_node(0).await;
+    until("the link works again", async || open(&cluster, &lasting, "session").await.status() == 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_its_maker_sees_the_secret() {
+    let cluster = newsroom(1, noon()).await;
+    let (link, id) = share(&cluster, json!({ "origins": ["https://Intranet.example:443/page"] })).await;
+    for (prefix, path) in [("", ""), ("", QUERY), ("/stats", QUERY), ("/stats", "unknown")] {
+        let reply = open(&cluster, &format!("{prefix}{link}"), path).await;
+        assert_eq!(reply.headers()["referrer-policy"], "no-referrer");
+        assert_eq!(reply.headers()["cache-control"], "no-store");
+    }
+    let list = listed(&cluster, PATH).await;
+    assert_eq!(list["links"][0]["origins"], json!(["https://intranet.example"]));
+    let stored =
+        std::fs::read(cluster.folder.path().join("history/shared-links").join(id.as_str().unwrap())).unwrap();
+    let secret = link.rsplit('/').nth(1).unwrap();
+    for text in
+        [list.to_string(), String::from_utf8_lossy(&stored).into(), cluster.http.get("/metrics").await.1]
+    {
+        assert!(!text.contains(secret), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn links_are_checked_and_bounded() {
+    let cluster = newsroom(1, noon()).await;
+    for (fields, field) in [
+        (json!({ "name": "" }), "name"),
+        (json!({ "expires": "now" }), "expires"),
+        (json!({ "expires": "2107-01-01" }), "expires"),
+        (json!({ "author": "" }), "author"),
+        (json!({ "author": "Ann", "section": "Sport" }), "section"),
+        (json!({ "origins": ["*"] }), "origins"),
+        (json!({ "origins": ["https://*.example"] }), "origins"),
+        (json!({ "origins": ["https://a.example;sandbox"] }), "origins"),
+        (json!({ "origins": vec!["https://a.example"; 11] }), "origins"),
+    ] {
+        let (status, reply) = cluster.http.post(PATH, new_link(fields)).await;
+        assert_eq!((status, &reply["field"]), (400, &json!(field)), "{reply}");
+    }
+    // The folder is full, but its first link has expired.
+    let folder = cluster.folder.path().join("history/shared-links");
+    std::fs::create_dir_all(&folder).unwrap();
+    for created_ms in 0..2_000 {
+        let link = v1::SharedLink { created_ms, expires_ms: created_ms << 42, ..v1::SharedLink::default() };
+        let link = link.for_site(if created_ms < 200 { "example.com" } else { "third.example" });
+        std::fs::write(folder.join(&link.id), link.encode_to_vec()).unwrap();
+    }
+    until("the node has read the links", async || cluster.http.get(PATH).await.0 == 200).await;
+    share(&cluster, json!({ "origins": vec!["https://a.example"; 10] })).await;
+    for (path, limit) in [(PATH, "site has 200"), ("/v1/shared-links?site=other.example", "cluster has 2000")]
+    {
+        let (_, reply) = cluster.http.post(path, new_link(json!({}))).await;
+        assert_eq!(reply["message"], format!("the {limit} shared links: delete some"));
+    }
+}

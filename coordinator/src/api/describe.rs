@@ -3,13 +3,24 @@
 //! Owns: the names of dimensions and measures, and the kinds of measures.
 //! Does not own: the schema (an argument), the meaning of the kinds (`tidemark_model`).
 
+use crate::query::link_scope::LinkScope;
 use serde::Serialize;
 use tidemark_model::data::schema::{ACTIVE, Aggregate, Schema};
 use tidemark_model::query::derived::DerivedMeasure;
 use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+
+/// Describes the part of the schema that the caller may query.
+pub(crate) fn describe_for(schema: &Schema, caller: &Caller) -> v1::Description {
+    let mut description = describe(schema);
+    if let Some(scope) = LinkScope::for_caller(caller) {
+        scope.redact_description(&mut description);
+    }
+    description
+}
 
 /// Describes the schema, the measures derived from it, and the measure `active` that every schema has.
-pub(crate) fn describe(schema: &Schema) -> v1::Description {
+fn describe(schema: &Schema) -> v1::Description {
     let measures = schema.measures().iter().map(|measure| (measure.name.as_str(), kind(&measure.aggregate)));
     let derived = DerivedMeasure::all_of(schema)
         .map(|derived| (derived.name, if derived.is_ratio() { "ratio" } else { "difference" }));
@@ -78,6 +89,7 @@ mod tests {
             ("continued_visits", "count"),
             ("continued_views", "count"),
             ("link_clicks", "count"),
+            ("revenue_cents", "sum"),
             ("bounces", "difference"),
             ("bounce_rate", "ratio"),
             ("exits", "difference"),

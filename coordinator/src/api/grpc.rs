@@ -3,7 +3,7 @@
 //! Owns: the services `Analytics` and `Plans`, and the routes of all services, with health and reflection.
 //! Does not own: answering (`query`, `live`, `flow`, `describe`, `sites`), the port (`tidemark_server`).
 
-use crate::api::describe::describe;
+use crate::api::describe::describe_for;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::readiness::Readiness;
 use crate::events::refused_events::RefusedEventsApi;
@@ -78,8 +78,11 @@ impl Analytics for AnalyticsService {
         Ok(Response::new(stream::select_all(updates).boxed()))
     }
 
-    async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::Description>, Status> {
-        Ok(Response::new(describe(&self.schema)))
+    async fn describe(
+        &self,
+        request: Request<v1::DescribeRequest>,
+    ) -> Result<Response<v1::Description>, Status> {
+        Ok(Response::new(describe_for(&self.schema, &Caller::of(request.extensions()))))
     }
 
     async fn find_events(

@@ -14,7 +14,7 @@ mod explain;
 mod export;
 mod fallback;
 mod flow;
-mod notes;
+mod link_gateway;
 mod pages;
 pub(crate) mod params;
 mod proxy_path;
@@ -22,6 +22,7 @@ pub(crate) mod query;
 mod receipts;
 mod refused;
 mod routes;
+mod site_records;
 mod stored_events;
 mod typed;
 mod watch;
@@ -51,7 +52,9 @@ pub(crate) const MAX_QUERY_BODIES: usize = 64;
 
 /// Returns a router for the HTTP routes, those that extensions have added, and those of gRPC, for one port.
 pub(crate) fn router(app: Arc<AppState>, added: Routes, grpc: Router, access: &Access) -> Router {
-    routes::all(&app, added).into_router(access, wrong_method).merge(grpc).fallback(unknown_route)
+    let routes =
+        routes::all(&app, added).into_router(access, wrong_method).merge(grpc).fallback(unknown_route);
+    link_gateway::add_to(routes, Arc::clone(&app.shared_links))
 }
 
 async fn metrics(State(app): State<Arc<AppState>>) -> Response {

@@ -112,11 +112,9 @@ impl SignOutReplica {
         waits_for_store: bool,
     ) -> Result<v1::SignOutsReply, ApiError> {
         let request = v1::SignOutsRequest { add, digest: self.lock().digest(), waits_for_store };
-        notes::call(
-            peers,
-            request,
-            |mut client, request| async move { client.exchange_sign_outs(request).await },
-        )
+        notes::call(peers, "sign-outs", request, |mut client, request| async move {
+            client.exchange_sign_outs(request).await
+        })
         .await
     }
 }

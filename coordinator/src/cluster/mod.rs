@@ -7,3 +7,4 @@ pub(crate) mod peers;
 pub(crate) mod readiness;
 pub(crate) mod regions;
 pub(crate) mod routing;
+pub(crate) mod shared_links;

@@ -1,7 +1,7 @@
-//! Way of notes and sign-outs to the store.
+//! Way of notes, goals, shared links and sign-outs to the store.
 //!
 //! Owns: the choice of the node, and failover to the next one.
-//! Does not own: the route (`http::notes`), the notes themselves (nodes).
+//! Does not own: the routes (`http::site_records`), the records themselves (nodes).
 //!
 //! All coordinators prefer the same node. So its cache serves all of them, and shows each change at once.
 
@@ -20,16 +20,44 @@ use tonic::{Code, Request, Response, Status};
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time after which no further node is asked.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Room for the largest number of the largest links.
+const MAX_LINKS_BYTES: usize = 16 << 20;
 
 /// Applies the change of a request, if it has one, and returns all notes of its site.
 pub(crate) async fn exchange(peers: &Peers, request: v1::NotesRequest) -> Result<Vec<v1::Note>, ApiError> {
-    let reply = call(peers, request, |mut client, request| async move { client.exchange(request).await });
+    let reply =
+        call(peers, "notes", request, |mut client, request| async move { client.exchange(request).await });
     Ok(reply.await?.notes)
 }
 
-/// Calls a method of the first node that answers.
+pub(crate) async fn exchange_goals(
+    peers: &Peers,
+    request: v1::GoalsRequest,
+) -> Result<Vec<v1::Goal>, ApiError> {
+    let reply =
+        call(
+            peers,
+            "goals",
+            request,
+            |mut client, request| async move { client.exchange_goals(request).await },
+        );
+    Ok(reply.await?.goals)
+}
+
+pub(crate) async fn exchange_links(
+    peers: &Peers,
+    request: v1::SharedLinksRequest,
+) -> Result<Vec<v1::SharedLink>, ApiError> {
+    let reply = call(peers, "shared links", request, |client, request| async move {
+        client.max_decoding_message_size(MAX_LINKS_BYTES).exchange_shared_links(request).await
+    });
+    Ok(reply.await?.links)
+}
+
+/// Calls a method of the first node that answers. Errors name the `subject`, which is a plural.
 pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
     peers: &Peers,
+    subject: &str,
     request: Q,
     method: impl Fn(NoteStoreClient<Link>, Request<Q>) -> F,
 ) -> Result<R, ApiError> {
@@ -53,11 +81,15 @@ pub(crate) async fn call<Q: Clone, R, F: Future<Output = Result<Response<R>, Sta
     }
     Err(match failure {
         Some(failure) => {
-            let message = format!("notes are not available, retry later: node {failure}");
+            let message = format!("{subject} are not available, retry later: node {failure}");
             ApiError::of(Code::Unavailable, message, Some(NODE_TIMEOUT))
         }
         None if nodes.is_empty() => ApiError::of(Code::Unavailable, NO_NODES, Some(NODE_TIMEOUT)),
-        None => ApiError::of(Code::Unimplemented, "the nodes are too old for notes: upgrade one", None),
+        None => ApiError::of(
+            Code::Unimplemented,
+            format!("the nodes are too old for {subject}: upgrade one"),
+            None,
+        ),
     })
 }
 

@@ -24,7 +24,8 @@ pub(crate) use feed::{Feed, FeedUpdate, UpdateContent};
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
 use crate::permit::Permit;
-use crate::query::QueryService;
+use crate::query::link_scope::LinkScope;
+use crate::query::{AnswerError, QueryService};
 use change_notifier::{ChangeListener, ChangeNotifier};
 use dashmap::mapref::entry::Entry;
 use prost::Message as _;
@@ -133,6 +134,7 @@ impl Subscriptions {
             self.open_one(subscription, caller, stream.clone()).map_err(|error| match error {
                 OpenError::Invalid(error) => SubscriptionError::Invalid { at, error },
                 OpenError::Forbidden(forbidden) => SubscriptionError::Forbidden(forbidden),
+                OpenError::OutOfScope(error) => error.into(),
                 OpenError::Full => SubscriptionError::Full { max: self.max },
             })
         };
@@ -146,19 +148,27 @@ impl Subscriptions {
         stream: Option<OpenStream>,
     ) -> Result<Feed, OpenError> {
         let query = subscription.query.unwrap_or_default();
+        let query = self.context.queries.restrict(&query, caller).map_err(OpenError::OutOfScope)?;
         let interval = interval(subscription.every_ms)?;
         // A query that is valid now stays valid, apart from limits on its size.
         let parsed = self.context.queries.parse(&query)?;
         self.context.queries.authorize(&parsed, caller)?;
+        let link_scope = LinkScope::for_caller(caller);
+        // A link on a busy page must not lock out the editors.
+        if link_scope.is_some()
+            && self.permits.available_permits() <= self.max.get().min(Semaphore::MAX_PERMITS) / 2
+        {
+            return Err(OpenError::Full);
+        }
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| OpenError::Full)?;
         let permit = Permit::new(permit, &self.context.metrics.subscriptions);
-        let upstream = self.upstream(query, interval);
+        let upstream = self.upstream(query.into_owned(), interval, link_scope);
         Ok(Feed::new(upstream, subscription.resume, (permit, stream), &self.shutdown))
     }
 
     /// Returns the upstream of a query, and starts it if necessary.
-    fn upstream(&self, query: v1::Query, interval: Duration) -> Arc<Upstream> {
-        let key = UpstreamKey { query: query.encode_to_vec(), interval };
+    fn upstream(&self, query: v1::Query, interval: Duration, link_scope: Option<LinkScope>) -> Arc<Upstream> {
+        let key = UpstreamKey { query: query.encode_to_vec(), interval, link_scope };
         let start = || {
             let registration =
                 UpstreamRegistration { key: key.clone(), registry: Arc::clone(&self.upstreams) };
@@ -214,6 +224,7 @@ impl SiteChanges {
 enum OpenError {
     Invalid(QueryError),
     Forbidden(Forbidden),
+    OutOfScope(AnswerError),
     Full,
 }
 

@@ -12,6 +12,7 @@ use super::error::SubscriptionError;
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
 use crate::output::answer_json::change_event;
+use crate::query::link_scope::{LinkScope, redact_error};
 use crate::query::{
     AnswerError, BUSY_RETRY, QueryService, RefreshCache, has_long_range, is_from_other_region,
 };
@@ -49,6 +50,8 @@ pub(super) struct UpstreamKey {
     /// Encoded query.
     pub(super) query: Vec<u8>,
     pub(super) interval: Duration,
+    /// Shared links get fewer facts than other subscribers of the same query.
+    pub(super) link_scope: Option<LinkScope>,
 }
 
 pub(super) type UpstreamRegistry = DashMap<UpstreamKey, Weak<Upstream>>;
@@ -140,6 +143,8 @@ impl Upstream {
             query,
             fingerprint,
             has_long_range,
+            link_scope: registration.key.link_scope,
+            needs_polling: false,
             period_seconds,
             min_pause: interval * 4 / 5,
             interval,
@@ -163,6 +168,9 @@ struct UpstreamTask {
     query: v1::Query,
     fingerprint: QueryFingerprint,
     has_long_range: bool,
+    link_scope: Option<LinkScope>,
+    /// True if the answer can change without a notification from the own nodes.
+    needs_polling: bool,
     /// Interval in which the answer changes by time alone.
     period_seconds: u64,
     interval: Duration,
@@ -195,7 +203,7 @@ impl UpstreamTask {
                 biased;
                 () = self.listener.changed() => {}
                 () = sleep(self.until_next_step()) => {}
-                () = sleep(INCOMPLETE_RETRY.max(self.interval)), if self.needs_polling() => {}
+                () = sleep(INCOMPLETE_RETRY.max(self.interval)), if self.needs_polling => {}
             }
             sleep_until(started + self.min_pause).await;
         }
@@ -206,7 +214,13 @@ impl UpstreamTask {
             if self.has_long_range { &self.context.long_range_permits } else { &self.context.permits };
         // Acquiring cannot fail, because the semaphore is never closed.
         let _permit = permits.acquire().await;
-        self.context.queries.refresh(&self.query, &mut self.cache).await
+        let refreshed = self.context.queries.refresh(&self.query, &mut self.cache).await;
+        if let Ok(Some(answer)) = &refreshed {
+            self.needs_polling =
+                is_from_other_region(answer) || answer.facts.as_ref().is_none_or(|facts| !facts.complete);
+        }
+        let Some(scope) = self.link_scope else { return refreshed };
+        Ok(refreshed.map_err(redact_error)?.map(|answer| scope.redact_answer(answer)))
     }
 
     fn publish(&self, answer: v1::Answer, answered_at: Instant) {
@@ -226,17 +240,6 @@ impl UpstreamTask {
         let change_event = OnceLock::new();
         let version = AnswerVersion { number, answer, answered_at, change, resume_token, change_event };
         self.publisher.send_replace(UpstreamState::Answered(Arc::new(version)));
-    }
-
-    /// Returns true if the answer can change without a notification from the own nodes.
-    fn needs_polling(&self) -> bool {
-        match &*self.publisher.borrow() {
-            UpstreamState::Answered(version) => {
-                is_from_other_region(&version.answer)
-                    || version.answer.facts.as_ref().is_none_or(|facts| !facts.complete)
-            }
-            UpstreamState::Pending | UpstreamState::Ended(_) => false,
-        }
     }
 
     /// Returns the time until the answer changes even without new events.

@@ -10,6 +10,7 @@ mod error;
 mod event_search;
 mod failover;
 mod latency;
+pub(crate) mod link_scope;
 mod missing;
 mod node_partial;
 mod partial_cache;
@@ -36,10 +37,12 @@ use crate::metrics::{CoordinatorMetrics, query_outcome};
 use collector::PartialCollector;
 use futures::FutureExt as _;
 use latency::LatencyTracker;
+use link_scope::LinkScope;
 use node_partial::CollectedPartials;
 use partial_cache::PartialCache;
 use quotas::{QuotaPermit, QuotaTracker, SiteQuotas};
 pub(crate) use refresh::has_long_range;
+use std::borrow::Cow;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -138,7 +141,10 @@ impl QueryService {
             Err(error) => error.outcome(),
         };
         self.metrics.query_ended(outcome, start.elapsed());
-        answer
+        match LinkScope::for_caller(caller) {
+            Some(scope) => answer.map(|answer| scope.redact_answer(answer)).map_err(link_scope::redact_error),
+            None => answer,
+        }
     }
 
     /// Answers a query, and reports its steps. The route must require a token for all sites: sites share files, so the number and size of
@@ -161,7 +167,7 @@ impl QueryService {
         caller: &Caller,
         caller_timeout: Option<Duration>,
     ) -> Result<v1::Answer, AnswerError> {
-        let query = Arc::new(self.parse(query)?);
+        let query = Arc::new(self.parse(&*self.restrict(query, caller)?)?);
         self.authorize(&query, caller)?;
         let permits = Arc::new(self.admit_for(query.site.name())?);
         let timeout =
@@ -270,6 +276,15 @@ impl QueryService {
                 AnswerError::Failed
             });
         merged?
+    }
+
+    /// See [`link_scope::restrict`].
+    pub(crate) fn restrict<'a>(
+        &self,
+        query: &'a v1::Query,
+        caller: &Caller,
+    ) -> Result<Cow<'a, v1::Query>, AnswerError> {
+        link_scope::restrict(query, caller, &self.settings.schema)
     }
 
     /// Checks a query against the schema, and resolves its relative times. Derived measures are replaced by their inputs.

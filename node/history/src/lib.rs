@@ -12,7 +12,7 @@
 //! | [`jobs`] | compaction, retention, rebuild, forget, verify, backup |
 //! | [`legacy`] | all that only the stores of earlier releases need |
 //!
-//! Also owns the small state beside the events: cursors of destinations, rules, notes, sign-outs, and what regions exchange.
+//! Also owns the small state beside the events: cursors of destinations, rules, notes, goals, shared links, sign-outs, and what regions exchange.
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 
@@ -22,9 +22,9 @@ pub mod export;
 pub mod format;
 pub mod jobs;
 pub mod legacy;
-pub mod notes;
 pub mod reader;
 pub mod regions;
 pub mod rules;
 pub mod sign_outs;
+pub mod site_records;
 pub mod store;

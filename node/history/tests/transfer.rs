@@ -92,6 +92,8 @@ async fn each_backup_restores_its_day_until_it_expires() {
     let flush = stored_flushes(&world.catalog.current()).next().unwrap().name;
     mark(&world.store, &destination, &flush, None).await.unwrap();
     world.store.put("notes/site0.com/1", "launch".into()).await.unwrap();
+    world.store.put("goals/site0.com/1", "signup".into()).await.unwrap();
+    world.store.put("shared-links/1", "revoked later".into()).await.unwrap();
     let (_, location) = empty();
     let backups = Backups::at(retrying(&location));
     let first = backups.take(&source(&world), &*world.clock).await.unwrap();
@@ -112,6 +114,8 @@ async fn each_backup_restores_its_day_until_it_expires() {
         assert_eq!(restored.identity().await.unwrap(), Some(IDENTITY));
         assert!(exported(&restored, &destination, day()).await.unwrap().complete.contains(&flush));
         assert_eq!(restored.get("notes/site0.com/1").await.unwrap(), "launch");
+        assert_eq!(restored.get("goals/site0.com/1").await.unwrap(), "signup");
+        assert!(restored.get("shared-links/1").await.unwrap_err().is_not_found());
     }
 
     location.put("objects/of-another-program.txt", "x".into()).await.unwrap();

@@ -5,4 +5,5 @@ pub(crate) mod http;
 pub(crate) mod notes;
 pub(crate) mod serve;
 pub(crate) mod sign_outs;
+mod site_records;
 pub(crate) mod startup_server;

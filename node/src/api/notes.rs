@@ -1,69 +1,80 @@
-//! `NoteStore`: the notes of sites, for coordinators.
+//! `NoteStore`: notes, goals, shared links and sign-outs, for coordinators.
 //!
-//! Owns: the limit on their number, and a cache that keeps polling dashboards away from the store.
-//! Does not own: the objects (`tidemark_history::notes`), valid texts and rights (coordinators), sign-outs (`sign_outs`).
+//! Owns: the service.
+//! Does not own: limits and caches (`site_records`, `sign_outs`), valid texts and rights (coordinators).
 
 use crate::api::sign_outs::SignOutCache;
+use crate::api::site_records::{RecordCache, RecordRequest, RecordRules};
 use crate::committed::history::NodeHistory;
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
-use tidemark_history::notes;
-use tidemark_history::store::{Store, StoreError};
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
-use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use v1::notes_request::Change;
-
-/// Notes of a site. Nodes that add notes at the same moment can exceed it by one each.
-const MAX_NOTES: usize = 1_000;
-const MAX_CACHED_SITES: usize = 256;
-/// Time after which a change through another node is visible.
-const CACHE_TTL: Duration = Duration::from_secs(5);
 
 pub(crate) struct NoteService {
     history: Arc<NodeHistory>,
     sign_outs: Arc<SignOutCache>,
     clock: Arc<dyn Clock>,
-    sites: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<SiteNotes>>>>,
-}
-
-#[derive(Default)]
-struct SiteNotes {
-    notes: Vec<v1::Note>,
-    listed_at: Option<Instant>,
+    notes: RecordCache<v1::Note>,
+    goals: RecordCache<v1::Goal>,
+    links: RecordCache<v1::SharedLink>,
 }
 
 impl NoteService {
     pub(crate) fn new(history: Arc<NodeHistory>, clock: Arc<dyn Clock>) -> Self {
-        Self { history, clock, sign_outs: Arc::default(), sites: Mutex::default() }
+        Self {
+            history,
+            clock,
+            sign_outs: Arc::default(),
+            notes: RecordCache::default(),
+            goals: RecordCache::default(),
+            links: RecordCache::default(),
+        }
     }
 
-    fn cache_of(&self, site: &str) -> Arc<tokio::sync::Mutex<SiteNotes>> {
-        let mut sites = self.sites.lock();
-        if sites.len() >= MAX_CACHED_SITES && !sites.contains_key(site) {
-            sites.pop_first();
+    async fn apply<R: RecordRules>(
+        &self,
+        cache: &RecordCache<R>,
+        request: RecordRequest<R>,
+    ) -> Result<Vec<R>, Status> {
+        // Until then the store may be another one, or an empty mount point.
+        if self.history.identity().is_none() {
+            return Err(Status::unavailable("the store has not answered since the node started"));
         }
-        Arc::clone(sites.entry(site.to_owned()).or_default())
+        cache.exchange(self.history.store().clone(), request, self.clock.now()).await
     }
 }
 
 #[tonic::async_trait]
 impl v1::note_store_server::NoteStore for NoteService {
     async fn exchange(&self, request: Request<v1::NotesRequest>) -> Result<Response<v1::NotesReply>, Status> {
-        // Until then the store may be another one, or an empty mount point.
-        if self.history.identity().is_none() {
-            return Err(Status::unavailable("the store has not answered since the node started"));
-        }
         let v1::NotesRequest { site, change } = request.into_inner();
-        let store = self.history.store().clone();
-        let mut cache = self.cache_of(&site).lock_owned().await;
-        // A task of its own fills the cache even if the caller stops waiting for a slow store.
-        let exchange = tokio::spawn(async move { cache.exchange(&store, &site, change).await });
-        let notes = exchange.await.map_err(|error| Status::internal(error.to_string()))??;
+        let (add, delete) = match change {
+            Some(Change::Add(note)) => (Some(note), None),
+            Some(Change::Delete(id)) => (None, Some(id)),
+            None => (None, None),
+        };
+        let notes = self.apply(&self.notes, RecordRequest { site, add, delete }).await?;
         Ok(Response::new(v1::NotesReply { notes }))
+    }
+
+    async fn exchange_goals(
+        &self,
+        request: Request<v1::GoalsRequest>,
+    ) -> Result<Response<v1::GoalsReply>, Status> {
+        let v1::GoalsRequest { site, add, delete } = request.into_inner();
+        let goals = self.apply(&self.goals, RecordRequest { site, add, delete }).await?;
+        Ok(Response::new(v1::GoalsReply { goals }))
+    }
+
+    async fn exchange_shared_links(
+        &self,
+        request: Request<v1::SharedLinksRequest>,
+    ) -> Result<Response<v1::SharedLinksReply>, Status> {
+        let v1::SharedLinksRequest { site, add, delete } = request.into_inner();
+        let links = self.apply(&self.links, RecordRequest { site, add, delete }).await?;
+        Ok(Response::new(v1::SharedLinksReply { links }))
     }
 
     async fn exchange_sign_outs(
@@ -72,42 +83,5 @@ impl v1::note_store_server::NoteStore for NoteService {
     ) -> Result<Response<v1::SignOutsReply>, Status> {
         let store = self.history.identity().map(|_| self.history.store());
         Ok(Response::new(self.sign_outs.exchange(store, request.into_inner(), self.clock.now()).await))
-    }
-}
-
-impl SiteNotes {
-    async fn exchange(
-        &mut self,
-        store: &Store,
-        site: &str,
-        change: Option<Change>,
-    ) -> Result<Vec<v1::Note>, Status> {
-        let unavailable = |error: StoreError| Status::unavailable(error.to_string());
-        if change.is_some() || self.listed_at.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
-            self.notes = notes::read(store, site, &self.notes).await.map_err(unavailable)?;
-            self.listed_at = Some(Instant::now());
-        }
-        match change {
-            Some(Change::Add(note)) => {
-                let note = v1::Note { id: notes::id_of(&note), ..note };
-                if self.notes.iter().all(|other| other.id != note.id) {
-                    if self.notes.len() >= MAX_NOTES {
-                        let message = format!("the site has {MAX_NOTES} notes: delete some");
-                        return Err(Status::failed_precondition(message));
-                    }
-                    notes::write(store, site, &note).await.map_err(unavailable)?;
-                    self.notes.push(note);
-                }
-            }
-            Some(Change::Delete(id)) => {
-                if let Some(at) = self.notes.iter().position(|note| note.id == id) {
-                    notes::delete(store, site, &self.notes[at]).await.map_err(unavailable)?;
-                    self.notes.remove(at);
-                }
-            }
-            None => {}
-        }
-        self.notes.sort_by(|a, b| (a.time_ms, &a.text).cmp(&(b.time_ms, &b.text)));
-        Ok(self.notes.clone())
     }
 }

@@ -71,6 +71,11 @@ fn example(description: &Value, schema: &Value, is_required: bool) -> Option<Val
 }
 
 impl Operation {
+    /// Returns the same request below a path.
+    pub(super) fn below(self, prefix: &str) -> Self {
+        Self { server: format!("{}{prefix}", self.server), ..self }
+    }
+
     pub(super) fn is_open(&self) -> bool {
         self.declaration["security"] == json!([])
     }

@@ -11,6 +11,7 @@ use http::Extensions;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::canonical;
+use tidemark_model::data::time::EventTime;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -46,6 +47,30 @@ pub struct Grant {
     pub ended: CancellationToken,
 }
 
+/// Permissions of a shared link: a part of the numbers of one site.
+#[derive(Debug)]
+pub struct LinkGrant {
+    /// Site in canonical form.
+    pub site: String,
+    /// Condition that the coordinator adds to every query.
+    pub filter: Option<LinkFilter>,
+    /// Origins of the pages that may embed the link.
+    pub origins: Vec<String>,
+    /// End of the link.
+    pub expires: EventTime,
+    /// Cancelled when the link is revoked, expires, or cannot be confirmed.
+    pub ended: CancellationToken,
+}
+
+/// The author or section of a shared link.
+#[derive(Debug)]
+pub struct LinkFilter {
+    /// Name of the dimension.
+    pub dimension: String,
+    /// Value that events must have.
+    pub value: String,
+}
+
 static NO_SITES: BTreeSet<String> = BTreeSet::new();
 
 /// Caller of a request.
@@ -59,6 +84,8 @@ pub enum Caller {
     Token(Arc<Grant>),
     /// The request was not authenticated: nothing is permitted.
     Unauthenticated,
+    /// Person with a shared link.
+    Link(Arc<LinkGrant>),
 }
 
 /// The caller lacks a permission. Use a token that has it.
@@ -95,6 +122,7 @@ impl Caller {
         self.may_for_some_site(scope)?;
         match self {
             Self::Token(grant) if !grant.sites.include(site) => Err(Forbidden::Site),
+            Self::Link(link) if link.site != canonical::site_name(site) => Err(Forbidden::Site),
             _ => Ok(()),
         }
     }
@@ -107,6 +135,7 @@ impl Caller {
         self.may_for_some_site(scope)?;
         match self {
             Self::Token(grant) if grant.sites != Sites::All => Err(Forbidden::AllSites),
+            Self::Link(_) => Err(Forbidden::AllSites),
             _ => Ok(()),
         }
     }
@@ -119,7 +148,8 @@ impl Caller {
         match self {
             Self::Anyone | Self::Member => Ok(()),
             Self::Token(grant) if grant.scopes.contains(&scope) => Ok(()),
-            Self::Token(_) | Self::Unauthenticated => Err(Forbidden::Scope(scope)),
+            Self::Link(_) if scope == Scope::Query => Ok(()),
+            Self::Token(_) | Self::Link(_) | Self::Unauthenticated => Err(Forbidden::Scope(scope)),
         }
     }
 
@@ -131,14 +161,14 @@ impl Caller {
         site.is_none_or(|site| sites.contains(&*site))
     }
 
-    /// Sites that the caller is limited to, or `None` if there is no limit. Empty for an unauthenticated caller.
+    /// Sites that the caller is limited to, or `None` if there is no limit. Empty for an unauthenticated caller, and for a link, which has no right to a whole site.
     pub fn only_sites(&self) -> Option<&BTreeSet<String>> {
         match self {
             Self::Token(grant) => match &grant.sites {
                 Sites::All => None,
                 Sites::Named(names) => Some(names),
             },
-            Self::Unauthenticated => Some(&NO_SITES),
+            Self::Unauthenticated | Self::Link(_) => Some(&NO_SITES),
             Self::Anyone | Self::Member => None,
         }
     }
@@ -154,18 +184,24 @@ impl Caller {
     }
 
     fn has_ended(&self) -> bool {
-        matches!(self, Self::Token(grant) if grant.ended.is_cancelled())
+        self.end_signal().is_some_and(CancellationToken::is_cancelled)
     }
 
-    /// Waits until the caller's token ends. Never returns for a caller without a token.
-    pub fn ended(&self) -> impl Future<Output = ()> + Send + 'static {
-        let ended = match self {
-            Self::Token(grant) => Some(grant.ended.clone()),
+    fn end_signal(&self) -> Option<&CancellationToken> {
+        match self {
+            Self::Token(grant) => Some(&grant.ended),
+            Self::Link(link) => Some(&link.ended),
             Self::Anyone | Self::Member | Self::Unauthenticated => None,
-        };
+        }
+    }
+
+    /// Waits until the caller's token or link ends. Never returns for other callers.
+    pub fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
+        // A coordinator watches a link only while its grant is held.
+        let caller = self.clone();
         async move {
-            match ended {
-                Some(ended) => ended.cancelled_owned().await,
+            match caller.end_signal() {
+                Some(ended) => ended.cancelled().await,
                 None => std::future::pending().await,
             }
         }

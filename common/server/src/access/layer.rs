@@ -146,6 +146,13 @@ async fn guard(
     mut request: Request,
     next: Next,
 ) -> Response {
+    // The coordinator has authenticated a shared link. Its limits hold whatever other credentials the request has, and without tokens too.
+    if let link @ Caller::Link(_) = Caller::of(request.extensions()) {
+        return match need.check(&link) {
+            Ok(()) => revocable_body::end_with(next.run(request).await, link.ended()),
+            Err(forbidden) => Denial::of(forbidden).answer(request.headers()),
+        };
+    }
     let Some(guard) = access.0 else {
         request.extensions_mut().insert(Caller::Anyone);
         return next.run(request).await;
@@ -176,7 +183,7 @@ async fn guard(
     if let Caller::Token(grant) = caller
         && need != Requirement::INGEST
     {
-        response = revocable_body::end_with(response, grant.ended.clone());
+        response = revocable_body::end_with(response, grant.ended.clone().cancelled_owned());
     }
     if has_session {
         // Shared caches skip responses to requests with `authorization`, but not those with a cookie.
@@ -249,11 +256,7 @@ impl Denial {
                 (Code::PermissionDenied, StatusCode::FORBIDDEN, "permission_denied")
             }
         };
-        let is_grpc = |value: &HeaderValue| value.as_bytes().starts_with(b"application/grpc");
-        if let Some(asked) = headers.get(CONTENT_TYPE).filter(|value| is_grpc(value)) {
-            let mut response = Status::new(code, self.message()).into_http::<Body>();
-            // gRPC-Web requests are answered as such.
-            response.headers_mut().insert(CONTENT_TYPE, asked.clone());
+        if let Some(response) = grpc_refusal(headers, code, &self.message()) {
             return response;
         }
         let body = format!("{{\"code\":\"{name}\",\"message\":\"{}\",\"field\":null}}", self.message());
@@ -263,4 +266,13 @@ impl Denial {
         }
         response
     }
+}
+
+/// Returns an error in the protocol of a gRPC or gRPC-Web request; `None` for other requests.
+pub fn grpc_refusal(headers: &HeaderMap, code: Code, message: &str) -> Option<Response> {
+    let asked =
+        headers.get(CONTENT_TYPE).filter(|value| value.as_bytes().starts_with(b"application/grpc"))?;
+    let mut response = Status::new(code, message).into_http::<Body>();
+    response.headers_mut().insert(CONTENT_TYPE, asked.clone());
+    Some(response)
 }

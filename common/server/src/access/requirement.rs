@@ -35,10 +35,12 @@ impl Requirement {
     pub(crate) fn check(self, caller: &Caller) -> Result<(), Option<Forbidden>> {
         match (self, caller) {
             (Self::Open, _) | (_, Caller::Member | Caller::Anyone) => Ok(()),
-            (Self::Member, _) | (_, Caller::Unauthenticated) => Err(None),
+            (Self::Member, _) | (_, Caller::Unauthenticated) | (Self::AnyToken, Caller::Link(_)) => Err(None),
             (Self::AnyToken, Caller::Token(_)) => Ok(()),
-            (Self::AllSites(scope), Caller::Token(_)) => caller.may_for_all_sites(scope).map_err(Some),
-            (Self::SomeSite(scopes), Caller::Token(_)) => {
+            (Self::AllSites(scope), Caller::Token(_) | Caller::Link(_)) => {
+                caller.may_for_all_sites(scope).map_err(Some)
+            }
+            (Self::SomeSite(scopes), Caller::Token(_) | Caller::Link(_)) => {
                 let mut judged = scopes.iter().map(|&scope| caller.may_for_some_site(scope));
                 let first = judged.next().unwrap_or(Ok(()));
                 if first.is_ok() || judged.any(|judged| judged.is_ok()) {

@@ -1,15 +1,15 @@
-//! Ends a long reply when its token or session ends, so that no handler has to.
+//! Ends a long reply when its token, session or shared link ends, so that no handler has to.
 
 use crate::access::caller::token_ended;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use http_body::Frame;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// Way in which a client learns that a reply was cut.
 #[derive(Clone, Copy)]
@@ -25,12 +25,12 @@ enum Ending {
 struct RevocableBody {
     /// `None` after the end.
     body: Option<Body>,
-    ended: Pin<Box<WaitForCancellationFutureOwned>>,
+    ended: BoxFuture<'static, ()>,
     ending: Ending,
 }
 
-/// Cuts the body of a response once `ended` is cancelled. A body of known length is complete already, and stays as it is.
-pub(super) fn end_with(response: Response, ended: CancellationToken) -> Response {
+/// Cuts the body of a response once `ended` completes. A body of known length is complete already, and stays as it is.
+pub(super) fn end_with(response: Response, ended: impl Future<Output = ()> + Send + 'static) -> Response {
     if response.body().size_hint().exact().is_some() {
         return response;
     }
@@ -39,9 +39,7 @@ pub(super) fn end_with(response: Response, ended: CancellationToken) -> Response
         Some(media_type) if media_type.starts_with(b"text/event-stream") => Ending::Quiet,
         _ => Ending::Abort,
     };
-    response.map(|body| {
-        Body::new(RevocableBody { body: Some(body), ended: Box::pin(ended.cancelled_owned()), ending })
-    })
+    response.map(|body| Body::new(RevocableBody { body: Some(body), ended: Box::pin(ended), ending }))
 }
 
 impl HttpBody for RevocableBody {
@@ -82,13 +80,17 @@ mod tests {
     use axum::response::IntoResponse as _;
     use std::convert::Infallible;
     use std::future::poll_fn;
+    use tokio_util::sync::CancellationToken;
 
     /// Returns the frame that follows a revocation, in a body that always has more data.
     async fn frame_after_revocation(media_type: &'static str) -> Option<Result<Frame<Bytes>, axum::Error>> {
         let endless = Body::from_stream(futures::stream::repeat(Ok::<_, Infallible>("data")));
         let ended = CancellationToken::new();
-        let mut body =
-            end_with(([(CONTENT_TYPE, media_type)], endless).into_response(), ended.clone()).into_body();
+        let mut body = end_with(
+            ([(CONTENT_TYPE, media_type)], endless).into_response(),
+            ended.clone().cancelled_owned(),
+        )
+        .into_body();
         assert!(poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await.unwrap().unwrap().is_data());
         ended.cancel();
         let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;

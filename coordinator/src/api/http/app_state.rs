@@ -4,6 +4,7 @@ use crate::check::CheckSources;
 use crate::cluster::peers::Peers;
 use crate::cluster::readiness::Readiness;
 use crate::cluster::regions::Regions;
+use crate::cluster::shared_links::SharedLinks;
 use crate::events::event_forwarder::EventForwarder;
 use crate::events::refused_events::RefusedEventService;
 use crate::health::flow::FlowMonitor;
@@ -29,6 +30,7 @@ pub(crate) struct AppState {
     pub(crate) events: Arc<EventForwarder>,
     pub(crate) refused: Arc<RefusedEventService>,
     pub(crate) readiness: Arc<Readiness>,
+    pub(crate) shared_links: Arc<SharedLinks>,
     pub(crate) node: Option<NodeId>,
     pub(crate) body_permits: Semaphore,
     pub(crate) file_permits: Arc<Semaphore>,

@@ -4,14 +4,15 @@
 //! Does not own: the report and its JSON (`crate::health::flow`), the description (`crate::api::describe`).
 
 use super::app_state::AppState;
-use crate::api::describe::{DescriptionJson, describe};
+use crate::api::describe::{DescriptionJson, describe_for};
 use crate::health::flow::{FlowError, FlowJson};
-use axum::Json;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tonic::Code;
 
@@ -23,8 +24,11 @@ pub(super) async fn get(State(app): State<Arc<AppState>>) -> Result<Response, Ap
     Ok(([(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")], json).into_response())
 }
 
-pub(super) async fn description(State(app): State<Arc<AppState>>) -> Json<DescriptionJson> {
-    Json(describe(&app.schema).into())
+pub(super) async fn description(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+) -> Json<DescriptionJson> {
+    Json(describe_for(&app.schema, &caller).into())
 }
 
 impl From<FlowError> for ApiError {

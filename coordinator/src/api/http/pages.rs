@@ -23,7 +23,7 @@ const START_PAGE_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; 
 /// in `index.html`.
 const DASHBOARD_POLICY: &str = "default-src 'none'; script-src 'self' 'sha256-9fv6bYQ/0qC1fxyuB3azS0FF51+3A+PuRJgJLX3r/tI='; \
                                 style-src 'self' 'unsafe-inline'; connect-src 'self'; \
-                                img-src 'self' data:; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
+                                img-src 'self' data:; font-src 'self'; base-uri 'none'; form-action 'none'";
 
 /// Serves the dashboard, or the start page if the program was built without it.
 pub(super) async fn index(routes: Extension<RouteList>, headers: HeaderMap) -> Response {
@@ -31,6 +31,19 @@ pub(super) async fn index(routes: Extension<RouteList>, headers: HeaderMap) -> R
         Some(asset) => serve(asset, &headers),
         None => start(routes).await,
     }
+}
+
+/// Serves the dashboard for a shared link, which only pages of these origins may embed. Returns `None` if the program was built without it.
+pub(super) fn shared_index(origins: &[String]) -> Option<Response> {
+    let ancestors = if origins.is_empty() { "'none'".to_owned() } else { origins.join(" ") };
+    Some(
+        ([(CONTENT_SECURITY_POLICY, dashboard_policy(&ancestors))], Html(asset("index.html")?.plain))
+            .into_response(),
+    )
+}
+
+fn dashboard_policy(frame_ancestors: &str) -> String {
+    format!("{DASHBOARD_POLICY}; frame-ancestors {frame_ancestors}")
 }
 
 /// Serves the start page, with examples for `curl`.
@@ -76,10 +89,11 @@ fn serve(asset: &'static Asset, headers: &HeaderMap) -> Response {
     if contains(IF_NONE_MATCH, &tag) {
         return (StatusCode::NOT_MODIFIED, head).into_response();
     }
+    let policy = dashboard_policy("'self'");
     let about = [
         (CONTENT_TYPE, asset.content_type()),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (CONTENT_SECURITY_POLICY, DASHBOARD_POLICY),
+        (CONTENT_SECURITY_POLICY, policy.as_str()),
     ];
     if is_gzip {
         (head, about, [(CONTENT_ENCODING, "gzip")], asset.gzip).into_response()

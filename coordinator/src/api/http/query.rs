@@ -87,7 +87,7 @@ pub(super) async fn get(
         return Err(ApiError::invalid_field("limit", message));
     };
     query.fill = query.fill.or(Some(true));
-    let parsed = parse(&app, &query)?;
+    let parsed = parse(&app, &query, &caller)?;
     let (body, is_complete) = export(app, with_fixed_range(query, &parsed), caller, csv).await?;
     let is_truncated = false;
     Ok((headers_of(&parsed, is_complete, is_truncated), body).into_response())
@@ -109,7 +109,7 @@ async fn answer_typed(
     method: &Method,
     typed: TypedRequest,
 ) -> Result<Response, ApiError> {
-    let parsed = Arc::new(parse(&app, &query)?);
+    let parsed = Arc::new(parse(&app, &query, &caller)?);
     app.queries.authorize(&parsed, &caller)?;
     let pages = if query.limit == 0 {
         all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), Arc::clone(&parsed), caller)
@@ -119,9 +119,9 @@ async fn answer_typed(
     typed.respond(&app, method, parsed.calendar.timezone.name(), pages).await
 }
 
-fn parse(app: &AppState, query: &v1::Query) -> Result<Query, ApiError> {
+fn parse(app: &AppState, query: &v1::Query, caller: &Caller) -> Result<Query, ApiError> {
     let invalid = |error: QueryError| ApiError::invalid_field(error.field, error.message);
-    app.queries.parse(query).map_err(invalid)
+    app.queries.parse(&*app.queries.restrict(query, caller)?).map_err(invalid)
 }
 
 async fn answer(
@@ -139,7 +139,7 @@ async fn answer(
     if let Some(csv) = csv {
         let facts = answer.facts.as_ref();
         let (complete, truncated) = facts.map_or((false, false), |facts| (facts.complete, facts.truncated));
-        let headers = headers_of(&parse(app, &query)?, complete, truncated);
+        let headers = headers_of(&parse(app, &query, caller)?, complete, truncated);
         let csv = work::run_sized(bytes, move || csv.begin(answer_to_csv(&answer))).await;
         return Ok((headers, csv).into_response());
     }

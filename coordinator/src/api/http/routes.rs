@@ -4,7 +4,8 @@ mod replies;
 mod requests;
 
 use super::{
-    AppState, check, events, explain, flow, notes, pages, query, receipts, refused, stored_events, watch,
+    AppState, check, events, explain, flow, pages, query, receipts, refused, site_records, stored_events,
+    watch,
 };
 use crate::output::typed_file::FileFormat;
 use requests::{BOM, FILTER, FORMAT, FROM, PARTIAL, SITE, TO};
@@ -20,7 +21,11 @@ const STREAM: Content = Content::Media(watch::EVENT_STREAM);
 const HTML: Content = Content::Media("text/html");
 
 pub(super) fn all(app: &Arc<AppState>, extensions: Routes) -> Routes {
-    let api = numbers().merge(plans()).merge(single_events()).merge(site_notes()).with_state(Arc::clone(app));
+    let api = numbers()
+        .merge(plans())
+        .merge(single_events())
+        .merge(site_records::routes())
+        .with_state(Arc::clone(app));
     api.merge(checks(app)).merge(extensions).merge(process().with_state(Arc::clone(app)))
 }
 
@@ -151,23 +156,6 @@ fn single_events() -> Routes<Arc<AppState>> {
             .asks_nodes(),
             refused::resend,
         )
-}
-
-fn site_notes() -> Routes<Arc<AppState>> {
-    let [list, add, delete] = [
-        Route::get("/v1/notes", Requirement::QUERY, "List the notes of a site"),
-        Route::post("/v1/notes", Requirement::QUERY, "Add a note").body(&[Json(requests::NOTE)]),
-        Route::delete("/v1/notes", Requirement::QUERY, "Delete a note")
-            .parameters(&[Field::required("id", Shape::Text)]),
-    ]
-    .map(|route| {
-        route
-            .manual("dashboard.md#notes")
-            .parameters(&[Field::SITE])
-            .reply(200, &[Json(replies::NOTES)])
-            .asks_nodes()
-    });
-    Routes::default().route(list, notes::get).route(add, notes::post).route(delete, notes::delete)
 }
 
 fn checks(app: &Arc<AppState>) -> Routes {

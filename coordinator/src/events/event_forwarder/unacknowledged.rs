@@ -50,7 +50,7 @@ impl DedupKey {
 fn sender(caller: &Caller) -> String {
     match caller {
         Caller::Token(grant) => grant.id.to_string(),
-        Caller::Anyone | Caller::Member | Caller::Unauthenticated => String::new(),
+        Caller::Anyone | Caller::Member | Caller::Unauthenticated | Caller::Link(_) => String::new(),
     }
 }
 

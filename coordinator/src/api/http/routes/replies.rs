@@ -200,13 +200,6 @@ pub(super) const RESENT: Shape = Object(
     ],
 );
 
-pub(super) const NOTES: Shape = Object("Notes", &[Field::required("notes", List(&NOTE))]);
-
-const NOTE: Shape = Object(
-    "Note",
-    &[Field::required("id", Text), Field::required("time", Text), Field::required("text", Text)],
-);
-
 pub(super) const CHECK: Shape = Object(
     "CheckReport",
     &[

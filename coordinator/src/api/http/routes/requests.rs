@@ -132,11 +132,3 @@ const EVENT: Shape = Object(
         Field::optional("properties", Any),
     ],
 );
-
-pub(super) const NOTE: Shape = Object(
-    "NewNote",
-    &[
-        Field::required("text", Text).about("One line.").example("Newsletter sent"),
-        Field::optional("time", Text).about("By default now."),
-    ],
-);

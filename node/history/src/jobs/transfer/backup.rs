@@ -9,7 +9,7 @@
 //! Invariant: a manifest is written after all of its objects, and deleted before them.
 
 use super::manifest::{self, Manifest};
-use super::snapshot::Snapshot;
+use super::snapshot::{Snapshot, is_in};
 use super::{
     RetryingStore, StoreState, StoredObject, TransferError, Volume, archived, run_all, until_complete,
 };
@@ -17,6 +17,7 @@ use crate::catalog::Catalog;
 use crate::jobs::retention::GARBAGE_AFTER;
 use crate::regions::erasures;
 use crate::rules;
+use crate::site_records::SiteRecord as _;
 use crate::store::paths::ObjectPath;
 use crate::store::probe::mark_restored;
 use crate::store::retry::RetryError;
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_proto::v1::{Goal, SharedLink};
 
 const OBJECTS: &str = "objects";
 
@@ -119,7 +121,9 @@ impl Backups {
         archived: &BTreeSet<String>,
         time: EventTime,
     ) -> Result<BackupReport, TransferError> {
-        let Snapshot { files, records, others } = Snapshot::take(source, catalog).await?;
+        let Snapshot { files, records, mut others } = Snapshot::take(source, catalog).await?;
+        // A restore would bring back the links that were revoked after the backup.
+        others.retain(|other| !is_in(SharedLink::FOLDER, &other.path));
         let mut present = sizes(self.0.list(OBJECTS).await?);
         present.retain(|path, _| !archived.contains(path));
         let is_lacking = &|object: &StoredObject| {
@@ -276,6 +280,7 @@ fn is_of_backup(path: &str) -> bool {
         let folder = path.split('/').next().unwrap_or_default();
         checksum.len() == 16
             && (manifest::is_history_or_note(path)
-                || [erasures::FOLDER, rules::FOLDER, crate::sign_outs::FOLDER].contains(&folder))
+                || [erasures::FOLDER, rules::FOLDER, crate::sign_outs::FOLDER, Goal::FOLDER]
+                    .contains(&folder))
     })
 }

@@ -13,11 +13,12 @@
 //! Version 0.3.0 refuses a manifest with other objects than history and notes. So these are in a supplement of the same form, which it ignores.
 
 use super::StoredObject;
-use crate::notes::NOTES;
+use crate::site_records::SiteRecord as _;
 use crate::store::StoreIdentity;
 use crate::store::paths::ObjectPath;
 use std::fmt::Write as _;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1::Note;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(super) const FOLDER: &str = "backups";
@@ -40,7 +41,8 @@ pub(super) fn supplement_path(time: EventTime) -> String {
 
 /// Returns true if an object is listed in the manifest itself, and not in its supplement.
 pub(super) fn is_history_or_note(path: &str) -> bool {
-    path.split_once('/').is_some_and(|(folder, _)| folder == NOTES) || path.parse::<ObjectPath>().is_ok()
+    path.split_once('/').is_some_and(|(folder, _)| folder == Note::FOLDER)
+        || path.parse::<ObjectPath>().is_ok()
 }
 
 /// Decodes a manifest and encodes it again. Returns the text and the paths of its objects; `None` if it is refused.

@@ -46,7 +46,7 @@ impl Snapshot {
     }
 }
 
-fn is_in(folder: &str, path: &str) -> bool {
+pub(super) fn is_in(folder: &str, path: &str) -> bool {
     path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
 }
 

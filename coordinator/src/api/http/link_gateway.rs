@@ -1,0 +1,136 @@
+//! `/v1/shared/<secret>/...`: the dashboard and its few routes, for people with a shared link.
+//!
+//! Owns: the list of the routes that a link reaches, its page and session, and the headers that keep its secret private.
+//! Does not own: valid links (`cluster::shared_links`), their numbers (`query::link_scope`), making them (`site_records`).
+//!
+//! The dashboard calls relative addresses, so each request has the secret without a cookie. Handlers get the path without the secret, and
+//! metrics and traces name only the pattern.
+
+use super::pages;
+use crate::cluster::shared_links::{LinkRejection, SharedLinks};
+use axum::extract::{Request, State};
+use axum::http::header::{
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, COOKIE, REFERRER_POLICY, REFRESH,
+};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
+use axum::response::{Html, IntoResponse as _, Response};
+use axum::routing::any;
+use axum::{Json, Router};
+use serde_json::json;
+use std::sync::Arc;
+use tidemark_server::access::Caller;
+use tidemark_server::access::caller::LinkGrant;
+use tidemark_server::access::layer::grpc_refusal;
+use tidemark_server::http_error::ApiError;
+use tonic::Code;
+use tower::ServiceExt as _;
+
+/// Below `/v1`, because the path of a proxy may begin with any other name.
+pub(super) const PREFIX: &str = "/v1/shared/";
+
+/// The handlers of these paths apply `query::link_scope`.
+const SHARED_PATHS: [&str; 7] = [
+    "/v1/query",
+    "/v1/watch",
+    "/v1/describe",
+    "/tidemark.v1.Analytics/Query",
+    "/tidemark.v1.Analytics/Subscribe",
+    "/tidemark.v1.Analytics/Describe",
+    "/tidemark.v1.Analytics/Sites",
+];
+
+#[derive(Clone)]
+struct Gateway {
+    routes: Router,
+    links: Arc<SharedLinks>,
+}
+
+/// Adds the routes of shared links.
+pub(super) fn add_to(routes: Router, links: Arc<SharedLinks>) -> Router {
+    routes.clone().route(&format!("{PREFIX}{{*link}}"), any(serve).with_state(Gateway { routes, links }))
+}
+
+async fn serve(State(gateway): State<Gateway>, mut request: Request) -> Response {
+    let Some((secret, uri)) = split_secret(request.uri()) else {
+        return refuse(&request, Code::InvalidArgument, "this is not a shared link: copy all of it");
+    };
+    // Scripts and styles are public, and browsers may cache them.
+    if request.method() == Method::GET && uri.path().starts_with("/assets/") {
+        return pages::file(uri, request.headers().clone()).await;
+    }
+    *request.uri_mut() = uri;
+    let mut response = gateway.respond(&secret, request).await;
+    let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    headers.insert("x-robots-tag", HeaderValue::from_static("noindex"));
+    response
+}
+
+/// Returns the secret, and the address below it.
+fn split_secret(uri: &Uri) -> Option<(String, Uri)> {
+    let link = uri.path().strip_prefix(PREFIX)?;
+    let (secret, path) = link.split_once('/').unwrap_or((link, ""));
+    Some((secret.to_owned(), format!("/{path}?{}", uri.query().unwrap_or_default()).parse().ok()?))
+}
+
+impl Gateway {
+    async fn respond(self, secret: &str, mut request: Request) -> Response {
+        let link = self.links.find(secret).await;
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        match (request.uri().path(), link) {
+            ("/", link) if is_read => page(link),
+            (_, Err(LinkRejection::Ended)) => {
+                refuse(&request, Code::Unauthenticated, "the link has ended: ask for another one")
+            }
+            (_, Err(LinkRejection::Unconfirmed)) => {
+                refuse(&request, Code::Unavailable, "the link cannot be checked: retry later")
+            }
+            ("/session", Ok(link)) if is_read => session(&link),
+            (path, Ok(link)) if SHARED_PATHS.contains(&path) => {
+                request.headers_mut().remove(AUTHORIZATION);
+                request.headers_mut().remove(COOKIE);
+                request.extensions_mut().insert(Caller::Link(link));
+                self.routes.oneshot(request).await.into_response()
+            }
+            _ => refuse(&request, Code::PermissionDenied, "a shared link does not show this: sign in"),
+        }
+    }
+}
+
+fn refuse(request: &Request, code: Code, message: &str) -> Response {
+    grpc_refusal(request.headers(), code, message)
+        .unwrap_or_else(|| ApiError::of(code, message, None).into_response())
+}
+
+fn session(link: &LinkGrant) -> Response {
+    let filter =
+        link.filter.as_ref().map_or(json!({}), |filter| json!({ &filter.dimension: [filter.value] }));
+    Json(json!({ "state": "shared", "allSites": false, "site": link.site, "where": filter })).into_response()
+}
+
+fn page(link: Result<Arc<LinkGrant>, LinkRejection>) -> Response {
+    match link {
+        Ok(link) => pages::shared_index(&link.origins).unwrap_or_else(|| {
+            notice(StatusCode::OK, "No dashboard here", "This Tidemark was built without its dashboard.")
+        }),
+        Err(LinkRejection::Ended) => {
+            let text =
+                "It has expired, was revoked, or is incomplete. Ask the person who shared it for a new one.";
+            notice(StatusCode::NOT_FOUND, "This link has ended", text)
+        }
+        Err(LinkRejection::Unconfirmed) => {
+            let text = "Tidemark cannot check this link at the moment. This page tries again by itself.";
+            ([(REFRESH, "10")], notice(StatusCode::SERVICE_UNAVAILABLE, "Not available right now", text))
+                .into_response()
+        }
+    }
+}
+
+/// Any page may embed a notice, because it has neither numbers nor scripts.
+fn notice(status: StatusCode, title: &'static str, text: &'static str) -> Response {
+    let page =
+        include_str!("link_notice.html").replace("<!-- title -->", title).replace("<!-- text -->", text);
+    (status, [(CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'")], Html(page))
+        .into_response()
+}

@@ -1,0 +1,142 @@
+//! `GET`, `POST` and `DELETE` for the notes, goals and shared links of a site.
+//!
+//! Owns: their routes, parameters and rights. Each reply has all records of its kind and site.
+//! Does not own: valid records and their JSON (the inner modules), storing them (`crate::cluster::notes`).
+
+mod goals;
+mod notes;
+mod shared_links;
+
+use super::AppState;
+use super::body::read_body_within;
+use super::params::{Pairs, set_once};
+use crate::cluster::fanout::Deadline;
+use crate::query::sites::list_sites;
+use axum::extract::State;
+use axum::http::Uri;
+use axum::{Extension, Json};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::data::canonical;
+use tidemark_server::access::token::Scope;
+use tidemark_server::access::{Caller, Requirement};
+use tidemark_server::http_error::ApiError;
+use tidemark_server::request_body::RequestBody;
+use tidemark_server::routes::{Content, Field, Route, Routes, Shape};
+
+const MAX_CHARACTERS: usize = 120;
+const MAX_BODY_BYTES: usize = 4 << 10;
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+const SITES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Body of a `POST`, with the rules of its kind of records.
+trait NewRecord: DeserializeOwned + Send + 'static {
+    type Checked: Send;
+
+    const NOUN: &str;
+    const EXAMPLE: &str;
+    const REQUEST: Shape;
+    const REPLY: Shape;
+
+    fn check(self, app: &AppState, site: &str) -> Result<Self::Checked, ApiError>;
+
+    /// Applies the change, if there is one, and returns the reply.
+    fn exchange(
+        app: &AppState,
+        site: String,
+        add: Option<Self::Checked>,
+        delete: Option<String>,
+    ) -> impl Future<Output = Result<Value, ApiError>> + Send;
+}
+
+pub(super) fn routes() -> Routes<Arc<AppState>> {
+    let notes = ["List the notes of a site", "Add a note", "Delete a note"];
+    let goals = ["List the goals of a site", "Add a goal", "Delete a goal"];
+    let links = ["List the shared links of a site", "Make a shared link", "Revoke a shared link"];
+    declare::<notes::NewNote>("/v1/notes", "dashboard.md#notes", notes)
+        .merge(declare::<goals::NewGoal>("/v1/goals", "goals.md#over-http", goals))
+        .merge(declare::<shared_links::NewLink>("/v1/shared-links", "sharing.md#over-http", links))
+}
+
+fn declare<R: NewRecord>(
+    path: &'static str,
+    manual: &'static str,
+    [list, add, remove]: [&'static str; 3],
+) -> Routes<Arc<AppState>> {
+    let [list, add, remove] = [
+        Route::get(path, Requirement::QUERY, list),
+        Route::post(path, Requirement::QUERY, add).body(&[Content::Json(R::REQUEST)]),
+        Route::delete(path, Requirement::QUERY, remove).parameters(&[Field::required("id", Shape::Text)]),
+    ]
+    .map(|route| {
+        route.manual(manual).parameters(&[Field::SITE]).reply(200, &[Content::Json(R::REPLY)]).asks_nodes()
+    });
+    Routes::default().route(list, get::<R>).route(add, post::<R>).route(remove, delete::<R>)
+}
+
+async fn get<R: NewRecord>(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Result<Json<Value>, ApiError> {
+    let site = permitted_site(Pairs::of(&uri)?.into_iter().collect(), &caller)?;
+    R::exchange(&app, site, None, None).await.map(Json)
+}
+
+async fn post<R: NewRecord>(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+    body: RequestBody,
+) -> Result<Json<Value>, ApiError> {
+    let site = permitted_site(Pairs::of(&uri)?.into_iter().collect(), &caller)?;
+    let body = read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?;
+    let record: R = serde_json::from_slice(&body)
+        .map_err(|error| ApiError::invalid(format!("{error}: send a {} like {}", R::NOUN, R::EXAMPLE)))?;
+    let record = record.check(&app, &site)?;
+    // Otherwise a token for all sites could fill the store with the records of made-up ones.
+    let listing = list_sites(&app.peers, &caller, Deadline::after(SITES_TIMEOUT)).await;
+    if listing.complete && !listing.sites.contains(&site) {
+        return Err(ApiError::invalid_field("site", "has no events: check its spelling"));
+    }
+    R::exchange(&app, site, Some(record), None).await.map(Json)
+}
+
+async fn delete<R: NewRecord>(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Result<Json<Value>, ApiError> {
+    let (ids, others): (Vec<_>, Vec<_>) = Pairs::of(&uri)?.into_iter().partition(|(name, _)| name == "id");
+    let site = permitted_site(others, &caller)?;
+    let [(_, id)] = ids.as_slice() else {
+        return Err(ApiError::invalid_field("id", format!("is needed once: give the id of a {}", R::NOUN)));
+    };
+    R::exchange(&app, site, None, Some(id.clone())).await.map(Json)
+}
+
+fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> Result<String, ApiError> {
+    let mut site = String::new();
+    for (name, value) in pairs {
+        if name != "site" {
+            return Err(ApiError::invalid_field(name, "is not a parameter: give site, and id to delete"));
+        }
+        set_once(&mut site, name, value)?;
+    }
+    let invalid = |_| ApiError::invalid_field("site", "is not a site: give one, like example.com");
+    let site = canonical::site(&site).map_err(invalid)?.into_owned();
+    caller.may(Scope::Query, &site)?;
+    Ok(site)
+}
+
+/// Returns a short text without the spaces around it.
+fn short_line(field: &str, noun: &str, text: &str) -> Result<String, ApiError> {
+    let text = text.trim();
+    if text.is_empty() || text.chars().count() > MAX_CHARACTERS || text.contains(char::is_control) {
+        let message = format!("is not a {noun}: give one line of 1 to {MAX_CHARACTERS} characters");
+        return Err(ApiError::invalid_field(field, message));
+    }
+    Ok(text.to_owned())
+}

@@ -1,0 +1,182 @@
+//! Small records of sites in the store, one object for each: `notes/<site>/<id>`, `goals/<site>/<id>` and `shared-links/<id>`.
+//!
+//! Owns: their paths and ids, and reading, writing and deleting them.
+//! Does not own: limits and caches (`tidemark-node`).
+//!
+//! Invariants:
+//! * The id is a hash of the content. So writers need no agreement, retries are idempotent, and a cached record never becomes outdated.
+//! * The paths are no [`ObjectPath`](crate::store::paths::ObjectPath)s, so garbage collection and verification of every version ignore them.
+
+use crate::store::{Store, StoreError};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message;
+use std::collections::{BTreeSet, HashMap};
+use tidemark_model::data::canonical::site_spellings;
+use tidemark_proto::v1::{Goal, Note, SharedLink};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// Objects that are read at the same time.
+const PARALLEL: usize = 32;
+
+/// Kind of records.
+pub trait SiteRecord: Message + Default + Clone + 'static {
+    /// Folder of the records of all sites.
+    const FOLDER: &str;
+    /// False if the records of all sites are in one folder, and are read together.
+    const HAS_SITE_FOLDERS: bool = true;
+
+    /// Returns the id.
+    fn id(&self) -> &str;
+
+    /// Returns the site.
+    fn site(&self) -> &str;
+
+    /// Sets the site, and the id that follows from the content.
+    #[must_use]
+    fn for_site(self, site: &str) -> Self;
+}
+
+impl SiteRecord for Note {
+    const FOLDER: &str = "notes";
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn site(&self) -> &str {
+        &self.site
+    }
+
+    fn for_site(self, site: &str) -> Self {
+        let id = hash(format!("{} {}", self.time_ms, self.text).as_bytes());
+        Self { id, site: site.to_owned(), ..self }
+    }
+}
+
+impl SiteRecord for Goal {
+    const FOLDER: &str = "goals";
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn site(&self) -> &str {
+        &self.site
+    }
+
+    fn for_site(self, site: &str) -> Self {
+        let content = Self { id: String::new(), site: site.to_owned(), ..self };
+        Self { id: hash(&content.encode_to_vec()), ..content }
+    }
+}
+
+impl SiteRecord for SharedLink {
+    const FOLDER: &str = "shared-links";
+    // The address of a link has only its secret.
+    const HAS_SITE_FOLDERS: bool = false;
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn site(&self) -> &str {
+        &self.site
+    }
+
+    fn for_site(self, site: &str) -> Self {
+        let content = Self { id: String::new(), site: site.to_owned(), ..self };
+        Self { id: hash(&content.encode_to_vec()), ..content }
+    }
+}
+
+fn hash(bytes: &[u8]) -> String {
+    format!("{:032x}", xxh3_128(bytes))
+}
+
+/// Returns the folder of a site. Names that a store or a file system might read differently are hashed.
+fn folder<R: SiteRecord>(site: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
+    if !R::HAS_SITE_FOLDERS {
+        R::FOLDER.to_owned()
+    } else if site.starts_with(is_plain)
+        && site.chars().all(|letter| is_plain(letter) || "-.".contains(letter))
+    {
+        format!("{}/{site}", R::FOLDER)
+    } else {
+        format!("{}/_{}", R::FOLDER, hash(site.as_bytes()))
+    }
+}
+
+fn folders<R: SiteRecord>(site: &str) -> BTreeSet<String> {
+    let mut folders = BTreeSet::new();
+    for spelling in site_spellings(site) {
+        folders.insert(folder::<R>(&spelling));
+    }
+    folders
+}
+
+fn object_path<R: SiteRecord>(record: &R) -> String {
+    format!("{}/{}", folder::<R>(record.site()), record.id())
+}
+
+/// Returns the records in the folder of a site, in any order. Reads only the objects that `cached` lacks, and skips damaged ones.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn read<R: SiteRecord>(store: &Store, site: &str, cached: &[R]) -> Result<Vec<R>, StoreError> {
+    let cached: HashMap<&str, &R> = cached.iter().map(|record| (record.id(), record)).collect();
+    let mut records = Vec::new();
+    let mut reads = Vec::new();
+    for folder in folders::<R>(site) {
+        for object in store.list(&folder).await? {
+            match object.path.rsplit('/').next().and_then(|id| cached.get(id)) {
+                Some(&record) => records.push(record.clone()),
+                None => reads.push(read_one::<R>(store, object.path)),
+            }
+        }
+    }
+    let fetched: Vec<Option<R>> = stream::iter(reads).buffer_unordered(PARALLEL).try_collect().await?;
+    records.extend(fetched.into_iter().flatten());
+    // Earlier releases may have stored a note under two spellings.
+    records.sort_unstable_by(|a, b| a.id().cmp(b.id()));
+    records.dedup_by(|a, b| a.id() == b.id());
+    Ok(records)
+}
+
+async fn read_one<R: SiteRecord>(store: &Store, path: String) -> Result<Option<R>, StoreError> {
+    let bytes = match store.get(&path).await {
+        Ok(bytes) => bytes,
+        // Deleted since it was listed.
+        Err(error) if error.is_not_found() => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    let record = R::decode(bytes).ok().filter(|record| is_intact(record) && path == object_path(record));
+    if record.is_none() {
+        tracing::warn!(path, remedy = "delete the object", "a record of a site is damaged");
+    }
+    Ok(record)
+}
+
+fn is_intact<R: SiteRecord>(record: &R) -> bool {
+    record.clone().for_site(record.site()).id() == record.id()
+}
+
+/// Writes a record that has its [site and id](SiteRecord::for_site).
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn write<R: SiteRecord>(store: &Store, record: &R) -> Result<(), StoreError> {
+    debug_assert!(is_intact(record));
+    store.put(&object_path(record), record.encode_to_vec().into()).await
+}
+
+/// Deletes a record of a site. Succeeds if it does not exist.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn delete<R: SiteRecord>(store: &Store, site: &str, record: &R) -> Result<(), StoreError> {
+    for folder in folders::<R>(site) {
+        store.delete(&format!("{folder}/{}", record.id())).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! Notes, goals and shared links on their way to and from the store.
+//!
+//! Owns: the limits on their number, their order, and a cache that keeps polling dashboards away from the store.
+//! Does not own: the objects (`tidemark_history::site_records`), the service (`notes`).
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_history::site_records::{self, SiteRecord};
+use tidemark_history::store::{Store, StoreError};
+use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
+use tokio::time::Instant;
+use tonic::Status;
+
+/// Records in a folder that all sites share.
+const MAX_PER_FOLDER: usize = 2_000;
+const MAX_CACHED_FOLDERS: usize = 256;
+/// Time after which a change through another node is visible.
+const CACHE_TTL: Duration = Duration::from_secs(5);
+
+pub(super) trait RecordRules: SiteRecord {
+    const PLURAL: &str;
+    /// Nodes that add records at the same moment can exceed the limit by one each.
+    const MAX_PER_SITE: usize;
+
+    fn sort_key(&self) -> (i64, &str);
+
+    fn is_duplicate(&self, other: &Self) -> bool {
+        self.id() == other.id()
+    }
+
+    fn has_expired(&self, _now: EventTime) -> bool {
+        false
+    }
+}
+
+impl RecordRules for v1::Note {
+    const PLURAL: &str = "notes";
+    const MAX_PER_SITE: usize = 1_000;
+
+    fn sort_key(&self) -> (i64, &str) {
+        (self.time_ms, &self.text)
+    }
+}
+
+impl RecordRules for v1::Goal {
+    const PLURAL: &str = "goals";
+    const MAX_PER_SITE: usize = 20;
+
+    fn sort_key(&self) -> (i64, &str) {
+        (self.created_ms, &self.name)
+    }
+
+    fn is_duplicate(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.url == other.url
+    }
+}
+
+impl RecordRules for v1::SharedLink {
+    const PLURAL: &str = "shared links";
+    const MAX_PER_SITE: usize = 200;
+
+    fn sort_key(&self) -> (i64, &str) {
+        (self.created_ms, &self.name)
+    }
+
+    fn has_expired(&self, now: EventTime) -> bool {
+        self.expires_ms <= now.as_unix_ms()
+    }
+}
+
+pub(super) struct RecordRequest<R> {
+    /// Empty for all records of a folder that sites share.
+    pub(super) site: String,
+    pub(super) add: Option<R>,
+    pub(super) delete: Option<String>,
+}
+
+/// Records of one kind, by folder.
+#[derive(Default)]
+pub(super) struct RecordCache<R>(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<CachedFolder<R>>>>>);
+
+#[derive(Default)]
+struct CachedFolder<R> {
+    records: Vec<R>,
+    listed_at: Option<Instant>,
+}
+
+impl<R: RecordRules> RecordCache<R> {
+    /// Applies the changes of a request, and returns the records of its site.
+    pub(super) async fn exchange(
+        &self,
+        store: Store,
+        request: RecordRequest<R>,
+        now: EventTime,
+    ) -> Result<Vec<R>, Status> {
+        let mut folder = self.folder(&request.site).lock_owned().await;
+        // A task of its own fills the cache even if the caller stops waiting for a slow store.
+        let exchange = tokio::spawn(async move { folder.exchange(&store, request, now).await });
+        exchange.await.map_err(|error| Status::internal(error.to_string()))?
+    }
+
+    fn folder(&self, site: &str) -> Arc<tokio::sync::Mutex<CachedFolder<R>>> {
+        let key = if R::HAS_SITE_FOLDERS { site } else { "" };
+        let mut folders = self.0.lock();
+        if folders.len() >= MAX_CACHED_FOLDERS && !folders.contains_key(key) {
+            folders.pop_first();
+        }
+        Arc::clone(folders.entry(key.to_owned()).or_default())
+    }
+}
+
+impl<R: RecordRules> CachedFolder<R> {
+    async fn exchange(
+        &mut self,
+        store: &Store,
+        request: RecordRequest<R>,
+        now: EventTime,
+    ) -> Result<Vec<R>, Status> {
+        let RecordRequest { site, add, delete } = request;
+        if add.is_some() || delete.is_some() || self.listed_at.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
+            self.records = site_records::read(store, &site, &self.records).await.map_err(unavailable)?;
+            self.listed_at = Some(Instant::now());
+        }
+        if let Some(id) = delete {
+            self.delete_first(store, &site, |record| record.id() == id && belongs_to(record, &site)).await?;
+        }
+        if let Some(record) = add {
+            // Each new record replaces an expired one, so those never fill the folder.
+            self.delete_first(store, &site, |record| record.has_expired(now)).await?;
+            self.add(store, record.for_site(&site), now).await?;
+        }
+        self.records.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+        Ok(self.current(&site, now).cloned().collect())
+    }
+
+    fn current(&self, site: &str, now: EventTime) -> impl Iterator<Item = &R> {
+        self.records.iter().filter(move |&record| belongs_to(record, site) && !record.has_expired(now))
+    }
+
+    async fn add(&mut self, store: &Store, record: R, now: EventTime) -> Result<(), Status> {
+        if self.records.iter().any(|other| other.is_duplicate(&record)) {
+            return Ok(());
+        }
+        let in_site = self.current(record.site(), now).count();
+        for (owner, count, max) in
+            [("site", in_site, R::MAX_PER_SITE), ("cluster", self.records.len(), MAX_PER_FOLDER)]
+        {
+            if count >= max {
+                return Err(Status::failed_precondition(format!(
+                    "the {owner} has {max} {}: delete some",
+                    R::PLURAL
+                )));
+            }
+        }
+        site_records::write(store, &record).await.map_err(unavailable)?;
+        self.records.push(record);
+        Ok(())
+    }
+
+    async fn delete_first(
+        &mut self,
+        store: &Store,
+        site: &str,
+        predicate: impl Fn(&R) -> bool,
+    ) -> Result<(), Status> {
+        if let Some(at) = self.records.iter().position(predicate) {
+            site_records::delete(store, site, &self.records[at]).await.map_err(unavailable)?;
+            self.records.remove(at);
+        }
+        Ok(())
+    }
+}
+
+fn belongs_to<R: SiteRecord>(record: &R, site: &str) -> bool {
+    R::HAS_SITE_FOLDERS || site.is_empty() || record.site() == site
+}
+
+fn unavailable(error: StoreError) -> Status {
+    Status::unavailable(error.to_string())
+}
