@@ -210,8 +210,8 @@ impl UpstreamTask {
     }
 
     async fn answer(&mut self) -> Result<Option<v1::Answer>, AnswerError> {
-        let permits =
-            if self.has_long_range { &self.context.long_range_permits } else { &self.context.permits };
+        let is_slow = self.has_long_range || self.cache.is_slow();
+        let permits = if is_slow { &self.context.long_range_permits } else { &self.context.permits };
         // Acquiring cannot fail, because the semaphore is never closed.
         let _permit = permits.acquire().await;
         let refreshed = self.context.queries.refresh(&self.query, &mut self.cache).await;

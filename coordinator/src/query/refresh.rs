@@ -32,6 +32,15 @@ pub(super) struct RefreshTimes {
     slowest: Option<Duration>,
     /// Answers since the last such one.
     misses: u64,
+    /// True if no shard has replied in time for the first answer.
+    began_empty: bool,
+}
+
+impl RefreshCache {
+    /// Returns true if the query is treated like a long range. On a busy node, each short attempt would end without any numbers.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.times.began_empty
+    }
 }
 
 impl RefreshTimes {
@@ -62,7 +71,8 @@ impl QueryService {
         let derived = DerivedQuery::of(query, &self.settings.schema);
         let asked = Arc::new(self.parse(query)?);
         let started = Instant::now();
-        let needed = if has_long_range(&asked) { cache.times.needed() } else { Duration::ZERO };
+        let needed =
+            if has_long_range(&asked) || cache.is_slow() { cache.times.needed() } else { Duration::ZERO };
         let timeout = self.settings.timeout.max(needed);
         let deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
         let (query, unknown_urls) =
@@ -97,6 +107,10 @@ impl QueryService {
             async move { self.answer_from(&peers, query, timeout, None).await }
         };
         let answer = self.most_complete(own, &query.site, elsewhere).await;
+        let is_first = cache.times.slowest.is_none() && cache.times.misses == 1;
+        if is_first && started.elapsed() >= timeout {
+            cache.times.began_empty = answer.facts.as_ref().is_some_and(|facts| facts.shards_answered == 0);
+        }
         if is_from_other_region(&answer) {
             // Unchanged partials of the own nodes say nothing about this answer.
             *cache = RefreshCache { times: cache.times, ..RefreshCache::default() };

@@ -126,6 +126,18 @@ async fn a_long_range_may_take_longer_and_keeps_no_short_one_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_short_range_gets_more_time_if_its_first_answer_has_no_numbers() {
+    let cluster = PausedCluster::of(1).await;
+    cluster.ingest(views([1]));
+    cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_secs(5)));
+    let mut subscriber = Subscriber::of(&cluster, by_url(10)).await;
+    subscriber.next().await;
+    assert_eq!(subscriber.json()["facts"]["complete"], false);
+    subscriber.next().await;
+    assert_eq!(subscriber.json()["rows"], json!([["/1", 1]]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_range_that_was_fast_shows_an_outage_at_the_usual_time() {
     let cluster = PausedCluster::of(1).await;
     let mut subscriber = Subscriber::of(&cluster, v1::Query { from: "-365d".into(), ..by_url(10) }).await;
