@@ -14,7 +14,9 @@ const BROWSER_NAMES = { chromium: "Chrome", firefox: "Firefox", webkit: "Safari"
 const READING_MS = 2_500;
 /** Views of the dashboard, each with an element that appears with its data. */
 const VIEWS = {
-  now: ".uplot",
+  now: "[data-testid=story]",
+  traffic: ".uplot",
+  goals: "[data-testid=goal-picker]",
   "url&url=/story/1": ".uplot",
   authors: "//*[text()='Ann Lee']",
   links: "[data-testid=link]",
@@ -179,7 +181,7 @@ describe(ENGINE, () => {
   });
 
   test("the dashboard's numbers move without a reload", async () => {
-    await openDashboard("now");
+    await openDashboard("traffic");
     const shownViews = (url) => browser.texts(`[data-testid=url-row][data-url="${url}"] [data-testid=views]`);
     await eventually(() => shownViews("/story/1"), ["2"]);
     for (const total of ["5", "10"]) {

@@ -15,7 +15,7 @@ from bench.peers.year_events import ARCHIVE_URLS, DAY_SECONDS, DAYS, SITE, STORI
 BROWSER_TESTS = pathlib.Path(__file__).resolve().parents[3] / "coordinator" / "dashboard" / "e2e"
 RANGES = ("24h", "30d", "1y")
 VIEWS = {
-    "Now": "view=now",
+    "Traffic": "view=traffic",
     "a story": f"view=url&url={events.url_name(ARCHIVE_URLS + (DAYS - 3) * STORIES_A_DAY)}",
     "the largest page": f"view=url&url={events.url_name(0)}",
     "Homepage": f"view=links&of={events.url_name(0)}",

@@ -15,7 +15,7 @@ FRAME_HEAD = struct.Struct(">BI")
 
 
 def queries(site: int) -> list[dict]:
-    """Returns the queries of coordinator/dashboard/src/views/now for its default range. The first one has the site's total of views."""
+    """Returns the queries of the first screen of 0.3.0's dashboard. The first one has the site's total of views."""
     figures = ["views", "visitors", "engaged_ms", "bounce_rate", "visit_duration_ms"]
     load = ["load_ms.p50", "load_ms.p95", "load_ms.p99"]
     active, ended = {"from": "-5m", "measures": ["active"]}, {"to": "-5m", "versus": "week"}

@@ -20,6 +20,18 @@ const PLAYWRIGHT: &str = "node_modules/@playwright/test/cli.js";
 #[ignore = "takes minutes: `tests/long` runs it"]
 fn the_browser_tests_of_the_dashboard_pass() {
     let _turn = crate::TURN.blocking_write();
+    run_specs(&[]);
+}
+
+#[test]
+#[ignore = "needs a browser: `tests/long --brief` runs it"]
+fn an_editor_gets_each_answer_within_two_clicks() {
+    let _turn = crate::TURN.blocking_write();
+    run_specs(&["walk.spec.ts"]);
+}
+
+/// Runs these files, or all if there are none.
+fn run_specs(files: &[&str]) {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("coordinator/dashboard/e2e");
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let chromium = match tidemark_dashboard::MISSING_REASON {
@@ -35,7 +47,7 @@ fn the_browser_tests_of_the_dashboard_pass() {
         }
     };
     let mut command = Command::new("node");
-    command.arg(PLAYWRIGHT).arg("test").current_dir(&tests).stdin(Stdio::null());
+    command.arg(PLAYWRIGHT).arg("test").args(files).current_dir(&tests).stdin(Stdio::null());
     if let Ok(name) = std::env::var("TIDEMARK_E2E") {
         command.args(["--grep", &name]);
     }
