@@ -1,10 +1,12 @@
 import { defineConfig } from "vite";
+import { generateData } from "./src/data/generate.mjs";
 
 export default defineConfig({
   // A proxy can serve the dashboard below any path, so its files name each other by relative addresses.
   base: "./",
-  // The compiler transforms JSX, so no plugin is needed.
+  // The compiler transforms JSX, so Preact needs no plugin.
   oxc: { jsx: { runtime: "automatic", importSource: "preact" } },
+  plugins: [{ name: "data", buildStart: generateData }],
   build: {
     outDir: process.env.TIDEMARK_DASHBOARD_OUT ?? "dist",
     emptyOutDir: true,
