@@ -1,19 +1,14 @@
 // Instructions for the first event, shown while a cluster or site has none.
 
 import { useEffect, useState } from "preact/hooks";
-import { SERVER, client } from "../live";
+import { client } from "../live";
 import { type Address, formatAddress } from "../state/address";
 import type { Navigate } from "../state/hooks";
 import { type Schema, mainMeasure } from "../state/schema";
+import { useSharedLink } from "../state/shared-link";
+import { lazy } from "./lazy";
 
-const SITE = "example.com";
-const COPIED_MS = 2_000;
-
-/** Returns a shell command that sends a page view. */
-export function curlLine(site: string): string {
-  const event = JSON.stringify({ site: site === "" || site === "*" ? SITE : site, url: "/hello", visitor: "you" });
-  return `curl -s ${SERVER}v1/events -d '${event.replaceAll("'", "'\\''")}'`;
-}
+const Setup = lazy(async () => (await import("../views/setup")).Setup);
 
 interface Props {
   address: Address;
@@ -26,17 +21,15 @@ interface Props {
 export function FirstEvent({ address, schema, isAlone, navigate }: Props) {
   const { site } = address;
   const similar = useSimilarSites(isAlone ? "" : site, schema);
-  const [copied, setCopied] = useState("");
-  const line = curlLine(site);
-  const copy = async () => {
-    try {
-      await navigator.clipboard.writeText(line);
-      setCopied("Copied");
-    } catch {
-      setCopied("Copy it by hand");
-    }
-    setTimeout(() => setCopied(""), COPIED_MS);
-  };
+  const sharedLink = useSharedLink();
+  if (sharedLink) {
+    return (
+      <section class="first" data-testid="empty">
+        <h1>No views of {sharedLink.site} yet</h1>
+        <p>The numbers appear here by themselves.</p>
+      </section>
+    );
+  }
   return (
     <section class="first" data-testid="empty">
       <h1>{isAlone ? "No events yet" : `No events for ${site} yet`}</h1>
@@ -61,19 +54,15 @@ export function FirstEvent({ address, schema, isAlone, navigate }: Props) {
           ?
         </p>
       )}
-      <p>{isAlone ? "The server is ready." : "Is the site new?"} Send it a first view from any terminal:</p>
-      <div class="command">
-        <code data-testid="curl">{line}</code>
-        <button type="button" class="button" onClick={() => void copy()}>
-          {copied || "Copy"}
-        </button>
-      </div>
-      <p class="waiting" role="status">
-        Waiting for the first event. The numbers appear here by themselves.
-      </p>
-      <p>
-        Is the tracker on your pages, and nothing arrives? <a href={location.pathname + formatAddress({ ...address, view: "check" })}>Check the site</a>.
-      </p>
+      <p>{isAlone ? "The server is ready." : "Is the site new?"} One line of HTML counts a website.</p>
+      <Setup givenSite={site === "*" ? "" : site}>
+        <p class="waiting" role="status">
+          Waiting for the first view. The numbers appear here by themselves.
+        </p>
+        <p>
+          Is the line on your pages, and nothing arrives? <a href={location.pathname + formatAddress({ ...address, view: "check" })}>Check the site</a>.
+        </p>
+      </Setup>
     </section>
   );
 }

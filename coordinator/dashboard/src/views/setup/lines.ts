@@ -1,0 +1,53 @@
+// Lines that a person copies to count a first view, and the parsing of the fields that they are made from.
+
+export const EXAMPLE_SITE = "example.com";
+
+export function isLoopback(address: string): boolean {
+  return /^(localhost|127(\.\d+){3}|\[::1\])$/.test(new URL(address).hostname);
+}
+
+function parseWebAddress(text: string): URL | undefined {
+  const typed = text.trim();
+  if (/[\s*]/.test(typed)) return undefined;
+  try {
+    const url = new URL(typed.includes("://") ? typed : `${isLoopback(`http://${typed}`) ? "http" : "https"}://${typed}`);
+    return /^https?:$/.test(url.protocol) ? url : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the site of a typed host or a pasted link. */
+export function parseSite(text: string): string | undefined {
+  return parseWebAddress(text)?.hostname.replace(/^www\./, "");
+}
+
+/** Returns the address of an edge, with a slash at the end. The address of its script is accepted too. */
+export function parseEdge(text: string): string | undefined {
+  const url = parseWebAddress(text);
+  return url && `${url.origin}${url.pathname.replace(/\/((s|tidemark)\.js)?$/, "")}/`;
+}
+
+/** Without a site, the tracker takes the host of its page. */
+export function trackerLine(edge: string, site: string, dashboard: string): string {
+  return `<script async src=${htmlQuoted(`${edge}s.js`)}${site && ` data-site=${htmlQuoted(site)}`} data-dashboard=${htmlQuoted(dashboard)}></script>`;
+}
+
+/** Returns the command for an edge that accepts test pages of any origin. */
+export function edgeLine(site: string): string {
+  return `tidemark edge --to http://127.0.0.1:7100 --sites ${shellQuoted(`${site}=*`)}`;
+}
+
+export function curlLine(server: string, site: string, needsToken: boolean): string {
+  const event = JSON.stringify({ site: site || EXAMPLE_SITE, url: "/hello", visitor: "you" });
+  const header = needsToken ? ` -H "Authorization: Bearer \${TIDEMARK_TOKEN:?}"` : "";
+  return `curl -sS ${shellQuoted(`${server}v1/events`)}${header} -d ${shellQuoted(event)}`;
+}
+
+function htmlQuoted(text: string): string {
+  return `"${text.replaceAll(/[&"<>]/g, (letter) => `&#${letter.charCodeAt(0)};`)}"`;
+}
+
+function shellQuoted(text: string): string {
+  return `'${text.replaceAll("'", "'\\''")}'`;
+}
