@@ -11,12 +11,13 @@ const NOW = Date.UTC(2026, 11, 24, 20, 32) / 1_000;
 const at = (day: number, hour = 0) => new Date(Date.UTC(2026, 11, day, hour + 5)).toISOString();
 const seconds = (time: string) => Date.parse(time) / 1_000;
 const range = (name: string) => rangeOf(name, todayOf(NOW));
+const withoutOldHours = (name: string) => rangeOf(name, { ...todayOf(NOW), hasOldHours: false });
 
 test.beforeEach(() => setSiteZone("America/New_York"));
 
 test("days begin at midnight of the site", () => {
-  expect(range("today")).toMatchObject({ from: at(24), to: "now", granularity: "5m", compared: { from: at(24), to: "-5m" } });
-  expect(range("yesterday")).toMatchObject({ from: at(23), to: at(24), granularity: "5m", compared: { from: at(23), to: at(24) } });
+  expect(range("today")).toMatchObject({ from: at(24), to: "now", granularity: "1h", compared: { from: at(24), to: "-5m" } });
+  expect(range("yesterday")).toMatchObject({ from: at(23), to: at(24), granularity: "1h", compared: { from: at(23), to: at(24) } });
   expect(range("week")).toMatchObject({ from: at(21), to: "now", granularity: "1h" });
   expect(range("month")).toMatchObject({ from: at(1), to: "now", granularity: "1d", versus: "month" });
   setSiteZone("America/New_York", "sunday");
@@ -39,7 +40,7 @@ test("days with a change of the clocks have other lengths", () => {
 
 test("periods without five-minute rows are compared in whole days", () => {
   for (const name of ["week", "7d", "month", "30d", "1y", "2y"]) {
-    const { compared, comparesSteps } = range(name);
+    const { compared, comparesSteps } = withoutOldHours(name);
     expect(comparesSteps, name).toBe(false);
     expect(compared?.from, name).toMatch(/T0[45]:00:00/);
     expect(compared?.to, name).toBe(at(24));
@@ -48,12 +49,13 @@ test("periods without five-minute rows are compared in whole days", () => {
 });
 
 test("any two dates are a range", () => {
-  expect(range("2026-12-22..2026-12-23")).toMatchObject({ from: at(22), to: at(24), granularity: "5m" });
+  expect(range("2026-12-22..2026-12-23")).toMatchObject({ from: at(22), to: at(24), granularity: "1h" });
   expect(range("2026-12-22..2026-12-23").label).toMatch(/^22\s?–\s?23 Dec$/);
   expect(range("2026-12-23T18:00..2026-12-23T20:00")).toMatchObject({ from: at(23, 18), to: at(23, 20), granularity: "5m" });
-  // Old days are read as whole days.
-  expect(range("2026-12-01T18:00..2026-12-03")).toMatchObject({ from: at(1), to: at(4), granularity: "1d" });
+  expect(range("2026-12-01T18:00..2026-12-03")).toMatchObject({ from: at(1, 18), granularity: "1h", comparesSteps: true });
+  expect(withoutOldHours("2026-12-01T18:00..2026-12-03")).toMatchObject({ from: at(1), to: at(4), granularity: "1d" });
   expect(range("2026-12-22..2026-12-24").to).toBe("now");
+  expect(range("2026-12-24T15:00..2026-12-24T16:00")).toMatchObject({ to: "now", granularity: "5m" });
   expect(isRange("2026-12-24..2026-12-24")).toBe(true);
   for (const wrong of ["2026-12-24..2026-12-23", "2026-12-24", "now", "", "2026-99-99..2026-99-99"]) expect(isRange(wrong), wrong).toBe(false);
 });
@@ -118,5 +120,5 @@ test("each range has a name with fixed times", () => {
   expect(fixed("30d")).toBe("2026-11-25..2026-12-24");
   expect(fixed("2026-12-23T18:00..2026-12-23T20:00")).toBe("2026-12-23T18:00..2026-12-23T20:00");
   // An old link that ends at midnight does not gain a day.
-  expect(range("2026-12-01T23:00..2026-12-02T00:00")).toMatchObject({ from: at(1), to: at(2) });
+  expect(withoutOldHours("2026-12-01T23:00..2026-12-02T00:00")).toMatchObject({ from: at(1), to: at(2) });
 });

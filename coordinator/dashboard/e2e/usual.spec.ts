@@ -4,12 +4,12 @@ import { expect, test } from "@playwright/test";
 import { rowsOf, sorted } from "../src/views/authors/rows";
 import type { Answer, Cell, Query } from "../src/live";
 import { publicationOf } from "../src/text/names";
-import { rangeOf, singleDayOf, todayOf } from "../src/state/ranges";
-import { setSiteZone } from "../src/state/zone";
-import { withRetries } from "../src/views/usual/asking";
+import { type Ask, withRetries } from "../src/views/usual/asking";
 import { curveOf, middleHalf, positionsOf, standingOf, usualAt, viewsUntil } from "../src/views/usual/curves";
-import { loadDay, loadEarlierDays, standingOfDay, weekdaysBefore } from "../src/views/usual/day";
-import { horizonOf, loadUsualStories, sampleOf } from "../src/views/usual/story";
+import { loadDay, loadEarlierDays, standingOfDay } from "../src/views/usual/day";
+import { horizonOf, sampleOf } from "../src/views/usual/story";
+import { StoryArchive } from "../src/views/usual/story-archive";
+import { countedWeeks } from "../src/views/usual/weeks";
 
 const MINUTE = 60;
 const HOUR = 3_600;
@@ -84,7 +84,8 @@ test.describe("the sample of stories", () => {
     expect(sampleOf(candidates.toReversed(), story, 0, NOW).stories).toEqual(sample);
   });
 
-  const subject = { site: "example.com", count: "views", hasSections: false, story };
+  const subject = { site: "example.com", count: "views", hasSections: false, filters: [] };
+  const loadUsual = async (ask: Ask) => (await new StoryArchive(subject).usual(ask, [story], NOW))[0];
   const counting = (since: string) => answer(["time", "views"], [[since, 1]]);
 
   test("is never taken from the most viewed stories of a list that was cut", async () => {
@@ -93,12 +94,35 @@ test.describe("the sample of stories", () => {
       const isPart = filters?.some(({ part }) => part);
       return answer(["url", "published_at", "views"], [[isPart ? "/any" : "/hit", "2026-12-26T01:00:00Z", 5]], { truncated: !isPart });
     };
-    expect(await loadUsualStories(ask, subject, NOW)).toMatchObject({ stories: [{ url: "/any" }], curves: [] });
+    expect(await loadUsual(ask)).toMatchObject({ stories: [{ url: "/any" }], curves: [] });
+  });
+
+  test("is loaded once for a list of stories, and again after half an hour", async () => {
+    const others = stories(101, "sport", 5);
+    let queries = 0;
+    const ask = async ({ groupBy, granularity, filters }: Query) => {
+      queries++;
+      if (!groupBy) return counting("2026-12-26T00:00:00Z");
+      if (!granularity) return answer(["url", "published_at", "views"], others.map(({ url, published }) => [url, new Date(published * 1_000).toISOString(), 20]));
+      return answer(["time", "url", "views"], (filters?.[0]?.in ?? []).map((url) => ["2026-12-26T08:00:00Z", url, 20]));
+    };
+    const archive = new StoryArchive(subject);
+    const counts = [];
+    for (const later of [0, 60, 61, 30 * MINUTE]) {
+      queries = 0;
+      const standings = await archive.standings(ask, others, NOW + later);
+      expect([standings.size, standings.get("/sport/5/0")?.verdict]).toEqual([101, "usual"]);
+      counts.push(queries);
+    }
+    const [, cached, renewed = 0, reloaded] = counts;
+    expect(cached).toBe(0);
+    expect(renewed).toBeGreaterThan(0);
+    expect(reloaded).toBeGreaterThan(renewed);
   });
 
   test("is not taken for a story that is older than the counting, or from incomplete data", async () => {
-    expect(await loadUsualStories(async () => counting("2026-12-26T11:30:00Z"), subject, NOW)).toMatchObject({ isCounted: false, curves: [] });
-    await expect(loadUsualStories(async () => answer([], [], NODE_FAILED), subject, NOW)).rejects.toThrow("About 25% of the data is missing");
+    expect(await loadUsual(async () => counting("2026-12-26T11:30:00Z"))).toMatchObject({ isCounted: false, curves: [] });
+    await expect(loadUsual(async () => answer([], [], NODE_FAILED))).rejects.toThrow("About 25% of the data is missing");
   });
 });
 
@@ -107,8 +131,9 @@ test.describe("the usual day", () => {
 
   test("has up to eight weekdays, without days that were not counted and without the first day of the site", () => {
     const everyDay = Array.from({ length: 80 }, (_, n) => new Date((NOW - n * DAY) * 1_000).toISOString().slice(0, 10));
-    expect(weekdaysBefore("2026-12-26", everyDay)).toEqual(["12-19", "12-12", "12-05", "11-28", "11-21", "11-14", "11-07", "10-31"].map((day) => `2026-${day}`));
-    expect(weekdaysBefore("2026-12-26", ["2026-11-28", "2026-12-04", "2026-12-05", "2026-12-19"])).toEqual(["2026-12-19", "2026-12-05"]);
+    expect(countedWeeks("2026-12-26", "2026-12-26", everyDay)).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
+    const someDays = ["2026-11-28", "2026-12-04", "2026-12-05", "2026-12-19"];
+    expect([countedWeeks("2026-12-26", "2026-12-26", someDays), countedWeeks("2026-12-25", "2026-12-26", someDays)]).toEqual([[1, 3], [3]]);
   });
 
   test("is compared until the time of day while today runs, and by totals once it has ended", () => {
@@ -133,17 +158,6 @@ test.describe("the usual day", () => {
     };
     expect(await loadEarlierDays(ask(NO_HOURS), subject)).toEqual([{ total: 70, curve: undefined }, { total: 70, curve: undefined }]);
     await expect(loadEarlierDays(ask(NODE_FAILED), subject)).rejects.toThrow("25%");
-  });
-
-  test("is shown for ranges of one whole day of the site", () => {
-    setSiteZone("Pacific/Auckland");
-    try {
-      const today = todayOf(NOW);
-      const names = ["today", "yesterday", "2026-10-04..2026-10-04", "24h", "7d", "2026-12-26T00:00..2026-12-26T12:00", "2027-01-05..2027-01-05"];
-      expect(names.map((name) => singleDayOf(rangeOf(name, today), today))).toEqual(["2026-12-27", "2026-12-26", "2026-10-04", undefined, undefined, undefined, undefined]);
-    } finally {
-      setSiteZone("UTC");
-    }
   });
 });
 

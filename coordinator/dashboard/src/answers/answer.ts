@@ -38,3 +38,18 @@ export function seconds(time: Cell | undefined): number {
 export function trend(now: number | null, then: number | null): number | null {
   return now === null || then === null || then === 0 ? null : now / then - 1;
 }
+
+/** Returns the rows of each key, in their order. */
+export function groupRows<Row>(rows: readonly Row[], key: (row: Row) => string): Map<string, Row[]> {
+  const groups = new Map<string, Row[]>();
+  for (const row of rows) {
+    const group = groups.get(key(row));
+    if (group) group.push(row);
+    else groups.set(key(row), [row]);
+  }
+  return groups;
+}
+
+export function sum(rows: readonly Entry[], column: string): number {
+  return rows.reduce((total, row) => total + (number(row[column]) ?? 0), 0);
+}

@@ -51,3 +51,9 @@ function missingShare(facts: Facts): number {
   const named = facts.missing.reduce((sum, { share }) => sum + share, 0);
   return named > 0 ? Math.min(1, named) : facts.shardsAsked > 0 ? 1 - facts.shardsAnswered / facts.shardsAsked : 0;
 }
+
+/** Returns true if an answer lacks only the hours of days that are stored as a whole. */
+export function lacksHours(answer: Answer | undefined): boolean {
+  const missing = answer?.facts?.missing ?? [];
+  return missing.length > 0 && missing.every(({ reason }) => reason.includes("whole days"));
+}

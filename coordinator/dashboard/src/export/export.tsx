@@ -3,6 +3,8 @@
 import { useState } from "preact/hooks";
 import type { Answer, Query } from "../live";
 import { type Scope, hasTitles, titlesOf } from "../views/traffic/queries";
+import { Icon } from "../parts/icon";
+import { Menu } from "../parts/menu";
 import { allRows } from "./all-rows";
 import { type Entry, text } from "../answers/answer";
 import { OTHER, valueName } from "../text/names";
@@ -24,26 +26,22 @@ interface Props extends SheetOptions {
 export function Export({ name, scope, rows, all, extra, ...options }: Props) {
   const isPart = all !== undefined;
   return (
-    <span class="export" role="group" aria-label={`Export ${name}`}>
-      {isPart ? (
-        <SaveAll name={name} scope={scope} all={all} extra={extra} titles={options.titles}>
-          CSV
-        </SaveAll>
-      ) : (
-        <button type="button" class="small-button" aria-label={`${name} as CSV`} onClick={() => save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows(), scope, options))))}>
-          CSV
+    <div class="export">
+      <Menu id="export" label={`Export ${name}`} summary={<Icon name="save" />}>
+        {isPart ? (
+          <SaveAll name={name} scope={scope} all={all} extra={extra} titles={options.titles}>
+            Save all rows as CSV
+          </SaveAll>
+        ) : (
+          <button type="button" data-closes onClick={() => save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows(), scope, options))))}>
+            Save as CSV
+          </button>
+        )}
+        <button type="button" data-closes onClick={() => save(name, scope, "json", blob("application/json", `${JSON.stringify(rows(), null, 2)}\n`))}>
+          Save {isPart && "these rows "}as JSON
         </button>
-      )}
-      <button
-        type="button"
-        class="small-button"
-        aria-label={`${name} as JSON${isPart ? ", only the rows shown" : ""}`}
-        title={isPart ? "Only the rows shown" : undefined}
-        onClick={() => save(name, scope, "json", blob("application/json", `${JSON.stringify(rows(), null, 2)}\n`))}
-      >
-        JSON
-      </button>
-    </span>
+      </Menu>
+    </div>
   );
 }
 
@@ -70,7 +68,7 @@ export function SaveAll({ name, scope, all, extra = [], titles, children }: Save
     }
   };
   return (
-    <button type="button" class="small-button" disabled={state === "Saving …"} aria-label={`${name} as CSV, all rows`} title="Saves all rows, also those that are not shown" onClick={() => void start()}>
+    <button type="button" class="small-button" disabled={state === "Saving …"} aria-label={children} title="Saves all rows, also those that are not shown" onClick={() => void start()}>
       <span role="status">{state || children}</span>
     </button>
   );

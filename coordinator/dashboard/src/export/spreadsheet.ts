@@ -54,6 +54,7 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
   const title = audience === "bots" && measure === "requests" ? "Requests" : isOfPages && measure === "load_ms.p95" ? "Slow loads" : measureTitle(measure);
   const { suffix, factor, digits } = unitOf(measure);
   const cell = (row: Entry) => {
+    if (typeof row[name] === "string") return row[name];
     const value = number(row[name]);
     return value === null ? null : rounded(value * factor, digits);
   };
@@ -63,7 +64,7 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
 function unitOf(measure: string): { suffix: string; factor: number; digits: number } {
   if (/_ms\./.test(measure)) return { suffix: " (seconds)", factor: 1 / 1_000, digits: 3 };
   if (measure.endsWith("_ms")) return { suffix: " (minutes)", factor: 1 / 60_000, digits: 2 };
-  if (measure.endsWith("_rate")) return { suffix: " (%)", factor: 100, digits: 1 };
+  if (measure.endsWith("_rate")) return { suffix: " (%)", factor: 100, digits: measure === "conversion_rate" ? 3 : 1 };
   return { suffix: /(^|_)bytes$/.test(measure) ? " (bytes)" : "", factor: 1, digits: 2 };
 }
 

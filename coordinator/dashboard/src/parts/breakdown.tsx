@@ -1,57 +1,33 @@
 // Panel with the largest values of a dimension, and a choice of related dimensions. A click on a value filters by it.
 
-import type { ComponentChildren } from "preact";
 import type { Answer } from "../live";
 import type { PanelChoice } from "../views/traffic/panels";
 import { type Scope, TOP_VALUES, valuesQuery } from "../views/traffic/queries";
 import type { Navigate } from "../state/hooks";
 import { type Filters, toggleFilter } from "../state/address";
 import { during } from "../state/ranges";
-import { isAdditive } from "../state/schema";
-import { entries, figure, number, text } from "../answers/answer";
+import { isAdditive, isConversion } from "../state/schema";
+import { type Entry, entries, figure, number, text } from "../answers/answer";
 import { Export, SaveAll, moreRows } from "../export/export";
 import { Gap } from "./facts";
 import { exact, share } from "../text/format";
-import { measureFormat } from "../text/measures";
+import { measureFormat, measureTitle } from "../text/measures";
 import { memo } from "./memo";
-import { More } from "./more";
+import { useArrowKeys } from "./arrow-keys";
+import { useOrder } from "./order";
+import { Tabs } from "./tabs";
+import { ValueIcon } from "./value-icon";
+import { MISSING } from "../text/missing";
+import { usePlaceNames } from "../text/places";
+import { SortButton } from "./sort";
 import { OTHER, dimensionTitle, valueName } from "../text/names";
 
 /** Number of dimensions with a button. With more of them, there is a list. */
 const MAX_TABS = 4;
 /** Number of letters of all buttons that fit into one line of a card. */
-const TAB_LETTERS = 30;
-
-/** Explanations for dimensions without values. */
-export const MISSING: Record<string, ComponentChildren> = {
-  country: "No countries yet. Readers who are counted by the tracker have one; access logs and private networks have none.",
-  subdivision: "No states or provinces. They come from a CDN or from a database of cities: see “Count places” in the manual.",
-  city: "No cities. They are off until your administrator turns them on: see “Count places” in the manual.",
-  campaign: (
-    <>
-      No campaigns. Links with <code>utm_campaign</code> in their address show here.
-    </>
-  ),
-  section: (
-    <>
-      No sections yet. The tracker finds them in a page’s markup, such as <code>{'<meta property="article:section" content="Sport">'}</code>.
-    </>
-  ),
-  author: (
-    <>
-      No authors yet. The tracker finds them in a page’s markup, such as <code>{'<meta name="author" content="Ann Lee">'}</code>.
-    </>
-  ),
-  title: "No headlines yet. The tracker sends the title of each page; access logs have none.",
-  visitor_type: (
-    <>
-      Not known. The tracker tells new readers from returning ones if its element has <code>data-storage</code>.
-    </>
-  ),
-  source: "No links from other sites.",
-  referrer: "No links from other sites.",
-  referrer_url: "No links from other sites.",
-};
+const TAB_LETTERS = 24;
+/** Dimensions whose missing value means a direct visit. That of others is a remainder, and comes last. */
+const HAS_DIRECT = ["source", "visit_source", "referrer", "referrer_url"];
 
 interface Props {
   panel: PanelChoice;
@@ -79,32 +55,45 @@ export const Breakdown = memo((props: Props) => {
   // Events of other kinds have values without views.
   const rows = entries(answer).filter((row) => number(row[measure]) !== 0);
   const isEmpty = rows.every((row) => text(row, dimension) === "");
-  // With a filter, other values may exist.
-  const missing = scope.audience === "people" && !isFiltered ? (MISSING[dimension] ?? `No values for “${dimensionTitle(dimension)}” ${during(scope.range)}.`) : undefined;
-  const shown = isOpened ? rows : rows.slice(0, TOP_VALUES);
+  // With a filter or a rare kind of event, other values may exist. Direct visits are a result.
+  const isWhole = scope.audience === "people" && !isFiltered && !isConversion(scope.schema, measure) && !["source", "visit_source"].includes(dimension);
+  const missing = isWhole ? (MISSING[dimension] ?? `No values for “${dimensionTitle(dimension)}” ${during(scope.range)}.`) : undefined;
+  const isRemainder = (row: Entry) => text(row, dimension) === "" && !HAS_DIRECT.includes(dimension);
+  const sortKeys = { name: (row: Entry) => (isRemainder(row) ? null : valueName(dimension, text(row, dimension))), size: (row: Entry) => (isRemainder(row) ? null : number(row[measure])) };
+  const { sorted: shown, head } = useOrder(isEmpty && missing ? [] : isOpened ? rows : rows.slice(0, TOP_VALUES), sortKeys, "size");
+  const keys = useArrowKeys();
+  usePlaceNames(dimension === "subdivision");
   const internal = figure(props.internal, measure);
   const all = moreRows(answer, () => valuesQuery(scope, dimension));
-  const most = Math.max(...shown.map((row) => number(row[measure]) ?? 0), 0) || 1;
+  const most = Math.max(...shown.map((row) => sortKeys.size(row) ?? 0), 0) || 1;
   const title = titleOf(dimension, scope);
   const row = (value: number | null) => <Numbers value={value} total={total} measure={measure} />;
   return (
     <section class="panel" aria-label={title} data-testid={`table-${dimension}`} data-panel={name}>
       <div class="panel-head">
         <Choice panel={panel} dimension={dimension} scope={scope} onChoose={(dimension) => navigate(({ panels }) => ({ panels: { ...panels, [name]: dimension } }))} />
+        {!isEmpty && <Export name={title} scope={scope} rows={() => rows} all={all} />}
       </div>
       <Gap answer={answer} />
-      {answer && answer.facts?.complete !== false && isEmpty && (missing || rows.length === 0) && (
-        <p class="nothing">{(rows.length > 0 || internal ? missing : undefined) ?? `Nothing was counted ${during(scope.range)}.`}</p>
+      {answer && answer.facts?.complete !== false && isEmpty && (rows.length > 0 ? missing : !internal) && (
+        <p class="nothing">{(rows.length > 0 ? missing : undefined) ?? `Nothing was counted ${during(scope.range)}.`}</p>
       )}
-      <ul class={isOpened ? "entries opened" : "entries"} {...(isOpened && { tabIndex: 0, "aria-label": title })}>
-        {(isEmpty && missing ? [] : shown).map((entry) => {
+      <ul class={isOpened ? "entries opened" : "entries"} {...keys}>
+        {shown.length > 0 && (
+          <li class="entries-head">
+            <SortButton title={dimensionTitle(dimension)} {...head("name")} />
+            <SortButton title={scope.audience === "bots" ? "Requests" : measureTitle(measure)} {...head("size")} />
+          </li>
+        )}
+        {shown.map((entry) => {
           const value = text(entry, dimension);
           const count = number(entry[measure]);
           const isChosen = chosen.includes(value);
           const label = valueName(dimension, value);
           const content = (
             <>
-              <span class="entry-bar" style={{ width: `${(100 * (count ?? 0)) / most}%` }} />
+              <span class="entry-bar" style={{ width: `${(100 * (sortKeys.size(entry) ?? 0)) / most}%` }} />
+              <ValueIcon dimension={dimension} value={value} />
               <span class="entry-name">
                 <bdi>{label}</bdi>
               </span>
@@ -112,7 +101,7 @@ export const Breakdown = memo((props: Props) => {
             </>
           );
           return (
-            <li key={value}>
+            <li key={value} class={isRemainder(entry) ? "muted" : undefined}>
               {value === OTHER ? (
                 <div class="entry" title="Values beyond the limit of the cluster">{content}</div>
               ) : (
@@ -157,7 +146,6 @@ export const Breakdown = memo((props: Props) => {
               IP Geolocation by DB-IP
             </a>
           )}
-          <Export name={title} scope={scope} rows={() => rows} all={all} />
         </div>
       )}
     </section>
@@ -191,10 +179,13 @@ function Numbers({ value, total, measure }: { value: number | null; total: numbe
 }
 
 /** Returns the answer of the panel, or that of its fallback if only the fallback has values. */
-function withValues({ panel, answer, fallback }: Props): { answer: Answer | undefined; dimension: string } {
+function withValues({ panel, answer, fallback, scope: { measure } }: Props): { answer: Answer | undefined; dimension: string } {
   const { dimension, fallback: other } = panel;
-  const hasValues = (answer: Answer | undefined, of: string) => entries(answer).some((row) => text(row, of) !== "");
-  return other !== undefined && !hasValues(answer, dimension) && hasValues(fallback, other) ? { answer: fallback, dimension: other } : { answer, dimension };
+  return other !== undefined && !hasValues(answer, dimension, measure) && hasValues(fallback, other, measure) ? { answer: fallback, dimension: other } : { answer, dimension };
+}
+
+export function hasValues(answer: Answer | undefined, dimension: string, measure: string): boolean {
+  return entries(answer).some((row) => text(row, dimension) !== "" && number(row[measure]) !== 0);
 }
 
 function titleOf(dimension: string, { audience }: Pick<Scope, "audience">): string {
@@ -210,20 +201,7 @@ interface ChoiceProps {
 
 /** Title of the panel, which is also the choice of its dimension. */
 function Choice({ panel: { dimensions }, dimension, scope, onChoose }: ChoiceProps) {
-  if (dimensions.length === 1) return <h2>{titleOf(dimension, scope)}</h2>;
   const fits = (at: number) => dimensions.slice(0, at + 1).map((name) => titleOf(name, scope)).join("").length <= TAB_LETTERS;
   const tabs = dimensions.slice(0, dimensions.length > MAX_TABS ? MAX_TABS - 1 : MAX_TABS).filter((_, at) => at === 0 || fits(at));
-  const others = dimensions.slice(tabs.length);
-  return (
-    <h2 class="panel-tabs">
-      {tabs.map((name) => (
-        <button key={name} type="button" aria-pressed={name === dimension} data-testid="panel-tab" data-dimension={name} onClick={() => onChoose(name)}>
-          {titleOf(name, scope)}
-        </button>
-      ))}
-      {others.length > 0 && (
-        <More label="Other tables" options={others.map((name) => [name, titleOf(name, scope)])} value={dimension} onChoose={onChoose} />
-      )}
-    </h2>
-  );
+  return <Tabs options={dimensions.map((name) => [name, titleOf(name, scope)])} buttons={tabs.length} value={dimension} onChoose={onChoose} />;
 }

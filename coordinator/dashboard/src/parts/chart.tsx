@@ -27,6 +27,9 @@ const DENSE = 100;
 
 const TEXT_PIXELS = 11;
 
+/** Monotone curves, which never swing beyond their points. */
+const SMOOTH = uPlot.paths.spline && { paths: uPlot.paths.spline(), pxAlign: 0 };
+
 const NO_NOTES: readonly Note[] = [];
 /** Longest text of a note in a chart, and its distance from the line. */
 const NOTE_LETTERS = 24;
@@ -43,16 +46,16 @@ export interface Line {
   pace?: number | null;
   /** True to fill the area below the line. */
   filled?: boolean;
-  /** True for a thin line, used for comparisons. */
-  faint?: boolean;
+  /** True for the thin line of a comparison, which has no running step. */
+  isReference?: boolean;
   /** True to mark the last number. */
   hasEndPoint?: boolean;
 }
 
 /** Area between two lines, drawn behind all others. */
 export interface Band extends Pick<Line, "label" | "colour"> {
-  low: number[];
-  high: number[];
+  low: (number | null)[];
+  high: (number | null)[];
 }
 
 /** Texts for a chart whose times are seconds since a start: on the axis, and in the legend. */
@@ -153,9 +156,9 @@ function Legend({ lines, band, elapsed, times, stepSeconds, running, format, at,
           {time !== undefined && at !== null && <b>{format(band.low[at] ?? null)} to {format(band.high[at] ?? null)}</b>}
         </span>
       )}
-      {lines.map(({ label, colour, values, faint }) => (
+      {lines.map(({ label, colour, values, isReference }) => (
         <span key={label} class="legend-entry">
-          <span class={faint ? "legend-line faint" : "legend-line"} style={{ background: `var(${colour})` }} aria-hidden="true" />
+          <span class={isReference ? "legend-line faint" : "legend-line"} style={{ background: `var(${colour})` }} aria-hidden="true" />
           {label}
           {time !== undefined && at !== null && <b>{format(values[at] ?? null)}</b>}
         </span>
@@ -178,9 +181,9 @@ function Legend({ lines, band, elapsed, times, stepSeconds, running, format, at,
 
 /** Returns two series per line: the completed steps, and the running one with the point before it. The edges of a band come first. */
 function dataOf({ times, lines, band, running }: Props): uPlot.AlignedData {
-  const columns = lines.flatMap(({ values, pace }) => [
-    values.map((value, at) => (at < running ? value : null)),
-    values.map((value, at) => (at < running - 1 || running >= times.length ? null : at === running ? (pace ?? value) : value)),
+  const columns = lines.flatMap(({ values, pace, isReference }) => [
+    values.map((value, at) => (isReference || at < running ? value : null)),
+    values.map((value, at) => (isReference || at < running - 1 || running >= times.length ? null : at === running ? (pace ?? value) : value)),
   ]);
   return [times, ...(band ? [band.high, band.low] : []), ...columns];
 }
@@ -193,13 +196,13 @@ function options({ times, lines, band, elapsed, height, stepSeconds, axis = shor
   const scale = textPixels / TEXT_PIXELS;
   const font = `${textPixels}px ${style.getPropertyValue("--font").trim()}`;
   const axes = { stroke: colour("--muted"), font, ticks: { show: false } };
-  const timeAxis: uPlot.Axis = { ...axes, grid: { show: false }, size: 28 * scale, gap: 8, space: (elapsed ? 90 : 72) * scale };
+  const timeAxis: uPlot.Axis = { ...axes, grid: { show: false }, size: 28 * scale, gap: 8, space: (elapsed ? 60 : 72) * scale };
   if (elapsed) {
     timeAxis.incrs = ELAPSED_STEPS;
     timeAxis.values = (_, splits) => splits.map(elapsed.tick);
   } else if (stepSeconds < 86_400) timeAxis.values = (_, splits) => splits.map((time) => timeLabel(time, (splits[1] ?? 0) - (splits[0] ?? 0)));
   else timeAxis.values = [[86_400, "{D} {MMM}", null, null, null, null, null, null, 1]];
-  const edge: uPlot.Series = { stroke: "transparent", points: { show: false } };
+  const edge: uPlot.Series = { ...SMOOTH, stroke: "transparent", points: { show: false } };
   return {
     tzDate: (time) => uPlot.tzDate(new Date(time * 1_000), siteZone()),
     width: Math.max(width, 50),
@@ -208,8 +211,8 @@ function options({ times, lines, band, elapsed, height, stepSeconds, axis = shor
     legend: { show: false },
     cursor: { y: false, drag: { x: onSpan.current !== undefined, y: false, setScale: false, dist: DRAG_PIXELS, click: () => undefined }, points: { size: 7 } },
     scales: { x: { time: !elapsed }, y: { range: (_, __, max) => [0, niceTop(max, emptyTop)] } },
-    axes: [timeAxis, { ...axes, grid, size: 44 * scale, gap: 4, space: Math.min(36 * scale, height / 5), incrs: WHOLE_STEPS, values: (_, splits) => splits.map((value) => axis(value)) }],
-    bands: band ? [{ series: [1, 2], fill: `color-mix(in srgb, ${colour(band.colour)} 22%, transparent)` }] : [],
+    axes: [timeAxis, { ...axes, grid, size: (_, texts) => Math.max(3, ...(texts ?? []).map(({ length }) => length)) * 0.62 * textPixels + 10, gap: 4, space: Math.min(44 * scale, height / 4.5), incrs: WHOLE_STEPS, values: (_, splits) => splits.map((value) => axis(value)) }],
+    bands: band ? [{ series: [1, 2], fill: `color-mix(in srgb, ${colour(band.colour)} 18%, transparent)` }] : [],
     series: [{}, ...(band ? [edge, edge] : []), ...lines.flatMap((line) => strokes(line, colour(line.colour), colour("--panel"), isDense))],
     hooks: {
       setCursor: [(plot) => onPoint(plot.cursor.idx ?? null)],
@@ -272,21 +275,20 @@ function drawNotes(plot: uPlot, notes: readonly Note[]): void {
   ctx.restore();
 }
 
-function strokes({ label, filled, faint, hasEndPoint }: Line, stroke: string, ground: string, isDense: boolean): uPlot.Series[] {
-  const width = faint ? 1.25 : isDense ? 1.5 : 2;
-  const ended: uPlot.Series = { label, stroke, width, points: { show: false, size: 4, fill: stroke, filter: isolated } };
+function strokes({ label, filled, isReference, hasEndPoint }: Line, stroke: string, ground: string, isDense: boolean): uPlot.Series[] {
+  const width = isReference ? 1.25 : isDense ? 1.5 : 2;
+  const ended: uPlot.Series = { ...SMOOTH, label, stroke, width, points: { show: false, size: 4, fill: stroke, filter: isolated } };
   if (hasEndPoint) {
     ended.width = 2.5;
     ended.points = { show: false, size: 8, fill: stroke, filter: lastNumber };
   }
   if (filled) ended.fill = `color-mix(in srgb, ${stroke} 12%, transparent)`;
-  const size = faint ? 5 : 8;
   const running: uPlot.Series = {
     label: `${label}, running`,
     stroke,
     width,
     dash: [4, 4],
-    points: { show: false, size, width: 1.5, fill: ground, stroke, filter: lastOnly },
+    points: { show: false, size: 7, width: 1.5, fill: ground, stroke, filter: lastOnly },
   };
   return [ended, running];
 }

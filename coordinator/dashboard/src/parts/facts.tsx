@@ -18,15 +18,33 @@ export function PartialBanner({ answers }: { answers: LiveState["answers"] }) {
         <div class="band" data-kind="partial" data-testid="partial">
           <b>{text}.</b>
           {isTemporary && <span>The numbers become complete by themselves once all servers answer.</span>}
-          {reasons.map((reason) => (
-            <span key={reason} class="muted">
-              {reason}
-            </span>
-          ))}
+          <Technical lines={reasons} />
         </div>
       )}
     </div>
   );
+}
+
+/** Lines with the names of servers and settings, which editors need not read. */
+function Technical({ lines }: { lines: string[] }) {
+  if (lines.length === 0) return null;
+  return (
+    <details class="technical">
+      <summary>For your administrator</summary>
+      {lines.map((line) => (
+        <p key={line}>{line}</p>
+      ))}
+    </details>
+  );
+}
+
+function technicalFacts({ region, insteadOf, freshnessMs, late, ignored }: Facts): string[] {
+  const lines: string[] = [];
+  if (insteadOf !== "") lines.push(`From region ${region} instead of ${insteadOf}.`);
+  if (freshnessMs !== undefined) lines.push(`Latest event ${duration(Number(freshnessMs))} before this answer.`);
+  if (Number(late) > 0) lines.push(`${counted(Number(late), "events")} counted after a late arrival.`);
+  if (ignored.length > 0) lines.push(`Your pages send ${ignored.join(", ")}. To see it here, add it to the setting add_dimensions or add_measures.`);
+  return lines;
 }
 
 export function Pending() {
@@ -52,11 +70,8 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
   if (!facts) return null;
   const capped = facts.capped.filter((dimension) => !UNLISTED.includes(dimension)).map((dimension) => dimensionTitle(dimension, true).toLowerCase());
   return (
-    <p class="facts" data-testid="facts">
+    <div class="facts" data-testid="facts">
       <span>{completenessOf(answers).text}</span>
-      {facts.insteadOf !== "" && <span data-testid="region">From region {facts.region} instead of {facts.insteadOf}</span>}
-      {facts.freshnessMs !== undefined && <span>Latest event {duration(Number(facts.freshnessMs))} before this answer</span>}
-      {Number(facts.late) > 0 && <span>{counted(Number(facts.late), "events")} counted after a late arrival</span>}
       {Number(facts.rejected) > 0 && <span>{counted(Number(facts.rejected), "events")} rejected, and not counted</span>}
       <span title="Set by the time zone of the site in the configuration">Days and times are in {zoneTitle()}</span>
       {facts.otherDays.map(({ timezone, until }) => (
@@ -64,13 +79,9 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
           Days until {until.slice(0, 10)} are those of {timezone}
         </span>
       ))}
-      {facts.ignored.length > 0 && (
-        <span data-testid="ignored" title="Under add_dimensions or add_measures, in the settings of all nodes and coordinators">
-          Your pages send <bdi>{facts.ignored.join(", ")}</bdi>. To see it here, add a line for it to the settings
-        </span>
-      )}
       {capped.length > 0 && <span>Too many {capped.join(" and ")} to list: the rest is under “All others”</span>}
-    </p>
+      <Technical lines={technicalFacts(facts)} />
+    </div>
   );
 }
 

@@ -3,6 +3,8 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 
+const MARGIN_PIXELS = 8;
+
 interface Props {
   id: string;
   summary: ComponentChildren;
@@ -13,19 +15,18 @@ interface Props {
   children: ComponentChildren;
 }
 
-/** Closes on Escape, on a click outside, and on a click on one of its links. */
+/** Closes on Escape, on a click outside, and on a click on one of its links or of its buttons with `data-closes`. */
 export function Menu({ id, summary, label, isCurrent = false, children }: Props) {
   const menu = useRef<HTMLDetailsElement>(null);
   useEffect(() => {
     const element = menu.current;
     if (!element) return undefined;
     const clicked = (event: MouseEvent) => {
-      if (!event.composedPath().includes(element) || event.target instanceof HTMLAnchorElement) element.open = false;
+      if (!event.composedPath().includes(element)) element.open = false;
+      else if ((event.target as Element).closest("a, [data-closes]")) close(element);
     };
     const pressed = ({ key }: KeyboardEvent) => {
-      if (key !== "Escape" || !element.open) return;
-      element.open = false;
-      element.querySelector("summary")?.focus();
+      if (key === "Escape" && element.open) close(element);
     };
     addEventListener("click", clicked);
     addEventListener("keydown", pressed);
@@ -35,11 +36,22 @@ export function Menu({ id, summary, label, isCurrent = false, children }: Props)
     };
   }, []);
   return (
-    <details class="menu" ref={menu}>
+    <details class="menu" ref={menu} onToggle={({ currentTarget }) => keepOnScreen(currentTarget)}>
       <summary class={label === undefined ? "menu-text" : "icon-button"} data-testid={id} data-current={isCurrent} aria-label={label} title={label}>
         {summary}
       </summary>
       <div class="menu-list">{children}</div>
     </details>
   );
+}
+
+function close(menu: HTMLDetailsElement): void {
+  menu.open = false;
+  menu.querySelector("summary")?.focus();
+}
+
+/** A list ends where its button does, which on a phone may leave no room for its start. */
+function keepOnScreen(menu: HTMLDetailsElement): void {
+  const list = menu.lastElementChild as HTMLElement;
+  list.style.right = `${Math.min(0, menu.getBoundingClientRect().right - list.offsetWidth - MARGIN_PIXELS)}px`;
 }

@@ -1,4 +1,6 @@
-// List of further choices, next to the buttons of the common ones.
+// Menu of further choices, next to the buttons of the common ones.
+
+import { Menu } from "./menu";
 
 interface Props {
   /** Description for screen readers. */
@@ -10,33 +12,15 @@ interface Props {
   id?: string;
 }
 
-export function More({ label, options, value, onChoose, id }: Props) {
-  const isChosen = options.some(([option]) => option === value);
-  const shown = isChosen ? value : "";
+export function More({ label, options, value, onChoose, id = "more" }: Props) {
+  const chosen = options.find(([option]) => option === value)?.[1];
   return (
-    <select
-      class="more-select"
-      aria-label={label}
-      data-testid={id}
-      data-chosen={isChosen}
-      value={shown}
-      onChange={(event) => {
-        const chosen = event.currentTarget.value;
-        // The list shows the current value until the choice has an effect.
-        event.currentTarget.value = shown;
-        onChoose(chosen);
-      }}
-    >
-      {!isChosen && (
-        <option value="" disabled hidden>
-          More …
-        </option>
-      )}
+    <Menu id={id} isCurrent={chosen !== undefined} summary={<>{chosen ?? "More"}<span class="hidden">: {label}</span></>}>
       {options.map(([option, text]) => (
-        <option key={option} value={option}>
+        <button key={option} type="button" data-closes aria-pressed={option === value} onClick={() => onChoose(option)}>
           {text}
-        </option>
+        </button>
       ))}
-    </select>
+    </Menu>
   );
 }

@@ -3,7 +3,8 @@
 import { useEffect } from "preact/hooks";
 import type { Connection, LiveState } from "../live";
 import type { Address } from "../state/address";
-import type { Navigate } from "../state/hooks";
+import { lacksHours } from "../answers/completeness";
+import { type Navigate, avoidOldHours } from "../state/hooks";
 import type { Schema } from "../state/schema";
 import { PartialBanner } from "./facts";
 
@@ -34,6 +35,10 @@ export function Refusal({ reason }: { reason: string }) {
 }
 
 export function Problems({ known, answers }: { known: LiveState; answers: LiveState["answers"] }) {
+  const needsWholeDays = Object.values(known.answers).some(lacksHours);
+  useEffect(() => {
+    if (needsWholeDays) avoidOldHours();
+  }, [needsWholeDays]);
   return (
     <div class="troubles">
       {known.error !== undefined && <Refusal reason={known.error} />}

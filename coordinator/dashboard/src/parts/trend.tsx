@@ -1,4 +1,4 @@
-// Relative change of a number, in percent.
+// Relative change of a number against one earlier period. It has no colour: only the usual gives a verdict (views/usual/mark.tsx).
 
 import { trend } from "../answers/answer";
 import { NONE, percent } from "../text/format";
@@ -14,15 +14,12 @@ interface Props {
   isLong?: boolean;
 }
 
-/** Measures that are better if they are lower. */
-const LOWER_IS_BETTER = /^(bounce_rate|exit_rate|load_ms)\b/;
-
 /** Compares the completed steps with the same steps of the earlier period. Shows a dash if that has no number. */
 export function Trend({ now, then, versusLabel, measure, isLong = false }: Props) {
   const change = trend(now, then);
   if (change === null) {
     return (
-      <span class="trend" title={`There are no numbers from ${versusLabel}`}>
+      <span class="muted" title={`There are no numbers from ${versusLabel}`}>
         {isLong ? (
           `nothing ${versusLabel}`
         ) : (
@@ -38,8 +35,8 @@ export function Trend({ now, then, versusLabel, measure, isLong = false }: Props
   const format = measureFormat(measure);
   return (
     <>
-      <span class={LOWER_IS_BETTER.test(measure) ? "trend lower" : "trend"} data-way={way} title={`${format(now)}, and ${format(then)} ${versusLabel}`}>
-        <span aria-hidden="true">{way === "up" ? "▲ " : way === "down" ? "▼ " : ""}</span>
+      <span class="change" title={`${format(now)}, and ${format(then)} ${versusLabel}`}>
+        <span class="arrow" aria-hidden="true">{way === "up" ? "▲ " : way === "down" ? "▼ " : ""}</span>
         {way !== "level" && <span class="hidden">{way} </span>}
         {percent(change)}
       </span>

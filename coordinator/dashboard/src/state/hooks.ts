@@ -29,7 +29,8 @@ export function useAddress(): [Address, Navigate] {
     const target = location.pathname + formatAddress(next);
     if (how === "replace") history.replaceState(null, "", target);
     else if (target !== location.pathname + location.search) history.pushState(null, "", target);
-    setAddress((before) => withSameParts(before, next));
+    setAddress((before) => withSameParts(before, parseAddress(location.search)));
+    if (next.view !== address.view || next.url !== address.url) scrollTo(0, 0);
   }, []);
   return [address, navigate];
 }
@@ -80,16 +81,29 @@ function stored(): Theme | undefined {
   }
 }
 
-/** Returns the current day, also on a page that stays open overnight. */
-export function useToday(): Today {
+const NO_OLD_HOURS = "tidemark-no-old-hours";
+
+/** Makes the open view read old days as a whole, because some are stored without their hours. */
+export function avoidOldHours(): void {
+  dispatchEvent(new Event(NO_OLD_HOURS));
+}
+
+/** Returns the current day, also on a page that stays open overnight. Old hours are tried again when `days` changes. */
+export function useToday(days = ""): Today {
   const [today, setToday] = useState(() => todayOf(Date.now() / 1_000));
+  useEffect(() => setToday((before) => (before.hasOldHours ? before : { ...before, hasOldHours: true })), [days]);
   useEffect(() => {
     const timer = setInterval(() => {
       const now = todayOf(Date.now() / 1_000);
       const isSame = (before: Today) => before.start === now.start && before.hasSteps === now.hasSteps;
-      setToday((before) => (isSame(before) ? before : now));
+      setToday((before) => (isSame(before) ? before : { ...now, hasOldHours: before.hasOldHours }));
     }, 30_000);
-    return () => clearInterval(timer);
+    const avoid = () => setToday((before) => (before.hasOldHours ? { ...before, hasOldHours: false } : before));
+    addEventListener(NO_OLD_HOURS, avoid);
+    return () => {
+      clearInterval(timer);
+      removeEventListener(NO_OLD_HOURS, avoid);
+    };
   }, []);
   return today;
 }
@@ -233,4 +247,16 @@ export function useSites(wanted: string): Sites {
 function together(a: string[] | undefined, b: string[]): string[] | undefined {
   const all = [...new Set([...(a ?? []), ...b])].toSorted();
   return all.length > 0 ? all : undefined;
+}
+
+const TICK_MS = 5_000;
+
+/** Returns the current time in seconds since the Unix epoch, updated regularly, because some numbers change as time passes. */
+export function useNow(): number {
+  const [now, setNow] = useState(() => Date.now() / 1_000);
+  useEffect(() => {
+    const timer = setInterval(() => setNow(Date.now() / 1_000), TICK_MS);
+    return () => clearInterval(timer);
+  }, []);
+  return now;
 }

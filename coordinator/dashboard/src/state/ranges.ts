@@ -1,7 +1,7 @@
 // Time ranges, each with its steps and the earlier period that it is compared with.
 //
-// Owns: the bounds of ranges, and the choice of queries that the cluster can answer for them: five-minute rows are kept for nine days, and
-// older days are read as whole days. Does not own: the site's clocks (zone.ts), the other parts of queries (views/traffic/queries.ts).
+// Owns: the bounds of ranges, and the choice of queries that the cluster can answer for them.
+// Does not own: the site's clocks (zone.ts), the other parts of queries (views/traffic/queries.ts), the usual (views/usual).
 
 import { dateAfter, dateOf, inputOf, momentOf, siteFormat, startOfDay, stepStart, weekOf } from "./zone";
 
@@ -15,6 +15,8 @@ export interface Today {
   start: number;
   /** True once a step of the day has ended, so that it can be compared. */
   hasSteps: boolean;
+  /** False once an answer has shown that old days are stored without their hours. */
+  hasOldHours: boolean;
 }
 
 export interface Range {
@@ -34,8 +36,6 @@ export interface Range {
   /** Length of a range that moves with the clock. */
   seconds: number;
   granularity: Granularity;
-  /** Steps of the sparklines in tables. */
-  spark: Granularity;
   /** Value of `versus` in queries. */
   versus: string;
   /** Name of the earlier period. */
@@ -111,9 +111,8 @@ export function rangeOf(name: string, today: Today): Range {
   const rolling = ROLLING[name];
   if (rolling) {
     const from = name === "30m" ? "-30m" : `-${name}`;
-    const steps = { granularity: "5m", spark: name === "24h" ? "1h" : "5m" } as const;
     const compared = { from, to: LAST_ENDED_STEP };
-    return { name, ...rolling, from, to: "now", start: undefined, end: undefined, ...steps, ...periodOf(PERIODS.week), compared, comparesSteps: true };
+    return { name, ...rolling, from, to: "now", start: undefined, end: undefined, granularity: fineSteps(rolling.seconds), ...periodOf(PERIODS.week), compared, comparesSteps: true };
   }
   const days = DAYS[name];
   const { date, start } = today;
@@ -132,15 +131,16 @@ type Moment = [date: string, time: string | undefined];
 /** Returns the range between two chosen dates. */
 function chosen(name: string, [first, from]: Moment, [last, to]: Moment, today: Today): Range {
   const [start, end] = [momentOf(first, timeOf(from)), endOf(last, to)];
-  const hasTime = (from ?? to) !== undefined;
+  // Ranges in days have no times.
+  const isInDays = isCoarse(start, end, today);
+  const hasTime = !isInDays && (from ?? to) !== undefined;
   const year = first.slice(0, 4) === today.date.slice(0, 4) ? {} : ({ year: "numeric" } as const);
   const time = hasTime ? ({ hour: "2-digit", minute: "2-digit" } as const) : {};
   const format = siteFormat({ day: "numeric", month: "short", ...year, ...time });
-  const label = format.formatRange(start * 1_000, (hasTime ? end : startOfDay(last)) * 1_000);
+  const label = format.formatRange(start * 1_000, (hasTime ? end : end - 1) * 1_000);
   const named = { name, label, words: label };
-  // Old days have no times.
-  const [opened, closed] = isCoarse(start, end, today) ? [startOfDay(first), startOfDay(dateAfter(dateOf(end - 1), 1))] : [start, end];
-  return between(named, opened, closed > today.now ? undefined : closed, today);
+  const [opened, closed] = isInDays ? [startOfDay(first), startOfDay(dateAfter(dateOf(end - 1), 1))] : [start, end];
+  return between(named, opened, closed > today.now ? undefined : closed, today, closed);
 }
 
 /** Returns true if a range is shown in days, because it is long or old. */
@@ -148,16 +148,21 @@ function isCoarse(start: number, end: number, today: Today): boolean {
   return end - start > 14 * DAY || start < oldestFine(today);
 }
 
+/** Over more than six hours, steps of five minutes would mostly show chance. */
+function fineSteps(seconds: number): Granularity {
+  return seconds > 6 * HOUR ? "1h" : "5m";
+}
+
 function oldestFine(today: Today): number {
-  return startOfDay(dateAfter(today.date, 1 - FINE_DAYS));
+  return today.hasOldHours ? 0 : startOfDay(dateAfter(today.date, 1 - FINE_DAYS));
 }
 
 type Named = Pick<Range, "name" | "label" | "words">;
 
-function between({ name, label, words }: Named, start: number, end: number | undefined, today: Today): Range {
-  const latest = end ?? startOfDay(dateAfter(today.date, 1));
+function between({ name, label, words }: Named, start: number, end: number | undefined, today: Today, chosenEnd = Number.POSITIVE_INFINITY): Range {
+  const latest = end ?? Math.min(chosenEnd, startOfDay(dateAfter(today.date, 1)));
   const days = (latest - start) / DAY;
-  const granularity = isCoarse(start, latest, today) ? "1d" : days > 2.1 ? "1h" : "5m";
+  const granularity = isCoarse(start, latest, today) ? "1d" : fineSteps(latest - start);
   const period = days <= 8 ? PERIODS.week : days <= 31 ? PERIODS.month : PERIODS.year;
   const comparesSteps = granularity !== "1d" && start - period.days * DAY >= oldestFine(today);
   return {
@@ -170,7 +175,6 @@ function between({ name, label, words }: Named, start: number, end: number | und
     end,
     seconds: latest - start,
     granularity,
-    spark: granularity === "5m" && days > 0.25 ? "1h" : granularity,
     ...periodOf(period),
     compared: comparesSteps ? comparedSteps(start, end, today) : comparedDays(start, end, today),
     comparesSteps,
@@ -244,14 +248,6 @@ export function comparedDates({ day, versus }: { day: string; versus: string }, 
   return first < second ? { later: second, earlier: first } : { later: first, earlier: second };
 }
 
-/** Returns the date of a range that is one whole day, also while that day runs. */
-export function singleDayOf({ start, end }: Range, today: Today): string | undefined {
-  if (start === undefined || start > today.start) return undefined;
-  const date = dateOf(start);
-  const isWhole = end === undefined ? date === today.date : end === startOfDay(dateAfter(date, 1));
-  return start === startOfDay(date) && isWhole ? date : undefined;
-}
-
 /** Returns the range as the end of a sentence: "today", "in the last hour". */
 export function during({ name, words }: Range): string {
   if (CHOSEN.test(name)) return "in this time range";
@@ -275,7 +271,7 @@ export function stepsOf(range: Range, nowSeconds: number, step: number): { first
 export function todayOf(now: number): Today {
   const date = dateOf(now);
   const start = startOfDay(date);
-  return { now, date, start, hasSteps: now - start > FIRST_STEP };
+  return { now, date, start, hasSteps: now - start > FIRST_STEP, hasOldHours: true };
 }
 
 /** Converts `T18:00` to `18:00`. */

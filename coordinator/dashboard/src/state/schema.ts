@@ -24,8 +24,8 @@ export function measuresOf({ measures }: Schema): string[] {
   });
 }
 
-/** Measures that other numbers are computed from, and that say little by themselves. */
-const INGREDIENTS = ["visit_views", "visit_ms", "continued_visits", "continued_views", "link_clicks"];
+/** Measures that other numbers are computed from, and that say little by themselves. Revenue needs its currency, which goals have. */
+const INGREDIENTS = ["visit_views", "visit_ms", "continued_visits", "continued_views", "link_clicks", "revenue_cents"];
 
 /** Returns the measures that a chart offers. An address can name the others, too. */
 export function offeredMeasuresOf(schema: Schema): string[] {
@@ -34,7 +34,7 @@ export function offeredMeasuresOf(schema: Schema): string[] {
 
 /** Returns the dimensions of the Authors view that the schema has. */
 export function desksOf({ dimensions }: Schema): string[] {
-  return ["author", "section"].filter((name) => dimensions.includes(name));
+  return ["author", "section", "tag"].filter((name) => dimensions.includes(name));
 }
 
 /** Returns the measure that is shown first: views, or else the first count. */
@@ -52,4 +52,12 @@ export function isAdditive(measure: string): boolean {
 /** Returns true if the cluster counts requests of bots. */
 export function hasBots({ dimensions, measures }: Schema): boolean {
   return measures.has("requests") && dimensions.includes("device");
+}
+
+/** Default measures whose events have the source and the story that they belong to. */
+const OF_READING = /^(views|visitors|requests|engaged_ms|bytes|shares|link_clicks|visits|bounces|exits)$|^(load_ms\.|visit_|views_per|continued_|bounce_|exit_)/;
+
+/** Returns true for a measure such as purchases, whose events happen some pages after the link and the story that led to them. */
+export function isConversion(schema: Schema, measure: string): boolean {
+  return measure !== mainMeasure(schema) && !OF_READING.test(measure);
 }

@@ -21,7 +21,7 @@ export function fine(number: number | null | undefined): string {
   return number === null || number === undefined ? NONE : (number < 10 ? TENTH : WHOLE).format(number);
 }
 
-const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share|click)s\b/;
+const PLURAL = /\b(view|visitor|visit|request|event|page|reason|share|click|reader|conversion)s\b/;
 
 /** Returns the words that follow a formatted number: "view" after "1". Names from the configuration have no known singular. */
 export function wordsAfter(shown: string, plural: string): string {
@@ -41,27 +41,37 @@ export function short(number: number): string {
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 
-/** Formats milliseconds in a suitable unit, up to days. */
+/** Formats every duration of the dashboard: "340 ms", "1.5 s", "46 s", "1 min 34 s", "2 h 5 min", "310 h". */
 export function duration(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return NONE;
-  if (ms > 0 && ms < 1_000) return `${WHOLE.format(ms)} ms`;
+  if (ms > 0 && Math.round(ms) < 1_000) return `${WHOLE.format(ms)} ms`;
   if (ms < 10_000) return `${TENTH.format(ms / 1_000)} s`;
-  if (ms < 100_000) return `${WHOLE.format(ms / 1_000)} s`;
-  if (ms < 100 * MINUTE_MS) return `${fine(ms / MINUTE_MS)} min`;
-  return ms < 48 * HOUR_MS ? `${fine(ms / HOUR_MS)} h` : `${WHOLE.format(ms / (24 * HOUR_MS))} d`;
+  const seconds = Math.round(ms / 1_000);
+  if (seconds < 3_600) return sixtieths(seconds, "min", "s");
+  return ms < 100 * HOUR_MS ? sixtieths(Math.round(ms / MINUTE_MS), "h", "min") : `${WHOLE.format(ms / HOUR_MS)} h`;
 }
 
-/** Formats the time of many readers together, which has no days: "2 d" would stand above "47 h". */
-export function timeSpent(ms: number | null | undefined): string {
-  return typeof ms === "number" && ms >= 48 * HOUR_MS ? `${WHOLE.format(ms / HOUR_MS)} h` : duration(ms);
+function sixtieths(count: number, large: string, small: string): string {
+  if (count < 60) return `${count} ${small}`;
+  return `${Math.floor(count / 60)} ${large}${count % 60 === 0 ? "" : ` ${count % 60} ${small}`}`;
 }
 
-/** Formats an age, given in seconds: "45 min", "1 h 5 min". */
+/** Formats seconds as whole minutes: "45 min", "1 h 5 min". */
 export function timeSpan(seconds: number): string {
-  const minutes = Math.floor(seconds / 60);
-  const hours = Math.floor(minutes / 60);
-  if (hours === 0) return `${minutes} min`;
-  return minutes % 60 === 0 ? `${hours} h` : `${hours} h ${minutes % 60} min`;
+  return sixtieths(Math.floor(seconds / 60), "h", "min");
+}
+
+/** Formats an age in seconds with its largest unit: "45 min ago", "5 h ago", "3 days ago". */
+export function ago(seconds: number): string {
+  const hours = Math.floor(seconds / 3_600);
+  if (seconds < 60) return "just now";
+  if (hours < 48) return `${timeSpan(hours * 3_600 || seconds)} ago`;
+  const days = Math.floor(hours / 24);
+  return days < 731 ? `${days} days ago` : `${Math.floor(days / 365.25)} years ago`;
+}
+
+export function capital(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;

@@ -1,6 +1,7 @@
 // Titles and formats of measures.
 
-import { NONE, bytes, exact, fine, share, short, timeSpent } from "./format";
+import type { Audience } from "../state/address";
+import { NONE, bytes, capital, duration, exact, fine, share, short } from "./format";
 
 const TITLES: Record<string, string> = {
   views: "Views",
@@ -42,7 +43,7 @@ export function distributionTitle(measure: string): string {
 
 /** Returns the format of a measure's numbers. */
 export function measureFormat(measure: string): (value: number | null | undefined) => string {
-  if (isTime(measure)) return timeSpent;
+  if (isTime(measure)) return duration;
   if (/(^|_)bytes$/.test(measure.split(".")[0] ?? "")) return bytes;
   if (/_rate$/.test(measure)) return (rate) => (typeof rate === "number" ? share(rate) : NONE);
   return measure.includes(".") || measure.includes("_per_") ? fine : exact;
@@ -60,6 +61,26 @@ function isTime(measure: string): boolean {
 
 /** Converts a name of the configuration to a title: `paid_orders` is "Paid orders". */
 export function inWords(name: string): string {
-  const words = name.replaceAll(/[_-]+/g, " ").trim();
-  return words.charAt(0).toUpperCase() + words.slice(1);
+  return capital(name.replaceAll(/[_-]+/g, " ").trim());
+}
+
+/** Returns true for a measure that is shown as an average per view. */
+export function isPerCount(measure: string): boolean {
+  return measure === "engaged_ms";
+}
+
+/** Returns the name of a single event of the count. */
+export function countName(count: string): string {
+  return count === "views" ? "view" : measureTitle(count).toLowerCase();
+}
+
+/** Divides the time spent by the count. Returns all other numbers unchanged. */
+export function perCount(measure: string, value: number | null, count: number | null): number | null {
+  if (!isPerCount(measure)) return value;
+  return !value || !count ? null : value / count;
+}
+
+/** Returns the title of a measure for the chosen audience. */
+export function titleFor(measure: string, audience: Audience): string {
+  return audience === "bots" ? "Requests of bots" : measureTitle(measure);
 }

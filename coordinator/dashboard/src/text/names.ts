@@ -2,6 +2,7 @@
 
 import { dateAndTime } from "./format";
 import { inWords } from "./measures";
+import { placeName } from "./places";
 
 const TITLES: Record<string, [one: string, many: string]> = {
   url: ["Page", "Pages"],
@@ -27,10 +28,14 @@ const TITLES: Record<string, [one: string, many: string]> = {
   browser: ["Browser", "Browsers"],
   os: ["System", "Systems"],
   visitor_type: ["New or returning", "New or returning"],
+  reader: ["Reader", "Readers"],
+  loyalty: ["Reader", "Loyal readers"],
+  visit_entry: ["First page of the visit", "First pages"],
+  visit_story: ["Last story of the visit", "Last stories"],
   request: ["Kind of request", "Kinds of requests"],
   status: ["Status", "Status codes"],
-  visit_source: ["Source of the visit", "Sources of visits"],
-  visit_campaign: ["Campaign of the visit", "Campaigns of visits"],
+  visit_source: ["Source of the visit", "Visit sources"],
+  visit_campaign: ["Campaign of the visit", "Visit campaigns"],
 };
 
 /** Names of values that differ from the value with a capital letter. */
@@ -40,7 +45,7 @@ const VALUES: Record<string, Record<string, string>> = {
   request: { page: "Pages", file: "Files", error: "Errors", prefetch: "Fetched ahead", preview: "Previews", redirect: "Redirects", feed: "Feeds", check: "Health checks", call: "Calls of scripts", seo: "SEO tools", "ai crawler": "AI crawlers" },
 };
 /** Dimensions whose values are words, and not names. */
-const WORDS = new Set(["channel", "device", "request", "visitor_type"]);
+const WORDS = new Set(["channel", "device", "request", "visitor_type", "reader", "loyalty"]);
 
 /** Names of a missing value. */
 const EMPTY: Record<string, string> = {
@@ -57,13 +62,6 @@ const EMPTY: Record<string, string> = {
   visit_campaign: "No campaign",
 };
 
-let regions: Intl.DisplayNames | undefined;
-try {
-  regions = new Intl.DisplayNames(["en"], { type: "region" });
-} catch {
-  // The codes are shown instead.
-}
-
 /** Returns the title of a dimension. */
 export function dimensionTitle(dimension: string, many = false): string {
   const [one, all] = TITLES[dimension] ?? [inWords(dimension), inWords(dimension)];
@@ -75,20 +73,12 @@ export function valueName(dimension: string, value: string): string {
   if (dimension === "url") return readableUrl(value) || "(none)";
   if (value === "") return EMPTY[dimension] ?? "Unknown";
   if (value === OTHER) return "All others";
-  if (dimension === "referrer_url" || dimension === "previous_url") return readableUrl(value);
+  if (["referrer_url", "previous_url", "visit_entry", "visit_story"].includes(dimension)) return readableUrl(value);
   if (dimension === "published_at") {
     const published = publicationOf(value);
     return published === undefined ? value : dateAndTime(published);
   }
-  if (dimension === "country" && /^[A-Z]{2}$/.test(value)) {
-    try {
-      return regions?.of(value) ?? value;
-    } catch {
-      return value;
-    }
-  }
-  if (dimension === "subdivision" && /^[A-Z]{2}-/.test(value)) return `${value.slice(3)}, ${valueName("country", value.slice(0, 2))}`;
-  if (!WORDS.has(dimension)) return value;
+  if (!WORDS.has(dimension)) return placeName(dimension, value) ?? value;
   // A sender can choose a value such as `constructor`, which every object has.
   const name = VALUES[dimension]?.[value];
   return typeof name === "string" ? name : inWords(value);

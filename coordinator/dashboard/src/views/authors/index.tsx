@@ -7,18 +7,22 @@ import { type Queries, useLive } from "../../live";
 import { type Scope, countOf } from "../traffic/queries";
 import { useScope } from "../traffic/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
-import { MISSING } from "../../parts/breakdown";
+import { MISSING } from "../../text/missing";
 import { Export } from "../../export/export";
 import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
 import { counted, exact } from "../../text/format";
 import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
-import { measureFormat, measureTitle } from "../../text/measures";
+import { countName, measureFormat, measureTitle } from "../../text/measures";
 import { OTHER, dimensionTitle, valueName } from "../../text/names";
-import { countName } from "../../parts/overview";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { linkTo } from "../../parts/link";
+import { Tabs } from "../../parts/tabs";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { SortHead } from "../../parts/sort";
 import { Trend } from "../../parts/trend";
-import { type Address, formatAddress } from "../../state/address";
+import type { Address } from "../../state/address";
+import { NARROW, useMedia } from "../../state/hooks";
+import { More } from "../../parts/more";
 import { during } from "../../state/ranges";
 import { desksOf } from "../../state/schema";
 import "./authors.css";
@@ -51,7 +55,7 @@ function columnsOf(scope: Scope, isDated: boolean): Column[] {
     { name: "engaged_ms", title: "Time spent", hint: "Reading time of all visitors together", unit: "minutes" },
     { name: "time_per_view_ms", title: `Time per ${countName(count)}`, unit: "minutes" },
     { name: "exit_rate", title: "Exit rate", hint: "Share of the views after which the visit ended", unit: "%" },
-    { name: "change_rate", title: "Change", hint: `${measureTitle(count)} compared with ${scope.range.versusLabel}`, unit: "%" },
+    { name: "change_rate", title: `Against ${scope.range.versusLabel}`, hint: `${measureTitle(count)} compared with ${scope.range.versusLabel}`, unit: "%" },
   ];
 }
 
@@ -89,9 +93,7 @@ export function AuthorsView(props: ViewProps) {
       </div>
       <Problems known={live} answers={current} />
       {shown.dimension === undefined ? (
-        <p class="panel">
-          This cluster counts neither authors nor sections. Add <code>author</code> and <code>section</code> to its setting <code>add_dimensions</code>.
-        </p>
+        <p class="panel">Authors and sections are not counted. Your administrator can turn them on.</p>
       ) : (
         <Table answers={answers} scope={shown.scope} dimension={shown.dimension} address={address} navigate={navigate} />
       )}
@@ -110,6 +112,8 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   const { totals, pages, ended } = answers;
   const { range } = scope;
   const count = countOf(scope);
+  const keys = useArrowKeys();
+  const isNarrow = useMedia(NARROW);
   const [isOpened, setOpened] = useState(false);
   // The stories of many days take much longer than the other numbers, so their columns follow.
   const isShown = pages !== undefined || range.granularity === "1d";
@@ -120,6 +124,9 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   // A column of dashes says nothing.
   const columns = columnsOf(scope, isDated).filter(({ name }) => unsorted.some((row) => number(row[name]) !== null));
   const order = orderOf(address.panels[ORDER] ?? "", [dimension, ...columns.map(({ name }) => name)], count);
+  // A phone has room for two numbers. A menu chooses the second.
+  const second = [dimension, count].includes(order.column) ? "visitors" : order.column;
+  const visible = columns.filter(({ name }) => !isNarrow || name === count || name === second);
   const rows = sorted(unsorted, order, dimension);
   const choose = (name: string, value: string) => navigate(({ panels }) => ({ panels: { ...panels, [name]: value } }), name === ORDER ? "replace" : "push");
   const head = ({ name, title, hint }: Column) => {
@@ -141,13 +148,8 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   return (
     <section class="panel" aria-label={title}>
       <div class="panel-head">
-        <h2 class="panel-tabs">
-          {desksOf(scope.schema).map((name) => (
-            <button key={name} type="button" aria-pressed={name === dimension} onClick={() => choose(PANEL, name)}>
-              {dimensionTitle(name, true)}
-            </button>
-          ))}
-        </h2>
+        <Tabs options={desksOf(scope.schema).map((name) => [name, dimensionTitle(name, true)])} value={dimension} onChoose={(name) => choose(PANEL, name)} />
+        {isNarrow && rows.length > 0 && <More id="columns" label="Other numbers" options={columns.filter((column) => !visible.includes(column)).map(({ name, title }) => [name, title])} value="" onChoose={(name) => choose(ORDER, `-${name}`)} />}
         {rows.length > 0 && <Export name={title} scope={scope} headings={headings} rows={() => rows.map((row) => Object.fromEntries(exported.map((name) => [name, row[name]])))} />}
       </div>
       <Gap answer={isShown ? totals : undefined} />
@@ -155,10 +157,10 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
         <p class="nothing">{unnamed && scope.audience === "people" && Object.keys(scope.where).length === 0 ? MISSING[dimension] : `No ${title.toLowerCase()} were read ${during(range)}.`}</p>
       )}
       {rows.length > 0 && (
-        <div class="table-scroll" role="region" aria-label={`Table of ${title.toLowerCase()}`} tabIndex={0}>
-          <table class="data authors">
+        <div class="table-scroll">
+          <table class="data authors" {...keys}>
             <thead>
-              <tr>{[{ name: dimension, title: dimensionTitle(dimension) }, ...columns].map(head)}</tr>
+              <tr>{[{ name: dimension, title: dimensionTitle(dimension) }, ...visible].map(head)}</tr>
             </thead>
             <tbody>
               {(isOpened ? rows : rows.slice(0, FIRST_ROWS)).map((row) => (
@@ -166,7 +168,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
                   <th scope="row" class="name">
                     <Name dimension={dimension} value={text(row, dimension)} share={(number(row[barColumn]) ?? 0) / most} address={address} navigate={navigate} />
                   </th>
-                  {columns.map(({ name }) => (
+                  {visible.map(({ name }) => (
                     <td key={name} class={name === order.column ? "number" : undefined} title={errorOf(totals?.facts, name)}>
                       {cell(row, name)}
                     </td>
@@ -201,20 +203,15 @@ function orderOf(name: string, columns: string[], count: string): Order {
 
 /** Link to the pages of an author or section. */
 function Name({ dimension, value, share, address, navigate }: { dimension: string; value: string; share: number } & Pick<ViewProps, "address" | "navigate">) {
-  const change: Partial<Address> = { view: "now", where: { ...address.where, [dimension]: [value] } };
+  const change: Partial<Address> = { view: "traffic", where: { ...address.where, [dimension]: [value] } };
   const name = <bdi>{valueName(dimension, value)}</bdi>;
-  const open = (event: MouseEvent) => {
-    if (event.metaKey || event.ctrlKey || event.shiftKey) return;
-    event.preventDefault();
-    navigate(change);
-  };
   return (
     <span class="name-cell">
       <span class="name-bar" style={{ width: `${100 * share}%` }} />
       {value === OTHER ? (
         <span class="plain">{name}</span>
       ) : (
-        <a href={location.pathname + formatAddress({ ...address, ...change })} onClick={open}>
+        <a {...linkTo(address, change, navigate)}>
           {name}
         </a>
       )}

@@ -7,6 +7,7 @@ import { type Scope, ALL_URLS, countOf, filtersOf, pageColumns } from "../traffi
 import { type Entry, entries, number, text, trend } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
 import { publicationOf, valueName } from "../../text/names";
+import { sortRows } from "../../parts/order";
 import type { Direction } from "../../parts/sort";
 
 const MAX_ROWS = 2_000;
@@ -73,12 +74,5 @@ export function rowsOf({ totals, pages, ended }: Record<string, Answer | undefin
 
 /** Sorts by a number or by the name. Rows without the number come last in both directions. */
 export function sorted(rows: Entry[], { column, direction }: Order, dimension: string): Entry[] {
-  const sign = direction === "ascending" ? 1 : -1;
-  const name = (row: Entry) => valueName(dimension, text(row, dimension));
-  return rows.toSorted((a, b) => {
-    if (column === dimension) return sign * name(a).localeCompare(name(b), "en");
-    const first = number(a[column]);
-    const second = number(b[column]);
-    return first === null || second === null ? Number(first === null) - Number(second === null) : sign * (first - second);
-  });
+  return sortRows(rows, (row) => (column === dimension ? valueName(dimension, text(row, dimension)) : number(row[column])), direction);
 }

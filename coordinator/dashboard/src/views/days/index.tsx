@@ -9,24 +9,27 @@ import { type Scope, countOf, figuresOf, filtersOf, hasTitles, pageColumns, titl
 import { useScope } from "../traffic/scope";
 import { UrlName } from "../traffic/url-name";
 import { keyOf, pageOf, titlesByPage } from "../traffic/url-table";
-import { type Entry, entries, number, text } from "../../answers/answer";
+import { type Entry, entries, number, text, trend } from "../../answers/answer";
+import { Export } from "../../export/export";
 import { Chart } from "../../parts/chart";
 import { ifComplete } from "../../answers/completeness";
 import { AnswerFacts, Pending } from "../../parts/facts";
 import { exact } from "../../text/format";
 import { currentAnswers, useConsistentAnswers } from "../../answers/last-answers";
-import { measureFormat, measureTitle } from "../../text/measures";
+import { countName, isPerCount, measureFormat, measureTitle, perCount } from "../../text/measures";
 import { valueName } from "../../text/names";
-import { countName, isPerCount, perCount, useNow } from "../../parts/overview";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { useOrder } from "../../parts/order";
+import { SortHead } from "../../parts/sort";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { seriesOf } from "../../answers/series";
 import { Trend } from "../../parts/trend";
 import { toggleFilter } from "../../state/address";
-import { useToday } from "../../state/hooks";
+import { useNow, useToday } from "../../state/hooks";
 import { STEP_SECONDS, comparedDates, rangeOf } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
 import { siteFormat, startOfDay } from "../../state/zone";
-import { DayPanel } from "../usual";
+import { DayPanel } from "../usual/day-panel";
 
 const ROWS = 12;
 const CHART_HEIGHT = 220;
@@ -59,7 +62,7 @@ function dayName(date: string): string {
 
 export function DaysView(props: ViewProps) {
   const { address, schema, navigate } = props;
-  const today = useToday();
+  const today = useToday(`${address.site} ${address.day} ${address.versus}`);
   const { later, earlier } = comparedDates(address, today);
   const scope = useScope({ ...address, range: `${later}..${later}`, measure: "" }, schema);
   const hasHours = rangeOf(`${earlier}..${earlier}`, today).granularity !== "1d";
@@ -82,7 +85,7 @@ export function DaysView(props: ViewProps) {
     later === earlier
       ? "Choose two different days."
       : later === today.date && !hasHours
-        ? `Today is not over, and the dashboard compares ${dayName(earlier)} only as a whole day. Choose a day that has ended, or one of the last eight days.`
+        ? `Today is not over, and some older days of this site are stored without their hours. Choose a day that has ended, or one of the last eight days.`
         : undefined;
   return (
     <div class="view" data-testid="days-view">
@@ -140,7 +143,7 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
           <div class="panel-head">
             <h2>{title} per hour</h2>
           </div>
-          {!shown.hasHours && <p class="nothing">The dashboard shows hours only for today and the eight days before.</p>}
+          {!shown.hasHours && <p class="nothing">Some older days of this site are stored without their hours.</p>}
           {shown.hasHours && !series && <Pending />}
           {series && (
             <Chart
@@ -151,18 +154,18 @@ function Comparison({ days, obstacle, address, navigate, onConnection }: ViewPro
               height={CHART_HEIGHT}
               format={exact}
               lines={[
-                ...(isAlone ? [] : [{ label: dayName(shown.earlier), colour: "--then", values: series.then, faint: true }]),
+                ...(isAlone ? [] : [{ label: dayName(shown.earlier), colour: "--then", values: series.then, isReference: true }]),
                 { label: dayName(shown.later), colour: "--accent", values: series.now, pace: series.pace, filled: true },
               ]}
             />
           )}
         </section>
-        <Table title="Totals" days={shown} rows={totals && figuresOf(scope).map((measure) => comparedRow(figureName(measure), total, measure, count)).filter((row) => (row.later ?? row.earlier) !== null)} />
+        <Table title="Totals" days={shown} answer={totals} rows={totals && figuresOf(scope).map((measure) => comparedRow(figureName(measure), total, measure, count)).filter((row) => (row.later ?? row.earlier) !== null)} />
       </div>
       <DayPanel scope={scope} date={shown.later} />
       <div class="charts days">
-        <Table title="Top pages" days={shown} rows={pages && countRows(pages, pageName)} />
-        {sources && <Table title="Sources" days={shown} rows={countRows(sources, (row) => <bdi>{valueName("source", text(row, "source"))}</bdi>)} />}
+        <Table title="Top pages" days={shown} answer={pages} rows={pages && countRows(pages, pageName)} />
+        {sources && <Table title="Sources" days={shown} answer={sources} rows={countRows(sources, (row) => <bdi>{valueName("source", text(row, "source"))}</bdi>)} />}
       </div>
       <AnswerFacts facts={totals?.facts} answers={current} />
     </div>
@@ -182,27 +185,30 @@ function comparedRow(name: ComponentChildren, row: Entry, measure: string, count
   return { name, measure, later: value("") ?? absent, earlier: value("versus.") };
 }
 
-function Table({ title, days, rows }: { title: string; days: Days; rows: ComparedRow[] | undefined }) {
+function Table({ title, days, answer, rows }: { title: string; days: Days; answer: Answer | undefined; rows: ComparedRow[] | undefined }) {
+  const { sorted, head } = useOrder(rows ?? [], { listed: () => 0, later: (row) => row.later, earlier: (row) => row.earlier, change: (row) => trend(row.later, row.earlier) }, "listed");
+  const keys = useArrowKeys();
   return (
     <section class="panel" aria-label={title}>
       <div class="panel-head">
         <h2>{title}</h2>
+        <Export name={title} scope={{ ...days.scope, range: { ...days.scope.range, versusLabel: dayName(days.earlier) } }} rows={() => entries(answer)} />
       </div>
       {!rows && <Pending />}
       {rows?.length === 0 ? (
         <p class="nothing">Nothing was counted on {dayName(days.later)}.</p>
       ) : (
-        <table class="data">
+        <table class="data" {...keys}>
           <thead>
             <tr>
               <td class="name" />
-              <th scope="col">{dayName(days.later)}</th>
-              <th scope="col">{dayName(days.earlier)}</th>
-              <th scope="col" class="wide-only">Change</th>
+              <SortHead title={dayName(days.later)} {...head("later")} />
+              <SortHead title={dayName(days.earlier)} {...head("earlier")} />
+              <SortHead title="Change" class="wide-only" {...head("change")} />
             </tr>
           </thead>
           <tbody>
-            {rows?.map(({ name, measure, later, earlier }, at) => (
+            {sorted.map(({ name, measure, later, earlier }, at) => (
               <tr key={at}>
                 <th scope="row" class="name">{name}</th>
                 <td class="number">{measureFormat(measure)(later)}</td>

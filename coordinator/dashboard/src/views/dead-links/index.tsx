@@ -8,6 +8,9 @@ import { type Entry, entries, number, text } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
 import { AnswerFacts, Gap } from "../../parts/facts";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { useOrder } from "../../parts/order";
+import { SortHead } from "../../parts/sort";
 import { during } from "../../state/ranges";
 import { exact } from "../../text/format";
 import { OTHER, pageOf, readableUrl, valueName } from "../../text/names";
@@ -25,8 +28,10 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
   useConnectionReport(live.connection, onConnection);
   const answer = live.answers["errors"];
   const rows = entries(answer).filter((row) => number(row["requests"]));
+  const { sorted, head } = useOrder(rows, { url: (row) => text(row, "url"), link: (row) => LINKS.map((name) => text(row, name)).find(Boolean), requests: (row) => number(row["requests"]) }, "requests");
+  const keys = useArrowKeys();
   const missing = NEEDED.filter((name) => !schema.dimensions.includes(name));
-  if (missing.length > 0) return <p class="panel">To list dead links, add {missing.join(", ")} to add_dimensions in the settings of the cluster.</p>;
+  if (missing.length > 0) return <p class="panel">To list dead links, your administrator has to turn on these dimensions: {missing.join(", ")}.</p>;
   return (
     <div class="view" data-testid="dead-links-view">
       <div class="url-head">
@@ -40,19 +45,20 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
           <label class="muted" title="Leaves out typed addresses, and those that scanners try">
             <input type="checkbox" checked={isLinkedOnly} onChange={() => setLinkedOnly(!isLinkedOnly)} /> Only with a known link
           </label>
+          {rows.length > 0 && <Export name="Dead links" scope={scope} rows={() => rows} all={moreRows(answer, () => queries.errors)} />}
         </div>
         <Gap answer={answer} />
         {answer?.facts?.complete && rows.length === 0 && <p class="nothing">No reader met a dead link {during(scope.range)}.</p>}
-        <table class="data dead-links" hidden={rows.length === 0}>
+        <table class="data dead-links" hidden={rows.length === 0} {...keys}>
           <thead>
             <tr>
-              <th scope="col" class="name">Address</th>
-              <th scope="col" class="name">Linked from</th>
-              <th scope="col">Requests</th>
+              <SortHead title="Address" class="name" {...head("url")} />
+              <SortHead title="Linked from" class="name" {...head("link")} />
+              <SortHead title="Requests" {...head("requests")} />
             </tr>
           </thead>
           <tbody>
-            {rows.map((row) => (
+            {sorted.map((row) => (
               <tr key={["site", "url", ...LINKS].map((name) => text(row, name)).join(" ")} data-testid="dead-link">
                 <th scope="row" class="name"><bdi>{text(row, "site") + readableUrl(text(row, "url"))}</bdi></th>
                 <td class="name"><LinkingPage row={row} site={text(row, "site") || scope.site} /></td>
@@ -61,12 +67,7 @@ export function DeadLinksView({ address, schema, onConnection }: ViewProps) {
             ))}
           </tbody>
         </table>
-        {rows.length > 0 && (
-          <div class="panel-foot">
-            {answer?.facts?.truncated && <span class="muted">These are the first {exact(rows.length)}. The file has all.</span>}
-            <Export name="Dead links" scope={scope} rows={() => rows} all={moreRows(answer, () => queries.errors)} />
-          </div>
-        )}
+        {answer?.facts?.truncated && <p class="facts">These are the first {exact(rows.length)}. The file has all.</p>}
       </section>
       <AnswerFacts facts={answer?.facts} answers={live.answers} />
     </div>

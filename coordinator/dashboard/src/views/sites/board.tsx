@@ -6,39 +6,32 @@ import { type Scope, countOf, filtersOf, hasActive, hasTitles, pageColumns } fro
 import { useScope } from "../traffic/scope";
 import { keyOf, titlesByPage } from "../traffic/url-table";
 import { entries, figure, number, text } from "../../answers/answer";
-import { Chart } from "../../parts/chart";
-import { ifComplete } from "../../answers/completeness";
 import { FilterChips } from "../../frame/filter-chips";
-import { clock, exact, fine, short, wordsAfter } from "../../text/format";
+import { clock, exact, fine, wordsAfter } from "../../text/format";
 import { currentAnswers, useLastAnswers } from "../../answers/last-answers";
 import { measureTitle } from "../../text/measures";
 import { valueName } from "../../text/names";
-import { isQuiet, perMinute, useNow } from "../../parts/overview";
+import { useNow, useToday } from "../../state/hooks";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { seriesOf } from "../../answers/series";
-import { Trend } from "../../parts/trend";
 import { type Address, toggleFilter } from "../../state/address";
-import { STEP_SECONDS } from "../../state/ranges";
+import { minutesQuery, perMinute, recentMinutes } from "../now/minutes";
+import { DayPanel } from "../usual/day-panel";
 
 const PAGES = 8;
 const SOURCES = 4;
 const TITLES = 500;
 /** Height of the chart, and of its texts, in relation to the screen. */
-const CHART_SHARE = 0.33;
+const CHART_SHARE = 0.25;
 const TEXT_SHARE = 0.017;
 
 function queriesOf(scope: Scope): Record<string, Query> {
-  const { site, range, where, schema } = scope;
+  const { site, where, schema } = scope;
   const count = countOf(scope);
   const of = { site, filters: filtersOf(where) };
   const now = { ...of, from: "-5m", to: "now" };
   const recent = { ...of, from: "-30m", to: "now", granularity: "all", measures: [count] };
-  const today = { ...of, from: range.from, to: range.to };
   const queries: Record<string, Query> = {
-    recent: { ...now, granularity: "5m", measures: [count] },
-    totals: { ...today, granularity: "all", measures: [count] },
-    series: { ...today, granularity: range.granularity, measures: [count], versus: range.versus },
-    hours: { ...today, granularity: "1h", measures: [count], versus: range.versus },
+    minutes: minutesQuery(scope),
     pages: { ...now, granularity: "all", measures: [count], groupBy: pageColumns(scope), limit: PAGES },
   };
   if (hasTitles(schema)) queries["titles"] = { ...recent, groupBy: [...pageColumns(scope), "title"], limit: TITLES };
@@ -46,7 +39,6 @@ function queriesOf(scope: Scope): Record<string, Query> {
     queries["active"] = { ...now, granularity: "all", measures: ["active"] };
     queries["activePages"] = { ...queries["active"], groupBy: pageColumns(scope), limit: PAGES } as Query;
   }
-  if (range.compared) queries["ended"] = { ...of, ...range.compared, granularity: "all", measures: [count], versus: range.versus };
   if (schema.dimensions.includes("source")) {
     queries["sources"] = { ...recent, groupBy: ["source"], limit: SOURCES + 1 };
   }
@@ -63,18 +55,15 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
   useLeaving(() => navigate({ view: "now" }));
   const now = useNow();
   const answers = useLastAnswers(known, Object.keys(queries), site);
-  const { active, recent, totals, series: steps, hours, ended, pages, activePages, sources, titles } = answers;
+  const { active, minutes, pages, activePages, sources, titles } = answers;
   const titleOf = useMemo(() => titlesByPage(titles), [titles]);
-  const { range } = scope;
+  const { date } = useToday();
   const count = countOf(scope);
   const title = measureTitle(count);
-  const [answer, step] = isQuiet(hours, count) ? [hours, STEP_SECONDS["1h"]] : [steps, STEP_SECONDS[range.granularity]];
-  const series = useMemo(() => answer && seriesOf(answer, { column: count, range, step, absent: 0, nowSeconds: now }), [answer, step, range, now]);
   // Events may have no visitors.
   const hasReaders = Boolean(figure(activePages, "active"));
-  const rate = fine(perMinute(recent, count, now)?.rate);
+  const rate = fine(minutes && perMinute(recentMinutes(minutes, count, now)));
   const visitors = active ? exact(figure(active, "active") ?? 0) : "–";
-  const total = exact(figure(totals, count));
   return (
     <div class="board" data-testid="board">
       <header class="board-head">
@@ -100,36 +89,12 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
         <p class="board-small">
           <b>{rate}</b> {wordsAfter(rate, title.toLowerCase())} per minute
         </p>
-        <p class="board-small">
-          <b>{total}</b> {wordsAfter(total, title.toLowerCase())} today
-          <span>
-            {ifComplete(ended) && <Trend now={figure(ended, count)} then={figure(ended, `versus.${count}`)} versusLabel={range.versusLabel} measure={count} isLong />}
-          </span>
-        </p>
       </section>
       <section class="board-pages" aria-label="Pages right now">
         <h2>{hasReaders ? "Being read right now" : "Top pages of the last minutes"}</h2>
         <Bars rows={entries(hasReaders ? activePages : pages).map((row) => [titleOf.get(keyOf(row)) ?? text(row, "site") + valueName("url", text(row, "url")), number(row[hasReaders ? "active" : count]) ?? 0])} />
       </section>
-      <section class="board-chart" aria-label={`${title} today`}>
-        <h2>{title} today</h2>
-        {series && (
-          <Chart
-            label={`${title} today and ${range.versusLabel}`}
-            times={series.times}
-            stepSeconds={step}
-            running={series.running}
-            height={Math.round(Math.max(180, innerHeight * CHART_SHARE))}
-            textPixels={Math.round(Math.max(11, innerHeight * TEXT_SHARE))}
-            format={exact}
-            axis={short}
-            lines={[
-              ...(series.then.some((value) => value !== null) ? [{ label: "A week before", colour: "--then", values: series.then, faint: true }] : []),
-              { label: "Today", colour: "--accent", values: series.now, pace: series.pace, filled: true },
-            ]}
-          />
-        )}
-      </section>
+      <DayPanel scope={scope} date={date} size={{ height: Math.round(Math.max(150, innerHeight * CHART_SHARE)), textPixels: Math.round(Math.max(11, innerHeight * TEXT_SHARE)) }} />
       {sources && (
         <section class="board-sources" aria-label="Sources">
           <h2>Where readers come from, last 30 minutes</h2>

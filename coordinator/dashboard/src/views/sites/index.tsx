@@ -15,7 +15,12 @@ import { Problems, type ViewProps, useConnectionReport } from "../../parts/probl
 import { atPace } from "../../answers/series";
 import { Sparkline } from "../../parts/sparkline";
 import { Trend } from "../../parts/trend";
-import { formatAddress } from "../../state/address";
+import { Export } from "../../export/export";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { useOrder } from "../../parts/order";
+import { SortButton } from "../../parts/sort";
+import { linkTo } from "../../parts/link";
+import { readerFilters } from "../../state/readers";
 
 /** Maximum number of sites. */
 const MAX_SITES = 200;
@@ -28,7 +33,7 @@ function queriesOf(scope: Scope): Record<string, Query> {
   const visitors = audience === "people" && schema.measures.has("visitors") ? ["visitors"] : [];
   const queries: Record<string, Query> = {
     totals: { ...whole, granularity: "all", measures: [count, ...visitors] },
-    steps: { ...whole, granularity: range.spark, measures: [count] },
+    steps: { ...whole, granularity: range.granularity, measures: [count] },
   };
   if (hasActive(scope)) queries["active"] = { ...all, from: "-5m", to: "now", granularity: "all", measures: ["active"] };
   if (range.compared) queries["ended"] = { ...all, ...range.compared, granularity: "all", measures: [count], versus: range.versus };
@@ -48,34 +53,28 @@ export function SitesView({ address, schema, sites, navigate, onConnection }: Vi
   const lines = useMemo(() => seriesBy(["site"], steps, count, read.range), [steps, read]);
   const [activeOf, endedOf, totalOf] = [active, ifComplete(ended), totals].map(bySite) as [Sites, Sites, Sites];
   const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
+  const { sorted, head } = useOrder(names, { name: (site) => site, size: (site) => number(totalOf.get(site)?.[count]) }, "size");
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="sites-view">
       <div class="url-head">
         <h1>All sites</h1>
         <span class="muted">{words}</span>
+        <SortButton title="Name" {...head("name")} />
+        <SortButton title={measureTitle(count)} {...head("size")} />
+        <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => entries(totals)} />
       </div>
       <Problems known={known} answers={current} />
-      <ul class="sites">
+      <ul class="sites" {...useArrowKeys()}>
         {totals &&
-          names.map((site) => {
+          sorted.map((site) => {
             const line = lines.get(site);
             const compared = endedOf.get(site);
             const visitors = active ? exact(number(activeOf.get(site)?.["active"]) ?? 0) : NONE;
             const total = exact(number(totalOf.get(site)?.[count]) ?? 0);
-            const change = { site, where: {}, view: "now", all: false, search: "" } as const;
+            const change = { site, where: readerFilters(address.where), view: "traffic", all: false, search: "" } as const;
             return (
               <li key={site}>
-                <a
-                  class="panel site-card"
-                  data-testid="site-card"
-                  data-site={site}
-                  href={location.pathname + formatAddress({ ...address, ...change })}
-                  onClick={(event) => {
-                    if (event.metaKey || event.ctrlKey || event.shiftKey) return;
-                    event.preventDefault();
-                    navigate(change);
-                  }}
-                >
+                <a class="panel site-card" data-testid="site-card" data-site={site} {...linkTo(address, change, navigate)}>
                   <h2>{site}</h2>
                   {hasActive(read) && (
                     <p class="site-now">

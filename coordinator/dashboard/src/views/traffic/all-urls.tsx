@@ -2,10 +2,14 @@
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Answer } from "../../live";
-import { number } from "../../answers/answer";
+import { type Entry, number, text } from "../../answers/answer";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { type SortKey, useOrder } from "../../parts/order";
+import { SortHead } from "../../parts/sort";
+import { perCount } from "../../text/measures";
 import { counted } from "../../text/format";
 import type { Address } from "../../state/address";
-import type { Scope } from "./queries";
+import { type Scope, allColumns, countOf } from "./queries";
 import type { SearchResult } from "./search";
 import { type Page, UrlName } from "./url-name";
 import { NumberCells, NumberHeads, keyOf, pageOf, shownColumns } from "./url-table";
@@ -28,7 +32,11 @@ export function AllUrls({ answer, result: { rows, titles, isPending }, address, 
   const box = useRef<HTMLDivElement>(null);
   const [sight, setSight] = useState({ from: 0, to: 40, height: ROW_HEIGHT });
   const { search } = address;
-  const columns = useMemo(() => shownColumns(scope, rows), [scope, rows]);
+  const columns = useMemo(() => shownColumns(scope, allColumns(scope), rows), [scope, rows]);
+  const sortKeys: Record<string, SortKey<Entry>> = { url: (row) => titles.get(keyOf(row)) ?? text(row, "url") };
+  for (const name of columns) sortKeys[name] = (row) => perCount(name, number(row[name]), number(row[countOf(scope)]));
+  const { sorted, head } = useOrder(rows, sortKeys, scope.measure);
+  const keys = useArrowKeys();
   useEffect(() => {
     const element = box.current;
     if (!element) return;
@@ -58,18 +66,18 @@ export function AllUrls({ answer, result: { rows, titles, isPending }, address, 
   const from = Math.min(sight.from, Math.max(0, rows.length - 1));
   const to = Math.min(sight.to, rows.length);
   return (
-    <div class="table-scroll long" ref={box} role="region" aria-label="All pages" tabIndex={0}>
-      <table class="data" aria-rowcount={rows.length + 1}>
+    <div class="table-scroll long" ref={box} role="region" aria-label="All pages">
+      <table class="data" aria-rowcount={rows.length + 1} {...keys}>
         <caption class="hidden">{counted(rows.length, "pages")}</caption>
         <thead>
           <tr>
-            <th scope="col" class="name">Page</th>
-            <NumberHeads scope={scope} columns={columns} />
+            <SortHead title="Page" class="name" {...head("url")} />
+            <NumberHeads scope={scope} columns={columns} head={head} />
           </tr>
         </thead>
         <tbody>
           {from > 0 && <Spacer height={from * sight.height} />}
-          {rows.slice(from, to).map((row, n) => {
+          {sorted.slice(from, to).map((row, n) => {
             const [page, key] = [pageOf(row), keyOf(row)];
             return (
               <tr key={key} data-testid="url-row" data-url={page.url} aria-rowindex={from + n + 2}>

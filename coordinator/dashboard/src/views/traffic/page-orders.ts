@@ -4,11 +4,12 @@
 
 import type { Answer, Query } from "../../live";
 import { type Entry, entries, number } from "../../answers/answer";
-import { perCount } from "../../parts/overview";
+import { isAdditive } from "../../state/schema";
+import { perCount } from "../../text/measures";
 import { type Scope, TOP_URLS, columnsOf, countOf, filtersOf, hasActive, pageColumns, topUrlsQuery, urlDetailQueries } from "./queries";
 
 /** Name of the table in the address of the page. */
-export const PANEL = "pages";
+const PANEL = "pages";
 /** Period whose views are compared with those of the period before. */
 const GROWTH = "30m";
 /** Number of pages among which the growing ones and the longest read ones are found. A page that grows much is also read much. */
@@ -39,6 +40,11 @@ export function orderOf(scope: Pick<Scope, "schema" | "audience" | "panels" | "r
   return ordersOf(scope).find((order) => order === scope.panels[PANEL]) ?? "top";
 }
 
+/** Returns the change of the address that chooses an order. */
+export function withOrder({ panels: { [PANEL]: _, ...panels } }: Pick<Scope, "panels">, order: PageOrder): Pick<Scope, "panels"> {
+  return { panels: order === "top" ? panels : { ...panels, [PANEL]: order } };
+}
+
 /** Returns the query for the pages of the chosen order, and those for the details of the shown pages. */
 export function pageQueries(scope: Scope, shown: string[]): Record<string, Query> {
   const details = urlDetailQueries(scope, shown);
@@ -61,8 +67,8 @@ function recentQuery(scope: Scope, order: "now" | "rising"): Query {
 /** Returns the rows of the chosen pages, the first one first. */
 export function orderedPages(scope: Scope, answers: Record<string, Answer | undefined>): Entry[] {
   const order = orderOf(scope);
-  // Dead links and files have rows without any number about people.
-  if (order === "top") return entries(answers["urls"]).filter((row) => columnsOf(scope).some((name) => number(row[name])));
+  // Pages with events of other kinds have rows, too.
+  if (order === "top") return entries(answers["urls"]).filter((row) => (isAdditive(scope.measure) ? number(row[scope.measure]) : number(row[scope.measure]) !== null));
   if (order === "now") return entries(answers["now"]).filter((row) => number(row["active"]));
   const count = countOf(scope);
   const isListed = (row: Entry) => (order === "rising" ? isRising(row, count) : (number(row[count]) ?? 0) >= ENOUGH_VIEWS && sizeOf(scope, row) > 0);

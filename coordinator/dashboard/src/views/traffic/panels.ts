@@ -2,7 +2,8 @@
 //
 // Owns: the assignment of dimensions to panels. Each dimension of the schema has a place, except the `UNLISTED` ones. Does not own: the queries (queries.ts).
 
-import type { Schema } from "../../state/schema";
+import { READER_DIMENSIONS } from "../../state/readers";
+import { type Schema, isConversion } from "../../state/schema";
 import type { Scope } from "./queries";
 
 export interface PanelChoice {
@@ -20,14 +21,14 @@ const SOURCES = ["source", "channel", "campaign", "referrer", "referrer_url"];
 const VISIT_SOURCES = ["visit_source", "visit_campaign"];
 const PLACES = ["country", "subdivision", "region", "city", "language"];
 const DEVICES = ["device", "browser", "os"];
-/** Dimensions of requests and visitors. All others describe the content. */
-const OTHERS = ["visitor_type", "request", "status"];
+const READERS = ["reader", "visitor_type"];
+const REQUESTS = ["request", "status"];
 /** Dimensions of the content in the order of their tabs, before those of the configuration. */
 const BYLINE = ["section", "author", "tag"];
 /** Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list. */
-export const UNLISTED = ["published_at", "previous_url", "link_place"];
-/** Dimensions that are the same for all events of a visit. */
-const OF_VISIT = [...VISIT_SOURCES, ...PLACES, ...DEVICES, "visitor_type"];
+export const UNLISTED = ["published_at", "previous_url", "link_place", "visit_entry", "visit_story", "currency", "loyalty"];
+/** Dimensions that are the same for all events of a visit, unless its reader signs in. */
+const OF_VISIT = [...VISIT_SOURCES, ...PLACES, ...DEVICES, ...READER_DIMENSIONS, "visit_entry"];
 /** Measures of whole visits. Pages and sources have only a part of a visit's time and views. */
 const PER_VISIT = ["visit_duration_ms", "views_per_visit"];
 
@@ -35,33 +36,39 @@ const PER_VISIT = ["visit_duration_ms", "views_per_visit"];
 export function panelsOf(schema: Schema, { site, audience, panels, measure, isPage }: Pick<Scope, "site" | "audience" | "panels" | "measure" | "isPage">): PanelChoice[] {
   const known = schema.dimensions.filter((name) => canDivide(measure, name));
   const has = (names: string[]) => names.filter((name) => known.includes(name));
-  const configured = known.filter((name) => ![SOURCES, VISIT_SOURCES, PLACES, DEVICES, OTHERS, BYLINE, UNLISTED, "title"].flat().includes(name));
+  const configured = known.filter((name) => ![SOURCES, VISIT_SOURCES, PLACES, DEVICES, READERS, REQUESTS, BYLINE, UNLISTED, "title"].flat().includes(name));
   // A page has its section and its author under its headline.
   const content = [...(isPage ? [] : has(BYLINE)), ...configured, ...has(["title"])];
   const groups: [name: string, dimensions: string[]][] =
     audience === "bots"
       ? [
           ["bots", has(["browser"])],
-          ["kinds", has(["request", "status"])],
+          ["kinds", has(REQUESTS)],
           ["sites", site === "*" ? ["site"] : []],
           ["places", has(PLACES)],
         ]
       : [
-          ["sources", has([...SOURCES, ...VISIT_SOURCES])],
+          ["sources", has(isConversion(schema, measure) ? [...VISIT_SOURCES, ...SOURCES] : [...SOURCES, ...VISIT_SOURCES])],
           ["sites", site === "*" ? ["site"] : []],
           ["content", content],
           ["places", has(PLACES)],
-          ["devices", has(DEVICES)],
-          ["others", has(OTHERS)],
+          ["devices", has([...DEVICES, ...REQUESTS])],
+          ["others", has(READERS)],
         ];
-  return groups.flatMap(([name, dimensions]) => {
-    const chosen = dimensions.find((dimension) => dimension === panels[name]);
-    const dimension = chosen ?? dimensions[0];
-    if (dimension === undefined) return [];
-    // Events that are posted as JSON may have a referrer, and no source.
-    const fallback = chosen === undefined && dimension === "source" && dimensions.includes("referrer") ? "referrer" : undefined;
-    return [{ name, dimensions, dimension, fallback }];
-  });
+  return groups.flatMap(([name, dimensions]) => choosePanel(name, dimensions, panels));
+}
+
+/** Returns the panel with the dimension that the address names, or none if it has no dimensions. */
+export function choosePanel(name: string, dimensions: string[], panels: Scope["panels"]): PanelChoice[] {
+  const dimension = dimensions.find((dimension) => dimension === panels[name]) ?? dimensions[0];
+  return dimension === undefined ? [] : [{ name, dimensions, dimension, fallback: undefined }];
+}
+
+/** Returns the dimensions that are worth a card in place of an empty one. Events that are posted as JSON may have a referrer, and no source. */
+export function substitutes({ dimensions, dimension }: PanelChoice, { schema, measure }: Scope): string[] {
+  if (dimension === "visit_source" && isConversion(schema, measure)) return [];
+  if (["source", "visit_source"].includes(dimension)) return dimensions.filter((name) => name !== dimension && ["source", "referrer"].includes(name));
+  return dimensions.filter((name) => name !== dimension && name !== "title" && !REQUESTS.includes(name));
 }
 
 /** Returns true if each value of the dimension has a number of the measure. */

@@ -7,7 +7,7 @@ import { linkOf, typedUrl } from "../../text/names";
 import type { Address, Filters } from "../../state/address";
 import type { Range } from "../../state/ranges";
 import { type Schema, mainMeasure, measuresOf } from "../../state/schema";
-import { canDivide, isSource, panelsOf } from "./panels";
+import { type PanelChoice, canDivide, isSource } from "./panels";
 
 /** Number of rows of the table of URLs, and of the other tables. */
 export const TOP_URLS = 18;
@@ -18,8 +18,6 @@ export const MORE_VALUES = 500;
 export const ALL_URLS = 10_000;
 const PERCENTILES = ["p50", "p95", "p99"];
 const RECENT = { from: "-5m", to: "now" };
-/** Longest range whose chart always has steps of five minutes. */
-const MOST_FINE_SECONDS = 6 * 3_600;
 
 /** Settings that queries follow from. */
 export interface Scope extends Pick<Address, "site" | "where" | "audience" | "panels"> {
@@ -79,8 +77,8 @@ export function loadOf({ schema, audience }: Pick<Scope, "schema" | "audience">)
 
 const unique = (...names: string[]) => [...new Set(names)];
 
-/** Returns the queries for the figures, the charts and the panels. `opened` is the panel that shows all its values. For `lacksSources`, see fallback.ts. */
-export function overviewQueries(scope: Scope, opened = "", lacksSources = false): Queries {
+/** Returns the queries for the figures and the charts. */
+export function overviewQueries(scope: Scope): Queries {
   const { site, range, where, audience, measure } = scope;
   const { granularity, versus, compared } = range;
   const of = { site, filters: filtersOf(where, audience) };
@@ -88,20 +86,15 @@ export function overviewQueries(scope: Scope, opened = "", lacksSources = false)
   const figures = figuresOf(scope);
   const load = loadOf(scope);
   const queries: Queries = {
-    recent: { ...of, ...RECENT, granularity: "5m", measures: [countOf(scope)] },
     totals: { ...whole, granularity: "all", measures: unique(...figures, ...load) },
     series: { ...whole, granularity, measures: unique(measure, ...load), ...(range.comparesSteps && { versus }) },
   };
-  // A chart of few views is read in hours.
-  if (granularity === "5m" && range.seconds > MOST_FINE_SECONDS) {
-    queries["hours"] = { ...whole, granularity: "1h", measures: unique(measure, countOf(scope), ...load), ...(range.comparesSteps && { versus }) };
-  }
   if (hasActive(scope)) queries["active"] = { ...of, ...RECENT, granularity: "all", measures: ["active"] };
   if (compared) {
     queries["ended"] = { ...of, ...compared, granularity: "all", measures: figures, versus };
     if (granularity === "1d") queries["earlier"] = { ...of, ...compared, granularity, measures: [measure], versus };
   }
-  return { ...queries, ...panelQueries(scope, opened, lacksSources || granularity !== "1d") };
+  return queries;
 }
 
 /** Returns true if the visitors of the last five minutes are known, and belong to the range. */
@@ -110,12 +103,12 @@ export function hasActive({ schema, audience, range }: Pick<Scope, "schema" | "a
 }
 
 /** Returns a query for each panel, named `panel.` and the panel, and those for its fallback and for pages of the site itself. */
-function panelQueries(scope: Scope, opened: string, asksFallback: boolean): Queries {
+export function panelQueries(scope: Scope, panels: PanelChoice[], opened: string): Queries {
   const queries: Queries = {};
-  for (const { name, dimension, fallback } of panelsOf(scope.schema, scope)) {
+  for (const { name, dimension, fallback } of panels) {
     const limit = opened === name ? MORE_VALUES : TOP_VALUES + 1;
     queries[`panel.${name}`] = valuesQuery(scope, dimension, limit);
-    if (asksFallback && fallback !== undefined) queries[`panel.${name}.fallback`] = valuesQuery(scope, fallback, limit);
+    if (fallback !== undefined) queries[`panel.${name}.fallback`] = valuesQuery(scope, fallback, limit);
     if (isApart(scope, dimension)) {
       const filters = [...filtersOf(scope.where, scope.audience), { dimension: "channel", in: ["internal"] }];
       queries[`panel.${name}.internal`] = { ...valuesQuery(scope, dimension, 1), groupBy: [], filters } as Query;
@@ -139,7 +132,12 @@ function isApart({ schema, where }: Scope, dimension: string): boolean {
 
 /** Returns the measures of the tables of URLs. */
 export function columnsOf(scope: Pick<Scope, "schema" | "audience" | "measure">): string[] {
-  return unique(countOf(scope), ...ofPeople(scope, "visitors", "engaged_ms"), scope.measure, ...loadOf(scope).filter((name) => name.endsWith("p95")));
+  return unique(countOf(scope), ...ofPeople(scope, "visitors", "engaged_ms"), scope.measure);
+}
+
+/** Returns the measures of the list of all pages. Percentiles of a page need all its events, so only this list has them. */
+export function allColumns(scope: Scope): string[] {
+  return unique(...columnsOf(scope), ...loadOf(scope).filter((name) => name.endsWith("p95")));
 }
 
 /** Returns the columns that identify a page. Several sites can have the same URL. */
@@ -147,18 +145,11 @@ export function pageColumns({ site }: Pick<Scope, "site">): string[] {
   return site === "*" ? ["site", "url"] : ["url"];
 }
 
-/** Returns true for a range of more than a month. */
-function isLong({ start, end, seconds }: Range): boolean {
-  return (start === undefined ? seconds : (end ?? Date.now() / 1_000) - start) > 32 * 86_400;
-}
-
 /** Returns the query for the URLs with the largest numbers. */
 export function topUrlsQuery(scope: Scope): Query {
   const { site, range, where, audience, measure } = scope;
   const whole = { site, filters: filtersOf(where, audience), from: range.from, to: range.to, granularity: "all", groupBy: pageColumns(scope) };
-  // Percentiles of a page need all its events, and the other columns only totals. The list of all pages has them.
-  const measures = columnsOf(scope).filter((name) => name === measure || !isLong(range) || !name.startsWith("load_ms."));
-  return { ...whole, measures, orderBy: measure, limit: TOP_URLS };
+  return { ...whole, measures: columnsOf(scope), orderBy: measure, limit: TOP_URLS };
 }
 
 /** Returns the queries for the details of the shown URLs. */
@@ -176,10 +167,7 @@ export function urlDetailQueries(scope: Scope, shown: string[]): Queries {
   };
   const queries: Queries = {};
   if (hasActive(scope)) queries["urlActive"] = { ...ofShown, ...RECENT, granularity: "all", measures: ["active"] };
-  queries["urlSteps"] = { ...ofShown, granularity: range.spark, measures: [measure] };
-  if (range.compared) {
-    queries["urlEnded"] = { ...ofShown, ...range.compared, granularity: "all", measures: [measure], versus: range.versus };
-  }
+  queries["urlSteps"] = { ...ofShown, granularity: range.granularity, measures: [measure] };
   if (hasTitles(schema)) queries["urlTitles"] = titlesOf({ ...ofShown, limit: MORE_VALUES }, scope);
   return queries;
 }
@@ -210,7 +198,7 @@ export function allUrlsQuery(scope: Scope, search: string): Query {
   const { site, range, where, audience, measure } = scope;
   const filters = [...filtersOf(where, audience), ...searchFilters(search)];
   const whole = { site, filters, from: range.from, to: range.to, granularity: "all", groupBy: pageColumns(scope) };
-  return { ...whole, measures: columnsOf(scope), orderBy: measure, limit: ALL_URLS };
+  return { ...whole, measures: allColumns(scope), orderBy: measure, limit: ALL_URLS };
 }
 
 function searchFilters(search: string): QueryFilters {

@@ -2,7 +2,7 @@
 
 import { useMemo } from "preact/hooks";
 import type { Address, Filters } from "../../state/address";
-import { useToday } from "../../state/hooks";
+import { useNow, useToday } from "../../state/hooks";
 import { rangeOf } from "../../state/ranges";
 import type { Schema } from "../../state/schema";
 import { type Scope, measureOf } from "./queries";
@@ -11,9 +11,11 @@ import { type Scope, measureOf } from "./queries";
 export function useScope(address: Address, schema: Schema, filters: Filters = address.where): Scope {
   const { site, range, audience, panels, measure } = address;
   const isPage = address.view === "url";
-  const today = useToday();
+  const today = useToday(`${site} ${range}`);
+  const current = rangeOf(range, { ...today, now: useNow() });
   return useMemo(
-    () => ({ site, where: filters, audience, panels, schema, isPage, measure: measureOf(schema, { measure, audience, where: filters }), range: rangeOf(range, today) }),
-    [site, range, audience, panels, measure, filters, schema, isPage, today],
+    () => ({ site, where: filters, audience, panels, schema, isPage, measure: measureOf(schema, { measure, audience, where: filters }), range: current }),
+    // A chosen range can end while the page is open.
+    [site, range, audience, panels, measure, filters, schema, isPage, today, current.end],
   );
 }

@@ -36,7 +36,7 @@ export function UrlName({ page, title, share, address, onOpen, onFilter }: Props
       <span class="name-bar" style={{ width: `${100 * Math.min(1, share)}%` }} />
       <a href={location.pathname + formatAddress(target)} data-testid="url-link" title={title === undefined ? name : `${title}\n${name}`} onClick={open}>
         <bdi>{title ?? name}</bdi>
-        {title !== undefined && (
+        {title !== undefined && (address.all || site !== "") && (
           <span class="muted page-url">
             {" "}
             <bdi>{name}</bdi>

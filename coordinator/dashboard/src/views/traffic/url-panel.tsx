@@ -5,13 +5,14 @@ import type { Answer } from "../../live";
 import { text } from "../../answers/answer";
 import { Export, SaveAll, moreRows } from "../../export/export";
 import { Gap } from "../../parts/facts";
+import { Tabs } from "../../parts/tabs";
 import { exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
 import { linkOf } from "../../text/names";
 import { type Address, toggleFilter } from "../../state/address";
 import { NARROW, type Navigate, useMedia } from "../../state/hooks";
 import { AllUrls } from "./all-urls";
-import { ORDER_TITLES, PANEL, type PageOrder, orderOf, orderedPages, ordersOf } from "./page-orders";
+import { ORDER_TITLES, type PageOrder, orderOf, orderedPages, ordersOf, withOrder } from "./page-orders";
 import { type Scope, allUrlsQuery, countOf, isFound } from "./queries";
 import { MAX_HEADLINE_PAGES, searchResult } from "./search";
 import type { Page } from "./url-name";
@@ -43,8 +44,6 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), search));
   const name = all && search !== "" ? `Pages with ${[...search].slice(0, NAME_LETTERS).join("")}` : all || order === "top" ? "Pages" : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`;
   const filter = (url: string) => navigate({ where: toggleFilter(where, "url", url), all: false, search: "" });
-  const choose = (order: PageOrder) =>
-    navigate(({ panels: { [PANEL]: _, ...panels } }) => ({ panels: order === "top" ? panels : { ...panels, [PANEL]: order } }));
   /** Search whose first page is opened as soon as it is found. */
   const [entered, setEntered] = useState("");
   const first = entered !== "" && entered === search ? found[0] : undefined;
@@ -69,13 +68,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
             {all ? "All pages" : ORDER_TITLES.top.title} {all && answers["allUrls"] && <span class="muted">{exact(found.length)}</span>}
           </h2>
         ) : (
-          <h2 class="panel-tabs">
-            {orders.map((name) => (
-              <button key={name} type="button" aria-pressed={name === order} title={ORDER_TITLES[name].hint} onClick={() => choose(name)}>
-                {ORDER_TITLES[name].title}
-              </button>
-            ))}
-          </h2>
+          <Tabs options={orders.map((name) => [name, ORDER_TITLES[name].title, ORDER_TITLES[name].hint])} value={order} onChoose={(name) => navigate((address) => withOrder(address, name))} />
         )}
         <Search text={all ? search : ""} onText={(text) => navigate({ all: true, search: text }, all ? "replace" : "push")} onEnter={enter} />
         <button type="button" class="small-button" aria-pressed={all} onClick={() => navigate({ all: !all, search: "" })}>
@@ -94,7 +87,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
       {all ? (
         <AllUrls key={search} answer={answers["allUrls"]} result={result} address={address} scope={scope} onOpen={open} onFilter={filter} />
       ) : (
-        <UrlTable answers={answers} address={address} scope={scope} onOpen={open} onFilter={filter} />
+        <UrlTable navigate={navigate} answers={answers} address={address} scope={scope} onOpen={open} onFilter={filter} />
       )}
       {!all && more && (
         <p class="panel-foot">

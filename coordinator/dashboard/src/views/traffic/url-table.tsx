@@ -1,21 +1,21 @@
-// Table of the top URLs, with counts, trends and sparklines. Each row links to the URL view.
+// Table of the top URLs, with counts and sparklines. Each row links to the URL view.
 
 import { useMemo } from "preact/hooks";
 import type { Answer } from "../../live";
-import { type Entry, entries, number, text } from "../../answers/answer";
-import { ifComplete } from "../../answers/completeness";
+import { type Entry, entries, groupRows, number, text } from "../../answers/answer";
+import { useArrowKeys } from "../../parts/arrow-keys";
 import { errorOf } from "../../parts/facts";
 import { NONE, exact } from "../../text/format";
-import { measureFormat, measureTitle } from "../../text/measures";
+import { countName, isPerCount, measureFormat, measureTitle, perCount } from "../../text/measures";
 import { OTHER } from "../../text/names";
-import { countName, isPerCount, perCount } from "../../parts/overview";
 import { type Series, atPace, seriesOf } from "../../answers/series";
 import { Sparkline } from "../../parts/sparkline";
-import { Trend } from "../../parts/trend";
+import { type Direction, SortHead } from "../../parts/sort";
+import type { Navigate } from "../../state/hooks";
 import type { Address } from "../../state/address";
 import { STEP_SECONDS, during } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
-import { ORDER_TITLES, type PageOrder, gainOf, leadingMeasure, orderOf, orderedPages, sizeOf } from "./page-orders";
+import { ORDER_TITLES, type PageOrder, gainOf, leadingMeasure, orderOf, orderedPages, sizeOf, withOrder } from "./page-orders";
 import { type Scope, columnsOf, countOf, hasActive, pageColumns } from "./queries";
 import { type Page, UrlName } from "./url-name";
 
@@ -25,41 +25,45 @@ interface Props {
   scope: Scope;
   onOpen: (page: Page) => void;
   onFilter: (url: string) => void;
+  navigate: Navigate;
 }
 
-export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
+export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }: Props) {
   const { range, measure } = scope;
   const { urlActive, urlSteps, urlTitles } = answers;
-  const urlEnded = ifComplete(answers["urlEnded"]);
+  const keys = useArrowKeys();
   const order = orderOf(scope);
   const isRising = order === "rising";
   const listed = answers[order === "top" ? "urls" : order];
   const measured = order === "top" || order === "longest" ? listed : answers["urlNumbers"];
   const active = useMemo(() => byPage(urlActive), [urlActive]);
-  const ended = useMemo(() => byPage(urlEnded), [urlEnded]);
   const titles = useMemo(() => titlesByPage(urlTitles), [urlTitles]);
   const lines = useMemo(() => seriesBy(pageColumns(scope), urlSteps, measure, range), [urlSteps, measure, range]);
   const numbers = useMemo(() => byPage(measured), [measured]);
-  const columns = shownColumns(scope, entries(measured));
+  const columns = shownColumns(scope, columnsOf(scope), entries(measured));
   // On a phone, the number that the pages are ordered by takes this place.
   const nowClass = leadingMeasure(scope) === countOf(scope) ? "" : "wide-only";
   const pages = orderedPages(scope, answers);
-  // In the first week of a site, the column would have only dashes.
-  const hasChange = urlEnded ? [...ended.values()].some((row) => number(row[`versus.${measure}`])) : range.compared !== undefined;
   // The bar shows what the pages are ordered by.
   const most = Math.max(...pages.map((row) => sizeOf(scope, row)), 0) || 1;
+  /** The table has only the first pages, so another order is another query. */
+  function head(column: string): Head {
+    const wanted = column === "active" ? "now" : isPerCount(column) ? "longest" : "top";
+    const isCurrent = wanted === order && (wanted !== "top" || column === measure);
+    const chart = wanted === "top" && { measure: column === countOf(scope) ? "" : column };
+    return { direction: isCurrent ? "descending" : undefined, onSort: () => navigate((address) => ({ ...withOrder(address, wanted), ...chart })) };
+  }
   if (listed && pages.length === 0) return <p class="nothing">{emptyText(order, during(range))}</p>;
   return (
     <div class="table-scroll">
-      <table class="data">
+      <table class="data" {...keys}>
         <caption class="hidden">{ORDER_TITLES[order].title}, {range.words}</caption>
         <thead>
           <tr>
             <th scope="col" class="name">Page</th>
             {isRising && <th scope="col" title="Views of the last 30 minutes beyond those of the 30 minutes before">Gained</th>}
-            {hasActive(scope) && <th scope="col" class={nowClass} title="Visitors of the last five minutes">Now</th>}
-            <NumberHeads scope={scope} columns={columns} />
-            {hasChange && <th scope="col" class="wide-only" title={`Compared with ${range.versusLabel}`}>Change</th>}
+            {hasActive(scope) && <SortHead title="Now" hint="Visitors of the last five minutes" class={nowClass} {...head("active")} />}
+            <NumberHeads scope={scope} columns={columns} head={head} />
             <th scope="col" class="wide-only">{range.label}</th>
           </tr>
         </thead>
@@ -69,7 +73,6 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
             const page = pageOf(found);
             const key = keyOf(found);
             const line = lines.get(key);
-            const compared = ended.get(key);
             const share = sizeOf(scope, found) / most;
             return (
               <tr key={key} data-testid="url-row" data-url={page.url}>
@@ -79,11 +82,6 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter }: Props) {
                 {isRising && <Gain row={found} count={countOf(scope)} />}
                 {hasActive(scope) && <td class={nowClass} data-testid="active-of">{urlActive ? exact(number(active.get(key)?.["active"]) ?? 0) : NONE}</td>}
                 <NumberCells row={row} answer={measured} scope={scope} columns={columns} />
-                {hasChange && (
-                  <td class="wide-only">
-                    {urlEnded && <Trend now={number(compared?.[measure])} then={number(compared?.[`versus.${measure}`])} versusLabel={range.versusLabel} measure={measure} />}
-                  </td>
-                )}
                 <td class="wide-only">{line && <Sparkline values={atPace(line)} running={line.running} label={sparkLabel(line, measure)} />}</td>
               </tr>
             );
@@ -98,7 +96,7 @@ function emptyText(order: PageOrder, period: string): string {
   if (order === "now") return "Nobody read a page in the last five minutes.";
   if (order === "rising") return "No page is gaining readers: the last 30 minutes were like the 30 minutes before.";
   if (order === "longest") return "No page has enough views with a known reading time. Tidemark’s tracker measures it.";
-  return `No pages were read ${period}.`;
+  return `Nothing was counted ${period}.`;
 }
 
 /** Cell with the growth of a page. */
@@ -106,17 +104,21 @@ function Gain({ row, count }: { row: Entry; count: string }) {
   const [now, before] = [row[count], row[`versus.${count}`]].map((cell) => exact(number(cell)));
   return (
     <td data-testid="gain">
-      <span class="trend" data-way="up" title={`${now} in the last 30 minutes, and ${before} in the 30 minutes before`}>
+      <span class="change" title={`${now} in the last 30 minutes, and ${before} in the 30 minutes before`}>
         +{exact(gainOf(row, count))}
       </span>
     </td>
   );
 }
 
-/** Returns the measures with a column. Without any load time, its column would only take space from the names of the pages. */
-export function shownColumns(scope: Scope, rows: Entry[]): string[] {
-  const isKnown = (name: string) => rows.some((row) => number(row[name]) !== null);
-  return columnsOf(scope).filter((name) => name === scope.measure || !name.startsWith("load_ms.") || isKnown(name));
+/** Returns the measures with a column. Without any times, their columns would only take space from the names of the pages. */
+export function shownColumns(scope: Scope, columns: string[], rows: Entry[]): string[] {
+  return columns.filter((name) => name === scope.measure || !name.includes("_ms") || rows.some((row) => number(row[name])));
+}
+
+interface Head {
+  direction: Direction | undefined;
+  onSort: () => void;
 }
 
 interface NumberProps {
@@ -125,17 +127,20 @@ interface NumberProps {
 }
 
 /** Headers of the measures, for both tables of URLs. */
-export function NumberHeads({ scope, columns }: NumberProps) {
-  const count = countOf(scope);
+export function NumberHeads({ scope, columns, head }: NumberProps & { head: (column: string) => Head }) {
   return (
     <>
       {columns.map((name) => (
-        <th key={name} scope="col" class={name === count || name === leadingMeasure(scope) ? "" : "wide-only"} title={isPerCount(name) ? "Average time that a reader spent on the page" : undefined}>
-          {name === "requests" && scope.audience === "bots" ? "Requests" : name === "load_ms.p95" ? <span title="Load time of the slowest 5 %">Slow loads</span> : isPerCount(name) ? `Time per ${countName(count)}` : measureTitle(name)}
-        </th>
+        <SortHead key={name} class={name === countOf(scope) || name === leadingMeasure(scope) ? "" : "wide-only"} {...heading(name, scope)} {...head(name)} />
       ))}
     </>
   );
+}
+
+function heading(measure: string, scope: Scope): { title: string; hint?: string } {
+  if (isPerCount(measure)) return { title: `Time per ${countName(countOf(scope))}`, hint: "Average time that a reader spent on the page" };
+  if (measure === "load_ms.p95") return { title: "Slow loads", hint: "Load time of the slowest 5 %" };
+  return { title: scope.audience === "bots" ? "Requests" : measureTitle(measure) };
 }
 
 /** Cells of the measures, for both tables of URLs. */
@@ -186,14 +191,8 @@ export function seriesBy(columns: string[], answer: Answer | undefined, measure:
   const lines = new Map<string, Series>();
   if (!answer) return lines;
   const places = columns.map((column) => answer.columns.indexOf(column));
-  const rowsOf = new Map<string, Answer["rows"]>();
-  for (const row of answer.rows) {
-    const value = places.map((at) => String(row[at] ?? "")).join("");
-    const rows = rowsOf.get(value);
-    if (rows) rows.push(row);
-    else rowsOf.set(value, [row]);
-  }
-  const options = { column: measure, range, step: STEP_SECONDS[range.spark], absent: isAdditive(measure) ? 0 : null, nowSeconds: Date.now() / 1_000 } as const;
+  const rowsOf = groupRows(answer.rows, (row) => places.map((at) => String(row[at] ?? "")).join(""));
+  const options = { column: measure, range, step: STEP_SECONDS[range.granularity], absent: isAdditive(measure) ? 0 : null, nowSeconds: Date.now() / 1_000 } as const;
   for (const [value, rows] of rowsOf) lines.set(value, seriesOf({ ...answer, rows }, options));
   return lines;
 }

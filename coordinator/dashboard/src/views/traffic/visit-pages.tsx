@@ -1,6 +1,6 @@
 // Panel of the pages on which visits began or ended.
 //
-// Owns: both tables, and their queries. Does not own: the numbers of all visits (parts/overview.tsx).
+// Owns: both tables, and their queries. Does not own: the numbers of all visits (parts/figures.tsx).
 
 import type { Answer, Query } from "../../live";
 import { type Entry, entries, number, text } from "../../answers/answer";
@@ -12,7 +12,8 @@ import { memo } from "../../parts/memo";
 import { SortHead } from "../../parts/sort";
 import { type Address, toggleFilter } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
-import { during } from "../../state/ranges";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { Tabs } from "../../parts/tabs";
 import { MORE_VALUES, type Scope, TOP_VALUES, filtersOf, hasTitles, pageColumns } from "./queries";
 import { type Page, UrlName } from "./url-name";
 import { keyOf, pageOf, titlesByPage } from "./url-table";
@@ -72,7 +73,7 @@ function isByRate({ panels }: Scope): boolean {
   return panels[ORDER] === "rate";
 }
 
-export function hasVisitPages(scope: Scope): boolean {
+function hasVisitPages(scope: Scope): boolean {
   return tableOf(scope) !== undefined;
 }
 
@@ -122,31 +123,27 @@ interface Props {
 export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpened, navigate }: Props) => {
   const table = tableOf(scope);
   const rows = visitPagesOf(pages, scope);
+  const keys = useArrowKeys();
   if (!table) return null;
+  const hasVisits = entries(pages).some((row) => number(row[table.count]));
+  if (pages?.facts?.complete && !hasVisits) return null;
   const { count, rate, title, heads, hint, baseName } = table;
   const isRanked = isByRate(scope);
   const sort = (order: Record<string, string>) => navigate(({ panels: { [ORDER]: _, ...panels } }) => ({ panels: { ...panels, ...order } }), "replace");
   const names = titlesByPage(titles);
   const sortedBy = isRanked ? rate : count;
   const most = number(rows[0]?.[sortedBy]) || 1;
-  const hasVisits = entries(pages).some((row) => number(row[count]));
   const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
   const filter = (url: string) => navigate(({ where }) => ({ where: toggleFilter(where, "url", url) }));
   return (
     <section class="panel" aria-label={title} data-testid="visit-pages" data-panel={PANEL}>
       <div class="panel-head">
-        <h2 class="panel-tabs">
-          {TABLES.map(({ name, title }) => (
-            <button key={name} type="button" aria-pressed={name === table.name} onClick={() => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))}>
-              {title}
-            </button>
-          ))}
-        </h2>
+        <Tabs options={TABLES.map(({ name, title }) => [name, title])} value={table.name} onChoose={(name) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))} />
+        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} titles={names} all={isRanked ? undefined : moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
       </div>
       <Gap answer={pages} />
-      {pages?.facts?.complete && !hasVisits && <p class="nothing">No visits were counted {during(scope.range)}.</p>}
-      <div class={isOpened ? "entries opened" : "entries"} hidden={!hasVisits} {...(isOpened && { tabIndex: 0, role: "group", "aria-label": title })}>
-        <table class="data">
+      <div class={isOpened ? "entries opened" : "entries"} hidden={!hasVisits}>
+        <table class="data" {...keys}>
           <thead>
             <tr>
               <th scope="col" class="name">Page</th>
@@ -180,7 +177,6 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
             {isOpened ? "Show less" : "Show all"}
           </button>
         )}
-        {rows.length > 0 && <Export name={title} scope={scope} rows={() => rows} titles={names} all={isRanked ? undefined : moreRows(pages, () => pagesQuery(scope, table, MORE_VALUES))} />}
       </div>
     </section>
   );

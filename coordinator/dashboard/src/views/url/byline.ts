@@ -2,9 +2,9 @@
 //
 // Owns: their query, and the rule that makes a page a story. Does not own: the comparison of stories (usual).
 
-import type { Answer, Query } from "../../live";
+import type { Query } from "../../live";
 import { type Scope, countOf } from "../traffic/queries";
-import { entries, number, text } from "../../answers/answer";
+import { type Entry, number, text } from "../../answers/answer";
 import { OTHER, publicationOf } from "../../text/names";
 
 const DIMENSIONS = ["published_at", "section", "author"];
@@ -21,6 +21,7 @@ export interface Story {
 }
 
 export interface Byline {
+  title: string;
   published: number | undefined;
   section: string;
   authors: string[];
@@ -34,12 +35,19 @@ export function bylineQuery(scope: Scope, url: string): Record<string, Query> {
   return groupBy.length === 0 ? {} : { byline: { site, from: range.from, to: range.to, measures: [countOf(scope)], groupBy, filters, limit: VARIANTS } };
 }
 
-/** Returns the most viewed value of each dimension. */
-export function bylineOf(answer: Answer | undefined, count: string): Byline {
-  const rows = entries(answer).filter((row) => number(row[count]));
-  const first = (dimension: string) => rows.map((row) => text(row, dimension)).find((value) => value !== "" && value !== OTHER) ?? "";
-  // Co-authors have the same views. A name that was corrected has fewer.
-  const named = rows.filter((row) => !["", OTHER].includes(text(row, "author")));
-  const authors = named.filter((row) => 2 * (number(row[count]) ?? 0) > (number(named[0]?.[count]) ?? 0)).map((row) => text(row, "author"));
-  return { published: publicationOf(first("published_at")), section: first("section"), authors: [...new Set(authors)] };
+/** Returns the most viewed value of each dimension, from the rows of one page. */
+export function bylineOf(rows: Entry[], count: string): Byline {
+  const first = (dimension: string) => mainValues(rows, dimension, count)[0] ?? "";
+  return { title: first("title"), published: publicationOf(first("published_at")), section: first("section"), authors: mainValues(rows, "author", count) };
+}
+
+/** Returns the values of a page, the most viewed first. Co-authors and tags have the same views; a name that was corrected has fewer, and is left out. */
+export function mainValues(rows: Entry[], dimension: string, count: string): string[] {
+  const views = new Map<string, number>();
+  for (const row of rows) {
+    const value = text(row, dimension);
+    if (value !== "" && value !== OTHER) views.set(value, (views.get(value) ?? 0) + (number(row[count]) ?? 0));
+  }
+  const most = Math.max(...views.values());
+  return [...views].filter(([, count]) => 2 * count > most || count === most).sort((a, b) => b[1] - a[1]).map(([value]) => value);
 }

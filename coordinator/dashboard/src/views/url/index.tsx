@@ -4,69 +4,57 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { LinksPanel } from "../links/panel";
 import { hasLinks, linkTitlesQuery, nextPageQueries } from "../links/queries";
 import { useLive } from "../../live";
-import { useSourcesCheck } from "../traffic/fallback";
-import { panelsOf } from "../traffic/panels";
+import { Lines } from "../traffic/lines";
+import { Load } from "../traffic/load";
+import { useCards, usePanels } from "../traffic/use-panels";
+import { figuresSubject, useUsualPeriod } from "../usual/hooks";
+import { StoryPanel } from "../usual/story-panel";
 import { TOP_VALUES, countOf, overviewQueries, titleQuery } from "../traffic/queries";
 import { useScope } from "../traffic/scope";
 import { entries, text } from "../../answers/answer";
-import { Breakdown, panelAnswers, panelFilters } from "../../parts/breakdown";
 import { AnswerFacts } from "../../parts/facts";
 import { dateAndTime } from "../../text/format";
 import { currentAnswers, useConsistentAnswers, useLastAnswers } from "../../answers/last-answers";
-import { lazy } from "../../parts/lazy";
+import { linkTo } from "../../parts/link";
 import { linkOf, pageOf, readableUrl, typedUrl } from "../../text/names";
-import { Figures, Lines, Load } from "../../parts/overview";
+import { Figures } from "../../parts/figures";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { formatAddress } from "../../state/address";
+import { READER_DIMENSIONS, readerFilters } from "../../state/readers";
 import { during } from "../../state/ranges";
 import { type Byline, bylineOf, bylineQuery } from "./byline";
-
-const StoryPanel = lazy(async () => (await import("../usual")).StoryPanel);
 
 export function UrlView({ address, schema, navigate, onConnection }: ViewProps) {
   const { site, url, where } = address;
   const filters = useMemo(() => ({ ...where, url: [url] }), [where, url]);
   const scope = useScope(address, schema, filters);
-  const [opened, setOpened] = useState("");
-  const [lacksSources, setLacksSources] = useState(false);
+  const panels = usePanels(scope);
   const [nextPages, setNextPages] = useState<string[]>([]);
   const showsLinks = hasLinks(schema, site) && address.audience === "people";
   const links = useMemo(() => (showsLinks ? nextPageQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, TOP_VALUES) : {}), [scope]);
-  const queries = useMemo(() => ({ ...overviewQueries(scope, opened, lacksSources), ...titleQuery(scope), ...bylineQuery(scope, url), ...links }), [scope, opened, lacksSources]);
+  const queries = useMemo(() => ({ ...overviewQueries(scope), ...panels.queries, ...titleQuery(scope), ...bylineQuery(scope, url), ...links }), [panels.queries]);
   const nextTitles = useMemo(() => linkTitlesQuery(scope, nextPages), [scope, nextPages]);
   const known = useLive({ ...queries, ...nextTitles }, address.every || undefined);
   const titleAnswers = useLastAnswers(known, ["links.titles"], site);
-  useSourcesCheck(known, setLacksSources);
   useEffect(() => {
     const urls = entries(known.answers["links.each"]).map((row) => text(row, "url"));
     setNextPages((before) => (urls.every((next) => before.includes(next)) ? before : urls));
   }, [known.answers["links.each"]]);
   useConnectionReport(known.connection, onConnection);
-  const { answers, settings: read, isOld } = useConsistentAnswers(known, Object.keys(queries), scope, `${site} ${url}`);
+  const { answers, settings, isOld } = useConsistentAnswers(known, Object.keys(queries), panels, `${site} ${url}`);
   const current = currentAnswers(known, answers);
-  const panels = useMemo(() => panelsOf(schema, read), [schema, read]);
+  const read = settings.scope;
   const titles = entries(answers["title"])
     .map((row) => text(row, "title"))
     .filter((title) => title !== "");
   // A single headline is at the top already.
-  const useful = panels.filter(({ dimensions }) => dimensions.join() !== "title" || titles.length > 1);
-  const [first, ...others] = useful.map((panel) => (
-    <Breakdown
-      key={panel.name}
-      panel={panel}
-      scope={read}
-      {...panelAnswers(panel, answers, read.measure)}
-      {...panelFilters(panel, where)}
-      isOpened={opened === panel.name}
-      onOpened={setOpened}
-      navigate={navigate}
-    />
-  ));
+  const useful = settings.panels.filter(({ dimensions }) => dimensions.join() !== "title" || titles.length > 1);
+  const [first, ...others] = useCards({ ...settings, panels: useful }, answers, navigate);
   const page = pageOf(site, url);
   const [title] = titles;
-  const byline = bylineOf(answers["byline"], countOf(read));
+  const byline = bylineOf(entries(answers["byline"]), countOf(read));
   const { published, section } = byline;
-  const back = formatAddress({ ...address, view: "now" });
+  // A story has one yardstick: other stories at its age.
+  const usual = useUsualPeriod(answers["totals"] && published === undefined ? figuresSubject(read) : undefined);
   return (
     <div class={isOld ? "view is-old" : "view"} data-testid="url-view" data-url={url}>
       <div class="url-head story-head">
@@ -75,14 +63,7 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
         </h1>
         <BylineLinks byline={byline} address={address} navigate={navigate} />
         {title !== undefined && <bdi class="page-url">{readableUrl(url)}</bdi>}
-        <a
-          class="muted"
-          href={location.pathname + back}
-          onClick={(event) => {
-            event.preventDefault();
-            navigate({ view: "now" });
-          }}
-        >
+        <a class="muted" {...linkTo(address, { view: "traffic" }, navigate)}>
           {site === "*" ? "All sites" : `All of ${site}`}
         </a>
         {page !== undefined && (
@@ -93,12 +74,12 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
         )}
       </div>
       <Problems known={known} answers={current} />
-      <Figures active={answers["active"]} recent={answers["recent"]} totals={answers["totals"]} ended={answers["ended"]} scope={read} navigate={navigate} />
+      <Figures active={answers["active"]} totals={answers["totals"]} ended={answers["ended"]} usual={usual} scope={read} />
       {published !== undefined && site !== "*" && read.audience === "people" && (
-        <StoryPanel story={{ url, published, section }} scope={read} isFiltered={Object.keys(read.where).length > 1} />
+        <StoryPanel story={{ url, published, section }} scope={read} isFiltered={Object.keys(where).some((name) => name !== "url" && !READER_DIMENSIONS.includes(name))} />
       )}
       <div class="charts">
-        <Lines series={answers["series"]} hours={answers["hours"]} earlier={answers["earlier"]} scope={read} navigate={navigate} />
+        <Lines answer={answers["series"]} earlier={answers["earlier"]} usual={usual} scope={read} navigate={navigate} />
         {first}
       </div>
       <div class="thirds">
@@ -110,7 +91,7 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
           </LinksPanel>
         )}
         {others}
-        <Load totals={answers["totals"]} series={answers["series"]} hours={answers["hours"]} scope={read} />
+        <Load totals={answers["totals"]} answer={answers["series"]} scope={read} />
       </div>
       <AnswerFacts facts={answers["totals"]?.facts} answers={current} />
     </div>
@@ -120,14 +101,9 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
 /** Author and section, each a link to its pages, and the time of publication. */
 function BylineLinks({ byline, address, navigate }: { byline: Byline } & Pick<ViewProps, "address" | "navigate">) {
   const link = (dimension: "author" | "section", value: string) => {
-    const change = { view: "now", where: { [dimension]: [value] } } as const;
-    const open = (event: MouseEvent) => {
-      if (event.metaKey || event.ctrlKey || event.shiftKey) return;
-      event.preventDefault();
-      navigate(change);
-    };
+    const where = { ...readerFilters(address.where), [dimension]: [value] };
     return (
-      <a key={value} class="byline" href={location.pathname + formatAddress({ ...address, ...change })} title={`All pages of this ${dimension}`} onClick={open}>
+      <a key={value} class="byline" title={`All pages of this ${dimension}`} {...linkTo(address, { view: "traffic", where }, navigate)}>
         <bdi>{value}</bdi>
       </a>
     );

@@ -31,3 +31,9 @@ export function completeRows(answer: Answer): Entry[] {
   if (!completeness.isComplete) throw new IncompleteError(completeness);
   return entries(answer);
 }
+
+/** Returns the rows of an answer, or undefined if a part of them is no longer stored. Throws if a part is missing for now. */
+export function storedRows(answer: Answer): Entry[] | undefined {
+  const { isComplete, isTemporary } = completenessOf({ answer });
+  return isComplete || isTemporary ? completeRows(answer) : undefined;
+}

@@ -4,16 +4,15 @@
 
 import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
-import { Chart, type Elapsed } from "../../parts/chart";
+import { type Band, Chart, type Elapsed, type Line } from "../../parts/chart";
 import { exact } from "../../text/format";
 import { type Curve, type MiddleHalf, type Verdict, positionsOf, usualAt, viewsUntil } from "./curves";
+import { VERDICTS } from "./mark";
 import "./usual.css";
 
 const CHART_HEIGHT = 190;
 const POINTS = 144;
 const SHORTEST_STEP = 300;
-
-const VERDICTS: Record<Verdict, string> = { above: "Better than usual", usual: "As usual", below: "Weaker than usual", unclear: "Too few views to tell" };
 
 export interface Plot {
   name: string;
@@ -24,6 +23,8 @@ export interface Plot {
   usual: readonly Curve[];
   end: number;
   axis: Elapsed;
+  /** Height of the chart, and size of its texts. */
+  size?: { height: number; textPixels?: number } | undefined;
 }
 
 interface Props {
@@ -53,31 +54,34 @@ export function UsualPanel({ title, verdict, problem, plot, children }: Props) {
   );
 }
 
-/** Formats the middle half: "310 to 780". */
-export function spanOf({ low, high }: MiddleHalf): string {
-  return exact(low) === exact(high) ? exact(low) : `${exact(low)} to ${exact(high)}`;
+/** Returns the usual as every chart draws it: the middle half as a band, and the median as a line. */
+export function usualBackground(halves: readonly (MiddleHalf | undefined)[]): { band: Band | undefined; lines: Line[] } {
+  if (!halves.some(Boolean)) return { band: undefined, lines: [] };
+  const values = (name: keyof MiddleHalf) => halves.map((half) => half?.[name] ?? null);
+  return {
+    band: { label: "Usual", colour: "--then", low: values("low"), high: values("high") },
+    lines: [{ label: "Median", colour: "--then", values: values("median"), isReference: true }],
+  };
 }
 
-function UsualChart({ name, curve, current, usual, end, axis }: Plot) {
+function UsualChart({ name, curve, current, usual, end, axis, size }: Plot) {
   const step = Math.max(1, Math.round(end / POINTS / SHORTEST_STEP)) * SHORTEST_STEP;
   const positions = useMemo(() => positionsOf(end, step, current), [end, step, current]);
   const values = useMemo(() => positions.map((position) => (position <= current ? viewsUntil(curve, position) : null)), [positions, curve]);
   const halves = useMemo(() => positions.map((position) => usualAt(usual, position)), [positions, usual]);
-  const hasBand = usual.length > 0;
+  const { band, lines } = usualBackground(usual.length > 0 ? halves : []);
   return (
     <Chart
-      label={`${name}, views added up${hasBand ? ", beside the usual middle half" : ""}`}
+      label={`${name}, views added up${band ? ", beside the usual middle half" : ""}`}
       times={positions}
       stepSeconds={step}
       running={positions.length}
       height={CHART_HEIGHT}
       format={exact}
       elapsed={axis}
-      band={hasBand ? { label: "Middle half", colour: "--then", low: halves.map(({ low }) => low), high: halves.map(({ high }) => high) } : undefined}
-      lines={[
-        ...(hasBand ? [{ label: "Median", colour: "--then", values: halves.map(({ median }) => median), faint: true }] : []),
-        { label: name, colour: "--accent", values, hasEndPoint: true },
-      ]}
+      band={band}
+      lines={[...lines, { label: name, colour: "--accent", values, hasEndPoint: true }]}
+      {...size}
     />
   );
 }

@@ -9,6 +9,7 @@ import { type Ask, IncompleteError, withRetries } from "./asking";
 const FIRST_RETRY_MS = 1_000;
 const LONGEST_RETRY_MS = 30_000;
 const HIDDEN_MS = 1_000;
+const LOADING = {};
 
 export interface Polled<T> {
   /** Last complete result. */
@@ -31,12 +32,16 @@ export function usePolled<T>(load: (ask: Ask, now: number) => Promise<T>, key: s
     const poll = async () => {
       let pause = document.hidden ? HIDDEN_MS : pauseMs;
       try {
-        if (!document.hidden) setState({ key, value: await load(ask, Date.now() / 1_000) });
+        if (!document.hidden) {
+          const value = await load(ask, Date.now() / 1_000);
+          if (stop.signal.aborted) return;
+          setState((before) => (before.key === key && before.value === value && before.problem === undefined ? before : { key, value }));
+        }
         retryMs = FIRST_RETRY_MS;
       } catch (error) {
         if (stop.signal.aborted) return;
         setState((before) => ({ key, value: before.key === key ? before.value : undefined, problem: problemOf(error) }));
-        if (isTemporary(error)) pause = retryMs;
+        pause = isTemporary(error) ? retryMs : Math.max(pauseMs, LONGEST_RETRY_MS);
         retryMs = Math.min(2 * retryMs, LONGEST_RETRY_MS);
       }
       if (!stop.signal.aborted) timer = setTimeout(poll, pause);
@@ -47,7 +52,7 @@ export function usePolled<T>(load: (ask: Ask, now: number) => Promise<T>, key: s
       clearTimeout(timer);
     };
   }, [key, pauseMs]);
-  return state.key === key ? state : {};
+  return state.key === key ? state : LOADING;
 }
 
 function isTemporary(error: unknown): boolean {
@@ -58,7 +63,6 @@ function problemOf(error: unknown): string {
   if (error instanceof IncompleteError && !error.completeness.isTemporary) {
     const [reason] = error.completeness.reasons;
     if (reason?.includes("whole days")) return "The hours of these days are no longer stored";
-    if (reason !== undefined) return `${error.message} (${reason})`;
   }
   if (error instanceof ConnectError) return refusalOf(error) ?? "The server does not answer at the moment";
   return error instanceof Error ? error.message : String(error);

@@ -6,18 +6,18 @@ import { type Scope, countOf } from "../traffic/queries";
 import type { Elapsed } from "../../parts/chart";
 import { counted, exact, timeSpan } from "../../text/format";
 import { measureTitle } from "../../text/measures";
-import { useNow } from "../../parts/overview";
+import { useNow } from "../../state/hooks";
+import { useSharedLink } from "../../state/shared-link";
 import type { Story } from "../url/byline";
-import { standingOf, usualAt, viewsUntil } from "./curves";
-import { UsualPanel, spanOf } from "./panel";
+import { useStoryArchive } from "./hooks";
+import { spanOf } from "./mark";
+import { UsualPanel } from "./panel";
 import { usePolled } from "./polled";
-import { MAX_AGE, MIN_STORIES, type Subject, horizonOf, loadStory, loadUsualStories } from "./story";
+import { MAX_AGE, MIN_AGE, MIN_STORIES, horizonOf, storyStanding } from "./story";
 
 const TITLE = "This story against the usual";
 const STORY_MS = 5_000;
 const USUAL_MS = 300_000;
-/** Age from which a story has a chart. It also covers clocks that differ a little. */
-const MIN_AGE = 60;
 
 const AGES: Elapsed = { tick: (age) => (age === 0 ? "0" : timeSpan(age)), point: (age) => `after ${timeSpan(age)}` };
 
@@ -36,14 +36,15 @@ export function StoryPanel({ story, scope, isFiltered }: Props) {
       </UsualPanel>
     );
   }
-  const subject = { site: scope.site, count: countOf(scope), hasSections: scope.schema.dimensions.includes("section"), story };
-  return <Comparison subject={subject} isGrowing={age < MAX_AGE} isFiltered={isFiltered} />;
+  return <Comparison story={story} scope={scope} isGrowing={age < MAX_AGE} isFiltered={isFiltered} />;
 }
 
-function Comparison({ subject, isGrowing, isFiltered }: { subject: Subject; isGrowing: boolean; isFiltered: boolean }) {
-  const key = JSON.stringify(subject);
-  const own = usePolled((ask, now) => loadStory(ask, subject, now), key, isGrowing ? STORY_MS : USUAL_MS);
-  const usual = usePolled((ask, now) => loadUsualStories(ask, subject, now), key, USUAL_MS);
+function Comparison({ story, scope, isGrowing, isFiltered }: Props & { isGrowing: boolean }) {
+  const [archive, archiveKey] = useStoryArchive(scope);
+  const isPart = Object.keys(useSharedLink()?.where ?? {}).length > 0;
+  const key = archiveKey + JSON.stringify(story);
+  const own = usePolled(async (ask, now) => (await archive.own(ask, [story], now)).get(story.url), key, isGrowing ? STORY_MS : USUAL_MS);
+  const usual = usePolled(async (ask, now) => (await archive.usual(ask, [story], now))[0], key, USUAL_MS);
   const problem = own.problem ?? usual.problem;
   if (!own.value || !usual.value) return <UsualPanel title={TITLE} problem={problem} />;
   const { curves, stories, section, until, isCounted } = usual.value;
@@ -57,23 +58,23 @@ function Comparison({ subject, isGrowing, isFiltered }: { subject: Subject; isGr
   const { curve } = own.value;
   const hasUsual = curves.length > 0;
   const end = hasUsual ? until : horizonOf(own.value.age);
-  const age = Math.min(own.value.age, end);
-  const standing = standingOf(viewsUntil(curve, age), usualAt(curves, age));
+  const standing = storyStanding(own.value, usual.value);
+  const { age } = standing;
   const plot = { name: "This story", curve, current: age, usual: curves, end, axis: AGES };
   return (
     <UsualPanel title={TITLE} problem={problem} verdict={hasUsual ? standing.verdict : undefined} plot={plot}>
       <p class="standing" data-testid="standing">
-        <b>{counted(standing.views, measureTitle(subject.count).toLowerCase())}</b> in its first {timeSpan(age)}. {hasUsual && <span class="usual-span">Usual at that age: {spanOf(standing)}.</span>}
+        <b>{counted(standing.views, measureTitle(countOf(scope)).toLowerCase())}</b> in its first {timeSpan(age)}. {hasUsual && <span class="usual-span">Usual at that age: {spanOf(standing)}.</span>}
       </p>
       <p class="muted">
         {hasUsual ? (
           <>
-            Usual is the middle half of {exact(curves.length)} other stories of {section === "" ? "the site" : <>the section <bdi>{section}</bdi></>}, published within a week of this one.
+            Usual is the middle half of {exact(curves.length)} other stories of {section === "" ? "the site" : <>the section <bdi>{section}</bdi></>}{isPart && " that this link shows"}, published within a week of this one.
           </>
         ) : (
           `There is no usual yet. It takes ${MIN_STORIES} other stories of the same week that were counted up to this age, and there ${stories.length === 1 ? "is" : "are"} ${stories.length || "none"}.`
         )}
-        {isFiltered && " Filters do not apply here."}
+        {isFiltered && " Only filters of readers apply here."}
       </p>
     </UsualPanel>
   );

@@ -1,0 +1,111 @@
+// Card with the chart of a view, the choice of its measure, and the notes of the site.
+
+import { useMemo, useState } from "preact/hooks";
+import { everyStep, seriesOf } from "../../answers/series";
+import { Export } from "../../export/export";
+import type { Answer } from "../../live";
+import { Gap } from "../../parts/facts";
+import { memo } from "../../parts/memo";
+import { More } from "../../parts/more";
+import { NoteList } from "../../parts/notes";
+import { TimeChart } from "../../parts/time-chart";
+import { type Navigate, useNow } from "../../state/hooks";
+import { useNotes } from "../../state/notes";
+import { STEP_SECONDS, during, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
+import { isAdditive, offeredMeasuresOf } from "../../state/schema";
+import { useSharedLink } from "../../state/shared-link";
+import { measureTitle, titleFor } from "../../text/measures";
+import type { Usual } from "../usual/hooks";
+import { type Scope, countOf } from "./queries";
+
+/** Number of measures with a button. The others are in a menu. */
+const MEASURE_BUTTONS = 3;
+const CHART_HEIGHT = 256;
+
+interface Props {
+  answer: Answer | undefined;
+  earlier: Answer | undefined;
+  usual: Usual;
+  scope: Scope;
+  navigate: Navigate;
+}
+
+export const Lines = memo(({ answer, earlier, usual, scope, navigate }: Props) => {
+  const { measure, range, site } = scope;
+  const nowSeconds = useNow();
+  const step = STEP_SECONDS[range.granularity];
+  const absent = isAdditive(measure) ? 0 : null;
+  const series = useMemo(() => answer && seriesOf(answer, { column: measure, range, step, absent, nowSeconds, earlier }), [answer, earlier, measure, range, nowSeconds]);
+  const hasNotes = useSharedLink() === undefined;
+  const notes = useNotes(hasNotes ? site : "");
+  const [isAdding, setAdding] = useState(false);
+  const title = titleFor(measure, scope.audience);
+  const [first = 0, last = 0] = [series?.times[0], series?.times.at(-1)];
+  const shown = notes.notes.filter(({ time }) => time >= first && time < last + step);
+  return (
+    <section class="panel" aria-label={`${title} over time`} data-testid="chart">
+      <div class="panel-head">
+        <h2>
+          <span class="wide-only">{title}, </span>
+          {range.words}
+        </h2>
+        <Neighbours scope={scope} now={nowSeconds} navigate={navigate} />
+        <Measures scope={scope} navigate={navigate} />
+        {hasNotes && (
+          <button type="button" class="small-button" aria-expanded={isAdding} onClick={() => setAdding(!isAdding)}>
+            Add note
+          </button>
+        )}
+        <Export name={`${title} over time`} scope={scope} columns={["time", measure, `versus.${measure}`]} rows={() => (answer ? everyStep(answer, { range, step, nowSeconds }) : [])} />
+      </div>
+      <Gap answer={answer} />
+      {series?.now.every((value) => !value) && answer?.facts?.complete && <p class="nothing">Nothing was counted {during(range)}.</p>}
+      <TimeChart title={title} measure={measure} series={series} range={range} usual={usual} height={CHART_HEIGHT} notes={shown} navigate={navigate} />
+      <NoteList {...notes} shown={shown} isAdding={isAdding} onAdded={() => setAdding(false)} />
+    </section>
+  );
+});
+
+/** Buttons for the periods before and after the range. */
+function Neighbours({ scope: { range }, now, navigate }: { scope: Scope; now: number; navigate: Navigate }) {
+  const today = todayOf(now);
+  const button = (way: "before" | "after", sign: string) => {
+    const name = neighbourOf(range, way, today);
+    const label = name === undefined ? "This is the latest period" : `Show ${rangeOf(name, today).words}`;
+    return (
+      <button type="button" class="small-button" disabled={name === undefined} aria-label={label} title={label} data-testid={way} onClick={() => name !== undefined && navigate({ range: name })}>
+        {sign}
+      </button>
+    );
+  };
+  return (
+    <span role="group" aria-label="Earlier and later periods" class="neighbours">
+      {button("before", "‹")}
+      {button("after", "›")}
+    </span>
+  );
+}
+
+/** Choice of the measure: buttons for the common ones, and a list of all others. */
+function Measures({ scope, navigate }: { scope: Scope; navigate: Navigate }) {
+  const { schema, measure, audience } = scope;
+  const count = countOf(scope);
+  const all = [...new Set([...offeredMeasuresOf(schema), measure])];
+  if (audience === "bots" || all.length < 2) return null;
+  const preferred = [count, "visitors", "engaged_ms"].filter((name) => all.includes(name));
+  const buttons = [...new Set([...preferred, ...all])].slice(0, MEASURE_BUTTONS);
+  const others = all.filter((name) => !buttons.includes(name));
+  const choose = (name: string) => navigate({ measure: name === count ? "" : name });
+  return (
+    <div role="group" aria-label="Number to show" class="measures">
+      {buttons.map((name) => (
+        <button key={name} type="button" class="small-button" aria-pressed={name === measure} onClick={() => choose(name)}>
+          {measureTitle(name)}
+        </button>
+      ))}
+      {others.length > 0 && (
+        <More id="measures" label="Other numbers" options={others.map((name) => [name, measureTitle(name)])} value={measure} onChoose={choose} />
+      )}
+    </div>
+  );
+}
