@@ -4,7 +4,7 @@
 // Does not own: the list and the form (parts/notes.tsx).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { authorization } from "../live/token";
+import { requestList } from "../live/site-list";
 
 export interface Note {
   /** Unix seconds. */
@@ -21,15 +21,9 @@ export interface Notes {
   remove: (note: Note) => Promise<void>;
 }
 
-interface Reply {
-  notes?: { id: string; time: string; text: string }[];
-  message?: string;
-}
-
 /** Key of the notes that older dashboards have kept in the browser. */
 const KEY = "tidemark.notes.";
 const POLL_MS = 10_000;
-const TIMEOUT_MS = 20_000;
 
 export function useNotes(site: string): Notes {
   const [loaded, setLoaded] = useState<{ site: string; notes: readonly Note[] }>();
@@ -69,7 +63,7 @@ class NotesClient {
   }
 
   readonly add = async ({ time, text }: Note): Promise<void> => {
-    await this.#request("POST", {}, JSON.stringify({ time: new Date(time * 1_000), text }));
+    await this.#request("POST", {}, { time: new Date(time * 1_000), text });
     this.#publish();
   };
 
@@ -97,15 +91,10 @@ class NotesClient {
     this.#publish();
   }
 
-  #request(method: string, parameters: Record<string, string>, body?: string): Promise<void> {
+  #request(method: string, parameters: Record<string, string>, body?: object): Promise<void> {
     const send = async () => {
-      const address = `v1/notes?${new URLSearchParams({ site: this.#site, ...parameters })}`;
-      const options = { method, headers: authorization(), body: body ?? null, signal: AbortSignal.timeout(TIMEOUT_MS) };
-      const response = await fetch(address, options).catch(() => undefined);
-      const reply: Reply | undefined = await response?.json().catch(() => undefined);
-      if (response?.status === 404) throw new Error("the server is too old for shared notes");
-      if (!reply?.notes) throw new Error(reply?.message ?? "the server does not answer, try again");
-      this.#shared = reply.notes.map((note) => ({ ...note, time: Date.parse(note.time) / 1_000 }));
+      const notes = await requestList<{ id: string; time: string; text: string }>("notes", method, { site: this.#site, ...parameters }, body);
+      this.#shared = notes.map((note) => ({ ...note, time: Date.parse(note.time) / 1_000 }));
     };
     const sent = this.#queue.then(send, send);
     this.#queue = sent;

@@ -1,0 +1,42 @@
+// Amounts of money. Different currencies are never added up.
+
+import { type Entry, number, text } from "../../answers/answer";
+import { NONE } from "../../text/format";
+
+/** Amounts in the smallest unit of each currency. The key is empty if events name none. */
+export type Money = ReadonlyMap<string, number>;
+
+export function addMoney(parts: Iterable<readonly [currency: string, amount: number]>): Money {
+  const money = new Map<string, number>();
+  for (const [currency, amount] of parts) money.set(currency, (money.get(currency) ?? 0) + amount);
+  return new Map([...money].filter(([, amount]) => amount > 0));
+}
+
+export function readMoney(rows: readonly Entry[], column: string): Money {
+  return addMoney(rows.map((row) => [text(row, "currency"), number(row[column]) ?? 0]));
+}
+
+function isCode(currency: string): boolean {
+  return /^[a-z]{3}$/i.test(currency);
+}
+
+/** Returns the decimal places of ISO 4217, as edge/src/trackers/fields.rs does. Those of browsers differ, for example for the forint. */
+function decimals(currency: string): number {
+  if (/^(BIF|CLP|DJF|GNF|ISK|JPY|KMF|KRW|PYG|RWF|UGX|UYI|VND|VUV|XAF|XOF|XPF)$/i.test(currency)) return 0;
+  return /^(BHD|IQD|JOD|KWD|LYD|OMR|TND)$/i.test(currency) ? 3 : 2;
+}
+
+export function inWholeUnits(amount: number, currency: string): number {
+  return amount / 10 ** decimals(currency);
+}
+
+export function formatAmount(amount: number, currency: string): string {
+  const digits = { minimumFractionDigits: decimals(currency), maximumFractionDigits: decimals(currency) };
+  const units = inWholeUnits(amount, currency);
+  return isCode(currency) ? units.toLocaleString("en", { ...digits, style: "currency", currency }) : `${units.toLocaleString("en", digits)} ${currency}`.trim();
+}
+
+/** Formats all currencies: "€120.00 + $9.90". */
+export function formatMoney(money: Money): string {
+  return [...money].map(([currency, amount]) => formatAmount(amount, currency)).join(" + ") || NONE;
+}
