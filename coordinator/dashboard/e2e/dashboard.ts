@@ -3,10 +3,10 @@
 // TIDEMARK_E2E_ASSETS, the output folder of `vite build`, replaces the embedded files of the program.
 
 import { join } from "node:path";
-import { type Locator, type Page, expect } from "@playwright/test";
+import { type Download, type Locator, type Page, expect } from "@playwright/test";
 import { SITE, type TestCluster } from "./cluster";
 
-export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors", "check"] as const;
+export const VIEWS = ["now", "traffic", "goals", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors", "check"] as const;
 export type View = (typeof VIEWS)[number];
 
 /** Properties that tests add to the window of the page. */
@@ -35,6 +35,19 @@ export async function useAssets(page: Page): Promise<void> {
   if (ASSETS !== undefined) await page.route(IS_ASSET, (route) => route.fulfill({ path: assetOf(route.request().url()) }));
 }
 
+/** Chooses an item of a menu. */
+export async function choose(menu: Locator, name: string | RegExp): Promise<void> {
+  await menu.click();
+  await menu.locator("..").getByRole("button", { name }).click();
+}
+
+/** Saves a table through its menu. */
+export async function saveCsv(page: Page, table: string): Promise<Download> {
+  const saving = page.waitForEvent("download");
+  await choose(page.getByLabel(`Export ${table}`, { exact: true }), "as CSV");
+  return saving;
+}
+
 /** Maximum number of presses of Tab. */
 const MAX_TABS = 150;
 
@@ -45,7 +58,7 @@ export class Dashboard {
   ) {}
 
   /** Opens a view. The URL view shows `/page/1`. */
-  static async open(page: Page, cluster: TestCluster, query = "", view: View = "now"): Promise<Dashboard> {
+  static async open(page: Page, cluster: TestCluster, query = "", view: View = "traffic"): Promise<Dashboard> {
     await useAssets(page);
     const url = view === "url" ? "&url=/page/1" : "";
     await page.goto(cluster.url(`/?site=${SITE}&view=${view}${url}${query}`));
@@ -54,10 +67,10 @@ export class Dashboard {
 
   /** Waits until the view shows numbers. */
   async settled(): Promise<void> {
-    const shown = { now: ".uplot", url: ".uplot", flow: ".flow-ring", sites: "[data-site] .spark", board: ".uplot", events: "[data-testid=event]", compare: ".compare-form", check: "[data-testid=event]", days: ".uplot", links: "[data-testid=link-figures]", authors: "[data-testid=facts]" }[this.view];
+    const shown = { now: ".uplot", traffic: ".uplot", goals: "[data-testid=goal-picker]", url: ".uplot", flow: ".flow-ring", sites: "[data-site] .spark", board: ".uplot", events: "[data-testid=event]", compare: ".compare-form", check: "[data-testid=event]", days: ".uplot", links: "[data-testid=link-figures]", authors: "[data-testid=facts]" }[this.view];
     await expect(this.page.locator(shown).first()).toBeVisible();
     if (this.view !== "board") await expect(this.page.getByTestId("connection")).toHaveAttribute("data-state", "connected");
-    if (!["flow", "board", "events", "compare", "check"].includes(this.view)) await expect(this.page.getByTestId("facts")).toBeVisible();
+    if (!["goals", "flow", "board", "events", "compare", "check"].includes(this.view)) await expect(this.page.getByTestId("facts")).toBeVisible();
   }
 
   rows(): Locator {

@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { type Page, expect, test } from "@playwright/test";
 import { type Event, TestCluster } from "./cluster";
-import { Dashboard, useAssets } from "./dashboard";
+import { Dashboard, choose, saveCsv, useAssets } from "./dashboard";
 
 const PAGE = "/politics/storm-vote";
 /** More pages than the table shows. */
@@ -35,7 +35,7 @@ test("sources, sections and time spent are there, and the site's own pages are a
   await expect(page.getByTestId("internal")).toContainText("3");
   await expect(dashboard.entry("politics")).toContainText("5");
   await expect(page.getByTestId("total-engaged_ms")).toHaveText("13 s");
-  await expect(page.getByTestId("table-country")).toContainText("No countries yet");
+  await expect(page.getByTestId("table-country")).toHaveCount(0);
   await tab(page, "channel").click();
   await expect(dashboard.entry("search")).toContainText("Search");
   await expect(page).toHaveURL(/panel\.sources=channel/);
@@ -50,13 +50,13 @@ test("entry and exit pages are there with their rates, also on a phone", async (
     { site: "visits.example", url: "/story", visitor: "d", values: { visit_view: 1, visit_ms: 80_000 } },
   ]);
   await Dashboard.open(page, cluster);
-  await expect(page.getByTestId("visit-pages")).toContainText("No visits were counted in the last 24 hours");
-  await expect(page.getByTestId("load")).toContainText("No load times");
   await expect(page.getByText("nothing a week before")).toHaveCount(1);
+  await expect(page.getByTestId("visit-pages")).toHaveCount(0);
+  await expect(page.getByTestId("load")).toHaveCount(0);
   await expect(page.getByTestId("total-bounce_rate")).toHaveCount(0);
   for (const width of [1280, 390]) {
     await page.setViewportSize({ width, height: 844 });
-    await page.goto(cluster.url("/?site=visits.example"));
+    await page.goto(cluster.url("/?view=traffic&site=visits.example"));
     await expect(page.getByTestId("total-bounce_rate")).toHaveText("75%");
     await expect(page.getByTestId("total-visit_duration_ms")).toHaveText("20 s");
     const row = (url: string) => page.locator(`[data-testid=visit-page][data-url="${url}"]`);
@@ -76,9 +76,9 @@ test("the time per visit is shown only where a filter selects whole visits", asy
     { ...visit, url: "/", dimensions: { device: "desktop", source: "Google" }, values: { visit_start: 1, visit_view: 1 } },
     { ...visit, url: "/next", dimensions: { device: "desktop" }, values: { visit_view: 1, visit_ms: 80_000 } },
   ]);
-  await page.goto(cluster.url("/?site=parts.example&where.device=desktop"));
-  await expect(page.getByTestId("total-visit_duration_ms")).toHaveText("80 s");
-  await page.goto(cluster.url("/?site=parts.example&where.source=Google"));
+  await page.goto(cluster.url("/?view=traffic&site=parts.example&where.device=desktop"));
+  await expect(page.getByTestId("total-visit_duration_ms")).toHaveText("1 min 20 s");
+  await page.goto(cluster.url("/?view=traffic&site=parts.example&where.source=Google"));
   await expect(page.getByTestId("total-bounce_rate")).toHaveText("100%");
   await expect(page.getByTestId("total-visit_duration_ms")).toHaveCount(0);
 });
@@ -86,19 +86,18 @@ test("the time per visit is shown only where a filter selects whole visits", asy
 test("bots are left out, and have a view of their own", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster);
   await expect(dashboard.total()).toHaveText("8");
-  await page.getByRole("button", { name: "Bots", exact: true }).click();
+  await choose(page.getByTestId("readers"), "Bots");
   await expect(page.getByTestId("total-requests")).toHaveText("1");
   await expect(dashboard.entry("Googlebot")).toBeVisible();
   await expect(dashboard.viewsOf("/robots")).toHaveText("1");
-  await page.getByRole("button", { name: "People", exact: true }).click();
+  await choose(page.getByTestId("readers"), "All readers");
   await expect(dashboard.total()).toHaveText("8");
 });
 
 test("a table can be saved, and its file names the site, the day and the filter", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster, "&range=today&where.url=/politics/storm-vote");
   await expect(dashboard.entry("politics")).toBeVisible();
-  const saving = page.waitForEvent("download");
-  await page.getByRole("button", { name: "Sections as CSV" }).click();
+  const saving = saveCsv(page, "Sections");
   const file = await saving;
   expect(file.suggestedFilename()).toBe(`example.com-Sections-${new Date().toISOString().slice(0, 10)}-politics-storm-vote.csv`);
   expect(readFileSync(await file.path(), "utf8")).toBe("\ufeffSection,Views\r\npolitics,5\r\n");
@@ -107,8 +106,7 @@ test("a table can be saved, and its file names the site, the day and the filter"
 test("a saved series has a row for each step, also for those without views", async ({ page }) => {
   await Dashboard.open(page, cluster, "&range=1h");
   await expect(page.getByTestId("total-views")).toHaveText("8");
-  const saving = page.waitForEvent("download");
-  await page.getByRole("button", { name: "Views over time as CSV" }).click();
+  const saving = saveCsv(page, "Views over time");
   const [head, ...rows] = readFileSync(await (await saving).path(), "utf8").trim().split("\r\n");
   const views = rows.map((row) => row.split(",")[(head ?? "").split(",").indexOf("Views")]);
   expect([12, 13]).toContain(rows.length);
@@ -122,8 +120,7 @@ test("a table with more rows says so, and its file has all of them", async ({ pa
   const dashboard = await Dashboard.open(page, cluster);
   await page.getByTestId("site").selectOption("many.example");
   await expect(dashboard.rows()).toHaveCount(18);
-  const saving = page.waitForEvent("download");
-  await page.getByRole("button", { name: "Pages as CSV, all rows" }).click();
+  const saving = saveCsv(page, "Pages");
   const file = readFileSync(await (await saving).path(), "utf8");
   expect(file.trim().split("\r\n")).toHaveLength(1 + MANY);
   expect(file).toContain('Page,Views,Visitors,Time per view (minutes),Slow loads (seconds)\r\n"/story,0",1,1,,\r\n');
@@ -133,7 +130,7 @@ test("a table with more rows says so, and its file has all of them", async ({ pa
 
 test("any other number can be shown", async ({ page }) => {
   await Dashboard.open(page, cluster);
-  await page.getByTestId("measures").selectOption({ label: "All requests" });
+  await choose(page.getByTestId("measures"), "All requests");
   await expect(page.getByTestId("total-requests")).toHaveText("9");
   await expect(page.getByTestId("chart")).toContainText("All requests");
 });
@@ -157,7 +154,7 @@ test("a page is found by any part of its address, and by its link", async ({ pag
 test("dates are chosen in a dialog, and kept in the address", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster);
   await expect(dashboard.total()).toHaveText("8");
-  await page.getByTestId("more-ranges").selectOption({ label: "Choose dates …" });
+  await choose(page.getByTestId("more-ranges"), "Choose dates …");
   const dialog = page.getByTestId("dates");
   await dialog.getByLabel("From: day").fill("2026-01-03");
   await dialog.getByLabel("To, including this day: day").fill("2026-01-01");
@@ -178,7 +175,7 @@ test("pages are listed by their readers of this moment, and by growth", async ({
     Array.from({ length: count }, (_, n) => ({ site, url, visitor: `${url}${n}`, time: Date.now() - minutesAgo * 60_000 }));
   await cluster.send([...read("/fading", 12, 45), ...read("/fading", 2, 0), ...read("/growing", 9, 0)]);
   const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?site=${site}`));
+  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
   const urls = () => dashboard.rows().evaluateAll((rows) => rows.map((row) => row.getAttribute("data-url")));
   await expect.poll(urls).toEqual(["/fading", "/growing"]);
   await page.getByRole("button", { name: "Right now" }).click();
@@ -198,13 +195,13 @@ test("pages are listed by the time that a reader spends on them", async ({ page 
     Array.from({ length: views }, (_, n) => ["view", "engage"].map((kind) => ({ site, url, visitor: `${n}`, kind, values: { engaged_ms: kind === "view" ? 0 : seconds * 1_000 } }))).flat();
   await cluster.send([...read("/headline", 40, 5), ...read("/essay", 12, 95), ...read("/forgotten", 2, 600)]);
   const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?site=${site}`));
+  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
   const urls = () => dashboard.rows().evaluateAll((rows) => rows.map((row) => row.getAttribute("data-url")));
   await expect.poll(urls).toEqual(["/headline", "/essay", "/forgotten"]);
   await page.getByRole("button", { name: "Longest read" }).click();
   // Two readers say little about a page.
   await expect.poll(urls).toEqual(["/essay", "/headline"]);
-  await expect(dashboard.rows().first()).toContainText("95 s");
+  await expect(dashboard.rows().first()).toContainText("1 min 35 s");
   // Without load times, there is no column for them.
   await expect(page.getByTestId("table-url")).not.toContainText("Slow loads");
   // A phone has space for the number that the pages are ordered by.
@@ -212,7 +209,7 @@ test("pages are listed by the time that a reader spends on them", async ({ page 
   const column = (name: string) => dashboard.rows().first().getByTestId(name);
   await expect(column("engaged_ms")).toBeVisible();
   await expect(column("active-of")).toBeHidden();
-  await page.goto(cluster.url(`/?site=${site}&measure=visitors&panel.pages=now`));
+  await page.goto(cluster.url(`/?view=traffic&site=${site}&measure=visitors&panel.pages=now`));
   await expect(column("active-of")).toBeVisible();
 });
 
@@ -221,7 +218,7 @@ test("a campaign is two clicks away", async ({ page }) => {
   const dimensions = { campaign: "morning-letter", source: "newsletter" };
   await cluster.send([...["a", "b"].map((visitor) => ({ site, url: "/letter", visitor, dimensions })), { site, url: "/other", visitor: "c" }]);
   const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?site=${site}`));
+  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
   await expect(dashboard.total()).toHaveText("3");
   await tab(page, "campaign").click();
   await dashboard.entry("morning-letter").click();
@@ -238,7 +235,7 @@ test("a click on the chart shows that hour, and buttons lead to the hours beside
     { site, url: "/later", visitor: "a", time: peak + hour },
   ]);
   const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?site=${site}`));
+  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
   await expect(dashboard.total()).toHaveText("4");
   const plot = page.getByTestId("chart").locator(".u-over");
   // The plot has no width until its data has arrived.
@@ -257,23 +254,21 @@ test("a click on the chart shows that hour, and buttons lead to the hours beside
   await expect(page.getByTestId("active")).toHaveCount(0);
   await expect(page.getByTestId("active-of")).toHaveCount(0);
   await page.getByRole("link", { name: "Now", exact: true }).click();
-  await page.getByRole("button", { name: "Show last 30 minutes" }).click();
-  await expect(page.getByTestId("now-view")).toHaveAttribute("data-range", "30m");
-  await expect(dashboard.total()).toHaveText("0");
+  await expect(page.getByTestId("now-view")).toContainText("Nothing was read in the last half hour");
 });
 
-test("a chart of few views has steps of an hour, and a busy one of five minutes", async ({ page }) => {
+test("a chart of a day has steps of an hour, and one of six hours has steps of five minutes", async ({ page }) => {
   const site = "village.example";
   const [minute, hour] = [60_000, 3_600_000];
   const past = (Math.floor(Date.now() / hour) - 3) * hour;
   const read = (count: number, time: number): Event[] => Array.from({ length: count }, (_, n) => ({ site, url: "/fair", visitor: `${time}${n}`, time }));
   await cluster.send([2, 12, 22, 32].flatMap((after) => read(1, past + after * minute)));
   await Dashboard.open(page, cluster);
-  await page.goto(cluster.url(`/?site=${site}`));
+  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
   const plot = page.getByTestId("chart").getByRole("img");
   await expect(plot).toHaveAccessibleName(/highest 4,/);
-  await cluster.send(read(150, past + 42 * minute));
-  await expect(plot).toHaveAccessibleName(/highest 150,/);
+  await choose(page.getByTestId("more-ranges"), "Last 6 hours");
+  await expect(plot).toHaveAccessibleName(/highest 1,/);
 });
 
 test("two days stand side by side", async ({ page }) => {
@@ -283,7 +278,7 @@ test("two days stand side by side", async ({ page }) => {
   const read = (count: number, daysAgo: number): Event[] => Array.from({ length: count }, (_, n) => ({ site, url: "/quiz", visitor: `${n}`, time: `${date(daysAgo)}T00:00:00Z` }));
   await cluster.send([...read(4, 1), ...read(3, 0)]);
   await useAssets(page);
-  await page.goto(cluster.url(`/?site=${site}`));
+  await page.goto(cluster.url(`/?view=traffic&site=${site}`));
   await page.getByRole("link", { name: "Compare" }).click();
   await page.getByLabel("Beside").fill(date(1));
   await expect(page).toHaveURL(new RegExp(`view=days&versus=${date(1)}`));
@@ -300,9 +295,9 @@ test("a link to this moment has fixed times", async ({ page, context }) => {
   const copied = () => page.evaluate(() => navigator.clipboard.readText());
   await page.getByTestId("share").click();
   await page.getByRole("button", { name: "Copy link", exact: true }).click();
-  await expect.poll(copied).toBe(cluster.url("/?site=example.com&where.source=Google"));
+  await expect.poll(copied).toBe(cluster.url("/?site=example.com&view=traffic&where.source=Google"));
   await page.getByRole("button", { name: "Copy link to this moment" }).click();
-  await expect.poll(copied).toMatch(/site=example\.com&range=\d{4}-.+\.\.\d{4}-/);
+  await expect.poll(copied).toMatch(/site=example\.com&view=traffic&range=\d{4}-.+\.\.\d{4}-/);
   await page.goto(await copied());
   await expect(dashboard.total()).toHaveText("5");
 });
@@ -368,8 +363,8 @@ test("a schema without views shows its own numbers, and titles of pages", async 
     await expect(dashboard.entry("red")).toBeVisible();
     await expect(dashboard.rows()).toContainText("Your cart");
     await shop.send(Array.from({ length: MANY }, (_, n) => ({ url: `/item/${n}`, kind: "order", dimensions: n === 0 ? {} : { title: `=Item, "${n}"` } })));
-    const saving = page.waitForEvent("download");
-    await page.getByRole("button", { name: "Pages as CSV, all rows" }).click();
+    await expect(dashboard.rows()).toHaveCount(18);
+    const saving = saveCsv(page, "Pages");
     const lines = readFileSync(await (await saving).path(), "utf8").trim().split("\r\n");
     expect(lines.slice(0, 4)).toEqual(["Headline,Page,Orders", "Your cart,/cart,2", ",/item/0,1", `"'=Item, ""1""",/item/1,1`]);
     await page.getByRole("searchbox").fill("your CART");

@@ -1,16 +1,14 @@
 // Page: loaded resources, speed, small screens, keyboard and accessibility.
 
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { promisify } from "node:util";
-import { type Page, expect, test } from "@playwright/test";
-import type { AxeResults } from "axe-core";
+import { expect, test } from "@playwright/test";
+import { expectAccessible } from "./axe-scan";
 import { Dashboard, VIEWS } from "./dashboard";
 import { TestCluster } from "./cluster";
 
-const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const PHONE = { width: 390, height: 844 };
+/** Limit for all these views together. walk.spec.ts has that of the first screen. */
 const SCRIPT_LIMIT_BYTES = 150 * 1_000;
 const FIRST_PAINT_MS = 1_000;
 const MANY_URLS = 10_000;
@@ -20,7 +18,7 @@ test("an empty cluster shows a curl line that makes the page go live", async ({ 
   const cluster = await TestCluster.single();
   try {
     const dashboard = await Dashboard.open(page, cluster);
-    const line = (await dashboard.curl().innerText()).trim();
+    const line = (await dashboard.curl().textContent()) ?? "";
     expect(line).toMatch(/^curl /);
     await dashboard.mark();
     await promisify(execFile)("sh", ["-c", line]);
@@ -86,7 +84,7 @@ test.describe("with some events", () => {
   });
 
   test("the cards of site and page views leave no holes", async ({ page }) => {
-    for (const view of ["now", "url"] as const) {
+    for (const view of ["now", "traffic", "url"] as const) {
       const dashboard = await Dashboard.open(page, cluster, "", view);
       await dashboard.settled();
       const holes = await page.evaluate(() => {
@@ -101,21 +99,22 @@ test.describe("with some events", () => {
     }
   });
 
-  test("a row is reached by Tab, and Enter filters by it", async ({ page }) => {
+  test("a row is reached by Tab and an arrow key, and Enter filters by it", async ({ page }) => {
     const dashboard = await Dashboard.open(page, cluster);
     await expect(dashboard.entry("news.example")).toBeVisible();
-    await dashboard.tabTo(dashboard.entry("news.example"));
+    await dashboard.tabTo(dashboard.entry("search.example"));
+    await page.keyboard.press("ArrowDown");
     await page.keyboard.press("Enter");
     await expect(dashboard.chip("news.example")).toBeVisible();
   });
 
   for (const colorScheme of ["light", "dark"] as const) {
-    test(`axe finds nothing serious in ${colorScheme}`, async ({ page }) => {
+    test(`axe finds nothing in ${colorScheme}`, async ({ page }) => {
       await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
       for (const view of VIEWS) {
         const dashboard = await Dashboard.open(page, cluster, "", view);
         await dashboard.settled();
-        expect(await seriousFindings(page), view).toEqual([]);
+        await test.step(view, () => expectAccessible(page));
       }
     });
   }
@@ -154,14 +153,3 @@ test(`with ${MANY_URLS} URLs the page responds within ${RESPONSIVE_MS} ms`, asyn
     await cluster.end();
   }
 });
-
-/** Returns the serious and critical findings of axe. */
-async function seriousFindings(page: Page): Promise<string[]> {
-  await page.evaluate(AXE);
-  const results = await page.evaluate(
-    () => (window as unknown as { axe: { run: () => Promise<AxeResults> } }).axe.run(),
-  );
-  return results.violations
-    .filter(({ impact }) => impact === "serious" || impact === "critical")
-    .flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.target.join(" ")} ${node.failureSummary ?? ""}`));
-}

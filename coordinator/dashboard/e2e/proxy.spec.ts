@@ -5,7 +5,7 @@ import { type Server, createServer, request as send } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "@playwright/test";
 import { SITE, TestCluster } from "./cluster";
-import { useAssets } from "./dashboard";
+import { saveCsv, useAssets } from "./dashboard";
 
 const PATH = "/stats";
 
@@ -41,13 +41,13 @@ for (const keepsPath of [false, true]) {
       await cluster.send(Array.from({ length: 20 }, (_, n) => ({ url: `/${n}`, visitor: "ann" })));
       await useAssets(page);
       const home = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}${PATH}/`;
-      await page.goto(`${home}?site=${SITE}`);
+      await page.goto(`${home}?site=${SITE}&view=traffic`);
       await expect(page.getByTestId("total-views")).toHaveText("20");
       await cluster.send([{ url: "/new", visitor: "ben" }]);
       await expect(page.getByTestId("total-views")).toHaveText("21");
 
-      const saving = page.waitForEvent("download");
-      await page.getByRole("button", { name: "Pages as CSV, all rows" }).click();
+      await expect(page.getByTestId("url-row")).toHaveCount(18);
+      const saving = saveCsv(page, "Pages");
       expect(readFileSync(await (await saving).path(), "utf8").trim().split("\r\n")).toHaveLength(22);
 
       await page.getByTestId("url-link").first().click();
@@ -66,9 +66,9 @@ for (const keepsPath of [false, true]) {
       expect(refused.filter((url) => url !== "/favicon.ico")).toEqual([]);
 
       // People type the path without its slash.
-      await page.goto(`${home.slice(0, -1)}?site=${SITE}`);
+      await page.goto(`${home.slice(0, -1)}?site=${SITE}&view=traffic`);
       await expect(page.getByTestId("total-views")).toHaveText("21");
-      expect(page.url()).toBe(`${home}?site=${SITE}`);
+      expect(page.url()).toBe(`${home}?site=${SITE}&view=traffic`);
     } finally {
       proxy.closeAllConnections();
       proxy.close();

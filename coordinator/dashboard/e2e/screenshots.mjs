@@ -21,7 +21,8 @@ async function article() {
 
 /** Views, each with the element to wait for. */
 const VIEWS = {
-  now: { path: "/?site=demo.example", ready: ".uplot" },
+  now: { path: "/?site=demo.example", ready: "[data-testid=mark]" },
+  goals: { path: "/?site=demo.example&view=goals&range=7d", ready: "[data-testid=mark]" },
   url: { path: `/?view=url&site=demo.example&url=${await article()}`, ready: ".uplot" },
   links: { path: "/?view=links&site=demo.example", ready: "[data-testid=link]" },
   flow: { path: "/?view=flow", ready: ".flow-ring" },

@@ -13,7 +13,7 @@ import { CLIENT_SECRET, TestProvider } from "./provider";
 
 const program = process.env["TIDEMARK_PROGRAM"] ?? "";
 const SHOP = "shop.example.com";
-const LINK = `?site=${SITE}&range=1h`;
+const LINK = `?site=${SITE}&view=traffic&range=1h`;
 const MANUAL = readFileSync(new URL("../../../docs/sign-in.md", import.meta.url), "utf8");
 
 let folder = "";

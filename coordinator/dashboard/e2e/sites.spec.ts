@@ -13,7 +13,7 @@ test.afterAll(() => cluster.end());
 
 test("a site without events shows how to send the first one, and goes live", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url("/?site=other.example"));
+  await page.goto(cluster.url("/?view=traffic&site=other.example"));
   await expect(dashboard.curl()).toContainText('"site":"other.example"');
   await expect(page.getByRole("heading", { level: 1 })).toContainText("other.example");
   await dashboard.mark();
@@ -25,12 +25,12 @@ test("a site without events shows how to send the first one, and goes live", asy
 test("an address without a site gets the name of the site that it shows", async ({ page }) => {
   await useAssets(page);
   await page.goto(cluster.url("/?range=today"));
-  await expect(page).toHaveURL(cluster.url(`/?site=${SITE}&range=today`));
+  await expect(page).toHaveURL(cluster.url(`/?site=${SITE}&view=traffic&range=today`));
 });
 
 test("a mistyped site leads to the similar one", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url("/?site=exampel.com"));
+  await page.goto(cluster.url("/?view=traffic&site=exampel.com"));
   await page.getByTestId("similar").getByRole("link", { name: SITE }).click();
   await expect(dashboard.viewsOf("/a")).toHaveText("1");
 });

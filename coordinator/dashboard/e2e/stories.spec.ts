@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { type Page, expect, test } from "@playwright/test";
 import { rowsOf } from "../src/views/authors/rows";
 import { type Event, SITE, TestCluster } from "./cluster";
-import { useAssets } from "./dashboard";
+import { choose, saveCsv, useAssets } from "./dashboard";
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -49,7 +49,7 @@ for (const width of [1440, 390]) {
     await page.setViewportSize({ width, height: 900 });
     const usual = page.getByTestId("usual");
     const expectToFit = async () => expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(width);
-    await open(page, "");
+    await open(page, "view=traffic");
     await page.getByTestId("table-url").getByRole("link", { name: "Headline of /hit" }).click();
     await expect(usual).toContainText(/Better than usual40 views in its first 1 h.*Usual at that age: 15 to 25\..*11 other stories of the section sport/);
     await expect(usual.locator(".uplot")).toBeVisible();
@@ -58,14 +58,13 @@ for (const width of [1440, 390]) {
     await page.getByRole("link", { name: "Authors" }).click();
     const names = page.getByTestId("author-row").getByRole("link");
     await expect(names).toHaveText(["Ann", "Bo", "=Cy"]);
-    await expect(page.getByTestId("author-row").nth(1).getByRole("cell")).toHaveText(["1", "1", "40", "40", "20 min", "30 s", "25%"]);
-    await page.getByRole("button", { name: "Exit rate" }).click();
+    await expect(page.getByTestId("author-row").nth(1).getByRole("cell")).toHaveText(width > 640 ? ["1", "1", "40", "40", "20 min", "30 s", "25%"] : ["40", "40"]);
+    await (width > 640 ? page.getByRole("button", { name: "Exit rate" }).click() : choose(page.getByTestId("columns"), "Exit rate"));
     await expect(names).toHaveText(["Ann", "=Cy", "Bo"]);
     await page.getByRole("button", { name: "Exit rate" }).click();
     await expect(names).toHaveText(["Bo", "Ann", "=Cy"]);
     await expectToFit();
-    const saving = page.waitForEvent("download");
-    await page.getByRole("button", { name: "Authors as CSV" }).click();
+    const saving = saveCsv(page, "Authors");
     expect(readFileSync(await (await saving).path(), "utf8").trim().split("\r\n")).toEqual([
       "Author,Stories,New stories,Views,Visitors,Time spent (minutes),Time per view (minutes),Exit rate (%)",
       "Bo,1,1,40,40,20,0.5,25",
@@ -76,9 +75,9 @@ for (const width of [1440, 390]) {
     await names.getByText("culture").click();
     await page.getByTestId("table-url").getByRole("link", { name: "Headline of /flop" }).click();
     // The section has too few stories. The site has the same eleven, because /hit is too young.
-    await expect(usual).toContainText(/Weaker than usual3 views.*15 to 25\..*11 other stories of the site.*Filters do not apply/);
+    await expect(usual).toContainText(/Weaker than usual3 views.*15 to 25\..*11 other stories of the site.*Only filters of readers apply/);
 
-    await open(page, "range=yesterday", "days.example");
+    await open(page, `view=days&day=${new Date(YESTERDAY).toISOString().slice(0, 10)}`, "days.example");
     await expect(usual).toContainText(/Weaker than usual12 views\. Usual: 25 to 35\..*3 earlier/);
     await expect(usual.locator(".uplot")).toBeVisible();
     await expectToFit();
@@ -101,7 +100,7 @@ test("a young site is told what a comparison still needs", async ({ page }) => {
   await expect(usual).toContainText(/2 views in its first 1 h.*There is no usual yet/);
   await open(page, "view=url&url=/only", "young.example");
   await expect(usual).toContainText("published before the site’s stories were counted");
-  await open(page, "range=today", "young.example");
+  await open(page, "", "young.example");
   await expect(usual).toContainText(/It takes 3 earlier \w+days that were counted in full, and there are none/);
   await page.getByRole("link", { name: "Authors" }).click();
   await page.getByRole("button", { name: "24 hours" }).click();
@@ -110,7 +109,7 @@ test("a young site is told what a comparison still needs", async ({ page }) => {
 
 test("a card without an answer says so", async ({ page }) => {
   await page.route(/Analytics\/Subscribe/, () => undefined);
-  await open(page, "");
+  await open(page, "view=traffic");
   await expect(page.getByTestId("table-country").getByText("Waiting for the numbers")).toBeVisible();
   await open(page, "view=days");
   await expect(page.getByRole("region", { name: /per hour/ }).getByText("Waiting for the numbers")).toBeVisible();
@@ -125,11 +124,11 @@ test("each co-author has the views of a story, and a link under its headline", a
 });
 
 test("times of publication and clicks on links are neither cards nor charts, and have names as filters", async ({ page }) => {
-  await open(page, "where.published_at=2026-12-24T18:05:00Z&where.previous_url=/caf%25C3%25A9");
+  await open(page, "panel.content=section&where.published_at=2026-12-24T18:05:00Z&where.previous_url=/caf%25C3%25A9");
   await expect(page.getByTestId("chip")).toContainText(["Published 24 Dec 2026, 18:05", "Previous page /café"]);
-  await expect(page.locator("[data-panel=content] h2 :is(button, option)")).toHaveText(["Sections", "Authors", "Tags", "Headlines"]);
-  await expect(page.getByTestId("measures")).toContainText("Shares");
-  await expect(page.getByTestId("measures")).not.toContainText(/click|continued/i);
+  await expect(page.locator("[data-panel=content] .panel-tabs button")).toHaveText(["Sections", "Authors", "Tags", "Headlines"]);
+  await expect(page.locator(".measures")).toContainText("Shares");
+  await expect(page.locator(".measures")).not.toContainText(/click|continued/i);
 });
 
 test("exit pages of many days have their headlines", async ({ page }) => {

@@ -77,7 +77,7 @@ test("what a token does not allow is explained, and not offered", async ({ page 
   await page.goto(home);
   await signIn(page, make(SITE, "query"));
   const error = page.getByTestId("error");
-  await expect(page.getByTestId("total-views")).toHaveText("1");
+  await expect(page.getByTestId("story")).toHaveCount(1);
   await expect(page.getByTestId("site").getByRole("option")).toHaveText([SITE]);
   for (const [query, text] of [
     ["?view=sites", "no access to all sites"],
@@ -108,5 +108,5 @@ test("a token for all sites shows them together", async ({ page }) => {
   await page.goto(home);
   await signIn(page, make("*", "query"));
   await page.getByTestId("site").selectOption({ label: "All sites" });
-  await expect(page.getByTestId("total-views")).toHaveText("2");
+  await expect(page.getByTestId("story")).toHaveCount(2);
 });

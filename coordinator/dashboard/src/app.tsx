@@ -1,29 +1,37 @@
 // Frame around the views: header, filters, connection state and keyboard shortcuts.
 //
 // Owns: the choice of the view, the shortcuts, and the state of the connection.
-// Does not own: the content of the views (now, url, events, flow, compare, days), the address (state/address.ts).
+// Does not own: the content of the views (views), the address (state/address.ts).
 
 import { useEffect, useState } from "preact/hooks";
 import { type Connection, client } from "./live";
-import { NowView } from "./views/traffic";
+import { NowView } from "./views/now";
+import { openSearch } from "./frame/search";
 import { lazy } from "./parts/lazy";
 import { ConnectionBanner } from "./frame/connection-banner";
 import { Header } from "./frame/header";
 import { FilterChips } from "./frame/filter-chips";
-import { FirstEvent } from "./parts/first-event";
+import { Ranges } from "./frame/ranges";
+import { ReaderNotice } from "./frame/readers";
+import { VIEW_TRAITS, applicableFilters } from "./frame/views";
 import { Help } from "./frame/help";
 import { readableUrl } from "./text/names";
 import { Refusal } from "./parts/problems";
 import { shownText } from "./text/shown-text";
-import { VIEWS, type Address, type Filters, isSite, toggleFilter, viewKey } from "./state/address";
+import { VIEWS, type Address, isSite, toggleFilter, viewKey } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteZone, useSites, useTheme } from "./state/hooks";
-import { type Schema, hasBots } from "./state/schema";
+import type { Schema } from "./state/schema";
+import { useSharedLink } from "./state/shared-link";
 import { siteZone } from "./state/zone";
-import { BoardView } from "./views/sites/board";
-import { SitesView } from "./views/sites";
-import { ChooseUrl, UrlView } from "./views/url";
 
-/** Few people need it, and only while they change from another product. */
+const FirstEvent = lazy(async () => (await import("./parts/first-event")).FirstEvent);
+const TrafficView = lazy(async () => (await import("./views/traffic")).TrafficView);
+const UrlView = lazy(async () => (await import("./views/url")).UrlView);
+const ChooseUrl = lazy(async () => (await import("./views/url")).ChooseUrl);
+const GoalsView = lazy(async () => (await import("./views/goals")).GoalsView);
+const PlacesView = lazy(async () => (await import("./views/places")).PlacesView);
+const BoardView = lazy(async () => (await import("./views/sites/board")).BoardView);
+const SitesView = lazy(async () => (await import("./views/sites")).SitesView);
 const CompareView = lazy(async () => (await import("./views/compare")).CompareView);
 const LinksView = lazy(async () => (await import("./views/links")).LinksView);
 const CheckView = lazy(async () => (await import("./views/check")).CheckView);
@@ -38,7 +46,9 @@ const CONNECTING: Connection = { state: "connecting" };
 const REFUSED: Connection = { state: "refused" };
 
 export function App() {
-  const [address, navigate] = useAddress();
+  const [wanted, navigate] = useAddress();
+  const link = useSharedLink();
+  const address: Address = link ? { ...wanted, site: link.site, view: VIEW_TRAITS[wanted.view].isShared ? wanted.view : "now" } : wanted;
   const [theme, toggleTheme] = useTheme();
   const { sites, isComplete, isUnreachable, refusal: refusalOfSites, refresh } = useSites(address.site);
   const schema = useSchema();
@@ -50,7 +60,7 @@ export function App() {
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.
   const isMissing = isSite(site) && sites?.includes(site) === false && zone !== undefined && zone.refusal === undefined;
-  const isEmpty = sites !== undefined && isComplete && (sites.length === 0 || isMissing);
+  const isEmpty = !link && sites !== undefined && isComplete && (sites.length === 0 || isMissing);
   useKeys(navigate, toggleTheme, setHelping);
   // The first site of the list changes when another site sends its first event, so a link without a site would change its meaning.
   useEffect(() => {
@@ -68,6 +78,7 @@ export function App() {
   const polled: Connection = { state: isUnreachable ? "lost" : sites ? "connected" : "connecting" };
   const connection = refusal !== undefined ? REFUSED : hasStream(address, site, isEmpty) ? streamed : polled;
   const isBoard = address.view === "board";
+  const where = applicableFilters(address);
   const toggle = (dimension: string, value: string) => navigate({ where: toggleFilter(address.where, dimension, value) });
   return (
     <>
@@ -86,13 +97,19 @@ export function App() {
             onTheme={toggleTheme}
             onHelp={() => setHelping(true)}
             connection={connection}
-            hasBots={schema !== undefined && hasBots(schema)}
+            schema={schema}
           />
         </>
       )}
       <main class={isBoard ? "page board-page" : "page"} id="main" tabIndex={-1}>
         <ConnectionBanner connection={connection} />
-        {address.view !== "flow" && address.view !== "compare" && address.view !== "check" && address.view !== "links" && !isBoard && <FilterChips where={applicable(address)} onToggle={toggle} onClear={() => navigate({ where: {} })} />}
+        {!isBoard && !isEmpty && (
+          <div class="toolbar">
+            {VIEW_TRAITS[address.view].hasRange && <Ranges range={address.range} navigate={navigate} />}
+            <FilterChips where={where} onToggle={toggle} onClear={() => navigate({ where: {} })} />
+          </div>
+        )}
+        {schema && <ReaderNotice address={{ ...address, site, where }} schema={schema} />}
         <View key={siteZone()} hasZone={zone !== undefined} refusal={refusal} address={{ ...address, site }} schema={schema} sites={sites} isEmpty={isEmpty} navigate={navigate} onConnection={setConnection} />
       </main>
       <Help isOpen={isHelping} onClose={() => setHelping(false)} />
@@ -110,12 +127,6 @@ function hasStream({ view, url }: Address, site: string, isEmpty: boolean): bool
   if (view === "flow") return true;
   if (view === "compare" || view === "check") return false;
   return !isEmpty && site !== "" && (view !== "url" || url !== "");
-}
-
-/** Returns the filters that apply to the view. The URL view ignores filters by URL. */
-function applicable({ view, where }: Address): Filters {
-  const { url: _, ...others } = where;
-  return view === "url" ? others : where;
 }
 
 interface ViewOptions {
@@ -147,6 +158,9 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   if (address.view === "sites") return <SitesView {...options} />;
   if (address.view === "board") return <BoardView {...options} />;
   if (address.view === "now") return <NowView {...options} />;
+  if (address.view === "traffic") return <TrafficView {...options} />;
+  if (address.view === "goals") return <GoalsView {...options} />;
+  if (address.view === "places") return <PlacesView {...options} />;
   if (address.view === "links") return <LinksView {...options} />;
   if (address.view === "dead") return <DeadLinksView {...options} />;
   if (address.view === "authors") return <AuthorsView {...options} />;
@@ -157,21 +171,8 @@ function View({ address, schema, sites, isEmpty, hasZone, refusal, navigate, onC
   return <UrlView {...options} />;
 }
 
-const TITLES = { now: "Now", url: "Page", flow: "System", sites: "All sites", board: "Board", events: "Events", compare: "Other product", check: "Check", days: "Compare", links: "Homepage", authors: "Authors", dead: "Dead links" } as const;
-
 function titleOf({ view, url }: Address): string {
-  return view === "url" ? readableUrl(url) || "Page" : TITLES[view];
-}
-
-/** Focuses the search field, and opens the Now view if the current one has none. */
-function search(navigate: Navigate): void {
-  const focused = () => document.getElementById("search")?.focus();
-  if (document.getElementById("search")) {
-    focused();
-    return;
-  }
-  navigate({ view: "now" });
-  requestAnimationFrame(() => requestAnimationFrame(focused));
+  return view === "url" ? readableUrl(url) || "Page" : VIEW_TRAITS[view].title;
 }
 
 /** Handles keyboard shortcuts, except while the user types. */
@@ -190,7 +191,7 @@ function useKeys(navigate: Navigate, onTheme: () => void, onHelp: (isOpen: boole
       else if (key === "?") onHelp(true);
       else if (key === "/") {
         event.preventDefault();
-        search(navigate);
+        void openSearch(navigate);
       }
     };
     addEventListener("keydown", pressed);

@@ -2,6 +2,7 @@
 
 import type { Filters } from "../state/address";
 import { dimensionTitle, valueName } from "../text/names";
+import { usePlaceNames } from "../text/places";
 
 interface Props {
   where: Filters;
@@ -11,6 +12,7 @@ interface Props {
 
 export function FilterChips({ where, onToggle, onClear }: Props) {
   const chips = Object.entries(where).flatMap(([dimension, values]) => values.map((value) => ({ dimension, value })));
+  usePlaceNames("subdivision" in where);
   if (chips.length === 0) return null;
   return (
     <ul class="chips" aria-label="Filters">

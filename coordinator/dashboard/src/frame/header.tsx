@@ -1,20 +1,25 @@
-// Header of the page: views, site, time range, connection and theme.
+// Header of the page: site, views, readers, connection and theme.
 
-import { useState } from "preact/hooks";
 import type { Connection } from "../live";
-import { type Address, DEFAULT_RANGE, type ViewName, formatAddress, viewKey } from "../state/address";
-import type { Navigate, Theme } from "../state/hooks";
-import { COMMON_RANGES, RANGE_NAMES, rangeOf, todayOf } from "../state/ranges";
-import { Account } from "./account";
-import { DatesDialog } from "./dates";
+import { Icon } from "../parts/icon";
+import { linkTo } from "../parts/link";
 import { Menu } from "../parts/menu";
-import { More } from "../parts/more";
+import { type Address, type ViewName, viewKey } from "../state/address";
+import { NARROW, type Navigate, type Theme, useMedia } from "../state/hooks";
+import { readerFilters } from "../state/readers";
+import type { Schema } from "../state/schema";
+import { useSharedLink } from "../state/shared-link";
 import { pageOf } from "../text/names";
+import { Account } from "./account";
+import { ReaderMenu } from "./readers";
 import { Share } from "./share";
+import { VIEW_TRAITS } from "./views";
 
-const TITLES: Partial<Record<ViewName, string>> = { now: "Now", links: "Homepage", sites: "Sites", authors: "Authors", days: "Compare", dead: "Dead links", check: "Check", events: "Events", flow: "System", compare: "Other product" };
 /** A page has no tab: it is reached from a table or the search. */
-const TABS: ViewName[] = ["now", "links", "authors", "days", "sites"];
+const TABS: ViewName[] = ["now", "traffic", "goals", "authors", "links", "places", "days", "sites"];
+/** Numbers of tabs that fit. The others are in the menu. */
+const WIDE_TABS = 7;
+const PHONE_TABS = 4;
 /** Views for the upkeep of a site and of the cluster. */
 const TOOLS: ViewName[] = ["dead", "check", "events", "flow", "compare"];
 const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", refused: "No answer" } as const;
@@ -30,45 +35,46 @@ interface Props {
   onTheme: () => void;
   onHelp: () => void;
   connection: Connection;
-  /** True if the cluster counts requests of bots. */
-  hasBots: boolean;
+  schema: Schema | undefined;
 }
 
-export function Header({ address, site, sites, hasAll, navigate, theme, onTheme, onHelp, connection, hasBots }: Props) {
-  const isFlow = address.view === "flow";
-  const isTool = TOOLS.includes(address.view);
-  const hasRange = isTool ? address.view === "dead" : address.view !== "days" && address.view !== "links";
-  const tabs = TABS.filter((view) => view !== "sites" || address.view === view || (hasAll && (sites?.length ?? 0) > 1));
+export function Header({ address, site, sites, hasAll, navigate, theme, onTheme, onHelp, connection, schema }: Props) {
+  const { view } = address;
+  const isFlow = view === "flow";
+  const link = useSharedLink();
+  const hasSites = view === "sites" || (hasAll && (sites?.length ?? 0) > 1);
+  const offered = [...TABS, ...TOOLS].filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
+  const tabs = offered.slice(0, useMedia(NARROW) ? PHONE_TABS : WIDE_TABS);
+  const others = offered.slice(tabs.length);
   return (
     <header class="bar">
       <div class="bar-inner">
         <span class="brand">
           <Logo /> <span class="brand-name">Tidemark</span>
         </span>
+        {link ? <b class="site" data-testid="shared-scope">{[site, ...Object.values(link.where).flat()].join(" · ")}</b> : <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />}
         <nav class="tabs" aria-label="Views">
-          {tabs.map((view) => (
-            <ViewLink key={view} view={view} address={address} navigate={navigate} />
+          {tabs.map((name) => (
+            <ViewLink key={name} view={name} address={address} navigate={navigate} />
           ))}
-          <Menu id="tools" summary="Tools" isCurrent={isTool}>
-            {TOOLS.map((view) => (
-              <ViewLink key={view} view={view} address={address} navigate={navigate} />
-            ))}
-            <OwnVisits home={pageOf(site, "/")} />
-          </Menu>
+          {others.length > 0 && (
+            <Menu id="tools" summary="More" isCurrent={others.includes(view)}>
+              {others.map((name) => (
+                <ViewLink key={name} view={name} address={address} navigate={navigate} />
+              ))}
+              {!link && <OwnVisits home={pageOf(site, "/")} />}
+            </Menu>
+          )}
         </nav>
-        {!isFlow && address.view !== "sites" && <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />}
-        {hasRange && <Ranges range={address.range} navigate={navigate} />}
-        {!isTool && address.view !== "links" && hasBots && <AudienceSwitch audience={address.audience} navigate={navigate} />}
+        {schema && site !== "" && !VIEW_TRAITS[view].ignoresFilters && <ReaderMenu address={address} schema={schema} navigate={navigate} />}
         <div class="bar-end">
           <span class="state" data-state={connection.state} data-testid="connection">
             {STATES[connection.state]}
           </span>
-          <Share address={{ ...address, site }} hasTimes={!isTool} />
+          {!link && <Share address={{ ...address, site }} hasTimes={VIEW_TRAITS[view].hasRange ?? view === "days"} />}
           {!isFlow && (
-            <button type="button" class="icon-button" aria-label="Full-screen board" title="Full-screen board" onClick={() => openBoard(navigate)}>
-              <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" stroke-width="1.6" stroke-linecap="round" aria-hidden="true">
-                <path d="M3 7V3h4M13 3h4v4M17 13v4h-4M7 17H3v-4" />
-              </svg>
+            <button type="button" class="icon-button wide-only" aria-label="Full-screen board" title="Full-screen board" onClick={() => openBoard(navigate)}>
+              <Icon name="board" />
             </button>
           )}
           <button type="button" class="icon-button" aria-label={theme === "dark" ? "Light colours" : "Dark colours"} title={theme === "dark" ? "Light colours" : "Dark colours"} onClick={onTheme}>
@@ -77,7 +83,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
               <path d="M10 3a7 7 0 0 1 0 14z" fill="currentColor" />
             </svg>
           </button>
-          <button type="button" class="icon-button" aria-label="Help and keyboard shortcuts" title="Help and keyboard shortcuts" onClick={onHelp}>
+          <button type="button" class="icon-button wide-only" aria-label="Help and keyboard shortcuts" title="Help and keyboard shortcuts" onClick={onHelp}>
             ?
           </button>
           <Account />
@@ -88,20 +94,9 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
 }
 
 function ViewLink({ view, address, navigate }: { view: ViewName } & Pick<Props, "address" | "navigate">) {
-  const leavesPast = view === "now" && rangeOf(address.range, todayOf(Date.now() / 1_000)).end !== undefined;
-  const change = leavesPast ? { view, range: DEFAULT_RANGE } : { view, linksOf: "" };
   return (
-    <a
-      href={location.pathname + formatAddress({ ...address, ...change })}
-      aria-current={view === address.view ? "page" : undefined}
-      aria-keyshortcuts={viewKey(view)}
-      onClick={(event) => {
-        if (event.metaKey || event.ctrlKey || event.shiftKey) return;
-        event.preventDefault();
-        navigate(change);
-      }}
-    >
-      {TITLES[view]}
+    <a {...linkTo(address, { view, linksOf: "" }, navigate)} aria-current={view === address.view ? "page" : undefined} aria-keyshortcuts={viewKey(view)}>
+      {VIEW_TRAITS[view].title}
     </a>
   );
 }
@@ -123,20 +118,6 @@ function openBoard(navigate: Navigate): void {
   navigate({ view: "board" });
 }
 
-/** Switch between people and bots. */
-function AudienceSwitch({ audience, navigate }: Pick<Address, "audience"> & Pick<Props, "navigate">) {
-  return (
-    <div class="ranges audience" role="group" aria-label="Who is counted">
-      <button type="button" aria-pressed={audience === "people"} title="Pages that people looked at" onClick={() => navigate({ audience: "people" })}>
-        People
-      </button>
-      <button type="button" aria-pressed={audience === "bots"} title="Requests of search engines, AI crawlers and other bots" onClick={() => navigate({ audience: "bots" })}>
-        Bots
-      </button>
-    </div>
-  );
-}
-
 function Sites({ site, sites, hasAll, navigate }: Pick<Props, "site" | "sites" | "hasAll" | "navigate">) {
   const names = sites ?? [];
   const listed = site === "" || site === "*" || names.includes(site) ? names : [site, ...names];
@@ -144,7 +125,7 @@ function Sites({ site, sites, hasAll, navigate }: Pick<Props, "site" | "sites" |
   return (
     <label class="site">
       <span class="hidden">Site</span>
-      <select data-testid="site" value={site} onChange={(event) => navigate({ site: event.currentTarget.value, where: {}, all: false, search: "" })}>
+      <select data-testid="site" value={site} onChange={(event) => navigate(({ where }) => ({ site: event.currentTarget.value, where: readerFilters(where), all: false, search: "" }))}>
         {listed.map((name) => (
           <option key={name} value={name} selected={name === site}>
             {name}
@@ -159,42 +140,6 @@ function Sites({ site, sites, hasAll, navigate }: Pick<Props, "site" | "sites" |
     </label>
   );
 }
-
-const CHOOSE_DATES = "dates";
-
-/** Shows buttons and a list of the other ranges on wide screens, and only a list on narrow ones. */
-function Ranges({ range, navigate }: Pick<Address, "range"> & Pick<Props, "navigate">) {
-  const [isChoosing, setChoosing] = useState(false);
-  const today = todayOf(Date.now() / 1_000);
-  const choose = (name: string) => (name === CHOOSE_DATES ? setChoosing(true) : navigate({ range: name }));
-  const common: readonly string[] = COMMON_RANGES;
-  const options = (names: readonly string[]): [string, string][] => [
-    ...(range.includes("..") ? [[range, rangeOf(range, today).label] as [string, string]] : []),
-    ...names.map((name): [string, string] => [name, capital(rangeOf(name, today).words.replace(/^the /, ""))]),
-    [CHOOSE_DATES, "Choose dates …"],
-  ];
-  return (
-    <>
-      <div class="ranges wide-ranges" role="group" aria-label="Time range">
-        {common.map((name) => {
-          const { label, words } = rangeOf(name, today);
-          return (
-            <button key={name} type="button" aria-pressed={name === range} title={`Show ${words}`} onClick={() => choose(name)}>
-              {label}
-            </button>
-          );
-        })}
-        <More id="more-ranges" label="Other time ranges" options={options(RANGE_NAMES.filter((name) => !common.includes(name)))} value={range} onChoose={choose} />
-      </div>
-      <span class="range">
-        <More id="range" label="Time range" options={options(RANGE_NAMES)} value={range} onChoose={choose} />
-      </span>
-      <DatesDialog isOpen={isChoosing} range={range} onClose={() => setChoosing(false)} onRange={(range) => navigate({ range })} />
-    </>
-  );
-}
-
-const capital = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** Logo: waves, and the line that they reached. */
 export function Logo() {

@@ -3,7 +3,10 @@
 import { useEffect, useRef } from "preact/hooks";
 
 const KEYS = [
-  ["1", "Now: what happens on the site"],
+  ["1", "Now: what is read at this moment"],
+  ["r", "Traffic: pages and sources of any time range"],
+  ["g", "Goals: what wins subscribers"],
+  ["p", "Places: where readers are"],
   ["2", "Page: the numbers of one page"],
   ["3", "System: servers, and events on their way"],
   ["4", "Sites: all sites side by side"],
@@ -14,6 +17,7 @@ const KEYS = [
   ["9", "Homepage: the links that readers follow"],
   ["0", "Authors: authors and sections in one table"],
   ["/", "Find a page, or paste its link"],
+  ["↑ ↓ ← →", "Move within a list"],
   ["t", "Dark or light colours"],
   ["?", "This help"],
   ["Esc", "Leave the board, the search or this help"],
@@ -40,7 +44,10 @@ export function Help({ isOpen, onClose }: { isOpen: boolean; onClose: () => void
       </dl>
       <h2>How to read the numbers</h2>
       <p class="muted">
-        Views and visitors are people who looked at pages. Files, feeds, errors and bots are left out; the switch “Bots” shows what bots read.
+        Views and visitors are people who looked at pages. Files, feeds, errors and bots are left out; “Bots” in the menu of readers shows what bots read.
+      </p>
+      <p class="muted">
+        Usual is the middle half of the same time in the last eight weeks. For a story, it is that of other stories at the same age.
       </p>
       <p class="muted">
         A visit ends when its reader does nothing for half an hour. The bounce rate is the share of visits with a single page.

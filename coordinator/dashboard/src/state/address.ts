@@ -5,12 +5,14 @@
 
 import { isRange } from "./ranges";
 
-export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors", "check", "dead"] as const;
+export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors", "check", "dead", "traffic", "goals", "places"] as const;
 export type ViewName = (typeof VIEWS)[number];
 
-/** Returns the key that opens a view. The first ten have one. */
+const LETTERS: Partial<Record<ViewName, string>> = { traffic: "r", goals: "g", places: "p" };
+
+/** Returns the key that opens a view. The first ten have a digit. */
 export function viewKey(view: ViewName): string | undefined {
-  return "1234567890"[VIEWS.indexOf(view)];
+  return "1234567890"[VIEWS.indexOf(view)] ?? LETTERS[view];
 }
 
 /** Selected values by dimension. An event matches if it has one of the values in each dimension. */
@@ -48,6 +50,8 @@ export interface Address {
 export const DEFAULT_RANGE = "24h";
 const WHERE = "where.";
 const PANEL = "panel.";
+/** Parameters that the Now view does not have. */
+const NOT_OF_NOW = /^(range|measure|audience|all|panel\.(?!now\.).*)$/;
 
 export function parseAddress(query: string): Address {
   const parameters = new URLSearchParams(query);
@@ -60,8 +64,10 @@ export function parseAddress(query: string): Address {
     where[field] = [...(where[field] ?? []), value];
   }
   const range = parameters.get("range") ?? "";
+  const view = VIEWS.find((view) => view === parameters.get("view")) ?? "now";
   return {
-    view: VIEWS.find((view) => view === parameters.get("view")) ?? "now",
+    // Bookmarks and mails name a range or a table without a view.
+    view: view === "now" && [...parameters.keys()].some((name) => NOT_OF_NOW.test(name)) ? "traffic" : view,
     site: (parameters.get("site") ?? "").toLowerCase(),
     url: parameters.get("url") ?? "",
     linksOf: parameters.get("of") ?? "",
@@ -101,12 +107,12 @@ export function formatAddress(address: Address): string {
     for (const value of values) parameters.append(WHERE + dimension, value);
   }
   for (const [panel, dimension] of Object.entries(address.panels)) parameters.append(PANEL + panel, dimension);
-  if (address.all && address.view === "now") {
+  if (address.all && address.view === "traffic") {
     parameters.append("all", "1");
     put("search", address.search);
   }
   if (address.every > 0) put("every", String(address.every));
-  const text = parameters.toString();
+  const text = new URLSearchParams([...parameters].filter(([name]) => address.view !== "now" || !NOT_OF_NOW.test(name))).toString();
   // Slashes are valid in a query string, and easier to read.
   return text === "" ? "" : `?${text.replaceAll("%2F", "/")}`;
 }

@@ -1,0 +1,135 @@
+// Card of the stories that are read at this moment.
+
+import { useMemo } from "preact/hooks";
+import { Export } from "../../export/export";
+import type { LiveState } from "../../live";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { Gap } from "../../parts/facts";
+import { Icon } from "../../parts/icon";
+import { linkTo } from "../../parts/link";
+import { useOrder } from "../../parts/order";
+import type { ViewProps } from "../../parts/problems";
+import { SortHead } from "../../parts/sort";
+import { StoryName } from "../../parts/story-name";
+import { Tabs } from "../../parts/tabs";
+import { ValueIcon } from "../../parts/value-icon";
+import { useNow } from "../../state/hooks";
+import { NONE, duration, exact } from "../../text/format";
+import { measureTitle } from "../../text/measures";
+import { valueName } from "../../text/names";
+import { type Scope, countOf } from "../traffic/queries";
+import { openSearch } from "../../frame/search";
+import type { Standing } from "../usual/curves";
+import { useStoryStandings } from "../usual/hooks";
+import { UsualMark, VERDICTS } from "../usual/mark";
+import { MAX_AGE } from "../usual/story";
+import { type PageNow, pagesNow } from "./rows";
+
+/** Name of the choice in the address. */
+const PANEL = "now.pages";
+const ROWS = 15;
+const LISTS = [["stories", "Stories"], ["pages", "All pages"]] as const;
+const RANKS = { above: 2, usual: 1, below: 0, unclear: null };
+
+interface Props extends Pick<ViewProps, "address" | "navigate"> {
+  answers: LiveState["answers"];
+  scope: Scope;
+}
+
+interface Row extends PageNow {
+  standing: Standing | undefined;
+}
+
+export function Stories({ answers, scope, address, navigate }: Props) {
+  const count = countOf(scope);
+  const pages = useMemo(() => pagesNow(answers, count), [answers["pages"], answers["bylines"], answers["origins"]]);
+  const stories = pages.filter(({ published }) => published !== undefined);
+  const list = stories.length === 0 || address.panels[PANEL] === "pages" ? "pages" : "stories";
+  const listed = (list === "pages" ? pages : stories).slice(0, ROWS);
+  const judged = scope.site === "*" ? [] : listed.flatMap(({ url, published, section }) => (published === undefined ? [] : { url, published, section }));
+  const { value: standings, problem } = useStoryStandings(scope, judged);
+  const rows = listed.map((page): Row => ({ ...page, standing: problem === undefined ? standings?.get(page.url) : undefined }));
+  return (
+    <section class="panel now-stories" aria-label="Read now" data-testid="stories">
+      <div class="panel-head">
+        {stories.length === 0 ? <h2>Pages</h2> : <Tabs options={LISTS} value={list} onChoose={(name) => navigate(({ panels }) => ({ panels: { ...panels, [PANEL]: name } }))} />}
+        <button type="button" class="icon-button" aria-label="Find a page" title="Find a page  ( / )" onClick={() => void openSearch(navigate)}>
+          <Icon name="search" />
+        </button>
+        {rows.length > 0 && <Export name="Read now" scope={scope} rows={() => rows.map((row) => savedRow(row, count))} />}
+      </div>
+      <Gap answer={answers["pages"]} />
+      {problem !== undefined && <p class="gap">{problem}, so stories have no verdict.</p>}
+      {answers["pages"]?.facts?.complete && rows.length === 0 && <p class="nothing">Nothing was read in the last half hour.</p>}
+      {rows.length > 0 && <Table rows={rows} title={list === "pages" ? "Page" : "Story"} count={count} address={address} navigate={navigate} />}
+      <p class="panel-foot">
+        <a class="small-button" {...linkTo(address, { view: "traffic", range: "today", all: true }, navigate)}>
+          All pages of today, with addresses and load times
+        </a>
+      </p>
+    </section>
+  );
+}
+
+function sourceName({ source }: Row): string | undefined {
+  return source === undefined ? undefined : valueName("source", source);
+}
+
+function savedRow(row: Row, count: string) {
+  const { title, site, url, authors, readers, views, readingMs, standing } = row;
+  const verdict = standing ? VERDICTS[standing.verdict] : "";
+  return { headline: title, url: site + url, authors: authors.join(", "), readers_now: readers, [count]: views, main_source: sourceName(row) ?? "", reading_time_ms: readingMs, verdict };
+}
+
+function Table({ rows, title, count, address, navigate }: { rows: Row[]; title: string; count: string } & Pick<Props, "address" | "navigate">) {
+  const now = useNow();
+  const size = rows.some(({ readers }) => readers > 0) ? "readers" : "views";
+  const { sorted, head } = useOrder(
+    rows,
+    {
+      size: (row) => row[size],
+      story: (row) => (title === "Story" ? row.published : row.title || row.url),
+      source: sourceName,
+      time: (row) => row.readingMs,
+      verdict: (row) => row.standing && RANKS[row.standing.verdict],
+    },
+    "size",
+  );
+  const most = rows[0]?.[size] || 1;
+  const hasSources = rows.some(({ source }) => source);
+  const hasTimes = rows.some(({ readingMs }) => readingMs);
+  const hasVerdicts = rows.some(({ standing }) => standing);
+  return (
+    <table class="data stories" {...useArrowKeys()}>
+      <thead>
+        <tr>
+          {size === "readers" ? <SortHead title="Readers" hint="In the last five minutes" {...head("size")} /> : <SortHead title={measureTitle(count)} hint="In the last half hour" {...head("size")} />}
+          <SortHead title={title} hint={title === "Story" ? "Sorts by age" : undefined} class="name" {...head("story")} />
+          {hasSources && <SortHead title="Main source" hint="Where most visits to it came from, in the last half hour" class="source" {...head("source")} />}
+          {hasTimes && <SortHead title="Reading time" hint="Per view in the last half hour" {...head("time")} />}
+          {hasVerdicts && <SortHead title="Against usual" hint="Views since publication, beside those of other stories at the same age" {...head("verdict")} />}
+        </tr>
+      </thead>
+      <tbody>
+        {sorted.map((row) => (
+          <tr key={row.site + row.url} data-testid="story" data-url={row.url}>
+            <td class="size" data-testid="story-readers" style={{ "--part": row[size] / most }}>{exact(row[size])}</td>
+            <th scope="row" class="name">
+              <StoryName page={row} now={now} address={address} navigate={navigate} />
+            </th>
+            {hasSources && (
+              <td class="source">
+                <span class="with-icon">
+                  {row.source !== undefined && <ValueIcon dimension="source" value={row.source} />}
+                  <bdi>{sourceName(row) ?? NONE}</bdi>
+                </span>
+              </td>
+            )}
+            {hasTimes && <td>{duration(row.readingMs)}</td>}
+            {hasVerdicts && <td>{now - (row.published ?? now) > MAX_AGE ? <span class="mark" title="Its own view has the verdict of its first two days">Older story</span> : <UsualMark standing={row.standing} isShort />}</td>}
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  );
+}
