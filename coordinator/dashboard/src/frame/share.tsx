@@ -1,9 +1,12 @@
-// Menu that copies the address of the view: as it is, or with fixed times.
+// Menu that copies the address of the view: as it is, or with fixed times. It also opens the dialog for shared links.
 
 import { useState } from "preact/hooks";
-import { type Address, formatAddress } from "../state/address";
+import { type Address, formatAddress, isSite } from "../state/address";
 import { comparedDates, fixedRange, todayOf } from "../state/ranges";
+import { lazy } from "../parts/lazy";
 import { Menu } from "../parts/menu";
+
+const SharingDialog = lazy(async () => (await import("./sharing")).SharingDialog);
 
 const COPIED_MS = 2_000;
 
@@ -17,6 +20,7 @@ function atThisMoment(address: Address): Address {
 
 export function Share({ address, hasTimes }: { address: Address; hasTimes: boolean }) {
   const [isCopied, setCopied] = useState(false);
+  const [isSharing, setSharing] = useState(false);
   const [uncopied, setUncopied] = useState<{ link: string; source: string }>();
   const source = formatAddress(address);
   const copy = async (target: Address) => {
@@ -36,17 +40,25 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
     </svg>
   );
   return (
-    <Menu id="share" label="Share this view" summary={icon}>
-      <button type="button" onClick={() => void copy(address)}>
-        Copy link
-      </button>
-      {hasTimes && (
-        <button type="button" title="The link has fixed times, so it shows the same period tomorrow" onClick={() => void copy(atThisMoment(address))}>
-          Copy link to this moment
+    <>
+      <Menu id="share" label="Share this view" summary={icon}>
+        <button type="button" onClick={() => void copy(address)}>
+          Copy link
         </button>
-      )}
-      {uncopied?.source === source && <input key={uncopied.link} class="field" readOnly aria-label="Link to copy" value={uncopied.link} ref={(field) => field?.select()} />}
-      <span class="muted" role="status">{isCopied ? "Copied" : ""}</span>
-    </Menu>
+        {hasTimes && (
+          <button type="button" title="The link has fixed times, so it shows the same period tomorrow" onClick={() => void copy(atThisMoment(address))}>
+            Copy link to this moment
+          </button>
+        )}
+        {isSite(address.site) && (
+          <button type="button" class="menu-group" data-closes onClick={() => setSharing(true)}>
+            Share with others …
+          </button>
+        )}
+        {uncopied?.source === source && <input key={uncopied.link} class="field" readOnly aria-label="Link to copy" value={uncopied.link} ref={(field) => field?.select()} />}
+        <span class="muted" role="status">{isCopied ? "Copied" : ""}</span>
+      </Menu>
+      {isSharing && <SharingDialog site={address.site} where={address.where} onClose={() => setSharing(false)} />}
+    </>
   );
 }

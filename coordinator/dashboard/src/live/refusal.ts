@@ -1,6 +1,7 @@
 // Refusals: errors of the server that a repetition does not change.
 
 import { Code, ConnectError } from "@connectrpc/connect";
+import { IS_SHARED_PAGE } from "./token";
 
 const PERMANENT = [Code.InvalidArgument, Code.Unimplemented];
 
@@ -21,7 +22,7 @@ export function denialOf(message: string): string {
 /** Returns the text of a refusal, or undefined for any other error. */
 export function refusalOf(error: unknown): string | undefined {
   const { code, rawMessage } = ConnectError.from(error);
-  if (code === Code.Unauthenticated) return "You are not signed in.";
+  if (code === Code.Unauthenticated) return IS_SHARED_PAGE ? "This link is not available at the moment." : "You are not signed in.";
   if (code === Code.PermissionDenied) return denialOf(rawMessage);
   return PERMANENT.includes(code) ? rawMessage : undefined;
 }

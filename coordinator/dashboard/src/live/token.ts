@@ -5,6 +5,9 @@
 
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
 
+/** True if the page was opened through a shared link. Then the address of each request has its secret. */
+export const IS_SHARED_PAGE = /\/v1\/shared\/[^/]+\/$/.test(globalThis.location?.pathname ?? "");
+
 const UNAUTHENTICATED = "unauthenticated";
 const events = new EventTarget();
 

@@ -4,7 +4,8 @@
 // Does not own: the cookie, which scripts cannot read; the page for signing in (frame/sign-in.tsx).
 
 import { useEffect, useState } from "preact/hooks";
-import { authorization, onUnauthenticated } from "../live/token";
+import { IS_SHARED_PAGE, authorization, onUnauthenticated } from "../live/token";
+import type { Filters } from "./address";
 
 export interface SignedIn {
   state: "signed_in";
@@ -23,15 +24,24 @@ export interface SignedOut {
   canResume: boolean;
 }
 
+/** The page was opened through a shared link. */
+interface Shared {
+  state: "shared";
+  allSites: false;
+  site: string;
+  where: Filters;
+}
+
 /** A coordinator without tokens is open to everyone. */
-export type Session = SignedIn | SignedOut | { state: "open"; allSites: true };
+export type Session = SignedIn | SignedOut | Shared | { state: "open"; allSites: true };
 
 const RENEW_MS = 5 * 60_000;
 const RETRY_MS = 2_000;
 /** Least time between two reloads, in case a reload does not help. */
 const RELOAD_MS = 30_000;
 
-const tabs = new BroadcastChannel("tidemark.session");
+/** A link has no session to share, and browsers may refuse the channel in a frame. */
+const tabs = IS_SHARED_PAGE ? undefined : new BroadcastChannel("tidemark.session");
 const listeners = new Set<(session: Session) => void>();
 const providerProblem = takeProviderProblem();
 let current: Session | undefined;
@@ -52,7 +62,7 @@ export function useSession(): Session | undefined {
 
 /** Starts to follow the session. Call it once. */
 export function followSession(): void {
-  tabs.onmessage = () => void check();
+  if (tabs) tabs.onmessage = () => void check();
   onUnauthenticated(() => {
     // All calls of a page are refused at once.
     if (!hasRefusedCall) void check();
@@ -74,6 +84,8 @@ function takeProviderProblem(): string | null {
 async function fetchSession(): Promise<Session | undefined> {
   try {
     const response = await fetch("session", { headers: authorization(), redirect: "manual" });
+    // The coordinator has a page for a link that has ended.
+    if (IS_SHARED_PAGE && response.status === 401) reloadSoon(RETRY_MS);
     // The session of a proxy has ended. The proxy shows its own sign-in only for a whole page.
     if (current !== undefined && (response.type === "opaqueredirect" || response.status === 401)) reloadSoon();
     // A coordinator of another version, or a proxy that hides the route.
@@ -108,7 +120,7 @@ function showSignedOut(session: SignedOut): void {
 function showSignedIn(session: Session): void {
   if (current === undefined) {
     // Other tabs may still wait on the page for signing in.
-    if (session.state === "signed_in") tabs.postMessage(null);
+    if (session.state === "signed_in") tabs?.postMessage(null);
     publish(session);
   } else if (JSON.stringify(session) !== JSON.stringify(current)) {
     // Nothing that the page has loaded for another person may stay.
@@ -118,8 +130,8 @@ function showSignedIn(session: Session): void {
   if (hasRefusedCall) reloadSoon();
 }
 
-function reloadSoon(): void {
-  setTimeout(() => location.reload(), RELOAD_MS - performance.now());
+function reloadSoon(minAgeMs = RELOAD_MS): void {
+  setTimeout(() => location.reload(), minAgeMs - performance.now());
 }
 
 function publish(session: Session): void {
@@ -149,7 +161,7 @@ export async function signIn(token: string): Promise<string | undefined> {
 export async function signOut(): Promise<boolean> {
   const response = await fetch("session", { method: "DELETE", headers: authorization() }).catch(() => undefined);
   if (!response?.ok) return false;
-  tabs.postMessage(null);
+  tabs?.postMessage(null);
   await check();
   return true;
 }
