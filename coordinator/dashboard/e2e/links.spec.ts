@@ -1,14 +1,20 @@
 // Clicks from a page: their count, the Homepage view, and the overlay.
 
 import { type Browser, type Page, chromium, expect, test } from "@playwright/test";
-import { judge } from "../src/views/links/places";
+import { findSpots } from "../src/views/links/spots";
+import { judge } from "../src/views/links/verdicts";
 import { type Event, SITE, TestCluster } from "./cluster";
 import { Dashboard } from "./dashboard";
 import { FOREIGN, HOME, NewsSite } from "./news-site";
+import { LABELS, coveredTexts, openOverlay } from "./overlay";
 import { CHROMIUM_FLAGS } from "./playwright.config";
 
 const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
 const MINUTE_MS = 60_000;
+
+function times(count: number, event: (n: number) => Event): Event[] {
+  return Array.from({ length: count }, (_, n) => event(n));
+}
 
 test("a link is marked if its clicks differ from those of its place by more than chance", () => {
   const earlier = new Map([[1, 500], [2, 300], [3, 150], [4, 50]]);
@@ -19,6 +25,17 @@ test("a link is marked if its clicks differ from those of its place by more than
   expect(marks(0, 1, 0, 3), "too few clicks").toEqual(["", "", "", ""]);
   expect(marks(0, 0, 0, 0)).toEqual(["", "", "", ""]);
   expect(judge([{ places: [1], clicks: 50 }], new Map([[1, 199]]))).toBeUndefined();
+});
+
+test("clicks are divided among the links to a page only if the counts by place agree with those by page", () => {
+  const targets = [{ places: [1, 2, 5], clicks: 45 }, { places: [3], clicks: 30 }, { places: [4], clicks: 2 }];
+  const spots = (...clicks: number[]) => findSpots(targets, new Map(clicks.map((count, index) => [index + 1, count])), new Set([1]))[0];
+  expect(spots(5, 40, 30, 2, 0), "the picture counts for its headline").toEqual([{ place: 2, clicks: 45, links: 1 }]);
+  expect(spots(0, 10, 30, 2, 35)).toEqual([{ place: 5, clicks: 35, links: 1 }, { place: 2, clicks: 10, links: 1 }]);
+  const undivided = [{ place: 2, clicks: 45, links: 2 }];
+  expect(spots(), "a log has no places").toEqual(undivided);
+  expect(spots(0, 30, 30, 2, 5), "too many clicks are missing").toEqual(undivided);
+  expect(spots(0, 10, 2, 30, 35), "the order has changed").toEqual(undivided);
 });
 
 test.describe("a news site", () => {
@@ -41,9 +58,9 @@ test.describe("a news site", () => {
   const rows = async (query: string) => ((await (await fetch(cluster.url(`/v1/query?site=${SITE}&${query}`))).json()) as { rows: [string, number][] }).rows;
   const views = async () => (await rows("groupBy=site"))[0]?.[1];
   const label = (page: Page, story: number) => page.locator(`#tidemark-overlay [data-href$="/story/${story}${story > 12 ? "" : "?from=home"}"]`);
-  const openLinks = async (width = 1440) => {
+  const openLinks = async (width = 1440, query = "") => {
     const page = await (await browser.newContext({ viewport: { width, height: 800 } })).newPage();
-    await Dashboard.open(page, cluster, "", "links");
+    await Dashboard.open(page, cluster, query, "links");
     return page;
   };
 
@@ -67,20 +84,29 @@ test.describe("a news site", () => {
   });
 
   test("the dashboard shows clicks, shares of readers, and stories that rise elsewhere", async () => {
-    const times = (count: number, event: (n: number) => Event) => Array.from({ length: count }, (_, n) => event(n));
     const clicks = (story: number, count: number) => times(count, (n) => ({ url: `/story/${story}`, visitor: `r${n}`, dimensions: { previous_url: "/", title: `Story ${story}` } }));
     const earlier = (story: number, count: number) => times(count, () => ({ url: "/", kind: "link_click", time: Date.now() - 90 * MINUTE_MS, dimensions: { link_place: String(story + 1) } }));
     await cluster.send([
       ...times(199, (n) => ({ url: "/", visitor: `r${n}` })),
       ...[earlier(1, 200), earlier(2, 120), earlier(3, 80), earlier(4, 20), earlier(14, 4)].flat(),
       ...[clicks(1, 98), clicks(2, 9), clicks(3, 40), clicks(4, 50), clicks(14, 2)].flat(),
+      ...[clicks(1, 200), clicks(2, 120), clicks(3, 80), clicks(4, 20), clicks(5, 30)].flat().map((click) => ({ ...click, time: Date.now() - 45 * MINUTE_MS })),
       ...times(60, (n) => ({ url: "/whale", visitor: `w${n}`, dimensions: { title: "A <b>whale</b>\u202e in the harbour" } })),
       // Pages that are no links to the site must not take the place of a story.
       ...["//", "///", "//[", "//other.example/", "//a:b"].flatMap((path) => times(61, () => ({ url: `https://${SITE}${path}` }))),
     ]);
     const page = await openLinks();
     const first = page.getByTestId("link").first();
-    await expect(first.getByRole("cell")).toHaveText(["100", "49.5%"]);
+    await expect(first.getByRole("cell")).toHaveText(["100", "49.5%", "Steady"]);
+    await page.getByRole("button", { name: "Trend" }).click();
+    await expect(page.getByTestId("link")).toHaveText([/Story 4.*▲ Rising/, /Story 1.*Steady/, /Story 3.*Steady/, /Story 14/, /Story 2.*▼ Falling/, /Story 5.*▼ Falling/]);
+    await page.getByRole("button", { name: "Clicks", exact: true }).click();
+    await first.getByRole("link").focus();
+    await page.keyboard.press("ArrowDown");
+    await expect(page.getByTestId("link").nth(1).getByRole("link")).toBeFocused();
+    await page.keyboard.press("Tab");
+    await expect(page.getByTestId("link").locator(":focus")).toHaveCount(0);
+    await expect(page.getByText("data-dashboard")).toBeHidden();
     await expect(page.getByTestId("rising").getByRole("link")).toHaveText([/A <b>whale<\/b> in the harbour/]);
     await cluster.send(clicks(1, 1));
     await expect(first.getByRole("cell").first()).toHaveText("101");
@@ -93,11 +119,13 @@ test.describe("a news site", () => {
     test(`one click opens the overlay, which follows lazy lists and hides under a sticky header, ${width} px wide`, async () => {
       const before = await views();
       const dashboard = await openLinks(width);
-      const [page] = await Promise.all([dashboard.waitForEvent("popup"), dashboard.getByRole("button", { name: "Open overlay" }).click()]);
+      const page = await openOverlay(dashboard);
       await expect(label(page, 1)).toHaveText("101 · 49.5%");
       await expect(label(page, 2)).toHaveText("▼ 10 · 5%");
       await expect(label(page, 4)).toHaveText("▲ 50 · 25%");
       await expect(page.locator("#tidemark-overlay a")).toHaveText(["A <b>whale</b> in the harbour"]);
+      await expect(label(page, 5)).toHaveText("▼ 0");
+      await expect(page.getByText(/for its place:/)).toHaveText(["Strong for its place: Story 4", "Weak for its place: Story 2"]);
       await expect(label(page, 1)).toBeInViewport({ ratio: 1 });
       await page.screenshot({ path: test.info().outputPath("overlay.png") });
       await page.evaluate(() => scrollTo(0, 100));
@@ -116,15 +144,48 @@ test.describe("a news site", () => {
     });
   }
 
+  test("a click counts at the link that was clicked, for the chosen readers, and no label covers a headline", async () => {
+    const clicks = (item: number, place: number, count: number, visitor_type = "returning") => [
+      ...times(count, (n) => ({ url: `/item/${item}`, visitor: `f${n}`, dimensions: { previous_url: "/front", visitor_type } })),
+      ...times(count, (n) => ({ url: "/front", kind: "link_click", visitor: `f${n}`, dimensions: { link_place: String(place), visitor_type } })),
+    ];
+    const grid = [1, 2, 3, 4, 5, 6].flatMap((item) => [...clicks(item, 2 * item, 2), ...clicks(item, 2 * item + 1, 10)]);
+    const list = [7, 8, 9, 10, 11, 12].flatMap((item) => clicks(item, item + 9, 11));
+    await cluster.send([...grid, ...list, ...clicks(6, 15, 3, "new")]);
+    const dashboard = await openLinks(1440, "&of=/front");
+    const page = await openOverlay(dashboard);
+    const at = (place: number) => page.locator(`${LABELS}[data-place="${place}"]`);
+    await expect(at(11)).toHaveText(/^12\b/);
+    await expect(at(14), "the second link to item 5 had no click").toHaveCount(0);
+    await expect(at(13)).toHaveText("12");
+    await expect(at(15)).toHaveText("3");
+    for (const width of [1440, 1000, 700, 390, 320]) {
+      await page.setViewportSize({ width, height: 900 });
+      await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
+      expect(await coveredTexts(page), `${width} px`).toEqual([]);
+      const listed = (await page.getByText("No room for a label").textContent())?.match(/Item \d+/g) ?? [];
+      expect(listed).toContain("Item 9");
+      expect(listed.length).toBeLessThan(5);
+      await expect(page.locator(`${LABELS}:visible`)).toHaveCount(13 - listed.length);
+      if (width === 390) await page.screenshot({ path: test.info().outputPath("dense.png") });
+    }
+    await Dashboard.open(dashboard, cluster, "&of=/front&where.visitor_type=new", "links");
+    await expect(dashboard.getByTestId("link")).toHaveCount(1);
+    await expect(page.locator(LABELS)).toHaveText([/^3\b/]);
+    await expect(at(15)).toHaveCount(1);
+    await page.context().close();
+  });
+
   test("the overlay skips an invalid address from a dashboard of an earlier release", async () => {
     const dashboard = await openLinks();
     const missing = ["//", "/kept"].map((href) => ({ href, title: href, text: "" }));
     await dashboard.evaluate((missing) => addEventListener("message", (event) => {
       event.stopImmediatePropagation();
-      event.source?.postMessage({ tidemark: "report", summary: "", notes: [], labels: {}, missing }, { targetOrigin: event.origin });
+      event.source?.postMessage({ tidemark: "report", summary: "", notes: [], labels: { [`${event.origin}/story/1?from=home`]: { text: "7", hint: "", mark: "" } }, missing }, { targetOrigin: event.origin });
     }, true), missing);
-    const [page] = await Promise.all([dashboard.waitForEvent("popup"), dashboard.getByRole("button", { name: "Open overlay" }).click()]);
+    const page = await openOverlay(dashboard);
     await expect(page.locator("#tidemark-overlay a")).toHaveText(["/kept"]);
+    await expect(label(page, 1)).toHaveText("7");
     await page.context().close();
   });
 
@@ -135,9 +196,9 @@ test.describe("a news site", () => {
     const page = await browser.newPage();
     const errors: Error[] = [];
     page.on("pageerror", (error) => errors.push(error));
-    for (const view of ["now", "url&url=//", "url&url=/%25", "links", "authors", "check"]) {
+    for (const view of ["traffic", "url&url=//", "url&url=/%25", "links", "authors", "check"]) {
       await page.goto(cluster.url(`/?site=${SITE}&view=${view}`));
-      await expect(view === "now" ? page.getByTestId("ignored") : page.locator("body"), view).toContainText("odd text");
+      await expect(view === "traffic" ? page.getByTestId("ignored") : page.locator("body"), view).toContainText("odd text");
       expect(await page.locator("html").textContent(), view).not.toMatch(/[\u202e\u2028]/);
     }
     expect(errors).toEqual([]);
@@ -146,8 +207,9 @@ test.describe("a news site", () => {
 
   test("the bookmarklet works on a page that lets no script load another one", async () => {
     site.isStrictest = true;
-    const page = await openLinks();
-    const bookmark = (await page.getByTestId("bookmarklet").getAttribute("href")) ?? "";
+    const dashboard = await openLinks();
+    const bookmark = (await dashboard.getByTestId("bookmarklet").getAttribute("href")) ?? "";
+    const page = await dashboard.context().newPage();
     await page.goto(HOME);
     // Browsers exempt a bookmark from the page's policy, as they do this call.
     await page.evaluate(decodeURIComponent(bookmark.replace("javascript:", "")));
@@ -156,8 +218,8 @@ test.describe("a news site", () => {
     await page.context().close();
   });
 
-  for (const policy of [{ isStrictest: true }, { openerPolicy: "same-origin-allow-popups" }]) {
-    test(`a page that forbids the overlay points to the bookmark, and does not count the editor: ${Object.keys(policy)}`, async () => {
+  for (const policy of [{ isStrictest: true }, { openerPolicy: "same-origin-allow-popups" }, { namesDashboard: false }]) {
+    test(`a page that cannot load the overlay points to the bookmark, and does not count the editor: ${Object.keys(policy)}`, async () => {
       Object.assign(site, policy);
       const dashboard = await openLinks();
       const [page] = await Promise.all([dashboard.context().waitForEvent("page"), dashboard.getByRole("button", { name: "Open overlay" }).click()]);
@@ -166,7 +228,7 @@ test.describe("a news site", () => {
       const bookmark = (await dashboard.getByTestId("bookmarklet").getAttribute("href")) ?? "";
       await page.evaluate(decodeURIComponent(bookmark.replace("javascript:", "")));
       await expect(label(page, 4)).toContainText("▲ 50");
-      Object.assign(site, { isStrictest: false, openerPolicy: "unsafe-none" });
+      Object.assign(site, { isStrictest: false, openerPolicy: "unsafe-none", namesDashboard: true });
       await page.context().close();
     });
   }
@@ -197,7 +259,7 @@ test.describe("a news site", () => {
     await dashboard.getByLabel("Only with a known link").check();
     await expect(dashboard.getByTestId("dead-link")).toHaveText([`/gone${FOREIGN}1`, "/gone/story/31"]);
     expect(await rows("groupBy=site&measures=views,visitors&filter=url=/gone")).toEqual([[SITE, 0, 0]]);
-    const now = await Dashboard.open(dashboard, cluster, "&where.url=/gone&where.url=/whale");
+    const now = await Dashboard.open(dashboard, cluster, "&where.url=/gone&where.url=/whale", "traffic");
     await expect(now.viewsOf("/whale")).toBeVisible();
     await expect(now.viewsOf("/gone")).toHaveCount(0);
     await dashboard.context().close();

@@ -19,7 +19,9 @@ const POLICY = "default-src 'none'; script-src 'nonce-n'; style-src 'nonce-n'; c
 const STRICTEST = `${POLICY}; require-trusted-types-for 'script'`;
 const STYLE = `body { margin: 0; font: 18px/1.35 Georgia, serif; color: #222 } a { color: inherit; text-decoration: none }
   header { position: sticky; top: 0; padding: 24px 6%; background: #f3efe6; font-size: 26px }
-  li { padding: 44px 0; border-bottom: 1px solid #ddd; list-style: none } ul { margin: 0; padding: 0 6% }`;
+  li { padding: 44px 0; border-bottom: 1px solid #ddd; list-style: none } ul { margin: 0; padding: 0 6% }
+  .grid { display: grid; grid-template-columns: repeat(3, 1fr); gap: 8px } .grid h2 { margin: 0; font-size: 16px } .picture { display: block; height: 20px; background: #ccd }
+  .dense a { display: block; font-size: 14px; line-height: 1.2 } .dense .full { text-align: justify; text-align-last: justify }`;
 const LAZY_LIST = `new IntersectionObserver(([end], observer) => {
   if (!end.isIntersecting) return;
   observer.disconnect();
@@ -28,10 +30,19 @@ const LAZY_LIST = `new IntersectionObserver(([end], observer) => {
   }
 }).observe(document.querySelector("footer"));`;
 
+/** Page with a tight grid of stories 1 to 6, each with a picture, and a dense list of stories 5 to 12. Stories 9 and 10 fill their lines. */
+function frontPage(): string {
+  const link = (n: number, name = "") => `<a class="${name}" href="/item/${n}">${name === "picture" ? "" : `Item ${n} ${"is big news ".repeat(2 + (n % 4))}`}</a>`;
+  const cards = [1, 2, 3, 4, 5, 6].map((n) => `<div>${link(n, "picture")}<h2>${link(n)}</h2></div>`);
+  const list = [5, 6, 7, 8, 9, 10, 11, 12].map((n) => link(n, n === 9 || n === 10 ? "full" : ""));
+  return `<div class="grid">${cards.join("")}</div><div class="dense">${list.join("")}</div>`;
+}
+
 export class NewsSite {
   /** Number of requests that a click on the homepage has caused, by path. */
   readonly followed = new Map<string, number>();
   isStrictest = false;
+  namesDashboard = true;
   openerPolicy = "unsafe-none";
   private readonly server: Server;
 
@@ -81,9 +92,9 @@ export class NewsSite {
 
   private page(path: string): string {
     const stories = Array.from({ length: STORIES }, (_, n) => `<li><a href="/story/${n + 1}?from=home">Story ${n + 1} has a headline that fills the line of a phone</a>`);
-    const content = path === "/" ? `<ul>${stories.join("")}</ul><footer>End</footer><script nonce="n">${LAZY_LIST}</script>` : "<p>Text";
+    const content = path === "/" ? `<ul>${stories.join("")}</ul><footer>End</footer><script nonce="n">${LAZY_LIST}</script>` : path === "/front" ? frontPage() : "<p>Text";
     return `<!doctype html><meta name="viewport" content="width=device-width"><title>${path === "/" ? "The Post" : `Story ${path.slice(7)}`}</title>
-      <style nonce="n">${STYLE}</style><script nonce="n" async src="/r/s.js" data-site="${SITE}" data-dashboard="${this.dashboard}"></script>
+      <style nonce="n">${STYLE}</style><script nonce="n" async src="/r/s.js" data-site="${SITE}" ${this.namesDashboard ? `data-dashboard="${this.dashboard}"` : ""}></script>
       <header><a href="/">The Post</a></header>${content}`;
   }
 }

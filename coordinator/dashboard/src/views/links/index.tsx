@@ -6,16 +6,19 @@ import { useScope } from "../traffic/scope";
 import { figure } from "../../answers/answer";
 import { AnswerFacts, Gap, errorOf } from "../../parts/facts";
 import { NONE, exact, share } from "../../text/format";
-import { pageOf, readableUrl } from "../../text/names";
+import { readableUrl } from "../../text/names";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
-import { formatAddress } from "../../state/address";
-import { bookmarklet, openOverlay, serveOverlay } from "./overlay";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { SortHead } from "../../parts/sort";
+import { linkTo } from "../../parts/link";
+import { useOrder } from "../../parts/order";
+import { bookmarklet, openOverlay, overlayPage, serveOverlay } from "./overlay";
 import { LinksPanel } from "./panel";
-import { type Answers, followedLinks, hasLinks, linkQueries, shareOfReaders } from "./queries";
-import { RECENT, risingQueries, risingStories, since } from "./recent";
+import { type Answers, followedLinks, hasLinks, readerFilters, shareOfReaders } from "./queries";
+import { type RisingStory, risingQueries, risingStories, since } from "./recent";
+import { trendQueries } from "./trends";
 
-const MAX_LINKS = 25;
-const NO_FILTERS = {};
+const RISING_KEYS = { name: (story: RisingStory) => story.title ?? story.url, views: (story: RisingStory) => story.views };
 
 export function LinksView(props: ViewProps) {
   const { address, schema } = props;
@@ -23,7 +26,13 @@ export function LinksView(props: ViewProps) {
   return (
     <section class="panel choose">
       <h1>Homepage</h1>
-      <p class="muted">{address.site === "*" ? "Choose a site to see the links that its readers follow." : "To count clicks, list previous_url under add_dimensions in the settings of the cluster."}</p>
+      <p class="muted">{address.site === "*" ? "Choose a site to see the links that its readers follow." : "This installation does not count clicks yet."}</p>
+      {address.site !== "*" && (
+        <details>
+          <summary>For your developer</summary>
+          <p class="nothing">List <code>previous_url</code> under <code>add_dimensions</code> in the settings of the cluster.</p>
+        </details>
+      )}
     </section>
   );
 }
@@ -31,16 +40,14 @@ export function LinksView(props: ViewProps) {
 function Links({ address, schema, navigate, onConnection }: ViewProps) {
   const { site } = address;
   const url = address.linksOf || "/";
-  const scope = useScope({ ...address, range: "today", audience: "people" }, schema, NO_FILTERS);
-  const queries = useMemo(
-    () => ({ ...linkQueries({ site, url, where: NO_FILTERS, schema, ...RECENT }, MAX_LINKS), ...risingQueries(site, url, schema) }),
-    [site, url, schema],
-  );
+  const scope = useScope({ ...address, range: "today", audience: "people" }, schema);
+  const asked = useMemo(() => ({ site, url, schema, where: readerFilters(address.where) }), [site, url, schema, address.where]);
+  const queries = useMemo(() => ({ ...trendQueries(asked), ...risingQueries(asked) }), [asked]);
   const live = useLive(queries, address.every || undefined);
   const { answers } = live;
   useConnectionReport(live.connection, onConnection);
-  useEffect(() => serveOverlay(site, schema), [site, schema]);
-  const page = pageOf(site, url);
+  useEffect(() => serveOverlay(asked), [asked]);
+  const page = overlayPage(site, url);
   return (
     <div class="view" data-testid="links-view">
       <div class="url-head">
@@ -51,9 +58,9 @@ function Links({ address, schema, navigate, onConnection }: ViewProps) {
       <Figures answers={answers} />
       <div class="tables">
         <LinksPanel title={`Links followed ${since()}`} url={url} during={since()} queries={queries} answers={answers} address={address} scope={scope} navigate={navigate} />
-        <div class="side" style={{ gridTemplateRows: "auto 1fr" }}>
+        <div class="side links-side">
           {page !== undefined && <Overlay site={site} page={page} />}
-          <Rising answers={answers} address={address} />
+          <Rising answers={answers} navigate={navigate} address={address} />
         </div>
       </div>
       <AnswerFacts facts={answers["links.each"]?.facts} answers={answers} />
@@ -93,40 +100,61 @@ function Overlay({ site, page }: { site: string; page: string }) {
           Open overlay
         </button>
       </div>
-      <p class="nothing">Shows the clicks beside each link, and marks those that get more or fewer than their place usually gets. Only you see it. Keep this tab open.</p>
-      <p class="nothing">
-        The button needs <code style={{ display: "inline-block" }}>data-dashboard="{location.origin}"</code> in the tracker's script element. Without it, or if the page forbids the overlay, drag{" "}
-        <a href={bookmarklet(site)} style={{ textDecoration: "underline" }} data-testid="bookmarklet" onClick={(event) => event.preventDefault()}>
-          Tidemark overlay
-        </a>{" "}
-        to your bookmarks, and click it on the page.
-      </p>
+      <p class="nothing">See these clicks beside each headline. Only you see them. Keep this tab open meanwhile.</p>
+      <details>
+        <summary>If no numbers appear</summary>
+        <p class="nothing">
+          Drag{" "}
+          <a href={bookmarklet(site)} class="bookmarklet" data-testid="bookmarklet" onClick={(event) => event.preventDefault()}>
+            Tidemark overlay
+          </a>{" "}
+          to your bookmarks, and click it on the page.
+        </p>
+      </details>
+      <details>
+        <summary>For your developer</summary>
+        <p class="nothing">
+          The button needs <code>data-dashboard="{location.origin}"</code> in the tracker's script element.
+        </p>
+      </details>
     </section>
   );
 }
 
-function Rising({ answers, address }: { answers: Answers } & Pick<ViewProps, "address">) {
+function Rising({ answers, address, navigate }: { answers: Answers } & Pick<ViewProps, "address" | "navigate">) {
   const followed = new Set(followedLinks(answers).map(({ url }) => url));
   const hasLinkList = answers["links.each"]?.facts?.complete ?? false;
   const stories = hasLinkList ? risingStories(answers, (url) => followed.has(url)) : [];
+  const { sorted, head } = useOrder(stories, RISING_KEYS, "views");
+  const arrowKeys = useArrowKeys();
+  if (stories.length === 0) return null;
   return (
     <section class="panel" aria-label="Rising or popular elsewhere" data-testid="rising">
       <div class="panel-head">
         <h2>Rising or popular elsewhere</h2>
       </div>
       <Gap answer={answers["rising"]} />
-      {stories.length > 0 && <p class="nothing">Not among these links. Views of the last 30 minutes:</p>}
-      {stories.length === 0 && hasLinkList && answers["rising"]?.facts?.complete && <p class="nothing">No rising or popular page is missing among these links.</p>}
-      <ul class="entries">
-        {stories.map(({ url, title, views }) => (
-          <li key={url}>
-            <a class="entry" href={location.pathname + formatAddress({ ...address, view: "url", url })}>
-              <bdi class="entry-name">{title ?? readableUrl(url)}</bdi>
-              <span>{exact(views)}</span>
-            </a>
-          </li>
-        ))}
-      </ul>
+      <p class="nothing">Read in the last 30 minutes, without recent clicks from this page.</p>
+      <table class="data links-rising" {...arrowKeys}>
+        <thead>
+          <tr>
+            <SortHead title="Page" class="name" {...head("name")} />
+            <SortHead title="Views" {...head("views")} />
+          </tr>
+        </thead>
+        <tbody>
+          {sorted.map(({ url, title, views }) => (
+            <tr key={url}>
+              <th scope="row" class="name">
+                <a {...linkTo(address, { view: "url", url }, navigate)}>
+                  <bdi>{title ?? readableUrl(url)}</bdi>
+                </a>
+              </th>
+              <td class="number">{exact(views)}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
     </section>
   );
 }

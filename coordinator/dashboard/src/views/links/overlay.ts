@@ -7,12 +7,14 @@
 import SOURCE from "../../../../../edge/tracker/overlay.js?raw";
 import { type Answer, type Query, SERVER, client, refusalOf } from "../../live";
 import { answerOf } from "../../live/change";
-import { ALL_URLS } from "../traffic/queries";
+import { filtersOf } from "../traffic/queries";
 import { entries, text } from "../../answers/answer";
-import type { Schema } from "../../state/schema";
-import { type Answers, linkQueries } from "./queries";
-import { RECENT, risingQueries } from "./recent";
-import { type Report, reportOf, spellingsOf } from "./report";
+import { pageOf } from "../../text/names";
+import { DEMO_SITE, demoPage, fromDemoPage } from "./demo";
+import type { Answers, PageScope } from "./queries";
+import { BEFORE_RECENT, RECENT, risingQueries } from "./recent";
+import { type Report, buildReport, spellingsOf } from "./report";
+import { trendQueries } from "./trends";
 
 /** The tracker loads the overlay in a window of this name. */
 const WINDOW_NAME = "tidemark-overlay";
@@ -21,16 +23,23 @@ const MAX_PLACES = 1_000;
 const PLACES_MAX_AGE_MS = 5 * 60_000;
 const TIMEOUT_MS = 8_000;
 
+type Served = Omit<PageScope, "url">;
+
 /** Site whose pages get answers. It outlives the view, so that the editor can use the dashboard meanwhile. */
-let served: { site: string; schema: Schema } | undefined;
+let served: Served | undefined;
 /** Windows with a question in progress. */
 const waiting = new WeakSet<MessageEventSource>();
 let opened: Window | null = null;
 let places: { key: string; at: number; answer: Answer } | undefined;
 
-export function serveOverlay(site: string, schema: Schema): void {
-  served = { site, schema };
+export function serveOverlay(scope: Served): void {
+  served = scope;
   addEventListener("message", answerOverlay);
+}
+
+/** Returns the address at which the overlay shows a page. */
+export function overlayPage(site: string, url: string): string | undefined {
+  return site === DEMO_SITE ? demoPage(url) : pageOf(site, url);
 }
 
 export function openOverlay(address: string): void {
@@ -48,15 +57,22 @@ export function bookmarklet(site: string): string {
 
 async function answerOverlay({ source, origin, data }: MessageEvent): Promise<void> {
   if (!served || !source || waiting.has(source) || data?.tidemark !== "links" || !Array.isArray(data.links)) return;
-  const { site, schema } = served;
-  if (!isOriginOf(site, origin)) return;
+  const { site, where, schema } = served;
+  // A page of the dashboard's own origin has the rights of this window anyway.
+  const isDemo = site === DEMO_SITE && origin === location.origin;
+  if (!isDemo && !isOriginOf(site, origin)) return;
   waiting.add(source);
   let report: Report;
   try {
-    const url = await countedUrl(site, String(data.page));
-    report = reportOf(url, data.links.slice(0, MAX_LINKS).map(String), await answersAbout(site, url, schema));
+    const toCounted = isDemo ? fromDemoPage : String;
+    const scope = { site, where, schema, url: await countedUrl(site, toCounted(String(data.page))) };
+    const hrefs: string[] = data.links.slice(0, MAX_LINKS).map(String);
+    const links = hrefs.map((href) => ({ href, spellings: spellingsOf(toCounted(href)) }));
+    const minor = new Set<number>(Array.isArray(data.minor) ? data.minor.slice(0, MAX_LINKS) : []);
+    report = buildReport(scope, links, minor, await answersAbout(scope));
+    if (isDemo) for (const story of report.missing) story.href = demoPage(story.href);
   } catch (error) {
-    report = { summary: "No numbers at the moment", notes: [refusalOf(error) ?? "The dashboard cannot reach its server."], labels: {}, missing: [] };
+    report = { summary: "No numbers at the moment", notes: [refusalOf(error) ?? "The dashboard cannot reach its server."], spots: [], labels: {}, missing: [] };
   }
   waiting.delete(source);
   source.postMessage({ tidemark: "report", ...report }, { targetOrigin: origin });
@@ -73,20 +89,20 @@ async function countedUrl(site: string, page: string): Promise<string> {
   return spellings.find((spelling) => entries(viewed).some((row) => text(row, "url") === spelling)) ?? spellings[0] ?? "/";
 }
 
-async function answersAbout(site: string, url: string, schema: Schema): Promise<Answers> {
-  const { "links.titles": _, ...links } = linkQueries({ site, url, where: {}, schema, ...RECENT }, ALL_URLS);
-  const queries = Object.entries({ ...links, ...risingQueries(site, url, schema) });
+async function answersAbout(scope: PageScope): Promise<Answers> {
+  const { site, url, where, schema } = scope;
+  const hasPlaces = schema.dimensions.includes("link_place") && schema.measures.has("link_clicks");
+  const byPlace = { site, filters: filtersOf({ ...where, url: [url] }), measures: ["link_clicks"], groupBy: ["link_place"], limit: MAX_PLACES + 1 };
+  const queries = Object.entries({ ...trendQueries(scope), ...risingQueries(scope), ...(hasPlaces && { "places.recent": { ...byPlace, ...RECENT } }) });
   const answers = await Promise.all(queries.map(async ([name, query]) => [name, await ask(query)]));
-  return { ...Object.fromEntries(answers), places: await earlierClicks(site, url, schema) };
+  return { ...Object.fromEntries(answers), places: hasPlaces ? await earlierClicks(byPlace) : undefined };
 }
 
 /** Returns the clicks of the last week by place, without the recent ones that they are compared with. */
-async function earlierClicks(site: string, url: string, schema: Schema): Promise<Answer | undefined> {
-  if (!schema.dimensions.includes("link_place") || !schema.measures.has("link_clicks")) return undefined;
-  const key = site + url;
+async function earlierClicks(byPlace: Query): Promise<Answer> {
+  const key = JSON.stringify(byPlace);
   if (places?.key === key && Date.now() - places.at < PLACES_MAX_AGE_MS && places.answer.facts?.complete) return places.answer;
-  const filters = [{ dimension: "url", in: [url] }];
-  const answer = await ask({ site, filters, from: "-7d", to: "-20m", measures: ["link_clicks"], groupBy: ["link_place"], limit: MAX_PLACES + 1 });
+  const answer = await ask({ ...byPlace, from: "-7d", to: BEFORE_RECENT });
   places = { key, at: Date.now(), answer };
   return answer;
 }

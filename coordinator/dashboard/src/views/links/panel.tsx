@@ -7,11 +7,32 @@ import { type Page, UrlName } from "../traffic/url-name";
 import { titlesByPage } from "../traffic/url-table";
 import { entries } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
+import { useArrowKeys } from "../../parts/arrow-keys";
+import { SortHead } from "../../parts/sort";
 import { Gap } from "../../parts/facts";
 import { NONE, exact, share } from "../../text/format";
 import { type Address, toggleFilter } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
-import { type Answers, CAPPED, followedLinks, isCapped, readerFilters } from "./queries";
+import { useOrder } from "../../parts/order";
+import { type Answers, CAPPED, type FollowedLink, followedLinks, isCapped, readerFilters } from "./queries";
+import { ARROWS, TREND_LEGEND, type Trends, explainTrend, findTrends } from "./trends";
+import { MIN_CLICKS, type Verdict } from "./verdicts";
+import "./links.css";
+
+/** Further links have a row only if they have an arrow. */
+const MAX_LINKS = 25;
+const TRENDS = { more: { way: "up", word: "Rising", rank: 1 }, less: { way: "down", word: "Falling", rank: -1 }, "": { way: "level", word: "Steady", rank: 0 } };
+
+interface Row extends FollowedLink {
+  trend: Verdict | undefined;
+}
+
+const SORT_KEYS = {
+  name: (row: Row) => row.title ?? row.url,
+  clicks: (row: Row) => row.clicks,
+  share: (row: Row) => row.share,
+  trend: (row: Row) => TRENDS[row.trend?.mark ?? ""].rank,
+};
 
 interface Props {
   title: string;
@@ -30,43 +51,49 @@ interface Props {
 export function LinksPanel({ title, url, during, queries, answers, address, scope, navigate, children }: Props) {
   const answer = answers["links.each"];
   const query = queries["links.each"];
-  const links = followedLinks(answers);
-  const most = links[0]?.clicks ?? 1;
+  const trends = findTrends(url, answers);
+  const links = tableRows(answers, trends);
+  const { sorted, head } = useOrder(links, SORT_KEYS, "clicks");
+  const arrowKeys = useArrowKeys();
+  const most = links[0]?.clicks || 1;
   const { url: _, ...where } = scope.where;
   const isUnfiltered = Object.keys(readerFilters(where)).length < Object.keys(where).length;
   const open = (target: Page) => navigate({ view: "url", url: target.url });
-  const filter = (target: string) => navigate(({ where }) => ({ view: "now", where: toggleFilter(where, "url", target) }));
+  const filter = (target: string) => navigate(({ where }) => ({ view: "traffic", where: toggleFilter(where, "url", target) }));
   return (
     <section class="panel" aria-label={title} data-testid="links">
       <div class="panel-head">
         <h2>{title}</h2>
       </div>
       <Gap answer={answer} />
-      {isCapped(url, answers) && <p class="gap">{CAPPED}</p>}
+      {isCapped(url, answer) && <p class="gap">{CAPPED}</p>}
       {isUnfiltered && <p class="nothing">Filters by source or content do not apply here.</p>}
       {answer?.facts?.complete && links.length === 0 && <p class="nothing">No link to another page of the site was followed {during}.</p>}
-      <table class="data" hidden={links.length === 0}>
+      <table class="data" {...arrowKeys} hidden={links.length === 0}>
         <thead>
           <tr>
-            <th scope="col" class="name">Page</th>
-            <th scope="col">Clicks</th>
-            <th scope="col" title="Share of this page's readers who followed the link">Of readers</th>
+            <SortHead title="Page" class="name" {...head("name")} />
+            <SortHead title="Clicks" {...head("clicks")} />
+            <SortHead title="Of readers" class="link-share" hint="Share of this page's readers who followed the link" {...head("share")} />
+            {trends && <SortHead title="Trend" {...head("trend")} />}
           </tr>
         </thead>
         <tbody>
-          {links.map((link) => (
+          {sorted.map((link) => (
             <tr key={link.url} data-testid="link" data-url={link.url}>
               <th scope="row" class="name">
                 <UrlName page={{ site: "", url: link.url }} title={link.title} share={link.clicks / most} address={address} onOpen={open} onFilter={filter} />
               </th>
               <td class="number">{exact(link.clicks)}</td>
-              <td>{link.share === null ? NONE : share(link.share)}</td>
+              <td class="link-share">{link.share === null ? NONE : share(link.share)}</td>
+              {trends && <TrendCell {...link} />}
             </tr>
           ))}
         </tbody>
       </table>
       <div class="panel-foot">
         {children}
+        {trends && links.length > 0 && <span class="links-legend">{TREND_LEGEND}</span>}
         {query && links.length > 0 && (
           <Export
             name={title}
@@ -78,5 +105,28 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
         )}
       </div>
     </section>
+  );
+}
+
+/** Returns the most followed links, and all that rise or fall, even to no clicks. */
+function tableRows(answers: Answers, trends: Trends | undefined): Row[] {
+  const links = new Map(followedLinks(answers).map((link) => [link.url, link]));
+  const titles = titlesByPage(answers["links.titles"]);
+  for (const [url, { mark }] of trends ?? []) {
+    if (mark && !links.has(url)) links.set(url, { url, title: titles.get(url), clicks: 0, share: null });
+  }
+  return [...links.values()].map((link) => ({ ...link, trend: trends?.get(link.url) })).filter(({ trend }, rank) => rank < MAX_LINKS || trend?.mark);
+}
+
+function TrendCell({ clicks, trend }: Row) {
+  if (!trend || Math.max(clicks, trend.usual) < MIN_CLICKS) return <td class="muted" title="Too few clicks to tell">{NONE}</td>;
+  const { way, word } = TRENDS[trend.mark];
+  return (
+    <td title={explainTrend(trend)}>
+      <span class="link-trend" data-way={way}>
+        <span aria-hidden="true">{ARROWS[trend.mark]}</span>
+        {word}
+      </span>
+    </td>
   );
 }

@@ -1,6 +1,6 @@
 // Queries about the links of a page.
 //
-// Owns: the queries, and the rows that follow from their answers. Does not own: the judgement of places (places.ts).
+// Owns: the queries, and the rows that follow from their answers. Does not own: the judgement of links (verdicts.ts).
 //
 // A click is a view whose previous page is this one.
 
@@ -12,14 +12,17 @@ import type { Filters } from "../../state/address";
 import type { Schema } from "../../state/schema";
 
 /** Dimensions that stay the same when a reader follows a link. A source or a section belongs to one of the two pages only. */
-const OF_READERS = ["device", "browser", "os", "country", "subdivision", "city", "visitor_type", "visit_source", "visit_campaign"];
+const OF_READERS = ["device", "browser", "os", "country", "subdivision", "city", "reader", "visitor_type", "loyalty", "visit_entry", "visit_source", "visit_campaign"];
 
-export interface LinkScope {
+export interface PageScope {
   site: string;
   /** Page with the links. */
   url: string;
   where: Filters;
   schema: Schema;
+}
+
+export interface LinkScope extends PageScope {
   from: string;
   to: string;
 }
@@ -79,6 +82,12 @@ export function followedLinks(answers: Answers): FollowedLink[] {
     .filter(({ clicks }) => clicks > 0);
 }
 
+/** Returns a measure by the values of a dimension, without zeros. */
+export function countsBy(answer: Answer | undefined, dimension: string, measure: string): Map<string, number> {
+  const counts = entries(answer).map((row) => [text(row, dimension), number(row[measure]) ?? 0] as const);
+  return new Map(counts.filter(([, count]) => count > 0));
+}
+
 /** Returns a share of at most 1: readers who left the page before the range began may click within it. */
 export function shareOfReaders(readers: number | null, answers: Answers): number | null {
   const all = figure(answers["links.page"], "visitors");
@@ -86,8 +95,8 @@ export function shareOfReaders(readers: number | null, answers: Answers): number
 }
 
 /** Returns true if the site had too many previous pages to count each, so that clicks from this one may be missing. The shortest address never is. */
-export function isCapped(url: string, answers: Answers): boolean {
-  return url !== "/" && (answers["links.each"]?.facts?.capped.includes("previous_url") ?? false);
+export function isCapped(url: string, answer: Answer | undefined): boolean {
+  return url !== "/" && (answer?.facts?.capped.includes("previous_url") ?? false);
 }
 
 export const CAPPED = "Readers came from too many pages to count each. Clicks from pages with long addresses may be missing.";

@@ -2,13 +2,12 @@
 
 import type { Query } from "../../live";
 import { isRising } from "../traffic/page-orders";
-import { hasTitles } from "../traffic/queries";
+import { filtersOf, hasTitles } from "../traffic/queries";
 import { titlesByPage } from "../traffic/url-table";
 import { entries, number, text } from "../../answers/answer";
 import { clock } from "../../text/format";
 import { isOwnPath } from "../../text/names";
-import type { Schema } from "../../state/schema";
-import type { Answers } from "./queries";
+import { type Answers, type PageScope, readerFilters } from "./queries";
 
 const RECENT_SECONDS = 15 * 60;
 const BUCKET_SECONDS = 5 * 60;
@@ -20,6 +19,8 @@ const POPULAR = 5;
 const ENOUGH_VIEWS = 20;
 
 export const RECENT = { from: `-${RECENT_SECONDS}s`, to: "now" };
+/** End of a range that adjoins the recent one. Queries round an end up to five minutes. */
+export const BEFORE_RECENT = `-${RECENT_SECONDS + BUCKET_SECONDS}s`;
 
 /** Returns the beginning of the recent range in words. Queries round it down to five minutes. */
 export function since(): string {
@@ -35,8 +36,8 @@ export interface RisingStory {
 }
 
 /** Returns the queries for pages that gain readers, apart from those who come from `url`. */
-export function risingQueries(site: string, url: string, schema: Schema): Record<string, Query> {
-  const filters = ["url", "previous_url"].map((dimension) => ({ dimension, notIn: [url] }));
+export function risingQueries({ site, url, where, schema }: PageScope): Record<string, Query> {
+  const filters = [...filtersOf(readerFilters(where)), ...["url", "previous_url"].map((dimension) => ({ dimension, notIn: [url] }))];
   const pages = { site, filters, from: "-30m", to: "now", granularity: "all", measures: ["views"], limit: CANDIDATES };
   return {
     rising: { ...pages, groupBy: ["url"], versus: "30m" },
