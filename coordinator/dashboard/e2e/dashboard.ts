@@ -67,7 +67,7 @@ export class Dashboard {
 
   /** Waits until the view shows numbers. */
   async settled(): Promise<void> {
-    const shown = { now: ".uplot", traffic: ".uplot", goals: "[data-testid=goal-picker]", url: ".uplot", flow: ".flow-ring", sites: "[data-site] .spark", board: ".uplot", events: "[data-testid=event]", compare: ".compare-form", check: "[data-testid=event]", days: ".uplot", links: "[data-testid=link-figures]", authors: "[data-testid=facts]" }[this.view];
+    const shown = { now: "[data-testid=story]", traffic: ".uplot", goals: "[data-testid=goal-picker]", url: ".uplot", flow: ".flow-ring", sites: "[data-site] .spark", board: ".uplot", events: "[data-testid=event]", compare: ".compare-form", check: "[data-testid=event]", days: ".uplot", links: "[data-testid=link-figures]", authors: "[data-testid=facts]" }[this.view];
     await expect(this.page.locator(shown).first()).toBeVisible();
     if (this.view !== "board") await expect(this.page.getByTestId("connection")).toHaveAttribute("data-state", "connected");
     if (!["goals", "flow", "board", "events", "compare", "check"].includes(this.view)) await expect(this.page.getByTestId("facts")).toBeVisible();

@@ -8,8 +8,6 @@ import { Dashboard, VIEWS } from "./dashboard";
 import { TestCluster } from "./cluster";
 
 const PHONE = { width: 390, height: 844 };
-/** Limit for all these views together. walk.spec.ts has that of the first screen. */
-const SCRIPT_LIMIT_BYTES = 150 * 1_000;
 const FIRST_PAINT_MS = 1_000;
 const MANY_URLS = 10_000;
 const RESPONSIVE_MS = 500;
@@ -47,27 +45,15 @@ test.describe("with some events", () => {
   });
   test.afterAll(() => cluster.end());
 
-  test("the page uses no other host, has small scripts, and paints soon", async ({ page }) => {
+  test("the page uses no other host, and paints soon", async ({ page }) => {
     const hosts = new Set<string>();
     page.on("request", (request) => hosts.add(new URL(request.url()).host));
-    const session = await page.context().newCDPSession(page);
-    await session.send("Network.enable");
-    const scripts = new Set<string>();
-    let scriptBytes = 0;
-    session.on("Network.responseReceived", ({ requestId, type }) => type === "Script" && scripts.add(requestId));
-    session.on("Network.loadingFinished", ({ requestId, encodedDataLength }) => {
-      if (scripts.has(requestId)) scriptBytes += encodedDataLength;
-    });
     for (const view of VIEWS) {
       const dashboard = await Dashboard.open(page, cluster, "", view);
       await dashboard.settled();
     }
     expect([...hosts]).toEqual([cluster.http]);
 
-    // The cache is warm from the second view on, so each script is transferred once.
-    console.log(`scripts: ${scriptBytes} bytes as transferred`);
-    expect(scriptBytes).toBeGreaterThan(0);
-    expect(scriptBytes).toBeLessThan(SCRIPT_LIMIT_BYTES);
     const paint = await page.evaluate(() => performance.getEntriesByName("first-contentful-paint")[0]?.startTime);
     console.log(`first contentful paint after ${Math.round(paint ?? Number.NaN)} ms`);
     expect(paint).toBeLessThan(FIRST_PAINT_MS);

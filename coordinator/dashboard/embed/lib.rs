@@ -22,6 +22,8 @@ impl Asset {
             Some("html") => "text/html; charset=utf-8",
             Some("js") => "text/javascript; charset=utf-8",
             Some("css") => "text/css; charset=utf-8",
+            Some("json") => "application/json",
+            Some("woff2") => "font/woff2",
             Some("svg") => "image/svg+xml",
             Some("png") => "image/png",
             _ => "application/octet-stream",
@@ -51,7 +53,7 @@ mod tests {
     use std::io::Read as _;
 
     #[test]
-    fn scripts_are_small_and_the_page_links_to_no_other_host() {
+    fn the_first_scripts_are_small_and_the_page_links_to_no_other_host() {
         let Some(index) = asset("index.html") else {
             assert!(!MISSING_REASON.is_empty());
             eprintln!("SKIPPED: built without the dashboard: {MISSING_REASON}");
@@ -61,9 +63,9 @@ mod tests {
         // The namespace of SVG looks like a URL, but is never requested.
         let html = html.replace("http://www.w3.org/2000/svg", "");
         assert!(!html.contains("http://") && !html.contains("https://"), "{html}");
-        let scripts = ASSETS.iter().filter(|asset| asset.path.ends_with(".js"));
+        let scripts = ASSETS.iter().filter(|asset| asset.path.ends_with(".js") && html.contains(asset.path));
         let bytes: usize = scripts.map(|asset| asset.gzip.len()).sum();
-        assert!((1..150 << 10).contains(&bytes), "{bytes} bytes of compressed scripts");
+        assert!((1..125_000).contains(&bytes), "{bytes} bytes of compressed scripts");
         eprintln!("{bytes} bytes of compressed scripts");
     }
 

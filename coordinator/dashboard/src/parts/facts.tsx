@@ -2,6 +2,7 @@
 
 import type { Answer, LiveState } from "../live";
 import { UNLISTED } from "../views/traffic/panels";
+import { useSharedLink } from "../state/shared-link";
 import { zoneTitle } from "../state/zone";
 import { completenessOf } from "../answers/completeness";
 import { dimensionTitle } from "../text/names";
@@ -27,7 +28,7 @@ export function PartialBanner({ answers }: { answers: LiveState["answers"] }) {
 
 /** Lines with the names of servers and settings, which editors need not read. */
 function Technical({ lines }: { lines: string[] }) {
-  if (lines.length === 0) return null;
+  if (useSharedLink() || lines.length === 0) return null;
   return (
     <details class="technical">
       <summary>For your administrator</summary>

@@ -3,6 +3,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { type Query, useLive } from "../../live";
 import { type Scope, filtersOf, pageColumns } from "../traffic/queries";
+import { pageLink } from "../links/demo";
 import { useScope } from "../traffic/scope";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { Export, moreRows } from "../../export/export";
@@ -13,7 +14,7 @@ import { useOrder } from "../../parts/order";
 import { SortHead } from "../../parts/sort";
 import { during } from "../../state/ranges";
 import { exact } from "../../text/format";
-import { OTHER, pageOf, readableUrl, valueName } from "../../text/names";
+import { OTHER, readableUrl, valueName } from "../../text/names";
 import "./dead-links.css";
 
 const MAX_ROWS = 200;
@@ -87,6 +88,6 @@ function LinkingPage({ row, site }: { row: Entry; site: string }) {
   if (dimension === undefined) return <span class="muted">Unknown</span>;
   const value = text(row, dimension);
   const name = <bdi>{valueName(dimension, value)}</bdi>;
-  const page = dimension === "previous_url" && value !== OTHER ? pageOf(site, value) : undefined;
+  const page = dimension === "previous_url" && value !== OTHER ? pageLink(site, value) : undefined;
   return page === undefined ? name : <a href={page} target="_blank" rel="noreferrer">{name}</a>;
 }

@@ -13,7 +13,7 @@ import type { Schema } from "../../state/schema";
 import { choosePanel } from "../traffic/panels";
 import { type Scope, countOf, filtersOf } from "../traffic/queries";
 import { useScope } from "../traffic/scope";
-import { useCards, usePanels } from "../traffic/use-panels";
+import { awaited, useCards, usePanels } from "../traffic/use-panels";
 import { DayPanel } from "../usual/day-panel";
 import "./now.css";
 import { Pulse, pulseQueries } from "./pulse";
@@ -38,7 +38,7 @@ export function NowView({ address, schema, navigate, onConnection }: ViewProps) 
   }, [panels.queries, hasReaders]);
   const live = useLive(queries, address.every || undefined);
   useConnectionReport(live.connection, onConnection);
-  const { answers, settings, isOld } = useConsistentAnswers(live, Object.keys(queries), panels, site);
+  const { answers, settings, isOld } = useConsistentAnswers(live, awaited(queries), panels, site);
   // A list that is not cut has all pages in either order.
   const needsViews = answers["pages"]?.facts?.truncated === true && answers["active"] !== undefined && !figure(answers["active"], "active");
   useEffect(() => setHasReaders(!needsViews), [needsViews]);

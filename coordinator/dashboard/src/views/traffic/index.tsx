@@ -19,7 +19,7 @@ import { type Scope, TOP_URLS, allUrlQueries, overviewQueries, scopeOfUrls } fro
 import { useScope } from "./scope";
 import { HEADLINE_ANSWERS, MAX_HEADLINE_PAGES, exactHeadlinesQuery, headlinePagesQuery, headlineUrls, matchingHeadlines, searchesHeadlines, topHeadlinesQuery } from "./search";
 import { UrlPanel } from "./url-panel";
-import { useCards, usePanels } from "./use-panels";
+import { awaited, useCards, usePanels } from "./use-panels";
 import { VisitPages, canShareTitles, visitPagesQueries } from "./visit-pages";
 
 /** Names of the answers for the table of URLs, and for the details of each URL. */
@@ -55,7 +55,7 @@ export function TrafficView({ address, schema, sites, navigate, onConnection }: 
     if (sharesTitles && !(visited && listing.some(Boolean))) return;
     setShown((before) => withNew(before, [...orderedPages(ofUrls, known.answers), ...entries(visited)]));
   }, [...listing, visited, sharesTitles]);
-  const { answers, settings, isOld } = useConsistentAnswers(known, Object.keys(whole), panels, site);
+  const { answers, settings, isOld } = useConsistentAnswers(known, awaited(whole), panels, site);
   const read = settings.scope;
   // The usual waits, so that it does not delay the numbers themselves.
   const usual = useUsualPeriod(answers["totals"] && figuresSubject(read));

@@ -3,7 +3,7 @@
 // Owns: the search for those dimensions. Does not own: the assignment of dimensions to cards (panels.ts), a card (parts/breakdown.tsx).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
-import type { LiveState } from "../../live";
+import type { LiveState, Queries } from "../../live";
 import { Breakdown, hasValues, panelAnswers, panelFilters } from "../../parts/breakdown";
 import type { Navigate } from "../../state/hooks";
 import type { Ask } from "../usual/asking";
@@ -28,13 +28,18 @@ export function usePanels(scope: Scope, choose = panelsOf) {
   return { scope, panels, queries, opened, setOpened, setEmpty };
 }
 
+/** Returns the names of the answers that a view waits for. It would flicker if it waited for fallbacks, which are found later. */
+export function awaited(queries: Queries): string[] {
+  return Object.keys(queries).filter((name) => !name.endsWith(".fallback"));
+}
+
 /** Returns the cards. The settings must be those that the answers belong to. */
 export function useCards({ scope, panels, opened, setOpened, setEmpty }: ReturnType<typeof usePanels>, answers: Answers, navigate: Navigate) {
   const empty = panels.filter((panel) => isEmpty(panel, scope, answers));
   const searched = empty.filter(({ name }) => answers[`panel.${name}`]?.rows.length).map(({ name }) => name);
   useEffect(() => setEmpty(searched), [searched.join()]);
   // The card of sources always stays.
-  const shown = panels.filter((panel, at) => at === 0 || !empty.includes(panel) || panel.fallback !== undefined);
+  const shown = panels.filter((panel, at) => at === 0 || !empty.includes(panel) || answers[`panel.${panel.name}.fallback`]);
   return shown.map((panel) => (
     <Breakdown key={panel.name} panel={panel} scope={scope} {...panelAnswers(panel, answers, scope.measure)} {...panelFilters(panel, scope.where)} isOpened={opened === panel.name} onOpened={setOpened} navigate={navigate} />
   ));

@@ -6,17 +6,18 @@ import { hasLinks, linkTitlesQuery, nextPageQueries } from "../links/queries";
 import { useLive } from "../../live";
 import { Lines } from "../traffic/lines";
 import { Load } from "../traffic/load";
-import { useCards, usePanels } from "../traffic/use-panels";
+import { awaited, useCards, usePanels } from "../traffic/use-panels";
 import { figuresSubject, useUsualPeriod } from "../usual/hooks";
 import { StoryPanel } from "../usual/story-panel";
 import { TOP_VALUES, countOf, overviewQueries, titleQuery } from "../traffic/queries";
+import { pageLink } from "../links/demo";
 import { useScope } from "../traffic/scope";
 import { entries, text } from "../../answers/answer";
 import { AnswerFacts } from "../../parts/facts";
 import { dateAndTime } from "../../text/format";
 import { currentAnswers, useConsistentAnswers, useLastAnswers } from "../../answers/last-answers";
 import { linkTo } from "../../parts/link";
-import { linkOf, pageOf, readableUrl, typedUrl } from "../../text/names";
+import { linkOf, readableUrl, typedUrl } from "../../text/names";
 import { Figures } from "../../parts/figures";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { READER_DIMENSIONS, readerFilters } from "../../state/readers";
@@ -40,7 +41,7 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
     setNextPages((before) => (urls.every((next) => before.includes(next)) ? before : urls));
   }, [known.answers["links.each"]]);
   useConnectionReport(known.connection, onConnection);
-  const { answers, settings, isOld } = useConsistentAnswers(known, Object.keys(queries), panels, `${site} ${url}`);
+  const { answers, settings, isOld } = useConsistentAnswers(known, awaited(queries), panels, `${site} ${url}`);
   const current = currentAnswers(known, answers);
   const read = settings.scope;
   const titles = entries(answers["title"])
@@ -49,7 +50,7 @@ export function UrlView({ address, schema, navigate, onConnection }: ViewProps) 
   // A single headline is at the top already.
   const useful = settings.panels.filter(({ dimensions }) => dimensions.join() !== "title" || titles.length > 1);
   const [first, ...others] = useCards({ ...settings, panels: useful }, answers, navigate);
-  const page = pageOf(site, url);
+  const page = pageLink(site, url);
   const [title] = titles;
   const byline = bylineOf(entries(answers["byline"]), countOf(read));
   const { published, section } = byline;

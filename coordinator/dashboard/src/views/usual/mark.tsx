@@ -1,4 +1,4 @@
-// Verdict against the usual in a few words. Green and red appear nowhere else beside numbers.
+// Verdict against the usual in a few words.
 
 import { exact, percent } from "../../text/format";
 import type { MiddleHalf, Standing, Verdict } from "./curves";
