@@ -245,6 +245,9 @@ impl Coordinator {
             shared_links,
             node: config.node.clone(),
             body_permits: Semaphore::new(api::http::MAX_QUERY_BODIES),
+            link_permits: Semaphore::new(
+                (config.max_queries.get().min(api::http::MAX_QUERY_BODIES) / 2).max(1),
+            ),
             file_permits: Arc::new(Semaphore::new(api::http::MAX_FILES)),
             access: access.clone(),
             url: (!address.ip().is_unspecified()).then(|| format!("{scheme}://{address}/")),

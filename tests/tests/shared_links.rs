@@ -7,13 +7,15 @@ use prost::Message as _;
 use reqwest::Response;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tidemark_history::site_records::SiteRecord as _;
 use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::http::client;
 use tidemark_tests::traffic::history_support::{advance, noon, quick};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 const PATH: &str = "/v1/shared-links?site=example.com";
 const QUERY: &str = "v1/query?site=example.com";
@@ -29,7 +31,7 @@ async fn newsroom(nodes: usize, clock: Arc<TestClock>) -> Cluster {
     cluster.until_history_is_read().await;
     let mut events = vec![json!({ "site": "other.example", "url": "/" })];
     for (url, author) in [("/ann", json!("Ann")), ("/both", json!(["Ann", "Ben"])), ("/ben", json!("Ben"))] {
-        let dimensions = json!({ "author": author, "plan": "gold" });
+        let dimensions = json!({ "author": author, "section": &url[1..], "plan": "gold" });
         events.push(json!({ "site": "example.com", "url": url, "visitor": url, "dimensions": dimensions }));
     }
     assert_eq!(cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"], 4);
@@ -86,13 +88,19 @@ async fn a_link_shows_only_the_traffic_of_its_author() {
             "{parameters}"
         );
     }
-    let files = ["&format=csv", "&format=csv&limit=all", "&format=arrow", "&format=arrow&limit=9"];
+    let files = ["&format=csv", "&format=csv&limit=all"];
     for file in files {
         let (_, text) = cluster.http.get(&format!("/stats{link}{QUERY}&groupBy=url{file}")).await;
         assert!(text.contains("/both") && !text.contains("/ben") && !text.contains("plan"), "{file}: {text}");
     }
+    for format in ["arrow", "arrow&limit=9", "parquet"] {
+        let (status, text) = cluster.http.get(&format!("{link}{QUERY}&format={format}")).await;
+        assert!(status == 400 && text.contains("no Arrow or Parquet"), "{format}: {text}");
+    }
 
     let dimensions = [
+        "request",
+        "status",
         "kind",
         "event.kind",
         "more.plan",
@@ -105,6 +113,8 @@ async fn a_link_shows_only_the_traffic_of_its_author() {
         "typo",
     ];
     let measures = [
+        "requests",
+        "bytes",
         "revenue_cents",
         "count(signup)",
         "views/revenue_cents",
@@ -183,7 +193,9 @@ async fn streams_end_when_a_link_is_revoked_expires_or_cannot_be_confirmed() {
 
     cluster.stop_node(0).await;
     until_ended(lasting_stream).await;
-    assert_eq!(open(&cluster, &lasting, "session").await.status(), 503);
+    let unconfirmed = open(&cluster, &lasting, "session").await;
+    assert_eq!(unconfirmed.status(), 503);
+    assert_eq!(unconfirmed.headers()["retry-after"], "1");
     cluster.start_node(0).await;
     until("the link works again", async || open(&cluster, &lasting, "session").await.status() == 200).await;
 }
@@ -241,4 +253,107 @@ async fn links_are_checked_and_bounded() {
         let (_, reply) = cluster.http.post(path, new_link(json!({}))).await;
         assert_eq!(reply["message"], format!("the {limit} shared links: delete some"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_section_link_keeps_its_scope_with_the_resume_token_of_an_editor() {
+    let clock = noon();
+    advance(&clock, Duration::from_secs(30));
+    let cluster = newsroom(1, clock).await;
+    let (link, _) = share(&cluster, json!({ "section": "ann" })).await;
+    for (filter, rows) in [("", json!([["/ann", 1]])), ("&filter=section=ben", json!([]))] {
+        assert_eq!(listed(&cluster, &format!("{link}{QUERY}&groupBy=url{filter}")).await["rows"], rows);
+    }
+    // The second query equals that of the link, so its token is accepted.
+    for (filter, kind) in [("", "event: answer"), ("&filter=section=ann", "event: change")] {
+        let watch = format!("{WATCH}&measures=views&groupBy=url{filter}");
+        let seen = next_event(&mut open(&cluster, "/", &watch).await).await;
+        let token = seen.lines().find_map(|line| line.strip_prefix("id: ")).unwrap();
+        let resumed = next_event(&mut open(&cluster, &link, &format!("{watch}&resume={token}")).await).await;
+        assert!(resumed.contains(kind), "{resumed}");
+        assert!(["/ben", "/both", "plan"].iter().all(|word| !resumed.contains(word)), "{resumed}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_lists_only_pages() {
+    let clock = noon();
+    advance(&clock, Duration::from_secs(30));
+    let cluster = newsroom(1, clock).await;
+    // More than the first page of an export.
+    let mut requests = Vec::new();
+    for n in 0..10_000 {
+        let url = format!("/reset/{n}");
+        let dimensions = json!({ "request": "error" });
+        requests.push(
+            json!({ "site": "example.com", "url": url, "kind": "http_request", "dimensions": dimensions }),
+        );
+    }
+    for batch in requests.chunks(1_000) {
+        assert_eq!(cluster.http.post("/v1/events", json!(batch).to_string()).await.1["accepted"], 1_000);
+    }
+    assert!(cluster.http.get(&format!("/{QUERY}&groupBy=url")).await.1.contains("/reset"));
+    let (link, _) = share(&cluster, json!({})).await;
+    let mut texts = vec![next_event(&mut open(&cluster, &link, &format!("{WATCH}&groupBy=url")).await).await];
+    for parameters in [
+        "measures=views,visitors,active,bounce_rate,load_ms.mean",
+        "format=csv&granularity=1h",
+        "format=csv&limit=all&filter=url!=/ben,/both",
+        "format=csv&limit=all&filter=url^=/",
+    ] {
+        texts.push(cluster.http.get(&format!("{link}{QUERY}&groupBy=url&{parameters}")).await.1);
+    }
+    for text in texts {
+        assert!(text.contains("/ann") && !text.contains("/reset"), "{text}");
+    }
+    for parameters in ["limit=1", "limit=1&groupBy=url", "granularity=5m"] {
+        let search = format!("{link}{QUERY}&{parameters}&filter=url^=/reset/");
+        let hit = listed(&cluster, &format!("{search}1")).await;
+        let miss = listed(&cluster, &format!("{search}x")).await;
+        assert_eq!(hit["rows"], miss["rows"]);
+        assert_eq!(hit["facts"]["truncated"], miss["facts"]["truncated"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_cannot_ask_for_faster_updates() {
+    let clock = noon();
+    advance(&clock, Duration::from_secs(30));
+    let cluster = newsroom(1, clock).await;
+    let (link, _) = share(&cluster, json!({})).await;
+    let start = Instant::now();
+    let mut stream = open(&cluster, &link, &format!("{WATCH}&every=100ms")).await;
+    next_event(&mut stream).await;
+    cluster.http.post("/v1/events", json!([{ "site": "example.com", "url": "/" }]).to_string()).await;
+    next_event(&mut stream).await;
+    // The pause is four fifths of the interval.
+    assert!(start.elapsed() >= Duration::from_millis(800));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn links_leave_half_of_the_queries_to_editors() {
+    let cluster = Cluster::start(1, 8, noon(), |node, coordinator| {
+        quick(node, coordinator);
+        coordinator.max_queries = 2.try_into().unwrap();
+        coordinator.query_timeout = 2 * WAIT_TIMEOUT;
+    })
+    .await;
+    cluster.until_history_is_read().await;
+    let (slow_link, id) = share(&cluster, json!({})).await;
+    let (link, _) = share(&cluster, json!({})).await;
+    let address = &cluster.http_address;
+    let mut slow = TcpStream::connect(address).await.unwrap();
+    let headers = "Content-Type: application/json\r\nContent-Length: 2\r\nExpect: 100-continue";
+    let head = format!("POST {slow_link}v1/query HTTP/1.1\r\nHost: {address}\r\n{headers}\r\n\r\n");
+    slow.write_all(head.as_bytes()).await.unwrap();
+    let mut status = [0; 12];
+    slow.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 100", "the handler waits for the body");
+
+    let refused = open(&cluster, &link, QUERY).await;
+    assert_eq!(refused.status(), 429);
+    assert_eq!(refused.headers()["retry-after"], "1");
+    assert_eq!(open(&cluster, "/", QUERY).await.status(), 200);
+    delete(&cluster, PATH, &id).await;
+    until("revoking frees the permit", async || open(&cluster, &link, QUERY).await.status() == 200).await;
 }

@@ -54,7 +54,7 @@ pub(crate) const MAX_QUERY_BODIES: usize = 64;
 pub(crate) fn router(app: Arc<AppState>, added: Routes, grpc: Router, access: &Access) -> Router {
     let routes =
         routes::all(&app, added).into_router(access, wrong_method).merge(grpc).fallback(unknown_route);
-    link_gateway::add_to(routes, Arc::clone(&app.shared_links))
+    link_gateway::add_to(routes, app)
 }
 
 async fn metrics(State(app): State<Arc<AppState>>) -> Response {

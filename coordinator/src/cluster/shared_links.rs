@@ -7,6 +7,7 @@
 
 use crate::cluster::notes::exchange_links;
 use crate::cluster::peers::Peers;
+use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +19,15 @@ use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use xxhash_rust::xxh3::xxh3_128;
 
 const CACHE_TTL: Duration = Duration::from_secs(1);
 /// Shortest pause between two loads.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// Long enough for a failover from one node that hangs.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(6);
+/// A failed load ends no link if it starts within this time after a good one.
+const GRACE: Duration = Duration::from_secs(4);
 
 pub(crate) enum LinkRejection {
     /// The link has expired, was revoked, or never existed.
@@ -44,6 +48,8 @@ struct Listing {
     /// Start of the last load.
     asked_at: Option<Instant>,
     is_confirmed: bool,
+    /// End of the last good load.
+    confirmed_at: Option<Instant>,
     /// Links by the hash of their secret.
     grants: BTreeMap<String, Arc<LinkGrant>>,
 }
@@ -124,7 +130,16 @@ impl Listing {
         let mut previous = std::mem::take(&mut self.grants);
         self.asked_at = Some(asked_at);
         self.is_confirmed = links.is_some();
-        for link in links.into_iter().flatten().filter(|link| now.as_unix_ms() < link.expires_ms) {
+        if self.is_confirmed {
+            self.confirmed_at = Some(Instant::now());
+        } else if self.confirmed_at.is_some_and(|at| asked_at < at + GRACE) {
+            (self.grants, previous) = previous.into_iter().partition(|(_, grant)| now < grant.expires);
+        }
+        for link in links
+            .into_iter()
+            .flatten()
+            .filter(|link| now.as_unix_ms() < link.expires_ms && link.id == content_id(link))
+        {
             let hash = link.secret_hash.clone();
             let grant = previous.remove(&hash).unwrap_or_else(|| Arc::new(new_grant(link)));
             self.grants.insert(hash, grant);
@@ -135,6 +150,12 @@ impl Listing {
     }
 }
 
+/// Returns the id that a node gives this content. It differs if decoding has dropped a field of a later version, which may restrict the link.
+fn content_id(link: &v1::SharedLink) -> String {
+    let content = v1::SharedLink { id: String::new(), ..link.clone() };
+    format!("{:032x}", xxh3_128(&content.encode_to_vec()))
+}
+
 fn new_grant(link: v1::SharedLink) -> LinkGrant {
     let v1::SharedLink { site, dimension, value, origins, expires_ms, .. } = link;
     LinkGrant {
@@ -143,5 +164,41 @@ fn new_grant(link: v1::SharedLink) -> LinkGrant {
         origins,
         expires: EventTime::from_unix_ms(expires_ms),
         ended: CancellationToken::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn link(secret_hash: &str, expires_ms: i64) -> v1::SharedLink {
+        let link = v1::SharedLink {
+            secret_hash: secret_hash.to_owned(),
+            dimension: "author".to_owned(),
+            expires_ms,
+            ..v1::SharedLink::default()
+        };
+        v1::SharedLink { id: content_id(&link), ..link }
+    }
+
+    #[test]
+    fn links_outlast_a_short_outage_unless_they_expire() {
+        let mut listing = Listing::default();
+        let start = Instant::now();
+        listing.replace(Some(vec![link("a", 1), link("b", 2)]), start, EventTime::EPOCH);
+        let [expiring, lasting] = ["a", "b"].map(|hash| listing.grants[hash].ended.clone());
+        let now = EventTime::from_unix_ms(1);
+        listing.replace(None, start + GRACE / 2, now);
+        assert!(expiring.is_cancelled() && !lasting.is_cancelled());
+        listing.replace(None, Instant::now() + GRACE, now);
+        assert!(lasting.is_cancelled() && listing.grants.is_empty());
+    }
+
+    #[test]
+    fn a_link_that_has_lost_a_field_is_refused() {
+        let mut listing = Listing::default();
+        let widened = v1::SharedLink { dimension: String::new(), ..link("a", 1) };
+        listing.replace(Some(vec![widened, link("b", 1)]), Instant::now(), EventTime::EPOCH);
+        assert!(listing.grants.keys().eq(["b"]));
     }
 }

@@ -38,15 +38,20 @@ use tidemark_server::access::{Caller, Forbidden};
 use tidemark_server::net::listener::{OpenStream, RequestConnection};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use upstream::{Upstream, UpstreamContext, UpstreamKey, UpstreamRegistration, UpstreamRegistry};
+use upstream::{
+    AnswerPermits, Upstream, UpstreamContext, UpstreamKey, UpstreamRegistration, UpstreamRegistry,
+};
 
 const MAX_PER_STREAM: usize = 32;
 /// Default of the time within which a change shows.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
+const MIN_LINK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of upstreams that query the nodes at the same time; others wait. Long ranges and single queries have limits of their own.
 const MAX_CONCURRENT_ANSWERS: usize = 8;
+/// The same for all shared links together.
+const MAX_CONCURRENT_LINK_ANSWERS: usize = 2;
 
 pub(crate) struct Subscriptions {
     context: Arc<UpstreamContext>,
@@ -66,10 +71,10 @@ impl Subscriptions {
         metrics: CoordinatorMetrics,
         shutdown: CancellationToken,
     ) -> Self {
-        let permits = Semaphore::new(MAX_CONCURRENT_ANSWERS);
-        let long_range_permits = Semaphore::new(MAX_CONCURRENT_ANSWERS);
+        let permits = AnswerPermits::new(MAX_CONCURRENT_ANSWERS);
+        let link_permits = AnswerPermits::new(MAX_CONCURRENT_LINK_ANSWERS);
         Self {
-            context: Arc::new(UpstreamContext { queries, peers, permits, long_range_permits, metrics }),
+            context: Arc::new(UpstreamContext { queries, peers, permits, link_permits, metrics }),
             upstreams: Arc::default(),
             notifier: Mutex::default(),
             permits: Arc::new(Semaphore::new(max.get().min(Semaphore::MAX_PERMITS))),
@@ -154,6 +159,7 @@ impl Subscriptions {
         let parsed = self.context.queries.parse(&query)?;
         self.context.queries.authorize(&parsed, caller)?;
         let link_scope = LinkScope::for_caller(caller);
+        let interval = if link_scope.is_some() { interval.max(MIN_LINK_INTERVAL) } else { interval };
         // A link on a busy page must not lock out the editors.
         if link_scope.is_some()
             && self.permits.available_permits() <= self.max.get().min(Semaphore::MAX_PERMITS) / 2

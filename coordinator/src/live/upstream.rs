@@ -37,11 +37,23 @@ const INCOMPLETE_RETRY: Duration = Duration::from_secs(1);
 pub(super) struct UpstreamContext {
     pub(super) queries: Arc<QueryService>,
     pub(super) peers: Arc<Peers>,
-    /// Limits the number of upstreams that query the nodes at the same time.
-    pub(super) permits: Semaphore,
-    /// The same for long ranges, so that the view of a year does not keep all others waiting.
-    pub(super) long_range_permits: Semaphore,
+    pub(super) permits: AnswerPermits,
+    /// Editors never wait behind shared links.
+    pub(super) link_permits: AnswerPermits,
     pub(super) metrics: CoordinatorMetrics,
+}
+
+/// Limits the number of upstreams that query the nodes at the same time.
+pub(super) struct AnswerPermits {
+    short_range: Semaphore,
+    /// Separate, so that the view of a year does not keep all others waiting.
+    long_range: Semaphore,
+}
+
+impl AnswerPermits {
+    pub(super) fn new(each: usize) -> Self {
+        Self { short_range: Semaphore::new(each), long_range: Semaphore::new(each) }
+    }
 }
 
 /// Identity of an upstream. Subscriptions with the same key share one.
@@ -211,7 +223,9 @@ impl UpstreamTask {
 
     async fn answer(&mut self) -> Result<Option<v1::Answer>, AnswerError> {
         let is_slow = self.has_long_range || self.cache.is_slow();
-        let permits = if is_slow { &self.context.long_range_permits } else { &self.context.permits };
+        let permits =
+            if self.link_scope.is_some() { &self.context.link_permits } else { &self.context.permits };
+        let permits = if is_slow { &permits.long_range } else { &permits.short_range };
         // Acquiring cannot fail, because the semaphore is never closed.
         let _permit = permits.acquire().await;
         let refreshed = self.context.queries.refresh(&self.query, &mut self.cache).await;

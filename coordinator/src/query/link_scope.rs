@@ -1,20 +1,24 @@
 //! The numbers that a shared link shows.
 //!
-//! Owns: the names that its queries may use, adding its filter, and the facts and errors that it may see.
+//! Owns: the names that its queries may use, adding its filter, and the rows, facts and errors that it may see.
 //! Does not own: the routes that it reaches (`http::link_gateway`).
 //!
 //! Invariant: names and facts are allow-lists, so a new one stays hidden until it is added here.
 
 use super::AnswerError;
 use std::borrow::Cow;
+use std::collections::HashSet;
+use std::sync::LazyLock;
 use tidemark_model::data::canonical;
+use tidemark_model::data::enrich::PAGE;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::schema::{ACTIVE, PREVIOUS_URL, Schema};
-use tidemark_model::query::derived::DerivedMeasure;
+use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::export::TIMED_OUT;
 use tidemark_model::query::partial::TooManyRows;
 use tidemark_model::query::{QueryError, split_ratio, split_statistic};
 use tidemark_proto::v1;
+use tidemark_proto::v1::value::Kind;
 use tidemark_server::access::caller::LinkFilter;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};
@@ -33,10 +37,8 @@ const DIMENSIONS: &[&str] = &[
     "published_at",
     "reader",
     "referrer",
-    "request",
     "section",
     "source",
-    "status",
     "subdivision",
     "tag",
     "title",
@@ -49,7 +51,6 @@ const MEASURES: &[&str] = &[
     ACTIVE,
     "bounce_rate",
     "bounces",
-    "bytes",
     "continued_views",
     "continued_visits",
     "engaged_ms",
@@ -57,7 +58,6 @@ const MEASURES: &[&str] = &[
     "exits",
     "link_clicks",
     "load_ms",
-    "requests",
     "shares",
     "views",
     "views_per_visit",
@@ -96,11 +96,32 @@ pub(crate) fn restrict<'a>(
             query.filters.push(filter);
         }
     }
+    // The mere presence of rows would let a guest spell out a hidden URL, letter by letter.
+    let pages = pages_filter();
+    if query.filters.iter().any(is_url_search)
+        && schema.dimension_index(&pages.dimension).is_some()
+        && !query.filters.contains(&pages)
+    {
+        query.filters.push(pages);
+    }
     if query.measures.is_empty() {
         query.measures.extend(schema.measures().first().map(|default| default.name.clone()));
     }
     scope.check_names(&query, schema)?;
     Ok(Cow::Owned(query))
+}
+
+fn is_url_search(filter: &v1::Filter) -> bool {
+    filter.dimension == "url" && filter.r#in.is_empty() && filter.not_in.is_empty() && filter.part.is_none()
+}
+
+/// Leaves out files, errors and bots. Other queries go without it, so that they can read totals.
+fn pages_filter() -> v1::Filter {
+    v1::Filter {
+        dimension: "request".to_owned(),
+        r#in: vec![String::new(), PAGE.to_owned()],
+        ..v1::Filter::default()
+    }
 }
 
 impl LinkScope {
@@ -117,7 +138,9 @@ impl LinkScope {
 
     fn check_names(self, query: &v1::Query, schema: &Schema) -> Result<(), QueryError> {
         let groups = query.group_by.iter().map(|name| ("groupBy", name));
-        for (field, name) in groups.chain(query.filters.iter().map(|filter| ("filters", &filter.dimension))) {
+        let pages = pages_filter();
+        let filters = query.filters.iter().filter(|filter| **filter != pages);
+        for (field, name) in groups.chain(filters.map(|filter| ("filters", &filter.dimension))) {
             let is_shown = self.shows_dimension(name) && schema.dimension_index(name).is_some();
             if !is_shown && name != "url" && name != "site" {
                 return Err(not_shared(field, name));
@@ -129,13 +152,14 @@ impl LinkScope {
         }
     }
 
-    pub(crate) fn redact_description(self, description: &mut v1::Description) {
+    pub(crate) fn redact_description(self, description: &mut v1::Description, schema: &Schema) {
         description.dimensions.retain(|name| self.shows_dimension(name));
-        description.measures.retain(|measure| MEASURES.contains(&measure.name.as_str()));
+        description.measures.retain(|measure| shows_measure(&measure.name, schema));
     }
 
-    /// Removes the facts about the cluster, and about events outside the scope.
+    /// Removes the URLs that are no pages, and the facts about the cluster and about events outside the scope.
     pub(crate) fn redact_answer(self, mut answer: v1::Answer) -> v1::Answer {
+        remove_uncounted_urls(&mut answer);
         answer.facts = answer.facts.map(|facts| v1::Facts {
             complete: facts.complete,
             shards_asked: facts.shards_asked,
@@ -157,13 +181,47 @@ impl LinkScope {
     }
 }
 
+/// Removes the URLs without any number. Access logs have requests like `/reset/TOKEN`, which get a row although no listed measure counts them.
+fn remove_uncounted_urls(answer: &mut v1::Answer) {
+    for (at, _) in
+        answer.columns.iter().enumerate().filter(|(_, name)| ["url", PREVIOUS_URL].contains(&name.as_str()))
+    {
+        let counted: HashSet<String> =
+            answer.rows.iter().filter(|row| has_number(row)).map(|row| text_at(row, at).to_owned()).collect();
+        answer.rows.retain(|row| counted.contains(text_at(row, at)));
+    }
+}
+
+/// A ratio of 0 counts, because it has a denominator.
+fn has_number(row: &v1::Row) -> bool {
+    row.values.iter().any(|value| matches!(value.kind, Some(Kind::Integer(1..) | Kind::Number(_))))
+}
+
+fn text_at(row: &v1::Row, at: usize) -> &str {
+    match row.values.get(at).and_then(|value| value.kind.as_ref()) {
+        Some(Kind::Text(text)) => text,
+        _ => "",
+    }
+}
+
 /// Accepts a listed measure, a statistic like `load_ms.p95`, and a ratio like `engaged_ms/views`.
 fn shows_measure(name: &str, schema: &Schema) -> bool {
-    if name == ACTIVE || DerivedMeasure::all_of(schema).any(|derived| derived.name == name) {
-        return MEASURES.contains(&name);
+    let query = v1::Query { measures: vec![name.to_owned()], ..v1::Query::default() };
+    let is_ratio = split_ratio(name).is_some();
+    match DerivedQuery::of(&query, schema) {
+        Some(derived) => {
+            (is_ratio || MEASURES.contains(&name))
+                && derived.inputs.measures.iter().all(|input| is_listed_default(input, schema))
+        }
+        None => name == ACTIVE || (!is_ratio && is_listed_default(split_statistic(name).0, schema)),
     }
-    let inputs = split_ratio(name).map_or([split_statistic(name).0; 2], <[&str; 2]>::from);
-    inputs.iter().all(|input| MEASURES.contains(input) && schema.measure(input).is_some())
+}
+
+/// An operator may give a listed name another meaning.
+fn is_listed_default(name: &str, schema: &Schema) -> bool {
+    static DEFAULTS: LazyLock<Schema> = LazyLock::new(Schema::default);
+    MEASURES.contains(&name)
+        && schema.measure(name).is_some_and(|measure| DEFAULTS.measure(name) == Some(measure))
 }
 
 fn not_shared(field: &str, name: &str) -> QueryError {
@@ -190,5 +248,25 @@ pub(crate) fn redact_error(error: AnswerError) -> AnswerError {
             AnswerError::Refused { code, message: "ask for less, or retry later".to_owned() }
         }
         error => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidemark_model::data::schema::SchemaLists;
+
+    #[test]
+    fn a_redefined_measure_is_hidden_with_all_that_read_it() {
+        let defaults = Schema::default();
+        let own = ["visits=sum(revenue_cents)", "exits=count(cancel)", "load_ms=distribution(price)"];
+        let added_measures = own.map(|line| line.parse().unwrap()).to_vec();
+        let lists =
+            SchemaLists { measures: defaults.measures().to_vec(), added_measures, ..SchemaLists::default() };
+        let schema = lists.into_schema().unwrap();
+        for name in ["visits", "visits/views", "bounce_rate", "exits", "load_ms", "load_ms.p95"] {
+            assert!(shows_measure(name, &defaults) && !shows_measure(name, &schema), "{name}");
+        }
+        assert!(["views", "exit_rate", ACTIVE].iter().all(|name| shows_measure(name, &schema)));
     }
 }

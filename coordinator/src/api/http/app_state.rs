@@ -34,6 +34,8 @@ pub(crate) struct AppState {
     pub(crate) node: Option<NodeId>,
     pub(crate) body_permits: Semaphore,
     pub(crate) file_permits: Arc<Semaphore>,
+    /// Limits the concurrent requests of all shared links, so that editors keep half of the permits for queries and bodies.
+    pub(crate) link_permits: Semaphore,
     pub(crate) access: Access,
     /// `None` if the coordinator listens on all addresses.
     pub(crate) url: Option<String>,

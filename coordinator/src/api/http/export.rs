@@ -117,6 +117,13 @@ impl Export {
 
     /// Returns the answer of the next page, or `None` after the last one.
     async fn next_answer(&mut self) -> Result<Option<v1::Answer>, ApiError> {
+        let is_link = matches!(self.caller, Caller::Link(_));
+        // The gateway's permit covers only the first page.
+        let _permit = if is_link && self.is_complete.is_some() {
+            self.app.link_permits.acquire().await.ok()
+        } else {
+            None
+        };
         while let Some(query) = self.pages.next_query() {
             let ask = || self.app.queries.answer(&query, &self.caller, None);
             let answer = with_retries(self.is_complete.is_some(), ask).await;
@@ -129,7 +136,12 @@ impl Export {
                 Err(AnswerError::Refused { message, .. }) if self.pages.accept_limit(&message) => continue,
                 Err(error) => return Err(error.into()),
             };
-            let is_complete = match self.pages.judge(&answer).map_err(too_large)? {
+            let outcome = match self.pages.judge(&answer) {
+                // The page may be full of URLs that the link does not show.
+                Err(PageTooLarge) if is_link => self.pages.split().map(|()| PageOutcome::Split),
+                outcome => outcome,
+            };
+            let is_complete = match outcome.map_err(too_large)? {
                 PageOutcome::Complete => true,
                 PageOutcome::Partial(reason) if self.is_complete == Some(true) => {
                     let message = format!("a part of the data is missing: {reason}");

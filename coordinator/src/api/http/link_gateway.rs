@@ -1,16 +1,17 @@
 //! `/v1/shared/<secret>/...`: the dashboard and its few routes, for people with a shared link.
 //!
-//! Owns: the list of the routes that a link reaches, its page and session, and the headers that keep its secret private.
+//! Owns: the list of the routes that a link reaches, the limit on requests, its page and session, and the headers that keep its secret private.
 //! Does not own: valid links (`cluster::shared_links`), their numbers (`query::link_scope`), making them (`site_records`).
 //!
 //! The dashboard calls relative addresses, so each request has the secret without a cookie. Handlers get the path without the secret, and
 //! metrics and traces name only the pattern.
 
+use super::app_state::AppState;
 use super::pages;
-use crate::cluster::shared_links::{LinkRejection, SharedLinks};
+use crate::cluster::shared_links::LinkRejection;
 use axum::extract::{Request, State};
 use axum::http::header::{
-    AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, COOKIE, REFERRER_POLICY, REFRESH,
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, COOKIE, REFERRER_POLICY, REFRESH, RETRY_AFTER,
 };
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{Html, IntoResponse as _, Response};
@@ -18,6 +19,7 @@ use axum::routing::any;
 use axum::{Json, Router};
 use serde_json::json;
 use std::sync::Arc;
+use std::time::Duration;
 use tidemark_server::access::Caller;
 use tidemark_server::access::caller::LinkGrant;
 use tidemark_server::access::layer::grpc_refusal;
@@ -27,6 +29,9 @@ use tower::ServiceExt as _;
 
 /// Below `/v1`, because the path of a proxy may begin with any other name.
 pub(super) const PREFIX: &str = "/v1/shared/";
+
+const RETRY: Duration = Duration::from_secs(1);
+const ENDED: &str = "the link has ended: ask for another one";
 
 /// The handlers of these paths apply `query::link_scope`.
 const SHARED_PATHS: [&str; 7] = [
@@ -42,12 +47,12 @@ const SHARED_PATHS: [&str; 7] = [
 #[derive(Clone)]
 struct Gateway {
     routes: Router,
-    links: Arc<SharedLinks>,
+    app: Arc<AppState>,
 }
 
 /// Adds the routes of shared links.
-pub(super) fn add_to(routes: Router, links: Arc<SharedLinks>) -> Router {
-    routes.clone().route(&format!("{PREFIX}{{*link}}"), any(serve).with_state(Gateway { routes, links }))
+pub(super) fn add_to(routes: Router, app: Arc<AppState>) -> Router {
+    routes.clone().route(&format!("{PREFIX}{{*link}}"), any(serve).with_state(Gateway { routes, app }))
 }
 
 async fn serve(State(gateway): State<Gateway>, mut request: Request) -> Response {
@@ -75,32 +80,43 @@ fn split_secret(uri: &Uri) -> Option<(String, Uri)> {
 }
 
 impl Gateway {
-    async fn respond(self, secret: &str, mut request: Request) -> Response {
-        let link = self.links.find(secret).await;
+    async fn respond(self, secret: &str, request: Request) -> Response {
+        let link = self.app.shared_links.find(secret).await;
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         match (request.uri().path(), link) {
             ("/", link) if is_read => page(link),
-            (_, Err(LinkRejection::Ended)) => {
-                refuse(&request, Code::Unauthenticated, "the link has ended: ask for another one")
-            }
+            (_, Err(LinkRejection::Ended)) => refuse(&request, Code::Unauthenticated, ENDED),
             (_, Err(LinkRejection::Unconfirmed)) => {
                 refuse(&request, Code::Unavailable, "the link cannot be checked: retry later")
             }
             ("/session", Ok(link)) if is_read => session(&link),
-            (path, Ok(link)) if SHARED_PATHS.contains(&path) => {
-                request.headers_mut().remove(AUTHORIZATION);
-                request.headers_mut().remove(COOKIE);
-                request.extensions_mut().insert(Caller::Link(link));
-                self.routes.oneshot(request).await.into_response()
-            }
+            (path, Ok(link)) if SHARED_PATHS.contains(&path) => self.forward(link, request).await,
             _ => refuse(&request, Code::PermissionDenied, "a shared link does not show this: sign in"),
+        }
+    }
+
+    /// Holds a permit until the reply begins, or the link ends.
+    async fn forward(self, link: Arc<LinkGrant>, mut request: Request) -> Response {
+        let permit = self.app.link_permits.try_acquire();
+        // An `EventSource` never retries after a refusal, and subscriptions have their own limit.
+        if permit.is_err() && request.uri().path() != "/v1/watch" {
+            return refuse(&request, Code::ResourceExhausted, "shared links are busy: retry in a moment");
+        }
+        request.headers_mut().remove(AUTHORIZATION);
+        request.headers_mut().remove(COOKIE);
+        request.extensions_mut().insert(Caller::Link(Arc::clone(&link)));
+        let ended = refuse(&request, Code::Unauthenticated, ENDED);
+        match link.ended.run_until_cancelled(self.routes.oneshot(request)).await {
+            Some(response) => response.into_response(),
+            None => ended,
         }
     }
 }
 
 fn refuse(request: &Request, code: Code, message: &str) -> Response {
+    let retry_after = matches!(code, Code::Unavailable | Code::ResourceExhausted).then_some(RETRY);
     grpc_refusal(request.headers(), code, message)
-        .unwrap_or_else(|| ApiError::of(code, message, None).into_response())
+        .unwrap_or_else(|| ApiError::of(code, message, retry_after).into_response())
 }
 
 fn session(link: &LinkGrant) -> Response {
@@ -121,7 +137,10 @@ fn page(link: Result<Arc<LinkGrant>, LinkRejection>) -> Response {
         }
         Err(LinkRejection::Unconfirmed) => {
             let text = "Tidemark cannot check this link at the moment. This page tries again by itself.";
-            ([(REFRESH, "10")], notice(StatusCode::SERVICE_UNAVAILABLE, "Not available right now", text))
+            (
+                [(REFRESH, "10"), (RETRY_AFTER, "10")],
+                notice(StatusCode::SERVICE_UNAVAILABLE, "Not available right now", text),
+            )
                 .into_response()
         }
     }

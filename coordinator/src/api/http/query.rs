@@ -109,6 +109,13 @@ async fn answer_typed(
     method: &Method,
     typed: TypedRequest,
 ) -> Result<Response, ApiError> {
+    // A stalled download would keep one of the few permits for files, even after its link is revoked.
+    if matches!(caller, Caller::Link(_)) {
+        return Err(ApiError::invalid_field(
+            "format",
+            "a shared link has no Arrow or Parquet: give csv or json",
+        ));
+    }
     let parsed = Arc::new(parse(&app, &query, &caller)?);
     app.queries.authorize(&parsed, &caller)?;
     let pages = if query.limit == 0 {
