@@ -7,10 +7,10 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{DevicePlace, PlacedEvent, VisitChange, VisitTracker};
+use tidemark_model::data::visits::{DevicePlace, DeviceTrail, PlacedEvent, VisitChange, VisitTracker};
 use tidemark_proto::v1;
 
-/// Memory for visits. It suffices for about 300,000 visitors in half an hour; the visits of further ones may be split.
+/// Memory for visits. The visit of a story takes about 1 KB. If those of half an hour need more, the oldest ones are split.
 const MAX_BYTES: usize = 128 << 20;
 
 /// Visit that a device remembers, so that its views are numbered across addresses, edges and restarts.
@@ -20,6 +20,7 @@ pub(crate) struct DeviceVisit {
     pub(crate) id: String,
     /// Place of the event in the visit.
     pub(crate) place: DevicePlace,
+    pub(crate) trail: DeviceTrail,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +94,7 @@ fn place_on_device(
 ) -> PlacedEvent {
     // The id stands for the visitor, who may have another address than before.
     let visitor = std::mem::replace(&mut event.visitor, visit.id.clone().into());
-    let placed = visits.place_on_device(event, now.as_unix_ms(), &visit.place);
+    let placed = visits.place_with_trail(event, now.as_unix_ms(), &visit.place, &visit.trail);
     event.visitor = visitor;
     placed
 }
@@ -109,7 +110,8 @@ mod tests {
         let event = v1::Event { visitor_hash: address, time_ms: NOW.as_unix_ms(), ..v1::Event::default() };
         let mut events = vec![event];
         let place = DevicePlace { views, ..DevicePlace::default() };
-        visits.place(&mut events, &[VisitOf::Device(DeviceVisit { id: "x".to_owned(), place })], NOW);
+        let visit = DeviceVisit { id: "x".to_owned(), place, trail: DeviceTrail::default() };
+        visits.place(&mut events, &[VisitOf::Device(visit)], NOW);
         assert!(events[0].visitor.is_empty() && events[0].visitor_hash == address);
         (events[0].values.iter().any(|entry| entry.key == VISIT_START.as_bytes()), events.len() - 1)
     }

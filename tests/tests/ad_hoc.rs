@@ -17,7 +17,7 @@ use tidemark_tests::http::Http;
 use tidemark_tests::traffic::history_support::DAY;
 
 const SITE: &str = "shop.example";
-const REVENUE: &str = "sum(revenue_cents, purchase)";
+const REVENUE: &str = "sum(price_cents, purchase)";
 
 /// Posts 100 views of 10 pages by 20 visitors, two sign-ups, three purchases and a refund.
 async fn post_sales(http: &Http, time: EventTime) {
@@ -30,7 +30,7 @@ async fn post_sales(http: &Http, time: EventTime) {
         ("purchase", "/3", "v3", "trial \"ü\"", 0),
         ("refund", "/1", "v1", "pro", 900),
     ] {
-        events.push(json!({"kind": kind, "url": url, "visitor": visitor, "dimensions": {"plan": plan}, "values": {"revenue_cents": cents}}));
+        events.push(json!({"kind": kind, "url": url, "visitor": visitor, "dimensions": {"plan": plan}, "values": {"price_cents": cents}}));
     }
     events.extend(["v7", "v17"].map(|visitor| json!({"kind": "signup", "url": "/7", "visitor": visitor})));
     events.push(json!({"kind": "view_continued", "url": "/7"}));
@@ -103,7 +103,7 @@ impl Cases {
             day,
             [
                 (
-                    json!({"measures": [REVENUE, "views", "distribution(revenue_cents).count"]}),
+                    json!({"measures": [REVENUE, "views", "distribution(price_cents).count"]}),
                     json!([[2_000, 100, 4]]),
                 ),
                 (
@@ -178,7 +178,7 @@ async fn new_names_of_the_schema_reach_back_without_a_rebuild() {
     let day = days_before(clock.now(), 5);
     let defaults = Schema::default();
     let added =
-        ["signups=count(signup)", "revenue=sum(revenue_cents, purchase)"].map(|line| line.parse().unwrap());
+        ["signups=count(signup)", "revenue=sum(price_cents, purchase)"].map(|line| line.parse().unwrap());
     let dimensions = [defaults.dimensions(), &["plan".to_owned()]].concat();
     let schema = Arc::new(Schema::new(dimensions, [defaults.measures(), &added].concat()).unwrap());
     let mut cluster = Cluster::start(1, 4, clock, |node, coordinator| {
@@ -228,9 +228,9 @@ async fn a_live_answer_follows_a_value_and_a_dimension_that_the_schema_lacks() {
 
     let (_, csv) = cluster
         .http
-        .get(&format!("/v1/query?site={SITE}&measures=sum(revenue_cents,refund),views&format=csv&bom=false"))
+        .get(&format!("/v1/query?site={SITE}&measures=sum(price_cents,refund),views&format=csv&bom=false"))
         .await;
-    assert_eq!(csv.lines().collect::<Vec<_>>(), ["\"sum(revenue_cents,refund)\",views", "2700,300"]);
+    assert_eq!(csv.lines().collect::<Vec<_>>(), ["\"sum(price_cents,refund)\",views", "2700,300"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -42,6 +42,11 @@ const REMARKS: &[(&str, &str)] = &[
     ("tag", "topics of the page"),
     ("subdivision", "state or province by ISO 3166-2, like US-CA"),
     ("city", "city of the reader, if edges record cities"),
+    ("reader", "subscriber, registered or anonymous, as the page says"),
+    ("visit_entry", "first page of the visit"),
+    ("visit_story", "last story that was viewed in the visit before the event"),
+    ("currency", "currency of the revenue, like EUR"),
+    ("loyalty", "loyal, if the reader came on 5 of the last 14 days"),
     ("views", "events of the kind \"view\""),
     ("visitors", "distinct visitors: small numbers exactly, large ones with a standard error of 0.81 %"),
     ("engaged_ms", "attention, in milliseconds"),
@@ -55,6 +60,7 @@ const REMARKS: &[(&str, &str)] = &[
     ("continued_visits", "visits with a second view"),
     ("continued_views", "views that were not the last of their visit"),
     ("link_clicks", "clicks on links to other pages of the site"),
+    ("revenue_cents", "revenue in the smallest unit of its currency"),
 ];
 
 /// Setting with the values that a file shows: its default, or else its example.

@@ -12,13 +12,16 @@ use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Names of a missing value, by dimension.
-const EMPTY: [(&str, &str); 8] = [
+const EMPTY: [(&str, &str); 11] = [
     ("referrer", "Direct, or from this site"),
     ("referrer_url", "Direct, or from this site"),
     ("source", "Direct or unknown"),
     ("campaign", "No campaign"),
     ("visit_source", "Direct or unknown"),
     ("visit_campaign", "No campaign"),
+    ("visit_entry", "Visit not known"),
+    ("visit_story", "No story, or visit not known"),
+    ("loyalty", "Other readers"),
     ("section", "No section"),
     ("url", "(none)"),
 ];

@@ -26,7 +26,7 @@ use tidemark_model::data::event::{MAX_KIND_BYTES, MAX_VALUE, OTHER_REQUEST, Time
 use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::data::sender_clock::time_by_receiver;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{self, DevicePlace};
+use tidemark_model::data::visits::{self, DevicePlace, DeviceTrail, LastStory};
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
@@ -207,15 +207,25 @@ impl EventBuilder {
         let visit = match (rejected, posted.visit) {
             (Some(_), _) => VisitOf::Nobody,
             (None, None) => VisitOf::Visitor,
-            (None, Some(PostedVisit { id, views, ms, page, .. })) => {
-                let previous = page.and_then(|page| {
-                    Some(canonical::url(context.site, &page, &self.keep_params).ok()?.url.into_owned())
-                });
-                let place = DevicePlace { views, pause_ms: ms, previous_url: previous.map(Bytes::from) };
-                VisitOf::Device(DeviceVisit { id, place })
-            }
+            (None, Some(visit)) => VisitOf::Device(self.device_visit(visit, context.site)),
         };
         Ok(BuiltEvent { event, rejected, bot, visit })
+    }
+
+    fn device_visit(&self, posted: PostedVisit, site: &str) -> DeviceVisit {
+        let previous_url = posted.page.and_then(|url| self.canonical_url(site, &url));
+        let entry = posted.url.and_then(|url| self.canonical_url(site, &url));
+        let story = match posted.story.as_deref() {
+            None => LastStory::Unknown,
+            Some("") => LastStory::NoStory,
+            Some(url) => self.canonical_url(site, url).map_or(LastStory::Unknown, LastStory::Url),
+        };
+        let place = DevicePlace { views: posted.views, pause_ms: posted.ms, previous_url };
+        DeviceVisit { id: posted.id, place, trail: DeviceTrail { entry, story } }
+    }
+
+    fn canonical_url(&self, site: &str, url: &str) -> Option<Bytes> {
+        Some(canonical::url(site, url, &self.keep_params).ok()?.url.into_owned().into())
     }
 }
 
@@ -339,13 +349,15 @@ mod tests {
             page: Some("https://a.example/b?y=1".to_owned()),
             url: Some("https://a.example/?utm_campaign=spring".to_owned()),
             referrer: Some("https://www.google.com/".to_owned()),
+            story: Some("https://a.example/ferry?fbclid=1".to_owned()),
         };
         let made = builder().event(PostedEvent { visit: Some(visit), ..posted("/c") }, &context()).unwrap();
         let dimensions = dimensions(&made.event);
         assert_eq!((dimensions["visit_source"], dimensions["visit_campaign"]), ("Google", "spring"));
         assert!(!dimensions.contains_key("source"), "{dimensions:?}");
         let place = DevicePlace { views: 3, pause_ms: Some(9_000), previous_url: Some("/b".into()) };
-        assert_eq!(made.visit, VisitOf::Device(DeviceVisit { id: "x".to_owned(), place }));
+        let trail = DeviceTrail { entry: Some("/".into()), story: LastStory::Url("/ferry".into()) };
+        assert_eq!(made.visit, VisitOf::Device(DeviceVisit { id: "x".to_owned(), place, trail }));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Owns: the fields of an event that only an edge knows, and the query string of `GET /t.gif`.
 //! Does not own: reading JSON (`tidemark_model::data::post`), building events (`event`), checks of senders (`http`).
 //!
-//! Browsers add `"referrer"`, `"status"`, `"markup"` and `"visit": {"id", "views", "ms", "page", "url", "referrer"}` to an event, servers `"userAgent"` and
+//! Browsers add `"referrer"`, `"status"`, `"markup"` and `"visit": {"id", "views", "ms", "page", "url", "referrer", "story"}` to an event, servers `"userAgent"` and
 //! `"address"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
 
 mod copies;
@@ -87,6 +87,8 @@ pub(crate) struct PostedVisit {
     /// URL and referrer of the first view, if the tracker sends them.
     pub(crate) url: Option<String>,
     pub(crate) referrer: Option<String>,
+    /// URL of the last story before the event; empty if there was none. Earlier trackers do not send it.
+    pub(crate) story: Option<String>,
 }
 
 /// Reasons why a post cannot be read. Nothing of it counts.

@@ -12,13 +12,13 @@ pub use lists::SchemaLists;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::event::OTHER_REQUEST;
-use crate::data::visits::is_mark;
+use crate::data::visits::{VISIT_ENTRY, VISIT_STORY, is_mark};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
-pub const DEFAULT_DIMENSIONS: [&str; 23] = [
+pub const DEFAULT_DIMENSIONS: [&str; 28] = [
     "referrer",
     "channel",
     "campaign",
@@ -42,13 +42,18 @@ pub const DEFAULT_DIMENSIONS: [&str; 23] = [
     "tag",
     "subdivision",
     "city",
+    "reader",
+    VISIT_ENTRY,
+    VISIT_STORY,
+    "currency",
+    "loyalty",
 ];
 
 /// Dimension with the page of the same site whose link a reader followed.
 pub const PREVIOUS_URL: &str = "previous_url";
 
 /// Measures of the default schema. New ones go to the end.
-pub const DEFAULT_MEASURES: [&str; 13] = [
+pub const DEFAULT_MEASURES: [&str; 14] = [
     "views=count(view)",
     "visitors=unique(visitor)",
     "engaged_ms=sum(engaged_ms)",
@@ -62,7 +67,14 @@ pub const DEFAULT_MEASURES: [&str; 13] = [
     "continued_visits=count(visit_continued)",
     "continued_views=count(visit_continued|view_continued)",
     "link_clicks=count(link_click)",
+    "revenue_cents=sum(revenue_cents)",
 ];
+
+/// Default dimensions that senders give. A schema that lacks one still has it as `more.NAME`.
+const GIVEN_DIMENSIONS: [&str; 3] = ["reader", "currency", "loyalty"];
+
+/// Value with the amount of a purchase, and the default measure that sums it.
+const REVENUE: &str = "revenue_cents";
 
 /// Values that edges, trackers and log imports add by themselves.
 const AUTOMATIC_VALUES: [&str; 6] =
@@ -151,10 +163,11 @@ impl Schema {
         &self.values
     }
 
-    /// Returns true if a sender expects this dimension in answers, and the schema lacks it. A dimension of the default schema is on every event, so its
+    /// Returns true if a sender expects this dimension in answers, and the schema lacks it. Most default dimensions are on every event, so their
     /// absence is intended.
     pub fn misses_dimension(&self, name: &str) -> bool {
-        !DEFAULT_DIMENSIONS.contains(&name) && self.dimension_index(name).is_none()
+        let is_automatic = DEFAULT_DIMENSIONS.contains(&name) && !GIVEN_DIMENSIONS.contains(&name);
+        !is_automatic && self.dimension_index(name).is_none()
     }
 
     /// Returns true if a sender expects this value in answers, and no measure reads it. See [`misses_dimension`](Self::misses_dimension).
@@ -336,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_schema_misses_only_names_that_nobody_adds_by_default() {
-        assert_eq!(Schema::default().values(), AUTOMATIC_VALUES);
+        assert!(Schema::default().values().iter().filter(|name| *name != REVENUE).eq(AUTOMATIC_VALUES));
         let measures = vec!["views=count(view)".parse().unwrap()];
         let schema = Schema::new(vec!["desk".to_owned()], measures).unwrap();
         assert_eq!(
@@ -344,6 +357,11 @@ mod tests {
             [false, false, true]
         );
         assert_eq!(["load_ms", "price"].map(|name| schema.misses_value(name)), [false, true]);
+        assert!(
+            schema.misses_dimension("currency")
+                && schema.misses_dimension("reader")
+                && schema.misses_value(REVENUE)
+        );
     }
 
     #[test]

@@ -16,6 +16,7 @@ pub use lookup::{StoredUrls, UrlLookup};
 use super::{Field, Predicate, Query, SiteSelection};
 use crate::data::canonical::{self, KeepParams};
 use crate::data::schema::PREVIOUS_URL;
+use crate::data::visits::{VISIT_ENTRY, VISIT_STORY};
 use pattern::{Anchor, Pattern};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -193,7 +194,7 @@ fn holds_urls(field: &Field) -> bool {
 
 /// Returns true if a field has the pages of the event's site, as paths.
 fn has_own_pages(field: &Field) -> bool {
-    *field == Field::Url || field.name() == PREVIOUS_URL
+    *field == Field::Url || [PREVIOUS_URL, VISIT_ENTRY, VISIT_STORY].contains(&field.name())
 }
 
 /// Returns true if `keep` removes a parameter that another setting would keep.

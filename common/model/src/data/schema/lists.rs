@@ -5,7 +5,7 @@
 //!
 //! Invariant: settings that are valid stay valid if a later version has more defaults, and the user's names keep their meanings.
 
-use super::{DEFAULT_DIMENSIONS, MAX_DIMENSIONS, MAX_MEASURES, Measure, Schema, SchemaError};
+use super::{DEFAULT_DIMENSIONS, MAX_DIMENSIONS, MAX_MEASURES, Measure, REVENUE, Schema, SchemaError};
 
 /// Dimensions and measures as settings give them.
 ///
@@ -78,7 +78,9 @@ impl Schema {
         let measures = Self::default()
             .measures
             .into_iter()
-            .filter(|default| self.measure(&default.name) != Some(default));
+            .filter(|default| self.measure(&default.name) != Some(default))
+            // Goals define their own sums, so any measure that keeps the value suffices.
+            .filter(|default| default.name != REVENUE || !self.reads_value(REVENUE));
         dimensions.map(str::to_owned).chain(measures.map(|measure| measure.name)).collect()
     }
 }
@@ -134,6 +136,14 @@ mod tests {
             SchemaLists { added_measures: vec![count("views")], ..defaults() }.into_schema().unwrap();
         assert_eq!(schema.measures()[0], count("views"), "queries without a measure take the first");
         assert_eq!(schema.missing_defaults(), ["views"]);
+    }
+
+    #[test]
+    fn an_own_measure_of_revenue_is_not_a_missing_default() {
+        let own: Measure = "revenue_cents=sum(revenue_cents, purchase)".parse().unwrap();
+        let schema = SchemaLists { added_measures: vec![own.clone()], ..defaults() }.into_schema().unwrap();
+        assert_eq!(schema.measure(REVENUE), Some(&own));
+        assert!(schema.missing_defaults().is_empty());
     }
 
     #[test]

@@ -2,11 +2,11 @@ use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-const MINUTE: i64 = 60_000;
+pub(super) const MINUTE: i64 = 60_000;
 /// 2023-11-14T22:13:20Z.
-const NOW: i64 = 1_700_000_000_000;
+pub(super) const NOW: i64 = 1_700_000_000_000;
 
-fn event(kind: &str, url: &str, visitor: u64, time_ms: i64) -> v1::Event {
+pub(super) fn event(kind: &str, url: &str, visitor: u64, time_ms: i64) -> v1::Event {
     v1::Event {
         site: "a.example".into(),
         url: url.to_owned().into(),
@@ -17,7 +17,7 @@ fn event(kind: &str, url: &str, visitor: u64, time_ms: i64) -> v1::Event {
     }
 }
 
-fn tracker() -> VisitTracker {
+pub(super) fn tracker() -> VisitTracker {
     VisitTracker::new(1 << 20)
 }
 
@@ -58,7 +58,11 @@ fn later_events_have_the_source_of_the_first_view_and_marks_have_no_visitor() {
     let mut entry = event("view", "/a", 7, 0);
     entry.dimensions = vec![dimension("source", "Google"), dimension("campaign", "spring")];
     visits.place(&mut entry, NOW);
-    let origin = [dimension(VISIT_SOURCE, "Google"), dimension(VISIT_CAMPAIGN, "spring")];
+    let origin = [
+        dimension(VISIT_SOURCE, "Google"),
+        dimension(VISIT_CAMPAIGN, "spring"),
+        dimension(VISIT_ENTRY, "/a"),
+    ];
     assert_eq!(entry.dimensions[2..], origin);
     let mut purchase = event("purchase", "/buy", 7, 1);
     assert!(visits.place(&mut purchase, NOW + 1).mark.is_none());
