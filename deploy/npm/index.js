@@ -56,6 +56,11 @@ export function consent(agrees) {
   callTracker({ consent: agrees });
 }
 
+/** @type {typeof import("./types.js").reader} */
+export function reader(type) {
+  callTracker({ reader: type });
+}
+
 /** @type {(first: unknown, details?: unknown) => void} */
 function callTracker(first, details) {
   const page = browser();

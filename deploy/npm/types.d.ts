@@ -27,7 +27,7 @@ export interface Options extends Page {
   params?: readonly string[];
   /** For apps whose routes follow `#`: `/#/cart` is the page `/cart`. */
   hash?: boolean;
-  /** Keeps unanswered posts in `localStorage`, and numbers the views of a visit. */
+  /** Keeps unanswered posts in `localStorage`, and remembers visits, which tells new, returning and loyal readers apart. */
   storage?: boolean;
   /** Counts nothing until `consent(true)`. */
   consent?: boolean;
@@ -63,6 +63,9 @@ export function describe(page: Page): void;
 
 /** Sends an event of any kind. Up to 100 calls wait for `init`. Does nothing on a server. */
 export function track(kind: string, details?: EventDetails): void;
+
+/** Sets the dimension `reader` of all later events, and of a view that is not sent yet. Does nothing on a server. */
+export function reader(type: "subscriber" | "registered" | "anonymous"): void;
 
 /** Tells if the reader agrees to be counted. The device remembers the answer. Does nothing on a server. */
 export function consent(agrees: boolean): void;

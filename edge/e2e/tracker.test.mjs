@@ -520,3 +520,74 @@ test("an empty attribute keeps the title on the device", async () => {
     assert.deepEqual(post.postData().match(/Secret|Desk/g), ["Desk"]);
   });
 });
+
+for (const storage of ["", "data-storage"]) {
+  test(`a purchase after a payment provider and a checkout belongs to its story and source ${storage}`, async () => {
+    const folder = `/won-${storage.length}/`;
+    const at = (name) => world.origin + folder + name;
+    const provider = at("provider").replace("127.0.0.1", "localhost");
+    const way = { front: at("story"), story: at("cart"), cart: provider, provider: at("address"), address: at("confirm"), confirm: at("thanks"), thanks: "" };
+    for (const [name, next] of Object.entries(way)) {
+      // Yoast dates every page.
+      const graph = [{ "@type": "WebPage", "@id": at(name), datePublished: "2020-01-01" }];
+      if (name === "story") graph.push({ "@type": "Article", headline: "Ferry", datePublished: "2024-03-12" });
+      const tracker = name === "provider" ? "" : world.tracker(folder).replace("data-site", `${storage} data-site`);
+      world.ownPages.set(folder + name, `<title>${name}</title>${property("og:type", "article")}${linkedData({ "@graph": graph })}${tracker}<a href="${next}">next</a>`);
+    }
+    // Another user agent is another visitor than that of the other tests.
+    const own = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: [...FLAGS, `--user-agent=${AGENT.replace("140", "141")}`] });
+    try {
+      const page = await own.newPage();
+      await page.goto(at("front"), { referer: "https://www.google.com/" });
+      for (const [name, next] of Object.entries(way)) {
+        if (name !== "provider") await counted(folder + name, 1);
+        if (next) await Promise.all([page.waitForURL(next), page.click("a")]);
+      }
+      const posted = page.waitForRequest((request) => request.postData()?.includes("purchase"));
+      await page.evaluate(() => tidemark("purchase", { values: { revenue_cents: 990 }, dimensions: { currency: "EUR" } }));
+      // Another edge would depend on this.
+      assert.equal((await posted).postDataJSON().events[0].visit?.story, storage ? at("story") : undefined);
+      await until("the purchase counts", () => world.sum(folder, "revenue_cents"));
+      const [row] = await world.rows(folder, ["revenue_cents"], ["visit_story", "visit_entry", "visit_source", "currency"]);
+      assert.deepEqual(row, [at("story"), at("front"), "Google", "EUR", 990]);
+    } finally {
+      await own.close();
+    }
+  });
+}
+
+test("a reader is loyal with visits on 5 of the last 14 days", async () => {
+  await visiting(async (page) => {
+    const visits = [[1, 8, ""], [2, 8, ""], [3, 8, ""], [4, 8, ""], [4, 20, ""], [14, 23, "loyal"], [16, 0, ""]];
+    for (const [day, hour, loyalty] of visits) {
+      const path = `/returning-${day}-${hour}`;
+      await page.clock.setFixedTime(new Date(2025, 0, day, hour));
+      const [post] = await Promise.all([page.waitForRequest("**/v1/collect"), page.goto(world.origin + path)]);
+      assert.doesNotMatch(post.postData(), /days/);
+      await counted(path, 1);
+      assert.deepEqual(await world.rows(path, ["views"], ["visitor_type", "loyalty"]), [[day === 1 ? "new" : "returning", loyalty, 1]], path);
+      await page.goto("about:blank");
+    }
+  });
+});
+
+test("a call names the reader of the waiting view and of later events, and is no consent", async () => {
+  await visiting(async (page) => {
+    const call = `<script>window.tidemark = window.tidemark || function () { (tidemark.q = tidemark.q || []).push(arguments); };
+      tidemark({ reader: "registered" });</script>`;
+    const tracker = world.tracker("/reader").replace("async", 'data-dim-reader="anonymous"');
+    world.ownPages.set("/reader/asks", tracker.replace("data-site", "data-consent data-site") + call);
+    world.ownPages.set("/reader/early", call + tracker);
+    world.ownPages.set("/reader/late", tracker + call);
+    for (const name of ["asks", "early", "late"]) await page.goto(`${world.origin}/reader/${name}`);
+    await counted("/reader", 2);
+    await page.evaluate(() => {
+      tidemark({ reader: "subscriber" });
+      history.pushState(null, "", "/reader/next");
+      document.title = "Next";
+    });
+    await counted("/reader/next", 1);
+    assert.deepEqual(await world.rows("/reader", ["views"], ["reader"]), [["registered", 2], ["subscriber", 1]]);
+    assert.equal(await page.evaluate(() => localStorage.length), 0);
+  });
+});

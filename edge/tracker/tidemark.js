@@ -4,7 +4,7 @@
 
 import { addVisit, changeVisit, load, save } from "./device.js";
 import { isStaff, obeyDashboard } from "./editors.js";
-import { all, collect, hasOwnTitle } from "./markup.js";
+import { all, collect, hasOwnTitle, seemsStory } from "./markup.js";
 import { outbox } from "./posts.js";
 
 const CONSENT = "tidemark_consent";
@@ -98,19 +98,24 @@ export function run(script, honorsRequests) {
     return !isStaff() && ("consent" in settings ? answer : answer !== false);
   }
 
-  /** The page's `tidemark("share", details)` or `tidemark({ consent: false })`. */
+  /** The page's `tidemark("share", details)`, `tidemark({ consent: false })` or `tidemark({ reader: "subscriber" })`. */
   function call(kind, details) {
     if (!isAnswer([kind])) return add(kind, details || {});
-    setConsent(kind);
+    noteReader(kind);
     if (!mayCount()) flush();
     else if (firstPage && !page.isSent && !waiting.includes(page.view)) viewAgain();
   }
 
   function isAnswer([kind]) {
-    return kind && kind.consent !== undefined;
+    return kind === Object(kind);
   }
 
-  function setConsent(answer) {
+  function noteReader(answer) {
+    if ("reader" in answer) {
+      common.reader = answer.reader;
+      if (waiting.includes(page.view)) page.view.dimensions.reader = answer.reader;
+    }
+    if (answer.consent === undefined) return;
     const agrees = !!answer.consent;
     // The default needs nothing on the device.
     consent = save(CONSENT, agrees === "consent" in settings ? agrees : undefined) ? undefined : agrees;
@@ -149,6 +154,7 @@ export function run(script, honorsRequests) {
     if (waiting.includes(page.view)) {
       describe();
       rename();
+      if (hasStorage && !isError() && seemsStory(page.markup)) changeVisit((visit) => Object.assign(visit, { story: page.url }));
       page.view.status = page.status;
       page.isSent = mayCount();
       // The next page of a single-page app has a status of its own.
@@ -333,7 +339,7 @@ export function run(script, honorsRequests) {
 
   /** @type {any[]} Calls from before this script has loaded. An answer among them holds for the first view. */
   const earlyCalls = (before && before.q) || [];
-  for (const [answer] of earlyCalls.filter(isAnswer)) setConsent(answer);
+  for (const [answer] of earlyCalls.filter(isAnswer)) noteReader(answer);
   on(document, "visibilitychange prerenderingchange", start);
   start();
 }
