@@ -49,7 +49,7 @@ impl Headlines {
             limit: MAX_ROWS,
             ..v1::Query::default()
         };
-        let Rows { mut rows, is_complete } = Rows::read(api, &query).await?;
+        let Rows { mut rows, is_complete, .. } = Rows::read(api, &query).await?;
         rows.sort_by(|a, b| b.counts.cmp(&a.counts));
         for row in &rows {
             let title = row.group(1).trim();

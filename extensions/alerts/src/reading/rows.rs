@@ -18,6 +18,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Rows {
     pub(crate) rows: Vec<Row>,
     pub(crate) is_complete: bool,
+    /// True if shards did not answer. Other gaps, such as days that are no longer kept, stay.
+    pub(crate) lacks_shards: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -40,9 +42,10 @@ impl Rows {
             }
             attempt += 1;
         };
-        let is_complete = answer.facts.is_some_and(|facts| facts.complete);
+        let facts = answer.facts.unwrap_or_default();
+        let lacks_shards = facts.missing.iter().any(|missing| missing.shards > 0);
         let rows = answer.rows.into_iter().map(|row| Row::new(row, query.group_by.len())).collect();
-        Ok(Self { rows, is_complete })
+        Ok(Self { rows, is_complete: facts.complete, lacks_shards })
     }
 
     /// Returns a count of an answer without groups.

@@ -124,8 +124,12 @@ impl SummaryReader<'_> {
                 filters: filters.to_vec(),
                 ..self.totals(weeks_ago)
             };
-            for day in self.complete(days).await?.rows {
-                if day.count(0) > 0 {
+            let days = Rows::read(self.api, &days).await?;
+            if days.lacks_shards {
+                return Err(ReadError::Incomplete);
+            }
+            for day in days.rows {
+                if days.is_complete && day.count(0) > 0 {
                     counted_dates.insert(date_part(day.group(0)));
                 }
             }
@@ -135,10 +139,14 @@ impl SummaryReader<'_> {
             .collect())
     }
 
-    /// Repeats a query for each earlier week.
-    async fn earlier_weeks(&self, query: v1::Query) -> Result<BTreeMap<i64, Rows>, ReadError> {
+    /// Repeats a query for the last week, and for the counted ones.
+    async fn earlier_weeks(
+        &self,
+        query: v1::Query,
+        counted: &[i64],
+    ) -> Result<BTreeMap<i64, Rows>, ReadError> {
         let mut weeks = BTreeMap::new();
-        for weeks_ago in 1..=MAX_WEEKS {
+        for weeks_ago in (1..=MAX_WEEKS).filter(|week| *week == 1 || counted.contains(week)) {
             let v1::Query { from, to, .. } = self.totals(weeks_ago);
             weeks.insert(weeks_ago, self.complete(v1::Query { from, to, ..query.clone() }).await?);
         }
@@ -151,7 +159,9 @@ impl SummaryReader<'_> {
         }
         let dimension = group(self.site);
         let filters = vec![one_of(dimension, top.iter().map(|entry| entry.views.name.clone()).collect())];
-        let weeks = self.earlier_weeks(v1::Query { filters, ..self.grouped(0, dimension, TOP) }).await?;
+        let weeks = self
+            .earlier_weeks(v1::Query { filters, ..self.grouped(0, dimension, TOP) }, counted_weeks)
+            .await?;
         for TopEntry { views, .. } in top {
             let name = &views.name;
             let counted = if self.site == ALL_SITES {
@@ -161,14 +171,16 @@ impl SummaryReader<'_> {
                 counted_weeks.to_vec()
             };
             views.week_earlier = Some(weeks[&1].count_of(name));
-            views.usual = Usual::since_first_count(counted.iter().map(|week| weeks[week].count_of(name)));
+            views.usual = Usual::since_first_count(
+                counted.iter().filter_map(|week| Some(weeks.get(week)?.count_of(name))),
+            );
         }
         Ok(())
     }
 
     async fn compare(&self, mut summary: Summary) -> Result<Summary, ReadError> {
         let counted_weeks = self.counted_weeks(&[]).await?;
-        let weeks = self.earlier_weeks(self.totals(0)).await?;
+        let weeks = self.earlier_weeks(self.totals(0), &counted_weeks).await?;
         for (at, total) in summary.totals.iter_mut().enumerate() {
             total.week_earlier = Some(weeks[&1].total(at));
             total.usual = Usual::since_first_count(counted_weeks.iter().map(|week| weeks[week].total(at)));

@@ -137,7 +137,7 @@ fn a_week_of_all_sites_links_to_the_numbers_of_each() {
 fn only_large_changes_beyond_all_earlier_weeks_are_told() {
     let rows = |values: &[(&str, u64)]| {
         let row = |&(name, views): &(&str, u64)| Row { groups: vec![name.to_owned()], counts: vec![views] };
-        Rows { rows: values.iter().map(row).collect(), is_complete: true }
+        Rows { rows: values.iter().map(row).collect(), is_complete: true, lacks_shards: false }
     };
     let week = |jumpy| rows(&[("steady", 5_000), ("jumpy", jumpy), ("lost", 400), ("tiny", 10), ("", 1)]);
     let today = rows(&[("steady", 5_500), ("jumpy", 2_000), ("new", 900), ("tiny", 60), ("", 3_000)]);
