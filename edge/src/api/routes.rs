@@ -104,7 +104,7 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
             http::pixel,
         )
         .route(
-            script("/overlay.js", "The overlay for editors").manual("dashboard.md#the-overlay"),
+            script("/overlay.js", "The overlay for editors").manual("homepage.md#the-overlay"),
             http::overlay,
         )
         .route(
