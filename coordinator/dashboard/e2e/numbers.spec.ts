@@ -42,6 +42,8 @@ test("rows of a goal beyond the limits are listed together, with their revenue",
   };
   const rows = goalRows(answers, "origin", "visit_source", terms).map((row) => `${row.remainder ?? row.value} ${row.conversions} ${formatMoney(row.revenue)}`.replaceAll(/\s/g, " "));
   expect(rows).toEqual(["Google 6 HUF 6.00", "All others 4 HUF 4.00 + KWD 1.234"]);
+  const partial = { ...answers, origin: answer(["visit_source", "n"], [["Google", 6]], { complete: false }) };
+  expect(goalRows(partial, "origin", "visit_source", terms)[1]).toMatchObject({ remainder: "Not known", conversions: 4 });
   expect([conversionRate(0, 0, 9), conversionRate(3, 0, 9), conversionRate(3, 3, 2), conversionRate(3, 2, 8)]).toEqual([0, null, null, 0.25]);
 });
 
@@ -73,6 +75,7 @@ test("this week is compared until the same time on the clocks, in weeks since th
   expect(valueStanding(period, (row) => Number(row["bounce_rate"]))?.verdict).toBe("usual");
   const start = range.start ?? 0;
   expect(usualSteps(period, [start, start + 3_600, NOW + 86_400], 0).map((half) => half?.median)).toEqual([7, 0, undefined]);
+  expect(usualSteps(period, [start, start + 3_600], 0, true).map((half) => half?.median)).toEqual([7, 7]);
   expect(await loadUsualPeriod(ask, { ...subject, range: rangeOf("2026-10-20..2026-10-27", todayOf(NOW)) }, NOW)).toBeNull();
   totals.delete("2026-10-04T22:00 2026-10-07T08:05");
   expect(await loadUsualPeriod(ask, subject, NOW)).toBeNull();

@@ -131,6 +131,12 @@ test("times of publication and clicks on links are neither cards nor charts, and
   await expect(page.locator(".measures")).not.toContainText(/click|continued/i);
 });
 
+test("pages with the same title are listed by their addresses", async ({ page }) => {
+  await cluster.send(["/a", "/b", "/c"].map((url) => ({ site: "app.example", url, dimensions: { title: url === "/c" ? "Contact" : "My app" } })));
+  await open(page, "view=traffic", "app.example");
+  await expect(page.getByTestId("url-row").getByRole("link")).toHaveText(["/a", "/b", "Contact"]);
+});
+
 test("exit pages of many days have their headlines", async ({ page }) => {
   await open(page, "range=30d&panel.visits=exit");
   await expect(page.getByTestId("visit-page").first()).toContainText("Headline of /sport/10");

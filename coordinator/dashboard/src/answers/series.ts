@@ -110,3 +110,10 @@ export function paceOf(values: (number | null)[], running: number, elapsed: numb
 export function atPace({ now, running, pace }: Series): (number | null)[] {
   return pace === null ? now : now.map((value, at) => (at === running ? pace : value));
 }
+
+/** Returns for each step the sum until its end. */
+export function addedUp(values: readonly (number | null)[]): number[] {
+  const sums: number[] = [];
+  for (const value of values) sums.push((sums.at(-1) ?? 0) + (value ?? 0));
+  return sums;
+}

@@ -196,7 +196,8 @@ function options({ times, lines, band, elapsed, height, stepSeconds, axis = shor
   const scale = textPixels / TEXT_PIXELS;
   const font = `${textPixels}px ${style.getPropertyValue("--font").trim()}`;
   const axes = { stroke: colour("--muted"), font, ticks: { show: false } };
-  const timeAxis: uPlot.Axis = { ...axes, grid: { show: false }, size: 28 * scale, gap: 8, space: (elapsed ? 60 : 72) * scale };
+  // An age of 75 minutes has one of the longest texts.
+  const timeAxis: uPlot.Axis = { ...axes, grid: { show: false }, size: 28 * scale, gap: 8, space: (elapsed ? 16 + 8 * elapsed.tick(75 * 60).length : 72) * scale };
   if (elapsed) {
     timeAxis.incrs = ELAPSED_STEPS;
     timeAxis.values = (_, splits) => splits.map(elapsed.tick);

@@ -1,7 +1,7 @@
 // Chart of one measure over a time range, in front of the usual. A click or a drag shows a part of the range.
 
 import { useMemo } from "preact/hooks";
-import type { Series } from "../answers/series";
+import { type Series, addedUp } from "../answers/series";
 import type { Navigate } from "../state/hooks";
 import type { Note } from "../state/notes";
 import { type Range, STEP_SECONDS, spanName } from "../state/ranges";
@@ -23,12 +23,14 @@ interface Props {
   range: Range;
   usual: Usual;
   height: number;
+  /** True for running sums, in which rare events make a calm line. */
+  isAddedUp?: boolean;
   notes?: readonly Note[];
   navigate: Navigate;
 }
 
-export function TimeChart({ title, measure, series, range, usual: { value: period }, height, notes = [], navigate }: Props) {
-  const halves = useMemo(() => (period && series ? usualSteps(period, series.times, isAdditive(measure) ? 0 : null) : []), [period, series?.times.join()]);
+export function TimeChart({ title, measure, series, range, usual: { value: period }, height, isAddedUp = false, notes = [], navigate }: Props) {
+  const halves = useMemo(() => (period && series ? usualSteps(period, series.times, isAdditive(measure) ? 0 : null, isAddedUp) : []), [period, series?.times.join()]);
   if (!series) return <div style={{ height: `${height + LEGEND_PIXELS}px` }} />;
   const step = STEP_SECONDS[range.granularity];
   const format = measureFormat(measure);
@@ -47,7 +49,7 @@ export function TimeChart({ title, measure, series, range, usual: { value: perio
       notes={notes}
       onSpan={(first, last) => navigate({ range: spanName(series.times, first, last, step) })}
       band={band}
-      lines={[...behind, { label: title, colour: "--accent", values: series.now, pace: isAdditive(measure) ? series.pace : null, filled: !band }]}
+      lines={[...behind, { label: title, colour: "--accent", values: isAddedUp ? addedUp(series.now) : series.now, pace: isAdditive(measure) && !isAddedUp ? series.pace : null, filled: !band }]}
     />
   );
 }

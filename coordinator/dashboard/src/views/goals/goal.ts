@@ -45,6 +45,11 @@ export function goalTerms(target: Target, schema: Schema): Terms {
   return { filters: [], conversions: `count(${kind})`, converting: `unique(visitor, ${kind})`, revenue: `sum(revenue_cents, ${kind})` };
 }
 
+/** Events have their currency also if the schema lacks it. */
+function currencyField({ dimensions }: Schema): string {
+  return dimensions.includes("currency") ? "currency" : "more.currency";
+}
+
 /** Divides the filters of the page by their meaning for conversions. */
 export function splitFilters(where: Filters): { visit: Filters; story: Filters; ignored: string[] } {
   const visit = Object.entries(where).filter(([dimension]) => !OF_STORY.includes(dimension) && !OF_LINK.includes(dimension));
@@ -89,7 +94,7 @@ export function goalQueries(question: Question): Queries {
   const { converted, reached } = selections(question);
   const whole = { site, from: range.from, to: range.to, limit: MAX_ROWS };
   const conversions = { ...whole, filters: converted, measures: [terms.conversions, terms.converting] };
-  const currency = schema.dimensions.filter((name) => name === "currency");
+  const currency = [currencyField(schema)];
   const queries: Record<string, Query> = { series: { ...conversions, measures: [terms.conversions], granularity: range.granularity } };
   for (const [name, dimension] of Object.entries({ totals: undefined, ...cards, ...(credit && { stories: credit }) })) {
     const groupBy = dimension === undefined ? [] : [dimension];
@@ -114,6 +119,6 @@ export function usualSubject(question: Question, currency: string | undefined): 
   const { converted, reached } = selections(question);
   const totals: PeriodSubject["totals"] = [{ filters: converted, measures: [terms.conversions, terms.converting] }];
   if (scope.schema.measures.has("visitors")) totals.push({ filters: reached, measures: ["visitors"] });
-  if (currency !== undefined) totals.push({ filters: [...converted, ...filtersOf(currency === "" ? {} : { currency: [currency] })], measures: [terms.revenue], isOptional: true });
+  if (currency !== undefined) totals.push({ filters: [...converted, ...filtersOf({ [currencyField(scope.schema)]: [currency] })], measures: [terms.revenue], isOptional: true });
   return { site: scope.site, range: scope.range, count: countOf(scope), totals, charted: terms.conversions };
 }

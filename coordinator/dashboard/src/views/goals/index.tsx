@@ -54,7 +54,7 @@ export function GoalsView(props: ViewProps) {
         <>
           <div class="goal-head">
             <Tabs options={goals.map(({ id, name }) => [id, name])} buttons={GOAL_BUTTONS} value={goal.id} onChoose={choose} />
-            <span class="muted">{"url" in goal ? <>Views of <bdi>{readableUrl(goal.url)}</bdi></> : <>Event “<bdi>{goal.kind}</bdi>”</>}</span>
+            <span class="muted wide-only">{"url" in goal ? <>Views of <bdi>{readableUrl(goal.url)}</bdi></> : <>Event “<bdi>{goal.kind}</bdi>”</>}</span>
             <button type="button" class="quiet-button" onClick={() => setAdding(true)}>Add goal</button>
             <Menu id="goal-menu" label="Change this goal" summary="···">
               <button type="button" data-closes onClick={() => void change("DELETE", { id: goal.id })}>

@@ -13,7 +13,7 @@ export function addMoney(parts: Iterable<readonly [currency: string, amount: num
 }
 
 export function readMoney(rows: readonly Entry[], column: string): Money {
-  return addMoney(rows.map((row) => [text(row, "currency"), number(row[column]) ?? 0]));
+  return addMoney(rows.map((row) => [text(row, "currency") || text(row, "more.currency"), number(row[column]) ?? 0]));
 }
 
 function isCode(currency: string): boolean {

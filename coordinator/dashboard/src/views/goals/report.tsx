@@ -30,7 +30,7 @@ import { conversionRate, totalRevenue } from "./rows";
 import { formatRate } from "./table";
 import { useBylines } from "./use-bylines";
 
-const CHART_HEIGHT = 170;
+const CHART_HEIGHT = 200;
 
 interface Numbers {
   question: Question;
@@ -128,6 +128,7 @@ function GoalFigures({ question: { terms, scope }, answers, usual }: Numbers) {
 
 function GoalChart({ question: { scope, goal, terms }, answers: { series: answer }, usual, navigate }: Numbers & Pick<ViewProps, "navigate">) {
   const { range } = scope;
+  const isAddedUp = range.granularity !== "1d";
   const steps = { range, step: STEP_SECONDS[range.granularity], nowSeconds: useNow() };
   const series = useMemo(() => answer && seriesOf(answer, { ...steps, column: terms.conversions, absent: 0 }), [answer, range, steps.nowSeconds]);
   return (
@@ -137,7 +138,7 @@ function GoalChart({ question: { scope, goal, terms }, answers: { series: answer
         <Export name={`${goal.name} over time`} scope={scope} headings={{ [terms.conversions]: "Conversions" }} rows={() => (answer ? everyStep(answer, steps) : [])} />
       </div>
       <Gap answer={answer} />
-      <TimeChart title="Conversions" measure="conversions" series={series} range={range} usual={usual} height={CHART_HEIGHT} navigate={navigate} />
+      <TimeChart title={isAddedUp ? "Conversions, added up" : "Conversions"} isAddedUp={isAddedUp} measure="conversions" series={series} range={range} usual={usual} height={CHART_HEIGHT} navigate={navigate} />
     </section>
   );
 }

@@ -55,11 +55,13 @@ export function goalRows(answers: Answers, name: string, dimension: string, term
     return { value, conversions, converting, rate: conversionRate(conversions, converting, reach.get(value) ?? null), revenue: readMoney(revenue.get(value) ?? [], terms.revenue) };
   });
   // Answers arrive one by one, so the total may be ahead of a table that is whole.
-  const total = answers[name]?.facts?.truncated ? (figure(answers["totals"], terms.conversions) ?? 0) : sum(all, terms.conversions);
+  // Days from before a dimension existed may have only the total.
+  const isPartial = answers[name]?.facts?.complete === false;
+  const total = isPartial || answers[name]?.facts?.truncated ? (figure(answers["totals"], terms.conversions) ?? 0) : sum(all, terms.conversions);
   const rest = total - sum(named, terms.conversions);
   if (rest <= 0) return rows;
   const listed = rows.flatMap((row) => [...row.revenue].map(([currency, amount]) => [currency, -amount] as const));
-  return [...rows, { value: OTHER, remainder: OTHERS, conversions: rest, converting: null, rate: null, revenue: addMoney([...totalRevenue(answers, terms), ...listed]) }];
+  return [...rows, { value: OTHER, remainder: isPartial ? "Not known" : OTHERS, conversions: rest, converting: null, rate: null, revenue: addMoney(revenue.size > 0 ? [...totalRevenue(answers, terms), ...listed] : []) }];
 }
 
 export function storyRows(answers: Answers, credit: Credit, terms: Terms): GoalRow[] {

@@ -64,6 +64,15 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
     <section class="panel" aria-label={title} data-testid="links">
       <div class="panel-head">
         <h2>{title}</h2>
+        {query && links.length > 0 && (
+          <Export
+            name={title}
+            scope={scope}
+            rows={() => entries(answer)}
+            titles={titlesByPage(answers["links.titles"])}
+            all={moreRows(answer, () => query)}
+          />
+        )}
       </div>
       <Gap answer={answer} />
       {isCapped(url, answer) && <p class="gap">{CAPPED}</p>}
@@ -94,15 +103,6 @@ export function LinksPanel({ title, url, during, queries, answers, address, scop
       <div class="panel-foot">
         {children}
         {trends && links.length > 0 && <span class="links-legend">{TREND_LEGEND}</span>}
-        {query && links.length > 0 && (
-          <Export
-            name={title}
-            scope={scope}
-            rows={() => entries(answer)}
-            titles={titlesByPage(answers["links.titles"])}
-            all={moreRows(answer, () => query)}
-          />
-        )}
       </div>
     </section>
   );

@@ -14,6 +14,8 @@ import { type Byline, bylineOf } from "../url/byline";
 const PAGES = 200;
 /** Rows of the details. They cover all pages, because a filter by the listed ones would reopen the stream whenever the list changes. */
 const DETAILS = 1_000;
+/** Events without visits have only a source of their own. */
+export const ORIGIN = ["visit_source", "source"];
 
 export interface PageNow extends Page, Byline {
   /** Visitors of the last five minutes. */
@@ -35,7 +37,7 @@ export function pageQueries(scope: Scope, hasReaders: boolean): Queries {
   return {
     pages: { ...recent, measures: schema.measures.has("engaged_ms") ? [...new Set([...measures, "engaged_ms"])] : measures, groupBy: groupBy(), limit: PAGES },
     bylines: { ...recent, measures, groupBy: groupBy("title", "published_at", "section", "author"), limit: DETAILS },
-    origins: { ...recent, measures: [count], groupBy: groupBy("visit_source", "source"), limit: DETAILS },
+    origins: { ...recent, measures: [count], groupBy: groupBy(...ORIGIN), limit: DETAILS },
   };
 }
 
@@ -50,14 +52,14 @@ export function pagesNow(answers: LiveState["answers"], count: string): PageNow[
       readers: number(row["active"]) ?? 0,
       views: number(row[count]) ?? 0,
       readingMs: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),
-      source: mainSource(origins.get(keyOf(row)) ?? [], count),
+      source: rankedSources(origins.get(keyOf(row)) ?? [], count)[0]?.[0],
     }))
     .filter(({ readers, views }) => readers + views > 0)
     .sort((a, b) => b.readers - a.readers || b.views - a.views);
 }
 
-/** Returns the source of the visits with the most views. Events without visits have only a source of their own. */
-function mainSource(rows: Entry[], count: string): string | undefined {
-  const sources = groupRows(rows, (row) => text(row, "visit_source") || text(row, "source"));
-  return [...sources].sort(([, a], [, b]) => sum(b, count) - sum(a, count))[0]?.[0];
+/** Returns the sources of visits with their views, the largest first. */
+export function rankedSources(rows: Entry[], count: string): [source: string, views: number][] {
+  const sources = groupRows(rows, (row) => ORIGIN.map((name) => text(row, name)).find(Boolean) ?? "");
+  return [...sources].map(([source, rows]): [string, number] => [source, sum(rows, count)]).sort((a, b) => b[1] - a[1]);
 }

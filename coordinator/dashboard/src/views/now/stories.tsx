@@ -60,7 +60,11 @@ export function Stories({ answers, scope, address, navigate }: Props) {
       </div>
       <Gap answer={answers["pages"]} />
       {problem !== undefined && <p class="gap">{problem}, so stories have no verdict.</p>}
-      {answers["pages"]?.facts?.complete && rows.length === 0 && <p class="nothing">Nothing was read in the last half hour.</p>}
+      {answers["pages"]?.facts?.complete && rows.length === 0 && (
+        <p class="nothing">
+          Nothing was read in the last half hour. <a {...linkTo(address, { view: "traffic", range: "30d" }, navigate)}>See the last 30 days</a>
+        </p>
+      )}
       {rows.length > 0 && <Table rows={rows} title={list === "pages" ? "Page" : "Story"} count={count} address={address} navigate={navigate} />}
       <p class="panel-foot">
         <a class="small-button" {...linkTo(address, { view: "traffic", range: "today", all: true }, navigate)}>

@@ -15,6 +15,7 @@ import { useNow, useToday } from "../../state/hooks";
 import { Problems, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { type Address, toggleFilter } from "../../state/address";
 import { minutesQuery, perMinute, recentMinutes } from "../now/minutes";
+import { ORIGIN, rankedSources } from "../now/rows";
 import { DayPanel } from "../usual/day-panel";
 
 const PAGES = 8;
@@ -40,7 +41,7 @@ function queriesOf(scope: Scope): Record<string, Query> {
     queries["activePages"] = { ...queries["active"], groupBy: pageColumns(scope), limit: PAGES } as Query;
   }
   if (schema.dimensions.includes("source")) {
-    queries["sources"] = { ...recent, groupBy: ["source"], limit: SOURCES + 1 };
+    queries["sources"] = { ...recent, groupBy: ORIGIN.filter((name) => schema.dimensions.includes(name)) };
   }
   return queries;
 }
@@ -98,12 +99,7 @@ export function BoardView({ address, schema, navigate, onConnection }: ViewProps
       {sources && (
         <section class="board-sources" aria-label="Sources">
           <h2>Where readers come from, last 30 minutes</h2>
-          <Bars
-            rows={entries(sources)
-              .filter((row) => text(row, "source") !== "")
-              .slice(0, SOURCES)
-              .map((row) => [valueName("source", text(row, "source")), number(row[count]) ?? 0])}
-          />
+          <Bars rows={rankedSources(entries(sources), count).slice(0, SOURCES).map(([source, views]) => [valueName("source", source), views])} />
         </section>
       )}
     </div>

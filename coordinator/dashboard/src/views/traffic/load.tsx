@@ -14,7 +14,7 @@ import { capital, duration, stepLabel } from "../../text/format";
 import { distributionTitle } from "../../text/measures";
 import { type Scope, loadOf } from "./queries";
 
-const LOAD_HEIGHT = 150;
+const LOAD_HEIGHT = 190;
 
 export const Load = memo(({ totals, answer, scope }: { totals: Answer | undefined; answer: Answer | undefined; scope: Scope }) => {
   const { range } = scope;

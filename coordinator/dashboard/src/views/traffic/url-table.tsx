@@ -37,7 +37,7 @@ export function UrlTable({ answers, address, scope, onOpen, onFilter, navigate }
   const listed = answers[order === "top" ? "urls" : order];
   const measured = order === "top" || order === "longest" ? listed : answers["urlNumbers"];
   const active = useMemo(() => byPage(urlActive), [urlActive]);
-  const titles = useMemo(() => titlesByPage(urlTitles), [urlTitles]);
+  const titles = useMemo(() => distinctTitles(titlesByPage(urlTitles)), [urlTitles]);
   const lines = useMemo(() => seriesBy(pageColumns(scope), urlSteps, measure, range), [urlSteps, measure, range]);
   const numbers = useMemo(() => byPage(measured), [measured]);
   const columns = shownColumns(scope, columnsOf(scope), entries(measured));
@@ -184,6 +184,11 @@ export function titlesByPage(answer: Answer | undefined): Map<string, string> {
     if (title !== "" && title !== OTHER && !titles.has(key)) titles.set(key, title);
   }
   return titles;
+}
+
+/** Removes titles that several pages share. Only their addresses tell these pages apart. */
+export function distinctTitles(titles: Map<string, string>): Map<string, string> {
+  return new Map([...groupRows([...titles], ([, title]) => title).values()].flatMap((pages) => (pages.length === 1 ? pages : [])));
 }
 
 /** Returns a series for each value of these columns, all with the same steps. */

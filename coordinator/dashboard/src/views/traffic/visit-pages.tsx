@@ -16,7 +16,7 @@ import { useArrowKeys } from "../../parts/arrow-keys";
 import { Tabs } from "../../parts/tabs";
 import { MORE_VALUES, type Scope, TOP_VALUES, filtersOf, hasTitles, pageColumns } from "./queries";
 import { type Page, UrlName } from "./url-name";
-import { keyOf, pageOf, titlesByPage } from "./url-table";
+import { distinctTitles, keyOf, pageOf, titlesByPage } from "./url-table";
 
 /** Name of the panel in the address, and of its queries. */
 const PANEL = "visits";
@@ -131,6 +131,7 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
   const isRanked = isByRate(scope);
   const sort = (order: Record<string, string>) => navigate(({ panels: { [ORDER]: _, ...panels } }) => ({ panels: { ...panels, ...order } }), "replace");
   const names = titlesByPage(titles);
+  const distinct = distinctTitles(names);
   const sortedBy = isRanked ? rate : count;
   const most = number(rows[0]?.[sortedBy]) || 1;
   const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
@@ -155,7 +156,7 @@ export const VisitPages = memo(({ pages, titles, address, scope, isOpened, onOpe
             {(isOpened ? rows : rows.slice(0, TOP_VALUES)).map((row) => (
               <tr key={keyOf(row)} data-testid="visit-page" data-url={text(row, "url")}>
                 <th scope="row" class="name">
-                  <UrlName page={pageOf(row)} title={names.get(keyOf(row))} share={(number(row[sortedBy]) ?? 0) / most} address={address} onOpen={open} onFilter={filter} />
+                  <UrlName page={pageOf(row)} title={distinct.get(keyOf(row))} share={(number(row[sortedBy]) ?? 0) / most} address={address} onOpen={open} onFilter={filter} />
                 </th>
                 <td class="number">{exact(number(row[count]))}</td>
                 <td>{measureFormat(rate)(number(row[rate]))}</td>

@@ -3,6 +3,7 @@
 // Owns: their queries, and the verdicts of figures. Does not own: the choice of the weeks (weeks.ts), the words (mark.tsx).
 
 import { type Entry, number, seconds } from "../../answers/answer";
+import { addedUp } from "../../answers/series";
 import type { Query } from "../../live";
 import { type Range, STEP_SECONDS, isoTime } from "../../state/ranges";
 import { dateAfter, dateOf, inputOf, momentOf, stepStart, wallClock } from "../../state/zone";
@@ -116,10 +117,12 @@ export function valueStanding(period: UsualPeriod, read: (totals: Entry) => numb
 }
 
 /** Returns the usual of each step of a chart. `absent` is the number of a step without events. */
-export function usualSteps({ earlier, until }: UsualPeriod, times: readonly number[], absent: 0 | null): (MiddleHalf | undefined)[] {
-  return times.map((time) => {
-    const clock = wallClock(time);
-    const values = earlier.flatMap(({ steps }) => (steps ? (steps.get(clock) ?? absent) : null) ?? []);
+export function usualSteps({ earlier, until }: UsualPeriod, times: readonly number[], absent: 0 | null, isAddedUp = false): (MiddleHalf | undefined)[] {
+  const clocks = times.map(wallClock);
+  const weeks = earlier.flatMap(({ steps }) => (steps ? [clocks.map((clock) => steps.get(clock) ?? absent)] : []));
+  const lines = isAddedUp ? weeks.map(addedUp) : weeks;
+  return times.map((time, at) => {
+    const values = lines.flatMap((line) => line[at] ?? []);
     return time < until && values.length >= MIN_WEEKS ? middleHalf(values) : undefined;
   });
 }
