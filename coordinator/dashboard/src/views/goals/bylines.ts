@@ -30,7 +30,8 @@ export async function loadBylines(ask: Ask, scope: Pick<Scope, "site" | "range" 
   // A visit may have begun before the range.
   const first = dateAfter(dateOf(range.start ?? now - range.seconds), -1);
   for (let to = dateAfter(dateOf(range.end === undefined ? now : range.end - 1), 1); to > first && missing.size > 0; to = dateAfter(to, -DAYS)) {
-    const week = { site, from: dateAfter(to, -DAYS) < first ? first : dateAfter(to, -DAYS), to, measures: [count], limit: MAX_ROWS };
+    const [, from = first] = [first, dateAfter(to, -DAYS)].sort();
+    const week = { site, from, to, measures: [count], limit: MAX_ROWS };
     const pages = storedRows(await ask({ ...week, groupBy: ["url"], filters: filtersOf({ url: [...missing] }) })) ?? [];
     const viewed = pages.filter((row) => number(row[count])).map((row) => text(row, "url"));
     while (viewed.length > 0) {

@@ -130,7 +130,7 @@ function Table({ rows, title, count, address, navigate }: { rows: Row[]; title: 
               </td>
             )}
             {hasTimes && <td>{duration(row.readingMs)}</td>}
-            {hasVerdicts && <td>{now - (row.published ?? now) > MAX_AGE ? <span class="mark" title="Its own view has the verdict of its first two days">Older story</span> : <UsualMark standing={row.standing} isShort />}</td>}
+            {hasVerdicts && <td>{now - (row.published ?? now) > MAX_AGE ? <span class="mark" data-tone="plain" title="Its own view has the verdict of its first two days">Older story</span> : <UsualMark standing={row.standing} isShort />}</td>}
           </tr>
         ))}
       </tbody>
