@@ -11,7 +11,7 @@ use tidemark_model::data::visits::{DevicePlace, DeviceTrail, PlacedEvent, VisitC
 use tidemark_proto::v1;
 
 /// Memory for visits. The visit of a story takes about 1 KB. If those of half an hour need more, the oldest ones are split.
-const MAX_BYTES: usize = 128 << 20;
+const MAX_BYTES: usize = 192 << 20;
 
 /// Visit that a device remembers, so that its views are numbered across addresses, edges and restarts.
 #[derive(Clone, Debug, PartialEq, Eq)]
