@@ -339,6 +339,8 @@ async fn links_leave_half_of_the_queries_to_editors() {
     })
     .await;
     cluster.until_history_is_read().await;
+    let view = json!({ "site": "example.com", "url": "/" });
+    assert_eq!(cluster.http.post("/v1/events", view.to_string()).await.1["accepted"], 1);
     let (slow_link, id) = share(&cluster, json!({})).await;
     let (link, _) = share(&cluster, json!({})).await;
     let address = &cluster.http_address;
