@@ -78,6 +78,7 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await expect(page.locator(".figure-value")).toHaveText(["7", "6", "1.9%", "€59.40 + ¥990"]);
   await expect(page.getByTestId("mark").first()).toHaveText("▼ 42% below usual");
   await expect(rows(page, "author")).toHaveText(["Ann Lee6€49.50 + ¥990", "Bo Chen4€39.60", "No story1€9.90"]);
+  await expect(rows(page, "visit_story").last()).toContainText("€9.90");
   expect(readFileSync(await (await saveCsv(page, "Subscriptions by story")).path(), "utf8").trim().split("\r\n")).toEqual([
     "Headline,Story,Conversions,Converting visitors,Conversion rate (%),Revenue EUR,Revenue JPY",
     "Where the budget goes,/budget,4,3,15,39.6,0",

@@ -155,7 +155,8 @@ export class LiveQueries {
 
   /** Reads one stream to its end. */
   private async readStream(stopped: AbortSignal, onUpdate: () => void): Promise<StreamEnd> {
-    const queries = this.queries;
+    // Equal queries share an answer, to which each change must be applied once.
+    const queries = this.queries.filter(([, key], at, all) => all.findIndex(([, other]) => other === key) === at);
     const stream = new AbortController();
     const stop = () => stream.abort();
     stopped.addEventListener("abort", stop);

@@ -80,11 +80,11 @@ function selections({ scope, terms, credit, stories }: Question) {
   return { converted: [...terms.filters, ...filtersOf(visit), ...filtersOf(credited)], reached: filtersOf({ ...visit, ...story }) };
 }
 
-/** Returns the query for all credited pages, among which the filters of stories choose. */
+/** Returns the query for all credited pages, among which the filters of stories choose. Without such filters it equals `stories`, and costs nothing. */
 export function candidatesQuery({ scope, terms, credit }: Omit<Question, "stories">): Queries {
   const { site, range, where } = scope;
   const filters = [...terms.filters, ...filtersOf(splitFilters(where).visit)];
-  return credit ? { candidates: { site, from: range.from, to: range.to, filters, measures: [terms.conversions], groupBy: [credit], limit: MAX_ROWS } } : {};
+  return credit ? { candidates: { site, from: range.from, to: range.to, filters, measures: [terms.conversions, terms.converting], groupBy: [credit], limit: MAX_ROWS } } : {};
 }
 
 /** Returns three queries for the totals and for each table: `NAME` has the conversions, `NAME.revenue` their amounts, and `NAME.reach` all visitors. */

@@ -55,15 +55,19 @@ export function GoalReport({ goal, address, schema, navigate, onConnection }: Vi
   const stories = selected?.base === base ? selected.stories : undefined;
   const asked = useMemo<Question>(() => ({ ...base, stories }), [base, JSON.stringify(stories)]);
   const queries = useMemo(() => goalQueries(asked), [asked]);
-  const live = useLive(byStory && !stories ? candidates : { ...candidates, ...queries }, address.every || undefined);
+  // Each query reads all events of the range, and many goals have no revenue.
+  const [hasRevenue, setHasRevenue] = useState(false);
+  const required = Object.fromEntries(Object.entries(queries).filter(([name]) => name === "totals.revenue" || !name.endsWith(".revenue")));
+  const live = useLive(byStory && !stories ? candidates : { ...candidates, ...(hasRevenue ? queries : required) }, address.every || undefined);
   useConnectionReport(live.connection, onConnection);
   const listed = live.answers["candidates"];
   useEffect(() => {
     const urls = entries(listed).map((row) => text(row, base.credit ?? ""));
     if (listed) setCredited({ base, urls: urls.filter((url) => url !== "" && url !== OTHER) });
   }, [listed, base]);
-  const { answers, settings: question, isOld } = useConsistentAnswers(live, Object.keys(queries), asked, `${address.site} ${goal.id}`);
+  const { answers, settings: question, isOld } = useConsistentAnswers(live, Object.keys(required), asked, `${address.site} ${goal.id}`);
   const [currency, another] = totalRevenue(answers, question.terms).keys();
+  useEffect(() => setHasRevenue(currency !== undefined), [currency]);
   // The stories of an author differ from week to week, so a selection of them has no usual.
   const usual = useUsualPeriod(answers["totals"] && !question.stories ? usualSubject(question, another === undefined ? currency : undefined) : undefined);
   // Revenue and the earlier period may reach back less far than the conversions. They are left out then.
