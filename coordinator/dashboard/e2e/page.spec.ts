@@ -94,6 +94,16 @@ test.describe("with some events", () => {
     await expect(dashboard.chip("news.example")).toBeVisible();
   });
 
+  test("a view does not dim when a card finds another dimension", async ({ page }) => {
+    await page.addInitScript(() => {
+      const observer = new MutationObserver(() => document.querySelector(".is-old") && document.body.setAttribute("data-dimmed", ""));
+      observer.observe(document, { subtree: true, attributeFilter: ["class"] });
+    });
+    await Dashboard.open(page, cluster, "", "traffic");
+    await expect(page.getByTestId("table-referrer")).toContainText("news.example");
+    expect(await page.locator("body").getAttribute("data-dimmed")).toBeNull();
+  });
+
   for (const colorScheme of ["light", "dark"] as const) {
     test(`axe finds nothing in ${colorScheme}`, async ({ page }) => {
       await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });

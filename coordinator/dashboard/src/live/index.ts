@@ -7,8 +7,8 @@ import { createClient } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Analytics } from "../gen/tidemark/v1/services_pb";
-import { LiveQueries } from "./stream";
-import type { LiveState, Queries } from "./stream";
+import { LiveQueries, keyOf } from "./stream";
+import type { LiveState, Queries, Query } from "./stream";
 import { withSession } from "./token";
 
 export type { Answer, Cell } from "./change";
@@ -48,6 +48,10 @@ function isSame(a: Queries, b: Queries): boolean {
 /** Removes answers to earlier queries of the same name. */
 function only(state: LiveState, queries: Queries): LiveState {
   if (state.queries === queries) return state;
-  const current = Object.entries(state.answers).filter(([name]) => state.queries[name] === queries[name]);
+  const current = Object.entries(state.answers).filter(([name]) => isEqual(state.queries[name], queries[name]));
   return { ...state, answers: Object.fromEntries(current) };
+}
+
+function isEqual(a: Query | undefined, b: Query | undefined): boolean {
+  return a === b || (a !== undefined && b !== undefined && keyOf(a) === keyOf(b));
 }

@@ -220,7 +220,7 @@ export class LiveQueries {
 }
 
 /** Returns the same key for equal queries. */
-function keyOf(query: Query): string {
+export function keyOf(query: Query): string {
   return toBinary(QuerySchema, create(QuerySchema, query)).join();
 }
 
