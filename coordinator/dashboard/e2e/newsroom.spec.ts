@@ -20,6 +20,15 @@ async function open(page: Page, query: string, site = SITE): Promise<void> {
   await page.goto(cluster.url(`/?site=${site}&${query}`));
 }
 
+function purchase(site: string, story: string, visitor: string) {
+  return { site, url: "/thanks", kind: "purchase", visitor, dimensions: { visit_story: story, visit_entry: story } };
+}
+
+async function openPurchases(page: Page, site: string): Promise<void> {
+  await fetch(cluster.url(`/v1/goals?site=${site}`), { method: "POST", body: JSON.stringify({ name: "Purchases", kind: "purchase" }) });
+  await open(page, "view=goals", site);
+}
+
 const rows = (page: Page, dimension: string) => page.getByTestId(`goal-${dimension}`).getByTestId("goal-row");
 
 test("a list sorts, is one tab stop, and has arrow keys", async ({ page }) => {
@@ -77,7 +86,7 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await open(page, "view=goals&range=today");
   await expect(page.locator(".figure-value")).toHaveText(["7", "6", "1.9%", "€59.40 + ¥990"]);
   await expect(page.getByTestId("mark").first()).toHaveText("▼ 42% below usual");
-  await expect(rows(page, "author")).toHaveText(["Ann Lee6€49.50 + ¥990", "Bo Chen4€39.60", "No story1€9.90"]);
+  await expect(rows(page, "author")).toHaveText(["Ann Lee656.3%€49.50 + ¥990", "Bo Chen4315%€39.60", "No story11–€9.90"]);
   await expect(rows(page, "visit_story").last()).toContainText("€9.90");
   expect(readFileSync(await (await saveCsv(page, "Subscriptions by story")).path(), "utf8").trim().split("\r\n")).toEqual([
     "Headline,Story,Conversions,Converting visitors,Conversion rate (%),Revenue EUR,Revenue JPY",
@@ -89,6 +98,29 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await expect(rows(page, "tag")).toHaveText([/^money4/, /^schools4/, /^traffic2/, /^No story1/]);
   await page.getByRole("button", { name: "First page" }).click();
   await expect(rows(page, "visit_entry")).toHaveText([/^\/5/, /^Bridge closes.*ago2/]);
+});
+
+test("a visitor whom two stories of an author have won counts once for the author, live", async ({ page }) => {
+  const site = "twice.example";
+  const read = (url: string, visitor: string) => ({ site, url, visitor, dimensions: { author: "Ann" } });
+  await cluster.send([read("/a", "v"), read("/b", "v"), read("/a", "w"), read("/b", "x"), read("/c", "y"), purchase(site, "/a", "v"), purchase(site, "/b", "v")]);
+  await openPurchases(page, site);
+  const cells = rows(page, "author").getByRole("cell");
+  await expect(cells).toHaveText(["2", "1", "25%"]);
+  await cluster.send([purchase(site, "/a", "w")]);
+  await expect(cells).toHaveText(["3", "2", "50%"]);
+  await rows(page, "author").getByRole("button").click();
+  await expect(page.locator(".figure-value")).toHaveText(["3", "2", "50%"]);
+});
+
+test("the 21st author with several stories has conversions, and no made-up visitors", async ({ page }) => {
+  const site = "many.example";
+  const events = Array.from({ length: 42 }, (_, n) => [{ site, url: `/${n}`, visitor: "v", dimensions: { author: `Author ${n % 21}` } }, purchase(site, `/${n}`, "v")]);
+  await cluster.send(events.flat());
+  await openPurchases(page, site);
+  await page.getByTestId("goal-author").getByRole("button", { name: "Show all" }).click();
+  await expect(rows(page, "author").filter({ hasText: /21100%$/ })).toHaveCount(20);
+  await expect(rows(page, "author").filter({ hasText: /2––$/ })).toHaveCount(1);
 });
 
 test("a goal reaches back, and does not call an unknown visit one without a story", async ({ page }) => {

@@ -7,13 +7,14 @@ import { Tabs } from "../../parts/tabs";
 import { ValueIcon } from "../../parts/value-icon";
 import { toggleFilter } from "../../state/address";
 import { type Navigate, useNow } from "../../state/hooks";
-import { type Schema, desksOf } from "../../state/schema";
+import type { Schema } from "../../state/schema";
 import { dimensionTitle, valueName } from "../../text/names";
 import type { Scope } from "../traffic/queries";
 import type { Polled } from "../usual/polled";
 import type { Bylines } from "./bylines";
+import { deskRows, useDeskVisitors, usedDesks } from "./desks";
 import type { Credit, Question } from "./goal";
-import { NO_VISIT, deskRows, goalRows, storyRows } from "./rows";
+import { NO_VISIT, allVisitors, conversionRate, goalRows, storyRows } from "./rows";
 import { GoalTable } from "./table";
 
 /** Dimensions of each card, by its name in the address. */
@@ -43,6 +44,11 @@ export function chosenDimensions(scope: Scope): Pick<Question, "credit" | "cards
   const origin = chosen("origin", scope);
   const who = chosen("who", scope);
   return { credit: chosen("credit", scope) as Credit | undefined, cards: { ...(origin && { origin }), ...(who && { who }) } };
+}
+
+export function chosenDesk({ schema, panels }: Scope, bylines: Bylines | undefined): string | undefined {
+  const desks = usedDesks(schema, bylines);
+  return desks.find((desk) => desk === panels[DESK]) ?? desks[0];
 }
 
 interface Props extends Pick<ViewProps, "address" | "navigate"> {
@@ -77,14 +83,18 @@ export function StoriesCard({ question, answers, bylines, address, navigate }: P
   );
 }
 
-export function DesksCard({ question, answers, bylines, address, navigate }: Props) {
-  const { credit, terms, scope } = question;
-  const known = bylines.value;
-  if (!credit || !known) return null;
-  const stories = storyRows(answers, credit, terms);
-  const desks = desksOf(scope.schema).filter((name) => deskRows(stories, known, name).some(({ value }) => value !== ""));
-  const dimension = desks.find((name) => name === address.panels[DESK]) ?? desks[0];
-  if (dimension === undefined) return null;
+export function DesksCard({ question, answers, bylines, navigate }: Props) {
+  const { credit, terms, scope, desk: dimension } = question;
+  const sums = credit && dimension !== undefined && bylines.value ? deskRows(storyRows(answers, credit, terms), bylines.value, dimension) : [];
+  const { value: visitors, problem } = useDeskVisitors(question, sums);
+  if (dimension === undefined || sums.length === 0) return null;
+  const desks = usedDesks(scope.schema, bylines.value);
+  const reach = allVisitors(answers, "desks");
+  const rows = sums.map((row) => {
+    const converting = row.stories.length > 1 && problem === undefined ? (visitors?.get(row.value)?.converting ?? null) : row.converting;
+    // Visitors without an author are mostly those of the homepage.
+    return { ...row, converting, rate: row.value === "" ? null : conversionRate(row.conversions, converting, reach.get(row.value) ?? null) };
+  });
   return (
     <GoalTable
       question={question}
@@ -92,10 +102,11 @@ export function DesksCard({ question, answers, bylines, address, navigate }: Pro
       title={dimensionTitle(dimension)}
       tabs={<Tabs options={desks.map((name) => [name, dimensionTitle(name, true)])} value={dimension} onChoose={chooser(DESK, navigate)} />}
       answer={answers["stories"]}
-      rows={deskRows(stories, known, dimension)}
+      rows={rows}
       name={({ value }, share) => <FilterName dimension={dimension} value={value} share={share} navigate={navigate} />}
     >
       {dimension !== "section" && <span>A story counts for each of its {dimension}s.</span>}
+      {problem !== undefined && <span>{problem}, so some rates are missing.</span>}
     </GoalTable>
   );
 }

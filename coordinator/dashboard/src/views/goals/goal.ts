@@ -70,6 +70,8 @@ export interface Question {
   cards: Record<string, string>;
   /** Credited pages that the filters select. Undefined without such filters. */
   stories: string[] | undefined;
+  /** Author, section or tag. Undefined while no credited page is known to have any. */
+  desk: string | undefined;
 }
 
 /** Returns the filters of the conversions, and those of all visitors who could have converted. */
@@ -81,7 +83,7 @@ function selections({ scope, terms, credit, stories }: Question) {
 }
 
 /** Returns the query for all credited pages, among which the filters of stories choose. Without such filters it equals `stories`, and costs nothing. */
-export function candidatesQuery({ scope, terms, credit }: Omit<Question, "stories">): Queries {
+export function candidatesQuery({ scope, terms, credit }: Omit<Question, "stories" | "desk">): Queries {
   const { site, range, where } = scope;
   const filters = [...terms.filters, ...filtersOf(splitFilters(where).visit)];
   return credit ? { candidates: { site, from: range.from, to: range.to, filters, measures: [terms.conversions, terms.converting], groupBy: [credit], limit: MAX_ROWS } } : {};
@@ -111,6 +113,19 @@ export function goalQueries(question: Question): Queries {
   }
   if (range.compared && !question.stories) queries["ended"] = { ...conversions, ...range.compared, versus: range.versus };
   return queries;
+}
+
+/** Returns the query for all visitors of each author, section or tag. */
+export function deskQuery(question: Question): Queries {
+  const { site, range, schema } = question.scope;
+  if (question.desk === undefined || !schema.measures.has("visitors")) return {};
+  return { "desks.reach": { site, from: range.from, to: range.to, filters: selections(question).reached, measures: ["visitors"], groupBy: [question.desk], limit: MAX_ROWS } };
+}
+
+/** Returns the query for the distinct visitors whom these pages have won. */
+export function convertingQuery(question: Question, stories: string[]): Query {
+  const { site, range } = question.scope;
+  return { site, from: range.from, to: range.to, filters: selections({ ...question, stories }).converted, measures: [question.terms.converting] };
 }
 
 /** Returns the subject of the comparison with the usual. Revenue is compared if it has one currency. */

@@ -23,8 +23,8 @@ import { type Usual, useUsualPeriod } from "../usual/hooks";
 import { UsualMark } from "../usual/mark";
 import { countStanding, valueStanding } from "../usual/period";
 import { matchingStories } from "./bylines";
-import { DesksCard, StoriesCard, VisitsCard, chosenDimensions } from "./cards";
-import { type Goal, type Question, candidatesQuery, goalQueries, goalTerms, splitFilters, usualSubject } from "./goal";
+import { DesksCard, StoriesCard, VisitsCard, chosenDesk, chosenDimensions } from "./cards";
+import { type Goal, type Question, candidatesQuery, deskQuery, goalQueries, goalTerms, splitFilters, usualSubject } from "./goal";
 import { formatAmount, formatMoney } from "./money";
 import { conversionRate, totalRevenue } from "./rows";
 import { formatRate } from "./table";
@@ -53,12 +53,14 @@ export function GoalReport({ goal, address, schema, navigate, onConnection }: Vi
     if (byStory && known && credited?.base === base && credited.urls.every((url) => known.has(url))) setSelected({ base, stories: matchingStories(known, story) });
   }, [credited, bylines.value]);
   const stories = selected?.base === base ? selected.stories : undefined;
-  const asked = useMemo<Question>(() => ({ ...base, stories }), [base, JSON.stringify(stories)]);
+  const desk = chosenDesk(scope, bylines.value);
+  const asked = useMemo<Question>(() => ({ ...base, stories, desk }), [base, JSON.stringify(stories), desk]);
+  const ofDesks = useMemo(() => deskQuery(asked), [asked]);
   const queries = useMemo(() => goalQueries(asked), [asked]);
   // Each query reads all events of the range, and many goals have no revenue.
   const [hasRevenue, setHasRevenue] = useState(false);
   const required = Object.fromEntries(Object.entries(queries).filter(([name]) => name === "totals.revenue" || !name.endsWith(".revenue")));
-  const live = useLive(byStory && !stories ? candidates : { ...candidates, ...(hasRevenue ? queries : required) }, address.every || undefined);
+  const live = useLive(byStory && !stories ? candidates : { ...candidates, ...(hasRevenue ? queries : required), ...ofDesks }, address.every || undefined);
   useConnectionReport(live.connection, onConnection);
   const listed = live.answers["candidates"];
   useEffect(() => {
@@ -70,8 +72,8 @@ export function GoalReport({ goal, address, schema, navigate, onConnection }: Vi
   useEffect(() => setHasRevenue(currency !== undefined), [currency]);
   // The stories of an author differ from week to week, so a selection of them has no usual.
   const usual = useUsualPeriod(answers["totals"] && !question.stories ? usualSubject(question, another === undefined ? currency : undefined) : undefined);
-  // Revenue and the earlier period may reach back less far than the conversions. They are left out then.
-  const current = Object.fromEntries(Object.entries(currentAnswers(live, answers)).filter(([name, answer]) => !/revenue$|^ended$/.test(name) || completenessOf({ answer }).isTemporary));
+  // Revenue, the earlier period and the visitors of authors may reach back less far than the conversions. They are left out then.
+  const current = Object.fromEntries(Object.entries(currentAnswers(live, answers)).filter(([name, answer]) => !/revenue$|^ended$|^desks/.test(name) || completenessOf({ answer }).isTemporary));
   const unused = base.credit ? ignored : [...ignored, ...Object.keys(story)];
   const cards = { question, answers, bylines, address, navigate };
   return (

@@ -6,7 +6,6 @@ import { entries, figure, groupRows, number, sum, text } from "../../answers/ans
 import { ifComplete } from "../../answers/completeness";
 import type { LiveState } from "../../live";
 import { OTHER } from "../../text/names";
-import { type Bylines, storyValues } from "./bylines";
 import type { Credit, Terms } from "./goal";
 import { type Money, addMoney, readMoney } from "./money";
 
@@ -23,7 +22,7 @@ export interface GoalRow {
   revenue: Money;
 }
 
-const OTHERS = "All others";
+export const OTHERS = "All others";
 const NO_STORY = "No story";
 export const NO_VISIT = "Visit not known";
 
@@ -42,10 +41,15 @@ export function totalRevenue(answers: Answers, terms: Terms): Money {
   return readMoney(revenueRows(answers, "totals"), terms.revenue);
 }
 
+/** Returns the denominators of a table's rates, by value. */
+export function allVisitors(answers: Answers, name: string): Map<string, number | null> {
+  return new Map(ifComplete(answers[`${name}.reach`])?.rows.map(([value, visitors]) => [String(value ?? ""), number(visitors)]));
+}
+
 /** Returns the rows of the queries with this name. */
 export function goalRows(answers: Answers, name: string, dimension: string, terms: Terms): GoalRow[] {
   const revenue = groupRows(revenueRows(answers, name), (row) => text(row, dimension));
-  const reach = new Map(ifComplete(answers[`${name}.reach`])?.rows.map(([value, visitors]) => [String(value ?? ""), number(visitors)]));
+  const reach = allVisitors(answers, name);
   const all = entries(answers[name]).filter((row) => number(row[terms.conversions]));
   const named = all.filter((row) => text(row, dimension) !== OTHER);
   const rows = named.map((row): GoalRow => {
@@ -75,22 +79,8 @@ export function storyRows(answers: Answers, credit: Credit, terms: Terms): GoalR
   ];
 }
 
-/** Sums the rows of stories by author, section or tag. Distinct visitors cannot be summed. */
-export function deskRows(stories: GoalRow[], bylines: Bylines, dimension: string): GoalRow[] {
-  const credited: GoalRow[] = [];
-  const remainders: GoalRow[] = [];
-  for (const story of stories) {
-    const byline = bylines.get(story.value);
-    if (story.remainder === undefined && byline) credited.push(...storyValues(story.value, byline, dimension).map((value) => ({ ...story, value })));
-    else remainders.push({ ...story, remainder: story.remainder ?? OTHERS });
-  }
-  return [
-    ...[...groupRows(credited, ({ value }) => value)].map(([value, rows]) => ({ value, ...summed(rows) })),
-    ...[...groupRows(remainders, ({ remainder = "" }) => remainder)].map(([remainder, rows]) => ({ value: "", remainder, ...summed(rows) })),
-  ];
-}
-
-/** Returns the numbers of several rows together. */
+/** Returns the numbers of several rows together. Distinct visitors cannot be summed. */
 export function summed(rows: GoalRow[]): Omit<GoalRow, "value"> {
-  return { conversions: rows.reduce((total, row) => total + row.conversions, 0), converting: null, rate: null, revenue: addMoney(rows.flatMap((row) => [...row.revenue])) };
+  const converting = rows.length === 1 ? (rows[0]?.converting ?? null) : null;
+  return { conversions: rows.reduce((total, row) => total + row.conversions, 0), converting, rate: null, revenue: addMoney(rows.flatMap((row) => [...row.revenue])) };
 }
