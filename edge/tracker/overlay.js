@@ -34,13 +34,13 @@
   host.id = ID;
   const root = host.attachShadow({ mode: "open" });
   const layer = add(root, "div", "");
-  const box = "position:absolute;right:8px;bottom:8px;width:min(340px,100% - 16px);max-height:45%;overflow:auto;padding:10px 34px 10px 12px;";
+  const box = "position:absolute;right:8px;bottom:8px;max-width:min(640px,100% - 16px);max-height:45%;overflow:auto;padding:10px 34px 10px 12px;";
   const bar = add(root, "aside", `${FONT}${box}color:#e8ecf0;background:#161b21;border-radius:10px;box-shadow:0 2px 14px #0006;pointer-events:auto`);
   bar.ariaLabel = "Tidemark";
   const details = add(bar, "details", "");
-  details.toggleAttribute("open", innerWidth > 640);
   const heading = add(details, "summary", "font-weight:600;cursor:pointer");
   const summary = add(heading, "span", "", "Waiting for the dashboard …");
+  const missingCount = add(heading, "span", "font-weight:400");
   const crowdedCount = add(heading, "span", "font-weight:400");
   const body = add(details, "div", "");
   const crowded = add(details, "p", "margin:10px 0 0;white-space:pre-line;overflow-wrap:anywhere");
@@ -122,6 +122,7 @@
     for (const note of notes) add(body, "p", "margin:6px 0 0;color:#b4bec9", note);
     // Anyone can send events with addresses of other sites, or with invalid ones. Unlike `new URL`, a link never throws.
     const stories = missing.filter(({ href }) => Object.assign(document.createElement("a"), { href }).origin === location.origin);
+    missingCount.textContent = stories.length > 0 ? ` · missing here: ${stories.length}` : "";
     if (stories.length > 0) add(body, "p", "margin:10px 0 0;font-weight:600", "Rising or popular elsewhere, missing here");
     for (const { href, title, text } of stories) {
       const line = add(body, "p", "margin:4px 0 0;overflow-wrap:anywhere");

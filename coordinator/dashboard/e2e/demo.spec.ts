@@ -24,6 +24,7 @@ test("the overlay shows the clicks of the demo's readers on the demo's homepage"
   await expect(page.locator(`${LABELS}[data-href$="old-harbour"]`).first()).toBeVisible();
   await expect(page.locator(LABELS).nth(9)).toBeAttached();
   await expect(page.locator(LABELS).filter({ hasText: "in all" }), "the places of the clicks are those of the page").toHaveCount(0);
+  await expect(page.locator("#tidemark-overlay details"), "an open box would cover headlines").not.toHaveAttribute("open");
   for (const width of [1280, 800, 390]) {
     await page.setViewportSize({ width, height: 2_200 });
     await expect.poll(() => coveredTexts(page)).toEqual([]);
