@@ -198,7 +198,7 @@ test.describe("a news site", () => {
     page.on("pageerror", (error) => errors.push(error));
     for (const view of ["traffic", "url&url=//", "url&url=/%25", "links", "authors", "check"]) {
       await page.goto(cluster.url(`/?site=${SITE}&view=${view}`));
-      await expect(view === "traffic" ? page.getByTestId("ignored") : page.locator("body"), view).toContainText("odd text");
+      await expect(view === "traffic" ? page.getByTestId("facts") : page.locator("body"), view).toContainText("odd text");
       expect(await page.locator("html").textContent(), view).not.toMatch(/[\u202e\u2028]/);
     }
     expect(errors).toEqual([]);

@@ -310,6 +310,31 @@ test("the headers of a proxy sign people in, and those of other peers do not", a
   await expect(problem(page)).toHaveCount(0);
 });
 
+for (const way of ["a company account", "a proxy"]) {
+  test(`an editor who is signed in by ${way} shares a link that needs no sign-in, and outlasts a restart`, async ({ page, request }) => {
+    const [provider, ofProvider] = await withProvider();
+    await provider.start();
+    const settings = way === "a proxy" ? documented("proxy_addresses") + documented("[groups.") : ofProvider;
+    await start(settings);
+    await Promise.all([view(), view(SHOP)]);
+    const headers = { "x-forwarded-email": "ann@example.com", "x-forwarded-groups": "editors" };
+    if (way === "a proxy") await open(page, `http://127.0.0.1:${await startProxy(headers)}/stats/${LINK}`);
+    else await enterAccount(await open(page, home + LINK), "ben");
+    await page.getByTestId("share").click();
+    await page.getByRole("button", { name: "Share with others" }).click();
+    await page.getByRole("dialog").getByLabel("Name").fill("Board");
+    await page.getByRole("button", { name: "Make link" }).click();
+    const link = await page.getByLabel("Link", { exact: true }).inputValue();
+    // The editor's own rights do not widen the link.
+    for (const query of [`site=${SHOP}`, `site=${SITE}&measures=revenue_cents`]) expect((await page.request.get(`${link}v1/query?${query}`)).ok(), query).toBe(false);
+
+    await start(settings);
+    const query = `v1/query?site=${SITE}&measures=views`;
+    await expect.poll(async () => (await (await request.get(home + link.slice(link.indexOf("v1/shared/")) + query)).json()).rows).toEqual([[1]]);
+    expect((await request.get(home + query)).status()).toBe(401);
+  });
+}
+
 test("an open page leads to the sign-in of the proxy when the proxy's own session ends", async ({ page }) => {
   await start(documented("proxy_addresses") + documented("[groups."));
   await view();
