@@ -98,6 +98,16 @@ test("a goal has its figures, and tables that add up to them", async ({ page }) 
   await expect(rows(page, "tag")).toHaveText([/^money4/, /^schools4/, /^traffic2/, /^No story1/]);
   await page.getByRole("button", { name: "First page" }).click();
   await expect(rows(page, "visit_entry")).toHaveText([/^\/5/, /^Bridge closes.*ago2/]);
+  await expect(rows(page, "tag").first(), "no rate: not all readers of a tag began there").toHaveText("traffic22€9.90 + ¥990");
+});
+
+test("authors keep their stories if a choice changes no query", async ({ page }) => {
+  await open(page, "view=authors&range=30d");
+  const table = page.getByTestId("authors-view");
+  await expect(table).toContainText("New stories");
+  await table.getByRole("button", { name: "Authors", pressed: true }).click();
+  await expect(page).toHaveURL(/=author(&|$)/);
+  await expect(table).toContainText("New stories");
 });
 
 test("a visitor whom two stories of an author have won counts once for the author, live", async ({ page }) => {

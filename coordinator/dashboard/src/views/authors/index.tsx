@@ -76,7 +76,7 @@ export function AuthorsView(props: ViewProps) {
   const isLarge = entries(totals).reduce((sum, row) => sum + (number(row[countOf(scope)]) ?? 0), 0) > MANY_VIEWS;
   useEffect(() => {
     if (totals?.rows.length && !isLarge) setWithStories(settings);
-  }, [totals]);
+  }, [totals, settings]);
   useConnectionReport(live.connection, onConnection);
   const { answers, settings: shown, isOld } = useConsistentAnswers(live, Object.keys(required), settings, address.site);
   const current = currentAnswers(live, answers);

@@ -46,8 +46,8 @@ export function chosenDimensions(scope: Scope): Pick<Question, "credit" | "cards
   return { credit: chosen("credit", scope) as Credit | undefined, cards: { ...(origin && { origin }), ...(who && { who }) } };
 }
 
-export function chosenDesk({ schema, panels }: Scope, bylines: Bylines | undefined): string | undefined {
-  const desks = usedDesks(schema, bylines);
+export function chosenDesk({ schema, panels }: Scope, bylines: Bylines | undefined, stories: Question["stories"]): string | undefined {
+  const desks = usedDesks(schema, bylines, stories);
   return desks.find((desk) => desk === panels[DESK]) ?? desks[0];
 }
 
@@ -88,7 +88,7 @@ export function DesksCard({ question, answers, bylines, navigate }: Props) {
   const sums = credit && dimension !== undefined && bylines.value ? deskRows(storyRows(answers, credit, terms), bylines.value, dimension) : [];
   const { value: visitors, problem } = useDeskVisitors(question, sums);
   if (dimension === undefined || sums.length === 0) return null;
-  const desks = usedDesks(scope.schema, bylines.value);
+  const desks = usedDesks(scope.schema, bylines.value, question.stories);
   const reach = allVisitors(answers, "desks");
   const rows = sums.map((row) => {
     const converting = row.stories.length > 1 && problem === undefined ? (visitors?.get(row.value)?.converting ?? null) : row.converting;

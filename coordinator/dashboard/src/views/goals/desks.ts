@@ -6,6 +6,7 @@ import { useMemo, useRef } from "preact/hooks";
 import { groupRows, number } from "../../answers/answer";
 import { type Schema, desksOf } from "../../state/schema";
 import { type Ask, storedRows } from "../usual/asking";
+import { renewalSeconds } from "../usual/period";
 import { type Polled, usePolled } from "../usual/polled";
 import { type Bylines, storyValues } from "./bylines";
 import { type Question, convertingQuery } from "./goal";
@@ -23,8 +24,9 @@ interface DeskRow extends GoalRow {
 type DeskVisitors = ReadonlyMap<string, { state: string; converting: number | null }>;
 
 /** Returns the dimensions of which some credited page has a value. */
-export function usedDesks(schema: Schema, bylines: Bylines | undefined): string[] {
-  const pages = [...(bylines ?? [])];
+export function usedDesks(schema: Schema, bylines: Bylines | undefined, stories: Question["stories"]): string[] {
+  const urls = stories ?? [...(bylines?.keys() ?? [])];
+  const pages = urls.map((url) => [url, bylines?.get(url)] as const);
   return desksOf(schema).filter((desk) => pages.some(([url, byline]) => byline && storyValues(url, byline, desk).some(Boolean)));
 }
 
@@ -42,18 +44,20 @@ export function deskRows(stories: GoalRow[], bylines: Bylines, dimension: string
   ];
 }
 
-/** Returns the converting visitors of the largest rows with several pages. Only a row whose conversions have changed is asked again. */
+/** Returns the converting visitors of the largest rows with several pages. A row is asked again as soon as its conversions change. */
 export function useDeskVisitors(question: Question, rows: DeskRow[]): Polled<DeskVisitors> {
   const key = JSON.stringify([question.desk, question.scope.where, convertingQuery(question, [])]);
   const cache = useMemo<{ visitors: DeskVisitors }>(() => ({ visitors: new Map() }), [key]);
   const wanted = useRef(rows);
   wanted.current = rows.filter(({ stories }) => stories.length > 1).sort((a, b) => b.conversions - a.conversions).slice(0, MAX_QUERIES);
-  async function renew(ask: Ask): Promise<DeskVisitors> {
+  async function renew(ask: Ask, now: number): Promise<DeskVisitors> {
     const listed = wanted.current;
     const kept = [...cache.visitors].filter(([value]) => listed.some((row) => row.value === value));
     if (kept.length < cache.visitors.size) cache.visitors = new Map(kept);
+    // One conversion may leave a sliding range while another enters it.
+    const period = Math.floor(now / renewalSeconds(question.scope.range));
     for (const { value, stories, conversions } of listed) {
-      const state = JSON.stringify([stories, conversions]);
+      const state = JSON.stringify([stories, conversions, period]);
       if (cache.visitors.get(value)?.state === state) continue;
       const [totals] = storedRows(await ask(convertingQuery(question, stories))) ?? [];
       cache.visitors = new Map(cache.visitors).set(value, { state, converting: number(totals?.[question.terms.converting]) || null });

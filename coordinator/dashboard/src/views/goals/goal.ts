@@ -115,10 +115,10 @@ export function goalQueries(question: Question): Queries {
   return queries;
 }
 
-/** Returns the query for all visitors of each author, section or tag. */
+/** Returns the query for all visitors of each author, section or tag. No dimension tells those who began on their pages. */
 export function deskQuery(question: Question): Queries {
   const { site, range, schema } = question.scope;
-  if (question.desk === undefined || !schema.measures.has("visitors")) return {};
+  if (question.desk === undefined || question.credit !== "visit_story" || !schema.measures.has("visitors")) return {};
   return { "desks.reach": { site, from: range.from, to: range.to, filters: selections(question).reached, measures: ["visitors"], groupBy: [question.desk], limit: MAX_ROWS } };
 }
 

@@ -53,7 +53,7 @@ export function GoalReport({ goal, address, schema, navigate, onConnection }: Vi
     if (byStory && known && credited?.base === base && credited.urls.every((url) => known.has(url))) setSelected({ base, stories: matchingStories(known, story) });
   }, [credited, bylines.value]);
   const stories = selected?.base === base ? selected.stories : undefined;
-  const desk = chosenDesk(scope, bylines.value);
+  const desk = chosenDesk(scope, bylines.value, stories);
   const asked = useMemo<Question>(() => ({ ...base, stories, desk }), [base, JSON.stringify(stories), desk]);
   const ofDesks = useMemo(() => deskQuery(asked), [asked]);
   const queries = useMemo(() => goalQueries(asked), [asked]);
