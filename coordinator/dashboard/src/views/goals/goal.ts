@@ -115,7 +115,7 @@ export function goalQueries(question: Question): Queries {
   return queries;
 }
 
-/** Returns the query for all visitors of each author, section or tag. No dimension tells those who began on their pages. */
+/** Returns the query for all visitors of each author, section or tag. First pages get none, because their rate counts only visitors who began there. */
 export function deskQuery(question: Question): Queries {
   const { site, range, schema } = question.scope;
   if (question.desk === undefined || question.credit !== "visit_story" || !schema.measures.has("visitors")) return {};
