@@ -48,6 +48,12 @@ tidemark_server::settings! {
         /// A longer time outlasts the restart of a node. A shorter one frees the slot for the next post sooner.
         pub ingest_timeout: Duration = Duration::from_secs(5) => Flag::timeout().under("Limits"),
 
+        /// Memory budget for queries, live answers, unsent replies and posts; beyond it they are refused
+        ///
+        /// Posts get a quarter of it. No site, token or link can take all of it. A larger budget allows larger answers, and more of them at
+        /// a time.
+        pub memory_budget_bytes: u64 = 2 << 30 => Flag::size().key("memory_budget").under("Limits"),
+
         /// Queries at a time; further ones are refused until one ends
         ///
         /// Each query holds the replies of all nodes until they are merged. More queries use many cores better. Fewer limit memory, and are
@@ -98,6 +104,11 @@ tidemark_server::settings! {
 }
 
 impl CoordinatorConfig {
+    /// Returns the part of the memory budget that is for posts. Readers have the rest.
+    pub fn post_budget_bytes(&self) -> u64 {
+        self.memory_budget_bytes / 4
+    }
+
     pub(crate) fn query_settings(&self) -> QuerySettings {
         QuerySettings {
             schema: Arc::clone(&self.schema),

@@ -217,6 +217,7 @@ impl NodeSettings {
             dimension_values: self.cluster.dimension_values,
             query_timeout: self.query_timeout.unwrap_or(defaults.query_timeout),
             max_queries: self.node.max_queries,
+            memory_budget_bytes: self.node.memory_budget_bytes / 4,
             regions: self.node.regions.clone(),
             max_connections: self.max_connections.unwrap_or(defaults.max_connections),
             site_quotas: QueryQuotas { times, ..self.query_quotas.clone() },

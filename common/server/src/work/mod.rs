@@ -1,7 +1,9 @@
 //! Computations that would block the async runtime.
 //!
 //! Owns: the thread on which they run.
-//! Does not own: the number of concurrent ones (its callers).
+//! Does not own: their number and their memory (its callers, with a [`budget`]).
+
+pub mod budget;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
