@@ -37,7 +37,13 @@ mod tests {
         let token = |scope, sites| {
             let id = TokenId::parse("0123456789ab").unwrap();
             let scopes = [scope].into();
-            Caller::Token(Arc::new(Grant { id, scopes, sites, ended: CancellationToken::new() }))
+            Caller::Token(Arc::new(Grant {
+                id,
+                holder: String::new(),
+                scopes,
+                sites,
+                ended: CancellationToken::new(),
+            }))
         };
         let selected = |caller: &Caller, sites: &[&str]| {
             let sites = sites.iter().map(|&site| site.to_owned()).collect();

@@ -152,7 +152,7 @@ impl Listing {
 
 /// Returns the id that a node gives this content. It differs if decoding has dropped a field of a later version, which may restrict the link.
 fn content_id(link: &v1::SharedLink) -> String {
-    let content = v1::SharedLink { id: String::new(), ..link.clone() };
+    let content = v1::SharedLink { id: String::new(), maker: String::new(), ..link.clone() };
     format!("{:032x}", xxh3_128(&content.encode_to_vec()))
 }
 

@@ -79,13 +79,20 @@ impl Person {
         Some(match self.rights {
             Rights::Token(grant) => Grant {
                 id: grant.id.clone(),
+                holder: grant.holder.clone(),
                 scopes: grant.scopes.clone(),
                 sites: grant.sites.clone(),
                 ended,
             },
             Rights::Groups(subject, rights) => {
                 let (scopes, sites) = rights.for_path(requirement);
-                Grant { id: TokenId::parse(&hex(&subject[..6]))?, scopes, sites, ended }
+                Grant {
+                    id: TokenId::parse(&hex(&subject[..6]))?,
+                    holder: self.name.unwrap_or_default(),
+                    scopes,
+                    sites,
+                    ended,
+                }
             }
         })
     }

@@ -84,8 +84,9 @@ impl SiteRecord for SharedLink {
     }
 
     fn for_site(self, site: &str) -> Self {
-        let content = Self { id: String::new(), site: site.to_owned(), ..self };
-        Self { id: hash(&content.encode_to_vec()), ..content }
+        // 0.4.0 drops the maker when it decodes a link, and must arrive at the same id.
+        let content = Self { id: String::new(), site: site.to_owned(), maker: String::new(), ..self };
+        Self { id: hash(&content.encode_to_vec()), maker: self.maker, ..content }
     }
 }
 

@@ -39,6 +39,8 @@ impl Sites {
 pub struct Grant {
     /// Id of the token.
     pub id: TokenId,
+    /// Token or account, for lists and logs: `token 0123456789ab (newsroom)`.
+    pub holder: String,
     /// Permitted kinds of requests.
     pub scopes: BTreeSet<Scope>,
     /// Permitted sites.
@@ -112,6 +114,11 @@ impl Caller {
     /// Returns the caller that the [layer](crate::access::layer) has added to a request.
     pub fn of(extensions: &Extensions) -> Self {
         extensions.get::<Self>().cloned().unwrap_or(Self::Unauthenticated)
+    }
+
+    /// Returns the token or account of the caller, for lists and logs.
+    pub fn holder(&self) -> Option<&str> {
+        if let Self::Token(grant) = self { Some(&grant.holder) } else { None }
     }
 
     /// Checks the permission for a scope and a site.
@@ -219,7 +226,13 @@ mod tests {
     fn token(scopes: &[Scope], sites: Sites) -> Caller {
         let id = TokenId::parse("0123456789ab").unwrap();
         let scopes = scopes.iter().copied().collect();
-        Caller::Token(Arc::new(Grant { id, scopes, sites, ended: CancellationToken::new() }))
+        Caller::Token(Arc::new(Grant {
+            id,
+            holder: String::new(),
+            scopes,
+            sites,
+            ended: CancellationToken::new(),
+        }))
     }
 
     #[test]

@@ -112,12 +112,18 @@ impl Keyring {
             };
             let id = entry.id.clone();
             let scopes = entry.scopes.clone();
+            let holder = match entry.name.as_str() {
+                "" => format!("token {id}"),
+                name => format!("token {id} ({name})"),
+            };
             let same = |key: &TokenRecord| {
                 key.hash.is(&hash) && key.grant.sites == sites && key.grant.scopes == scopes
             };
             let grant = match keys.get(&id).filter(|key| same(key)) {
                 Some(key) => Arc::clone(&key.grant),
-                None => Arc::new(Grant { id: id.clone(), scopes, sites, ended: CancellationToken::new() }),
+                None => {
+                    Arc::new(Grant { id: id.clone(), holder, scopes, sites, ended: CancellationToken::new() })
+                }
             };
             next.insert(id, TokenRecord { hash, expires, revoked: entry.revoked.is_some(), grant });
         }

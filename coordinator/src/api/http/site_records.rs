@@ -45,6 +45,7 @@ trait NewRecord: DeserializeOwned + Send + 'static {
     /// Applies the change, if there is one, and returns the reply.
     fn exchange(
         app: &AppState,
+        caller: &Caller,
         site: String,
         add: Option<Self::Checked>,
         delete: Option<String>,
@@ -82,7 +83,7 @@ async fn get<R: NewRecord>(
     uri: Uri,
 ) -> Result<Json<Value>, ApiError> {
     let site = permitted_site(Pairs::of(&uri)?.into_iter().collect(), &caller)?;
-    R::exchange(&app, site, None, None).await.map(Json)
+    R::exchange(&app, &caller, site, None, None).await.map(Json)
 }
 
 async fn post<R: NewRecord>(
@@ -101,7 +102,7 @@ async fn post<R: NewRecord>(
     if listing.complete && !listing.sites.contains(&site) {
         return Err(ApiError::invalid_field("site", "has no events: check its spelling"));
     }
-    R::exchange(&app, site, Some(record), None).await.map(Json)
+    R::exchange(&app, &caller, site, Some(record), None).await.map(Json)
 }
 
 async fn delete<R: NewRecord>(
@@ -114,7 +115,7 @@ async fn delete<R: NewRecord>(
     let [(_, id)] = ids.as_slice() else {
         return Err(ApiError::invalid_field("id", format!("is needed once: give the id of a {}", R::NOUN)));
     };
-    R::exchange(&app, site, None, Some(id.clone())).await.map(Json)
+    R::exchange(&app, &caller, site, None, Some(id.clone())).await.map(Json)
 }
 
 fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> Result<String, ApiError> {

@@ -75,6 +75,7 @@ function LinkRow({ link, isBusy, onRevoke }: { link: SharedLink; isBusy: boolean
         <div class="muted">
           <bdi>{scope}</bdi> · until {lastDay}
           {hosts && ` · embeds on ${hosts}`}
+          {link.maker && <> · made by <bdi>{link.maker}</bdi></>}
         </div>
       </div>
       <button

@@ -14,6 +14,8 @@ export interface NewLink {
 
 export interface SharedLink extends NewLink {
   id: string;
+  /** Token or account that made the link. */
+  maker?: string;
 }
 
 export interface Reply {

@@ -9,6 +9,7 @@ use tidemark_model::data::event::{MAX_KIND_BYTES, OTHER_REQUEST};
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::visits::is_mark;
 use tidemark_proto::v1;
+use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::routes::Shape::{List, Object, Text};
 use tidemark_server::routes::{Field, Shape};
@@ -46,6 +47,7 @@ impl NewRecord for NewGoal {
 
     async fn exchange(
         app: &AppState,
+        _caller: &Caller,
         site: String,
         add: Option<Self::Checked>,
         delete: Option<String>,

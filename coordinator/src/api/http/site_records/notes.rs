@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
+use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::routes::Shape::{List, Object, Text};
 use tidemark_server::routes::{Field, Shape};
@@ -48,6 +49,7 @@ impl NewRecord for NewNote {
 
     async fn exchange(
         app: &AppState,
+        _caller: &Caller,
         site: String,
         add: Option<Self::Checked>,
         delete: Option<String>,

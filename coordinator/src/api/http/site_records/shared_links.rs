@@ -1,6 +1,6 @@
 //! Valid shared links, their secrets, and their JSON.
 
-use super::{AppState, NewRecord, short_line};
+use super::{AppState, MAX_CHARACTERS, NewRecord, short_line};
 use crate::api::http::link_gateway::PREFIX;
 use crate::cluster::notes::exchange_links;
 use crate::cluster::shared_links::hash_secret;
@@ -10,6 +10,7 @@ use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
+use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::routes::Shape::{List, Object, Text};
 use tidemark_server::routes::{Field, Shape};
@@ -25,9 +26,19 @@ const EXPIRES: Field =
 const AUTHOR: Field = Field::optional("author", Text).about("The link shows only this author.");
 const SECTION: Field = Field::optional("section", Text).about("The link shows only this section.");
 const ORIGINS: Field = Field::optional("origins", Shape::TEXTS).about("Origins that may embed the link.");
+const MAKER: Field = Field::optional("maker", Text).about("Token or account that made the link.");
 const LINK: Shape = Object(
     "SharedLink",
-    &[Field::required("id", Text), NAME, Field::required("created", Text), EXPIRES, AUTHOR, SECTION, ORIGINS],
+    &[
+        Field::required("id", Text),
+        NAME,
+        Field::required("created", Text),
+        MAKER,
+        EXPIRES,
+        AUTHOR,
+        SECTION,
+        ORIGINS,
+    ],
 );
 
 #[derive(Deserialize)]
@@ -93,17 +104,30 @@ impl NewRecord for NewLink {
 
     async fn exchange(
         app: &AppState,
+        caller: &Caller,
         site: String,
         add: Option<Self::Checked>,
         delete: Option<String>,
     ) -> Result<Value, ApiError> {
         let secret = add.as_ref().map(|_| new_secret()).transpose()?.unwrap_or_default();
         let hash = hash_secret(&secret);
-        let add = add.map(|link| v1::SharedLink { secret_hash: hash.clone(), ..link });
-        let links = exchange_links(&app.peers, v1::SharedLinksRequest { site, add, delete }).await?;
+        let by = caller.holder();
+        let maker = by.unwrap_or_default().chars().take(MAX_CHARACTERS).collect();
+        let add = add.map(|link| v1::SharedLink { secret_hash: hash.clone(), maker, ..link });
+        let listing = v1::SharedLinksRequest { site, add: None, delete: None };
+        let mut revoked = None;
+        if let Some(id) = &delete {
+            // Deleting an unknown id succeeds, too.
+            revoked =
+                exchange_links(&app.peers, listing.clone()).await?.into_iter().find(|link| link.id == *id);
+        }
+        let links = exchange_links(&app.peers, v1::SharedLinksRequest { add, delete, ..listing }).await?;
+        if let Some(link) = revoked {
+            tracing::info!(site = link.site, id = link.id, by, "revoked a shared link");
+        }
         let mut reply = json!({ "links": links.iter().map(to_json).collect::<Value>() });
         if let Some(made) = links.iter().find(|link| link.secret_hash == hash) {
-            tracing::info!(site = made.site, id = made.id, "made a shared link");
+            tracing::info!(site = made.site, id = made.id, by, "made a shared link");
             reply["id"] = json!(made.id);
             reply["path"] = json!(format!("{PREFIX}{secret}/"));
         }
@@ -145,6 +169,9 @@ fn to_json(link: &v1::SharedLink) -> Value {
         "expires": EventTime::from_unix_ms(link.expires_ms).to_string(),
         "origins": link.origins,
     });
+    if !link.maker.is_empty() {
+        json["maker"] = json!(one_line(&link.maker, " "));
+    }
     if !link.dimension.is_empty() {
         json[&link.dimension] = json!(link.value);
     }

@@ -104,7 +104,13 @@ mod tests {
         batch.events.insert(2, Bytes::from_static(&[0x0A, 9, b'x']));
         let sites = Sites::Named(BTreeSet::from(["a.example".to_owned()]));
         let id = TokenId::parse("00112233aabb").unwrap();
-        let grant = Grant { id, scopes: BTreeSet::new(), sites, ended: CancellationToken::new() };
+        let grant = Grant {
+            id,
+            holder: String::new(),
+            scopes: BTreeSet::new(),
+            sites,
+            ended: CancellationToken::new(),
+        };
         let permitted = PermittedEvents::of(&mut batch, &Caller::Token(Arc::new(grant)));
         assert_eq!((&permitted.left, batch.events.len()), (&vec![0, 2, 3], 3));
         assert_eq!(events_by_site(&batch), BTreeMap::from([(Cow::from("a.example"), 2)]));
