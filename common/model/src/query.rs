@@ -25,7 +25,7 @@ mod wire;
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
-pub use wire::{parse_calendar, with_site_calendar};
+pub use wire::{kind_filter_name, parse_calendar, with_site_calendar};
 
 use crate::data::active;
 use crate::data::calendar::Calendar;
@@ -83,6 +83,8 @@ pub struct Query {
     pub group_by: Vec<Field>,
     /// Conditions, all of which must hold.
     pub filters: Vec<Filter>,
+    /// See [`kind_filter_name`].
+    kind_filter_name: &'static str,
     /// URLs of the filters that keep their parameters. They are sent beside the query.
     pub stored_urls: StoredUrls,
     /// Position in `measures` of the one that orders the rows.

@@ -20,7 +20,9 @@ mod tables;
 pub use agent::{AgentCache, ClientHints, UserAgent, agent};
 pub use channel::{TrafficSource, channel, origin};
 pub use link::LinkTags;
-pub use page_load::{ERROR, PAGE, PREFETCH_HEADERS, PageLoad, means_prefetch, status_class};
+pub use page_load::{
+    ERROR, PAGE, PREFETCH, PREFETCH_HEADERS, PREVIEW, PageLoad, means_prefetch, status_class,
+};
 pub use referrer::{NO_HOST, previous_url, referrer_host};
 pub use request::{LoggedRequest, kind_of};
 pub use source::{Source, Sources, SourcesError, source};

@@ -64,6 +64,7 @@ impl Query {
             definitions: definitions.into(),
             group_by,
             filters,
+            kind_filter_name: kind_filter_name(schema),
             stored_urls: StoredUrls::default(),
             order_by,
             derived_order: None,
@@ -88,7 +89,11 @@ impl Query {
                 .to_owned(),
             measures: self.measures.iter().map(|measure| measure.name.clone()).collect(),
             group_by: self.group_by.iter().map(|field| field.name().to_owned()).collect(),
-            filters: self.filters.iter().map(filter_to_wire).collect(),
+            filters: self
+                .filters
+                .iter()
+                .map(|filter| filter_to_wire(filter, self.kind_filter_name))
+                .collect(),
             order_by: self.measures[self.order_by].name.clone(),
             limit: self.limit as u32,
             versus: self.versus.map(|offset| format!("{}s", offset.as_secs())).unwrap_or_default(),
@@ -271,9 +276,18 @@ pub(super) fn parse_field(name: &str, schema: &Schema, field: String) -> Result<
     }
 }
 
+/// Returns the name by which a filter selects kinds of events. The schema may have taken the usual one.
+pub fn kind_filter_name(schema: &Schema) -> &'static str {
+    if schema.has_name(KIND) { KIND_FIELD } else { KIND }
+}
+
 fn parse_filters(filters: &[v1::Filter], schema: &Schema) -> Result<Vec<Filter>, QueryError> {
     let parsed = filters.iter().enumerate().map(|(at, filter)| {
-        let field = parse_any_field(&filter.dimension, schema, format!("filters[{at}].dimension"))?;
+        let field = if filter.dimension == kind_filter_name(schema) {
+            Field::Dimension(KIND_FIELD.to_owned())
+        } else {
+            parse_any_field(&filter.dimension, schema, format!("filters[{at}].dimension"))?
+        };
         let predicate =
             parse_predicate(filter).map_err(|message| QueryError::new(format!("filters[{at}]"), message))?;
         Ok(Filter { predicate: predicate.for_field(&field), field })
@@ -343,9 +357,10 @@ fn parse_part(text: &str) -> Result<ValuePart, String> {
         .ok_or_else(|| format!("{} is not a part: give 0/16 to 15/16 and the like", quoted(text)))
 }
 
-fn filter_to_wire(filter: &Filter) -> v1::Filter {
+fn filter_to_wire(filter: &Filter, kind_name: &str) -> v1::Filter {
     let list = |values: &BTreeSet<String>| values.iter().cloned().collect();
-    let mut wire = v1::Filter { dimension: filter.field.name().to_owned(), ..v1::Filter::default() };
+    let name = if filter.field.dimension() == Some(KIND_FIELD) { kind_name } else { filter.field.name() };
+    let mut wire = v1::Filter { dimension: name.to_owned(), ..v1::Filter::default() };
     match filter.predicate.on_item() {
         Predicate::In(values) => wire.r#in = list(values),
         Predicate::NotIn(values) => wire.not_in = list(values),

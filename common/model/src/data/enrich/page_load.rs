@@ -8,6 +8,10 @@ use super::UserAgent;
 pub const PAGE: &str = "page";
 /// Purpose of requests that were answered with an error.
 pub const ERROR: &str = "error";
+/// Purpose of a page that the browser fetches ahead.
+pub const PREFETCH: &str = "prefetch";
+/// Purpose of the preview of a draft.
+pub const PREVIEW: &str = "preview";
 
 /// Headers with which browsers and frameworks mark what they fetch ahead.
 pub const PREFETCH_HEADERS: [&str; 7] = [
@@ -50,8 +54,8 @@ impl PageLoad<'_> {
     pub fn purpose(&self) -> &'static str {
         match self.status {
             _ if !self.agent.bot_class.is_empty() => self.agent.bot_class,
-            _ if self.is_prefetch || self.has_parameter(&PREFETCH_PARAMETERS) => "prefetch",
-            _ if self.has_parameter(&PREVIEW_PARAMETERS) => "preview",
+            _ if self.is_prefetch || self.has_parameter(&PREFETCH_PARAMETERS) => PREFETCH,
+            _ if self.has_parameter(&PREVIEW_PARAMETERS) => PREVIEW,
             400.. => ERROR,
             // 304 means that the browser shows its cached copy.
             300..=303 | 305..=399 => "redirect",
