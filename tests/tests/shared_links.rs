@@ -1,6 +1,8 @@
 //! Shared links in a whole cluster. `routes/shared_link.rs` walks through all routes with one.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod only_views;
+
 use super::notes::{delete, listed};
 use super::tenants::until;
 use prost::Message as _;

@@ -228,7 +228,21 @@ impl UpstreamTask {
         let permits = if is_slow { &permits.long_range } else { &permits.short_range };
         // Acquiring cannot fail, because the semaphore is never closed.
         let _permit = permits.acquire().await;
-        let refreshed = self.context.queries.refresh(&self.query, &mut self.cache).await;
+        let queries = &self.context.queries;
+        let refreshed = match queries.refresh(&self.query, &mut self.cache).await {
+            Ok(Some(answer)) if self.link_scope.is_some() => {
+                let viewed = queries.keep_viewed(&self.query, answer).await;
+                if !viewed
+                    .as_ref()
+                    .is_ok_and(|answer| answer.facts.as_ref().is_some_and(|facts| facts.complete))
+                {
+                    // The next attempt can give more rows from the same partials.
+                    self.cache.forget_answer();
+                }
+                viewed.map(Some)
+            }
+            refreshed => refreshed,
+        };
         if let Ok(Some(answer)) = &refreshed {
             self.needs_polling =
                 is_from_other_region(answer) || answer.facts.as_ref().is_none_or(|facts| !facts.complete);

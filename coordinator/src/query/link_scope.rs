@@ -1,24 +1,27 @@
 //! The numbers that a shared link shows.
 //!
-//! Owns: the names that its queries may use, adding its filter, and the rows, facts and errors that it may see.
-//! Does not own: the routes that it reaches (`http::link_gateway`).
+//! Owns: the names that its queries may use, adding its filter, and the facts and errors that it may see.
+//! Does not own: the routes that it reaches (`http::link_gateway`), its events and rows (`viewed`).
 //!
 //! Invariant: names and facts are allow-lists, so a new one stays hidden until it is added here.
 
+mod viewed;
+
+pub(crate) use viewed::LinkQuery;
+
 use super::AnswerError;
 use std::borrow::Cow;
-use std::collections::HashSet;
 use std::sync::LazyLock;
+use std::time::Duration;
 use tidemark_model::data::canonical;
-use tidemark_model::data::enrich::PAGE;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::schema::{ACTIVE, PREVIOUS_URL, Schema};
+use tidemark_model::data::time::Granularity;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::export::TIMED_OUT;
 use tidemark_model::query::partial::TooManyRows;
-use tidemark_model::query::{QueryError, split_ratio, split_statistic};
+use tidemark_model::query::{Field, Query, QueryError, split_ratio, split_statistic};
 use tidemark_proto::v1;
-use tidemark_proto::v1::value::Kind;
 use tidemark_server::access::caller::LinkFilter;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};
@@ -46,6 +49,9 @@ const DIMENSIONS: &[&str] = &[
     "visit_source",
     "visitor_type",
 ];
+
+/// Dimensions whose values can stand for a single reader.
+const OF_FEW_READERS: &[&str] = &["campaign", "city", "visit_campaign"];
 
 const MEASURES: &[&str] = &[
     ACTIVE,
@@ -96,32 +102,38 @@ pub(crate) fn restrict<'a>(
             query.filters.push(filter);
         }
     }
-    // The mere presence of rows would let a guest spell out a hidden URL, letter by letter.
-    let pages = pages_filter();
-    if query.filters.iter().any(is_url_search)
-        && schema.dimension_index(&pages.dimension).is_some()
-        && !query.filters.contains(&pages)
-    {
-        query.filters.push(pages);
-    }
     if query.measures.is_empty() {
         query.measures.extend(schema.measures().first().map(|default| default.name.clone()));
     }
+    let only_views = viewed::filters(&query, schema);
+    query.filters.retain(|filter| !only_views.contains(filter));
     scope.check_names(&query, schema)?;
+    query.filters.extend(only_views);
     Ok(Cow::Owned(query))
 }
 
-fn is_url_search(filter: &v1::Filter) -> bool {
-    filter.dimension == "url" && filter.r#in.is_empty() && filter.not_in.is_empty() && filter.part.is_none()
+/// Refuses a query that could tell which page one reader opened at which moment.
+pub(crate) fn check_steps(query: &Query) -> Result<(), QueryError> {
+    let mut fields: Vec<&str> = query.group_by.iter().map(Field::name).collect();
+    match query.granularity {
+        Granularity::FiveMinutes => fields.extend(query.filters.iter().map(|filter| filter.field.name())),
+        Granularity::All if query.to.since(query.from) < Duration::from_secs(3_600) => {}
+        _ => return Ok(()),
+    }
+    match fields.iter().find(|name| OF_FEW_READERS.contains(name)) {
+        Some(name) if fields.contains(&"url") => Err(QueryError::new(
+            "granularity",
+            format!(
+                "a shared link does not show url with {name} in steps under an hour: ask for hours, or leave one out"
+            ),
+        )),
+        _ => Ok(()),
+    }
 }
 
-/// Leaves out files, errors and bots. Other queries go without it, so that they can read totals.
-fn pages_filter() -> v1::Filter {
-    v1::Filter {
-        dimension: "request".to_owned(),
-        r#in: vec![String::new(), PAGE.to_owned()],
-        ..v1::Filter::default()
-    }
+/// Returns true for a condition on a part of the text.
+fn is_search(filter: &v1::Filter) -> bool {
+    filter.r#in.is_empty() && filter.not_in.is_empty() && filter.part.is_none()
 }
 
 impl LinkScope {
@@ -138,13 +150,18 @@ impl LinkScope {
 
     fn check_names(self, query: &v1::Query, schema: &Schema) -> Result<(), QueryError> {
         let groups = query.group_by.iter().map(|name| ("groupBy", name));
-        let pages = pages_filter();
-        let filters = query.filters.iter().filter(|filter| **filter != pages);
-        for (field, name) in groups.chain(filters.map(|filter| ("filters", &filter.dimension))) {
+        for (field, name) in groups.chain(query.filters.iter().map(|filter| ("filters", &filter.dimension))) {
             let is_shown = self.shows_dimension(name) && schema.dimension_index(name).is_some();
             if !is_shown && name != "url" && name != "site" {
                 return Err(not_shared(field, name));
             }
+        }
+        // The previous page may be a draft or an order, which a search would spell out.
+        if query.filters.iter().any(|filter| filter.dimension == PREVIOUS_URL && is_search(filter)) {
+            return Err(QueryError::new(
+                "filters",
+                "a shared link does not search in previous_url: give whole URLs",
+            ));
         }
         match query.measures.iter().find(|name| !shows_measure(name, schema)) {
             Some(name) => Err(not_shared("measures", name)),
@@ -157,9 +174,8 @@ impl LinkScope {
         description.measures.retain(|measure| shows_measure(&measure.name, schema));
     }
 
-    /// Removes the URLs that are no pages, and the facts about the cluster and about events outside the scope.
+    /// Removes the facts about the cluster and about events outside the scope.
     pub(crate) fn redact_answer(self, mut answer: v1::Answer) -> v1::Answer {
-        remove_uncounted_urls(&mut answer);
         answer.facts = answer.facts.map(|facts| v1::Facts {
             complete: facts.complete,
             shards_asked: facts.shards_asked,
@@ -178,29 +194,6 @@ impl LinkScope {
             ..v1::Facts::default()
         });
         answer
-    }
-}
-
-/// Removes the URLs without any number. Access logs have requests like `/reset/TOKEN`, which get a row although no listed measure counts them.
-fn remove_uncounted_urls(answer: &mut v1::Answer) {
-    for (at, _) in
-        answer.columns.iter().enumerate().filter(|(_, name)| ["url", PREVIOUS_URL].contains(&name.as_str()))
-    {
-        let counted: HashSet<String> =
-            answer.rows.iter().filter(|row| has_number(row)).map(|row| text_at(row, at).to_owned()).collect();
-        answer.rows.retain(|row| counted.contains(text_at(row, at)));
-    }
-}
-
-/// A ratio of 0 counts, because it has a denominator.
-fn has_number(row: &v1::Row) -> bool {
-    row.values.iter().any(|value| matches!(value.kind, Some(Kind::Integer(1..) | Kind::Number(_))))
-}
-
-fn text_at(row: &v1::Row, at: usize) -> &str {
-    match row.values.get(at).and_then(|value| value.kind.as_ref()) {
-        Some(Kind::Text(text)) => text,
-        _ => "",
     }
 }
 

@@ -37,7 +37,7 @@ use crate::metrics::{CoordinatorMetrics, query_outcome};
 use collector::PartialCollector;
 use futures::FutureExt as _;
 use latency::LatencyTracker;
-use link_scope::LinkScope;
+use link_scope::{LinkQuery, LinkScope};
 use node_partial::CollectedPartials;
 use partial_cache::PartialCache;
 use quotas::{QuotaPermit, QuotaTracker, SiteQuotas};
@@ -141,10 +141,24 @@ impl QueryService {
             Err(error) => error.outcome(),
         };
         self.metrics.query_ended(outcome, start.elapsed());
-        match LinkScope::for_caller(caller) {
-            Some(scope) => answer.map(|answer| scope.redact_answer(answer)).map_err(link_scope::redact_error),
-            None => answer,
-        }
+        let Some(scope) = LinkScope::for_caller(caller) else { return answer };
+        let answer = answer.map_err(link_scope::redact_error)?;
+        let viewed = self.keep_viewed(&*self.restrict(query, caller)?, answer).await;
+        Ok(scope.redact_answer(viewed.map_err(link_scope::redact_error)?))
+    }
+
+    /// See [`LinkQuery::keep_viewed`].
+    pub(crate) async fn keep_viewed(
+        &self,
+        query: &v1::Query,
+        answer: v1::Answer,
+    ) -> Result<v1::Answer, AnswerError> {
+        let ask = |further: v1::Query| async move {
+            self.refresh(&further, &mut RefreshCache::default()).await?.ok_or(AnswerError::Failed)
+        };
+        let link_query =
+            LinkQuery { wire: query, parsed: &self.parse(query)?, schema: &self.settings.schema, ask };
+        Box::pin(link_query.keep_viewed(answer)).await
     }
 
     /// Answers a query, and reports its steps. The route must require a token for all sites: sites share files, so the number and size of
@@ -284,7 +298,11 @@ impl QueryService {
         query: &'a v1::Query,
         caller: &Caller,
     ) -> Result<Cow<'a, v1::Query>, AnswerError> {
-        link_scope::restrict(query, caller, &self.settings.schema)
+        let query = link_scope::restrict(query, caller, &self.settings.schema)?;
+        if LinkScope::for_caller(caller).is_some() {
+            link_scope::check_steps(&self.parse(&query)?)?;
+        }
+        Ok(query)
     }
 
     /// Checks a query against the schema, and resolves its relative times. Derived measures are replaced by their inputs.

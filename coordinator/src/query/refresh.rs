@@ -37,6 +37,11 @@ pub(super) struct RefreshTimes {
 }
 
 impl RefreshCache {
+    /// Makes the next refresh return an answer, even if no node has a change.
+    pub(crate) fn forget_answer(&mut self) {
+        self.answer = PartialCache::default();
+    }
+
     /// Returns true if the query is treated like a long range. On a busy node, each short attempt would end without any numbers.
     pub(crate) fn is_slow(&self) -> bool {
         self.times.began_empty
@@ -93,7 +98,7 @@ impl QueryService {
         }
         if unknown_urls.is_some() {
             // The next answer may be complete with the same partials.
-            cache.answer = PartialCache::default();
+            cache.forget_answer();
         }
         // The earlier numbers of the open bucket grow with time alone.
         if !can_differ && probed.is_none() && unknown_urls.is_none() {

@@ -17,6 +17,9 @@ async fn share(tenants: &Tenants) -> String {
     }
     let link = json!({"name": "Ann", "author": "Ann", "expires": "2100-01-01"});
     let reply = tenants.post(&format!("/v1/shared-links?site={THEIRS}"), &tenants.their_token, &link).await;
+    let maker = reply["links"][1]["maker"].as_str().unwrap();
+    let id = maker.strip_prefix("token ").unwrap();
+    assert!(id.len() == 12 && tenants.their_token.contains(id), "{maker}");
     reply["path"].as_str().unwrap().trim_end_matches('/').to_owned()
 }
 

@@ -1,0 +1,208 @@
+//! The rule that a shared link shows only what comes from views of published pages.
+//!
+//! Owns: the filters that leave out all other events, and removing the rows whose names no view has.
+//! Does not own: the names that a link may ask for (`link_scope`), answering (`ask`, a function of the caller).
+//!
+//! Removing rows alone is not enough: the presence of a row, or `truncated`, would confirm a hidden name letter by letter.
+
+use super::{AnswerError, is_search};
+use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
+use tidemark_model::data::cardinality::OTHER;
+use tidemark_model::data::enrich::{ERROR, PREFETCH, PREVIEW};
+use tidemark_model::data::schema::{ACTIVE, PREVIOUS_URL, Schema};
+use tidemark_model::data::time::EventTime;
+use tidemark_model::data::visits::VISIT_MS;
+use tidemark_model::query::derived::DerivedQuery;
+use tidemark_model::query::{MAX_LIMIT, MAX_PARTS, Query, kind_filter_name, split_statistic};
+use tidemark_proto::v1;
+use tidemark_proto::v1::value::Kind;
+
+const VIEW: &str = "view";
+const VIEWS: &str = "views";
+/// Time by which a view may precede the range. A reader can share a page, or follow its links, long after opening it.
+const LOOKBACK: Duration = Duration::from_secs(86_400);
+/// Leaves room for the rows of other items in the lists of authors and tags.
+const NAMES_PER_LOOKUP: usize = MAX_LIMIT / 5;
+
+/// Returns the filters that leave out drafts, errors, orders and calls.
+pub(super) fn filters(query: &v1::Query, schema: &Schema) -> Vec<v1::Filter> {
+    let mut filters = vec![v1::Filter {
+        dimension: kind_filter_name(schema).to_owned(),
+        r#in: needed_kinds(query, schema).into_iter().map(str::to_owned).collect(),
+        ..v1::Filter::default()
+    }];
+    if schema.dimension_index("request").is_some() {
+        filters.push(v1::Filter {
+            dimension: "request".to_owned(),
+            not_in: [ERROR, PREFETCH, PREVIEW].map(str::to_owned).to_vec(),
+            ..v1::Filter::default()
+        });
+    }
+    filters
+}
+
+/// Returns the kinds of events that the measures of a query need.
+fn needed_kinds<'a>(query: &v1::Query, schema: &'a Schema) -> BTreeSet<&'a str> {
+    let derived = DerivedQuery::of(query, schema);
+    let mut kinds = BTreeSet::from([VIEW]);
+    for name in &derived.as_ref().map_or(query, |derived| &derived.inputs).measures {
+        match schema.measure(split_statistic(name).0).and_then(|measure| measure.event_kind.as_deref()) {
+            Some(counted) => kinds.extend(counted.split('|')),
+            // Each event of a visit has the time since the previous one.
+            None if name == VISIT_MS => kinds.extend(["engage", "link_click", "share"]),
+            None => kinds.extend(["engage"]),
+        }
+    }
+    kinds
+}
+
+/// Query of a link, with its [`filters`].
+pub(crate) struct LinkQuery<'a, A> {
+    pub(crate) wire: &'a v1::Query,
+    pub(crate) parsed: &'a Query,
+    pub(crate) schema: &'a Schema,
+    /// Answers a further query without restrictions, at the link's expense.
+    pub(crate) ask: A,
+}
+
+impl<A, F> LinkQuery<'_, A>
+where
+    A: Fn(v1::Query) -> F,
+    F: Future<Output = Result<v1::Answer, AnswerError>>,
+{
+    /// Takes the answer to the query, and returns the rows that the link may see.
+    pub(crate) async fn keep_viewed(&self, mut answer: v1::Answer) -> Result<v1::Answer, AnswerError> {
+        if gaps_in_history(&answer) > 0
+            && let Some(from_sums) = self.ask_sums().await?
+            && gaps_in_history(&from_sums) < gaps_in_history(&answer)
+        {
+            answer = from_sums;
+        }
+        // Active readers may have opened their page at any time.
+        let has_other_events = needed_kinds(self.wire, self.schema).len() > 1
+            && !self.wire.measures.iter().any(|name| name == ACTIVE);
+        for field in &self.wire.group_by {
+            // Only clicks have a `link_place`.
+            if field == PREVIOUS_URL || (has_other_events && field != "link_place") {
+                self.remove_unviewed(&mut answer, field).await?;
+            }
+        }
+        Ok(answer)
+    }
+
+    /// Answers without the [`filters`], for days that have sums in place of events. Keeps the groups with a view.
+    async fn ask_sums(&self) -> Result<Option<v1::Answer>, AnswerError> {
+        let own_filters = filters(self.wire, self.schema);
+        let mut query = self.wire.clone();
+        query.filters.retain(|filter| !own_filters.contains(filter));
+        let views = self.views_measure();
+        let adds_views = !query.measures.iter().any(|name| name == views);
+        query.measures.extend(adds_views.then(|| views.to_owned()));
+        if query.filters.iter().any(is_search) || query.measures.len() > MAX_PARTS {
+            return Ok(None);
+        }
+        let mut answer = (self.ask)(query).await?;
+        let groups = positions(&answer, &self.wire.group_by);
+        let counts = self.view_columns(&answer);
+        let viewed = answer.rows.iter().filter(|row| has_views(row, &counts));
+        let viewed: HashSet<Vec<String>> = viewed.map(|row| texts_at(row, &groups)).collect();
+        answer.rows.retain(|row| viewed.contains(&texts_at(row, &groups)));
+        for &at in counts.iter().rev().filter(|_| adds_views) {
+            answer.columns.remove(at);
+            for row in &mut answer.rows {
+                row.values.remove(at);
+            }
+        }
+        Ok(Some(answer))
+    }
+
+    /// Removes the rows with a value of this field that no view has. A previous page needs a view of its own.
+    async fn remove_unviewed(&self, answer: &mut v1::Answer, field: &str) -> Result<(), AnswerError> {
+        let Some(at) = answer.columns.iter().position(|column| column == field) else { return Ok(()) };
+        let mut unviewed: BTreeSet<String> =
+            answer.rows.iter().map(|row| text_at(row, at).to_owned()).collect();
+        unviewed.retain(|name| !name.is_empty() && name != OTHER);
+        if field != PREVIOUS_URL {
+            self.strike_viewed(&mut unviewed, answer, at);
+        }
+        let field = if field == PREVIOUS_URL { "url" } else { field };
+        let mut gaps = Vec::new();
+        for names in Vec::from_iter(unviewed.clone()).chunks(NAMES_PER_LOOKUP) {
+            let views = (self.ask)(self.lookup(field, names)).await?;
+            self.strike_viewed(&mut unviewed, &views, 0);
+            let facts = views.facts.unwrap_or_default();
+            if names.iter().any(|name| unviewed.contains(name)) {
+                answer.facts.get_or_insert_default().truncated |= facts.truncated;
+                gaps.extend(facts.missing);
+            }
+        }
+        answer.rows.retain(|row| !unviewed.contains(text_at(row, at)));
+        // The views of a removed row may be in a gap.
+        let facts = answer.facts.get_or_insert_default();
+        if facts.complete && !gaps.is_empty() {
+            facts.complete = false;
+            facts.missing = gaps;
+        }
+        Ok(())
+    }
+
+    fn strike_viewed(&self, names: &mut BTreeSet<String>, answer: &v1::Answer, column: usize) {
+        let counts = self.view_columns(answer);
+        for row in answer.rows.iter().filter(|row| has_views(row, &counts)) {
+            names.remove(text_at(row, column));
+        }
+    }
+
+    /// Returns the query for the views of these values of a field.
+    fn lookup(&self, field: &str, names: &[String]) -> v1::Query {
+        let from = self.parsed.versus_range().map_or(self.parsed.from, |(from, _)| from);
+        v1::Query {
+            site: self.wire.site.clone(),
+            from: from.minus(LOOKBACK).max(EventTime::EPOCH).to_string(),
+            to: self.parsed.to.to_string(),
+            measures: vec![self.views_measure().to_owned()],
+            group_by: vec![field.to_owned()],
+            filters: vec![v1::Filter {
+                dimension: field.to_owned(),
+                r#in: names.to_vec(),
+                ..v1::Filter::default()
+            }],
+            limit: MAX_LIMIT as u32,
+            ..v1::Query::default()
+        }
+    }
+
+    fn views_measure(&self) -> &'static str {
+        if super::is_listed_default(VIEWS, self.schema) { VIEWS } else { "count(view)" }
+    }
+
+    fn view_columns(&self, answer: &v1::Answer) -> Vec<usize> {
+        let views = self.views_measure();
+        positions(answer, &[views.to_owned(), format!("versus.{views}")])
+    }
+}
+
+/// Counts the gaps in stored days.
+fn gaps_in_history(answer: &v1::Answer) -> usize {
+    answer.facts.iter().flat_map(|facts| &facts.missing).filter(|gap| gap.node == "history").count()
+}
+
+fn positions(answer: &v1::Answer, names: &[String]) -> Vec<usize> {
+    (0..answer.columns.len()).filter(|&at| names.contains(&answer.columns[at])).collect()
+}
+
+fn has_views(row: &v1::Row, columns: &[usize]) -> bool {
+    columns.iter().any(|&at| matches!(row.values[at].kind, Some(Kind::Integer(1..))))
+}
+
+fn texts_at(row: &v1::Row, columns: &[usize]) -> Vec<String> {
+    columns.iter().map(|&at| text_at(row, at).to_owned()).collect()
+}
+
+fn text_at(row: &v1::Row, at: usize) -> &str {
+    match &row.values[at].kind {
+        Some(Kind::Text(text)) => text,
+        _ => "",
+    }
+}
