@@ -1,12 +1,17 @@
 import { defineConfig } from "vite";
 import { generateData } from "./src/data/generate.mjs";
 
+/** uPlot makes a number format for the browser's language when it loads, which throws for a language like `en-US@posix`. */
+function withEnglishCharts(code: string, id: string): string | undefined {
+  return id.endsWith("/uPlot.esm.js") ? code.replace("nav.language", '"en"') : undefined;
+}
+
 export default defineConfig({
   // A proxy can serve the dashboard below any path, so its files name each other by relative addresses.
   base: "./",
   // The compiler transforms JSX, so Preact needs no plugin.
   oxc: { jsx: { runtime: "automatic", importSource: "preact" } },
-  plugins: [{ name: "data", buildStart: generateData }],
+  plugins: [{ name: "data", buildStart: generateData }, { name: "english-charts", transform: withEnglishCharts }],
   build: {
     outDir: process.env.TIDEMARK_DASHBOARD_OUT ?? "dist",
     emptyOutDir: true,

@@ -2,6 +2,7 @@
 //
 // Does not own: the CSV format and its protection against formulas (saved-file.ts).
 
+import { own } from "../data/own";
 import type { Scope } from "../views/traffic/queries";
 import { mainMeasure } from "../state/schema";
 import { zoneTitle } from "../state/zone";
@@ -28,7 +29,7 @@ export function sheetOf(rows: Entry[], scope: SheetScope, { titles, columns: kep
   const names = Object.keys(rows[0] ?? {}).filter((name) => kept?.includes(name) ?? true);
   const columns = names.map((name): Column => {
     const [heading, cell] = columnOf(name, names, scope);
-    return [headings?.[name] ?? heading, cell];
+    return [own(headings, name) ?? heading, cell];
   });
   if (titles?.size) columns.unshift(["Headline", (row) => titles.get(text(row, "site") + text(row, "url")) ?? ""]);
   return rows.map((row) => Object.fromEntries(columns.map(([heading, cell]) => [heading, cell(row)])));

@@ -1,5 +1,6 @@
 // Panel with the largest values of a dimension, and a choice of related dimensions. A click on a value filters by it.
 
+import { own } from "../data/own";
 import type { Answer } from "../live";
 import type { PanelChoice } from "../views/traffic/panels";
 import { type Scope, TOP_VALUES, valuesQuery } from "../views/traffic/queries";
@@ -57,7 +58,7 @@ export const Breakdown = memo((props: Props) => {
   const isEmpty = rows.every((row) => text(row, dimension) === "");
   // With a filter or a rare kind of event, other values may exist. Direct visits are a result.
   const isWhole = scope.audience === "people" && !isFiltered && !isConversion(scope.schema, measure) && !["source", "visit_source"].includes(dimension);
-  const missing = isWhole ? (MISSING[dimension] ?? `No values for “${dimensionTitle(dimension)}” ${during(scope.range)}.`) : undefined;
+  const missing = isWhole ? (own(MISSING, dimension) ?? `No values for “${dimensionTitle(dimension)}” ${during(scope.range)}.`) : undefined;
   const isRemainder = (row: Entry) => text(row, dimension) === "" && !HAS_DIRECT.includes(dimension);
   const sortKeys = { name: (row: Entry) => (isRemainder(row) ? null : valueName(dimension, text(row, dimension))), size: (row: Entry) => (isRemainder(row) ? null : number(row[measure])) };
   const { sorted: shown, head } = useOrder(isEmpty && missing ? [] : isOpened ? rows : rows.slice(0, TOP_VALUES), sortKeys, "size");
@@ -154,7 +155,7 @@ export const Breakdown = memo((props: Props) => {
 
 /** Returns the properties of a panel that come from the filters. */
 export function panelFilters({ dimension, fallback = "" }: PanelChoice, where: Filters) {
-  return { chosen: where[dimension] ?? where[fallback], isFiltered: Object.keys(where).length > 0 };
+  return { chosen: own(where, dimension) ?? own(where, fallback), isFiltered: Object.keys(where).length > 0 };
 }
 
 /** Returns the properties of a panel that come from the answers of the view. */

@@ -1,5 +1,6 @@
 // Completeness, freshness and precision of answers, as the page shows them.
 
+import { own } from "../data/own";
 import type { Answer, LiveState } from "../live";
 import { UNLISTED } from "../views/traffic/panels";
 import { useSharedLink } from "../state/shared-link";
@@ -88,6 +89,6 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
 
 /** Describes the error of an estimated measure. Returns undefined for an exact one. */
 export function errorOf(facts: Facts | undefined, measure: string): string | undefined {
-  const error = facts?.errors[measure] ?? facts?.errors[measure.split(".")[0] ?? ""];
+  const error = own(facts?.errors, measure) ?? own(facts?.errors, measure.split(".")[0] ?? "");
   return error !== undefined && error > 0 ? `An estimate, typically within ${share(error)}` : undefined;
 }

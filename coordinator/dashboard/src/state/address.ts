@@ -3,6 +3,7 @@
 // Owns: the parameters of the query string, and their validation.
 // Does not own: the queries that follow from it (views/traffic/queries.ts).
 
+import { own } from "../data/own";
 import { isRange } from "./ranges";
 
 export const VIEWS = ["now", "url", "flow", "sites", "board", "events", "compare", "days", "links", "authors", "check", "dead", "traffic", "goals", "places"] as const;
@@ -55,13 +56,13 @@ const NOT_OF_NOW = /^(range|measure|audience|all|panel\.(?!now\.).*)$/;
 
 export function parseAddress(query: string): Address {
   const parameters = new URLSearchParams(query);
-  const where: Record<string, string[]> = {};
+  const where = new Map<string, string[]>();
   const panels: Record<string, string> = {};
   for (const [name, value] of parameters) {
     if (name.startsWith(PANEL)) panels[name.slice(PANEL.length)] = value;
     if (!name.startsWith(WHERE)) continue;
     const field = name.slice(WHERE.length);
-    where[field] = [...(where[field] ?? []), value];
+    where.set(field, [...(where.get(field) ?? []), value]);
   }
   const range = parameters.get("range") ?? "";
   const view = VIEWS.find((view) => view === parameters.get("view")) ?? "now";
@@ -74,7 +75,7 @@ export function parseAddress(query: string): Address {
     range: isRange(range) ? range : DEFAULT_RANGE,
     measure: parameters.get("measure") ?? "",
     audience: parameters.get("audience") === "bots" ? "bots" : "people",
-    where,
+    where: Object.fromEntries(where),
     panels,
     all: parameters.has("all"),
     search: parameters.get("search") ?? "",
@@ -124,7 +125,7 @@ export function isSite(text: string): boolean {
 
 /** Adds a value to the filters, or removes it. */
 export function toggleFilter(where: Filters, dimension: string, value: string): Filters {
-  const had = where[dimension] ?? [];
+  const had = own(where, dimension) ?? [];
   const values = had.includes(value) ? had.filter((other) => other !== value) : [...had, value];
   const { [dimension]: _, ...others } = where;
   return values.length === 0 ? others : { ...others, [dimension]: values };

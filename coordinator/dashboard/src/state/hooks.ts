@@ -1,6 +1,7 @@
 // Hooks for the state of the page: address, theme, day, schema and list of sites.
 
 import { useCallback, useEffect, useState } from "preact/hooks";
+import { own } from "../data/own";
 import type { Facts } from "../gen/tidemark/v1/query_pb";
 import { client, refusalOf } from "../live";
 import { type Address, formatAddress, parseAddress } from "./address";
@@ -41,7 +42,7 @@ const SITES_POLL_MS = 60_000;
 /** Returns the next address with the objects of the last one where they are equal, because queries follow from their identity. */
 function withSameParts(before: Address, next: Address): Address {
   const keep = <T>(old: T, other: T) => (JSON.stringify(old) === JSON.stringify(other) ? old : other);
-  const values = Object.entries(next.where).map(([dimension, values]) => [dimension, keep(before.where[dimension] ?? [], values)]);
+  const values = Object.entries(next.where).map(([dimension, values]) => [dimension, keep(own(before.where, dimension) ?? [], values)]);
   return { ...next, where: keep(before.where, Object.fromEntries(values)), panels: keep(before.panels, next.panels) };
 }
 
@@ -165,7 +166,7 @@ export function useSiteZone(site: string, schema: Schema | undefined): SiteFacts
   const [zones, setZones] = useState<Record<string, SiteFacts>>({});
   const [turn, setTurn] = useState(0);
   const measure = schema && mainMeasure(schema);
-  const zone = zones[site];
+  const zone = own(zones, site);
   const isKnown = zone !== undefined;
   useEffect(() => {
     if (site === "" || measure === undefined || isKnown) return undefined;

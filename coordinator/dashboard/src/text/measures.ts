@@ -1,5 +1,6 @@
 // Titles and formats of measures.
 
+import { own } from "../data/own";
 import type { Audience } from "../state/address";
 import { NONE, bytes, capital, duration, exact, fine, share, short } from "./format";
 
@@ -31,14 +32,14 @@ const UNTIMED: Record<string, string> = { p95: "highest 5 %", p99: "highest 1 %"
 /** Returns the title of a measure: `load_ms.p50` is "Load time, median". */
 export function measureTitle(measure: string): string {
   const [name = "", of] = measure.split(".");
-  const title = TITLES[name] ?? inWords(name.replace(/_ms$/, ""));
+  const title = own(TITLES, name) ?? inWords(name.replace(/_ms$/, ""));
   return of === undefined ? title : `${title}, ${distributionTitle(measure)}`;
 }
 
 /** Returns the part of the title that names the number of a distribution. */
 export function distributionTitle(measure: string): string {
   const of = measure.split(".")[1] ?? "";
-  return (isTime(measure) ? undefined : UNTIMED[of]) ?? DISTRIBUTION[of] ?? of;
+  return (isTime(measure) ? undefined : own(UNTIMED, of)) ?? own(DISTRIBUTION, of) ?? of;
 }
 
 /** Returns the format of a measure's numbers. */

@@ -1,5 +1,6 @@
 // Names of dimensions and their values.
 
+import { own } from "../data/own";
 import { dateAndTime } from "./format";
 import { inWords } from "./measures";
 import { placeName } from "./places";
@@ -64,14 +65,14 @@ const EMPTY: Record<string, string> = {
 
 /** Returns the title of a dimension. */
 export function dimensionTitle(dimension: string, many = false): string {
-  const [one, all] = TITLES[dimension] ?? [inWords(dimension), inWords(dimension)];
+  const [one, all] = own(TITLES, dimension) ?? [inWords(dimension), inWords(dimension)];
   return many ? all : one;
 }
 
 /** Returns the readable form of a value. */
 export function valueName(dimension: string, value: string): string {
   if (dimension === "url") return readableUrl(value) || "(none)";
-  if (value === "") return EMPTY[dimension] ?? "Unknown";
+  if (value === "") return own(EMPTY, dimension) ?? "Unknown";
   if (value === OTHER) return "All others";
   if (["referrer_url", "previous_url", "visit_entry", "visit_story"].includes(dimension)) return readableUrl(value);
   if (dimension === "published_at") {
@@ -79,9 +80,7 @@ export function valueName(dimension: string, value: string): string {
     return published === undefined ? value : dateAndTime(published);
   }
   if (!WORDS.has(dimension)) return placeName(dimension, value) ?? value;
-  // A sender can choose a value such as `constructor`, which every object has.
-  const name = VALUES[dimension]?.[value];
-  return typeof name === "string" ? name : inWords(value);
+  return own(VALUES[dimension], value) ?? inWords(value);
 }
 
 /** Converts a value of `published_at` to Unix seconds. Only RFC 3339 counts, because browsers guess a time for almost any text. */

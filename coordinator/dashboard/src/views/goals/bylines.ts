@@ -1,6 +1,7 @@
 // Headlines, authors, sections and tags of the pages that conversions are credited to. They come from the views of these pages.
 
 import { groupRows, number, text } from "../../answers/answer";
+import { own } from "../../data/own";
 import type { Filters } from "../../state/address";
 import { dateAfter, dateOf } from "../../state/zone";
 import { type Scope, countOf, filtersOf } from "../traffic/queries";
@@ -47,7 +48,7 @@ export async function loadBylines(ask: Ask, scope: Pick<Scope, "site" | "range" 
 
 /** Returns the values of a page. A page without any has the empty one, as in filters. */
 export function storyValues(url: string, { title, section, authors, tags }: TaggedByline, dimension: string): string[] {
-  const values = { url: [url], title: [title], section: [section], author: authors, tag: tags }[dimension] ?? [];
+  const values = own({ url: [url], title: [title], section: [section], author: authors, tag: tags }, dimension) ?? [];
   return values.length > 0 ? values : [""];
 }
 

@@ -6,6 +6,13 @@ import { NONE } from "../../text/format";
 /** Amounts in the smallest unit of each currency. The key is empty if events name none. */
 export type Money = ReadonlyMap<string, number>;
 
+/** Key of all amounts whose currency is no code of three letters. */
+const INVALID = "(invalid currency)";
+/** Currencies that a text names. */
+const MAX_SHOWN = 3;
+/** Whole units from which an amount is rounded, like "€1.2B". */
+const SHORT_FROM = 1e9;
+
 export function addMoney(parts: Iterable<readonly [currency: string, amount: number]>): Money {
   const money = new Map<string, number>();
   for (const [currency, amount] of parts) money.set(currency, (money.get(currency) ?? 0) + amount);
@@ -13,7 +20,12 @@ export function addMoney(parts: Iterable<readonly [currency: string, amount: num
 }
 
 export function readMoney(rows: readonly Entry[], column: string): Money {
-  return addMoney(rows.map((row) => [text(row, "currency") || text(row, "more.currency"), number(row[column]) ?? 0]));
+  return addMoney(rows.map((row) => [readCurrency(row), number(row[column]) ?? 0]));
+}
+
+function readCurrency(row: Entry): string {
+  const currency = text(row, "currency") || text(row, "more.currency");
+  return currency === "" || isCode(currency) ? currency : INVALID;
 }
 
 function isCode(currency: string): boolean {
@@ -31,12 +43,16 @@ export function inWholeUnits(amount: number, currency: string): number {
 }
 
 export function formatAmount(amount: number, currency: string): string {
-  const digits = { minimumFractionDigits: decimals(currency), maximumFractionDigits: decimals(currency) };
   const units = inWholeUnits(amount, currency);
+  const places = decimals(currency);
+  const digits: Intl.NumberFormatOptions = units < SHORT_FROM ? { minimumFractionDigits: places, maximumFractionDigits: places } : { notation: "compact", maximumSignificantDigits: 4 };
   return isCode(currency) ? units.toLocaleString("en", { ...digits, style: "currency", currency }) : `${units.toLocaleString("en", digits)} ${currency}`.trim();
 }
 
-/** Formats all currencies: "€120.00 + $9.90". */
+/** Formats the largest amounts, and counts the others: "€120.00 + $9.90 + £5.00 + 2 more". */
 export function formatMoney(money: Money): string {
-  return [...money].map(([currency, amount]) => formatAmount(amount, currency)).join(" + ") || NONE;
+  const shown = money.size > MAX_SHOWN ? [...money].sort(([, a], [, b]) => b - a).slice(0, MAX_SHOWN) : [...money];
+  const parts = shown.map(([currency, amount]) => formatAmount(amount, currency));
+  if (money.size > MAX_SHOWN) parts.push(`${money.size - MAX_SHOWN} more`);
+  return parts.join(" + ") || NONE;
 }

@@ -47,7 +47,7 @@ export function useCards({ scope, panels, opened, setOpened, setEmpty }: ReturnT
 
 function isEmpty({ name, dimension }: PanelChoice, scope: Scope, answers: Answers): boolean {
   const answer = answers[`panel.${name}`];
-  const isWanted = scope.panels[name] === dimension || dimension in scope.where;
+  const isWanted = scope.panels[name] === dimension || Object.hasOwn(scope.where, dimension);
   return !isWanted && answer?.facts?.complete === true && !hasValues(answer, dimension, scope.measure);
 }
 
