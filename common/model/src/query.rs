@@ -30,7 +30,7 @@ pub use wire::{kind_filter_name, parse_calendar, with_site_calendar};
 use crate::data::active;
 use crate::data::calendar::Calendar;
 use crate::data::dictionary::hash_text;
-use crate::data::list::{self, ListDimension};
+use crate::data::list::ListDimension;
 use crate::data::measure::MeasureColumn;
 use crate::data::schema::{Aggregate, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, Measure, is_ad_hoc};
 pub use crate::data::similar;
@@ -234,7 +234,7 @@ pub enum Predicate {
     Part(ValuePart),
     /// URLs in all their spellings. [`Predicate::match_urls`] makes it from a condition as it was written.
     Url(Box<UrlPredicate>),
-    /// Lists of which any item, or the whole text with separators or commas, satisfies a condition. A negated condition must hold for all of these.
+    /// Lists of which any item satisfies a condition. A negated condition must hold for all items.
     List(ListDimension, Box<Self>),
 }
 
@@ -279,17 +279,14 @@ impl Predicate {
             Self::NotContains(text) => !value.contains(text),
             Self::Part(part) => part.includes(value),
             Self::Url(urls) => urls.passes(None, value),
-            Self::List(list, on_item) => {
-                let with_commas = value.contains(list::SEPARATOR).then(|| list::readable(value));
-                let (items, whole_texts) = match **on_item {
-                    // Parts divide the rows of an answer.
-                    Self::Part(_) => (list.groups(value), [None, None]),
-                    _ => (list.split(value), [Some(value), with_commas.as_deref()]),
-                };
-                let mut texts = items.into_iter().chain(whole_texts.into_iter().flatten());
-                let passes = |text| on_item.passes(text);
-                if on_item.is_negated() { texts.all(passes) } else { texts.any(passes) }
-            }
+            Self::List(list, on_item) => match &**on_item {
+                Self::In(names) => list.has_name(value, names),
+                Self::NotIn(names) => !list.has_name(value, names),
+                // Parts divide the rows of an answer.
+                Self::Part(part) => list.groups(value).iter().any(|row| part.includes(row)),
+                _ if on_item.is_negated() => list.split(value).iter().all(|item| on_item.passes(item)),
+                _ => list.split(value).iter().any(|item| on_item.passes(item)),
+            },
         }
     }
 

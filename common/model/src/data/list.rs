@@ -8,6 +8,7 @@
 use crate::data::cardinality::OTHER;
 use crate::data::schema::MORE_PREFIX;
 use smallvec::{SmallVec, smallvec};
+use std::collections::BTreeSet;
 
 /// Stands between the items of a list: the unit separator of ASCII.
 pub const SEPARATOR: char = '\u{1f}';
@@ -79,6 +80,19 @@ impl ListDimension {
         items
     }
 
+    /// Returns true if `names` has an item of a value, one of its rows, or the whole list as a sender may write it.
+    pub(crate) fn has_name(self, text: &str, names: &BTreeSet<String>) -> bool {
+        let items = self.split(text);
+        if names.contains(text) || items.iter().any(|item| names.contains(*item)) {
+            return true;
+        }
+        if items.len() > MAX_GROUPED_ITEMS && names.contains(OTHER) {
+            return true;
+        }
+        // `Ann Lee, Bo Chen` is a list, but `Lee, Ann` and the tag `Paris, Texas` are the names of other rows.
+        items.len() > 1 && names.get(&readable(text)).is_some_and(|name| self.split(name) == items)
+    }
+
     fn separator(self, text: &str) -> Option<char> {
         if text.contains(SEPARATOR) {
             return Some(SEPARATOR);
@@ -136,6 +150,29 @@ mod tests {
         assert_eq!(Author.split(&Author.join(["García Márquez, Gabriel José"])).len(), 1);
         assert_eq!(Tag.split(&Tag.join([]))[..], [""]);
         assert_eq!(Tag.split("\u{1f} \u{1f}")[..], [""]);
+    }
+
+    #[test]
+    fn a_filter_selects_the_events_of_its_row() {
+        use crate::query::Predicate;
+        let many: Vec<String> = (0..=MAX_GROUPED_ITEMS).map(|at| at.to_string()).collect();
+        for list in [Author, Tag] {
+            let [full, longer] = [1, 0].map(|first| list.join(many[first..].iter().map(String::as_str)));
+            for value in [list.join(["Lee, Ann"]), list.join(["Lee", "Ann"]), String::new(), full, longer] {
+                let passes = |on_item| Predicate::List(list, Box::new(on_item)).passes(&value);
+                let rows = list.groups(&value);
+                for row in ["Lee, Ann", "Lee", "", OTHER] {
+                    assert_eq!(
+                        passes(Predicate::In([row.to_owned()].into())),
+                        rows.contains(&row),
+                        "{value:?} {row}"
+                    );
+                    assert_ne!(passes(Predicate::NotIn([row.to_owned()].into())), rows.contains(&row));
+                }
+                assert_eq!(passes(Predicate::Contains(",".to_owned())), rows.contains(&"Lee, Ann"));
+                assert_ne!(passes(Predicate::NotPrefix("Lee,".to_owned())), rows.contains(&"Lee, Ann"));
+            }
+        }
     }
 
     #[test]
