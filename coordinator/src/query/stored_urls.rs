@@ -10,12 +10,15 @@ use crate::cluster::peers::Peers;
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::scan::ranges_of;
-use tidemark_model::query::{Field, Query, SiteSelection, StoredUrls, UrlLookup};
+use tidemark_model::query::{Field, MAX_LIMIT, Query, SiteSelection, StoredUrls, UrlLookup};
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tidemark_server::work;
 
 const UNKNOWN: &str = "cannot tell if a URL of the filters is stored with its parameters; ask again";
+
+/// Number of queries of a lookup besides those of its ranges.
+const FURTHER_QUERIES: usize = 2;
 
 /// URLs to look up, and the times of the query or search that has them.
 pub(super) struct UrlQuestion<'a> {
@@ -58,32 +61,45 @@ impl QueryService {
     ) -> Result<(StoredUrls, Option<v1::Missing>), AnswerError> {
         let deadline = deadline.half();
         let now = self.clock.now();
-        ranges.push(UrlLookup::recent_range(&self.calendar(site.name()), now));
+        let recent = UrlLookup::recent_range(&self.calendar(site.name()), now);
+        ranges.push(recent);
         let ranges: Vec<_> = ranges.into_iter().filter_map(UrlLookup::readable_range).collect();
         let bytes = candidates.iter().map(|(_, url)| url.len()).sum();
         let site = site.clone();
         let lookups = work::run_sized(bytes, move || UrlLookup::for_candidates(&site, candidates)).await;
+        let queries = ranges.len() + FURTHER_QUERIES;
         if let Some(caches) = &mut caches {
-            caches.resize_with(lookups.len() * ranges.len(), PartialCache::default);
+            caches.resize_with(lookups.len() * queries, PartialCache::default);
         }
+        let mut caches = caches.map(Vec::as_mut_slice).unwrap_or_default().chunks_mut(queries);
         let mut stored = StoredUrls::default();
         let mut is_unknown = false;
-        for (first_cache, mut lookup) in (0..).step_by(ranges.len()).zip(lookups) {
+        'lookups: for mut lookup in lookups {
+            let mut caches = caches.next().unwrap_or_default().iter_mut();
             let mut lacks_data = false;
-            for (cache, &range) in (first_cache..).zip(&ranges) {
-                let cache = caches.as_deref_mut().map(|caches| &mut caches[cache]);
-                let outcome = self.look_up(peers, &lookup, range, deadline, cache).await?;
-                let LookupOutcome::Rows { answer, is_whole } = outcome else {
-                    lacks_data = false;
-                    break;
-                };
-                lookup.take_found(&answer, &mut stored);
-                lacks_data |= !is_whole;
+            for &range in &ranges {
+                let rows = self.look_up(peers, lookup.query(range), deadline, caches.next()).await?;
+                if rows.keeps_parameters {
+                    continue 'lookups;
+                }
+                lookup.take_found(&rows.answer, &mut stored);
                 if lookup.is_done() {
-                    break;
+                    continue 'lookups;
+                }
+                lacks_data |= !rows.is_readable || rows.answer.rows.len() >= MAX_LIMIT;
+            }
+            let query = (lookup.query_for_similar(recent.1), StoredUrls::default());
+            let similar = self.look_up(peers, query, deadline, caches.next()).await?;
+            lookup.take_found(&similar.answer, &mut stored);
+            let examples = lookup.for_examples(&similar.answer);
+            if !lookup.is_done() && !examples.is_done() {
+                // If the setting of the nodes explains all stored parameters, it also decides for the remaining URLs.
+                let rows = self.look_up(peers, examples.query(recent), deadline, caches.next()).await?;
+                if !rows.keeps_parameters {
+                    lookup.take_similar(&similar.answer, &mut stored);
                 }
             }
-            is_unknown |= lacks_data && !lookup.is_done();
+            is_unknown |= (lacks_data || !similar.is_readable) && !lookup.is_done();
         }
         Ok((stored, is_unknown.then(|| peers.routing().missing_entry(String::new(), 0, UNKNOWN.to_owned()))))
     }
@@ -91,12 +107,10 @@ impl QueryService {
     async fn look_up(
         &self,
         peers: &Peers,
-        lookup: &UrlLookup,
-        range: (EventTime, EventTime),
+        (wire, stored_urls): (v1::Query, StoredUrls),
         deadline: Deadline,
         mut cache: Option<&mut PartialCache>,
     ) -> Result<LookupOutcome, AnswerError> {
-        let (wire, stored_urls) = lookup.query(range);
         let mut query = Query::parse(&wire, &self.settings.schema, self.clock.now())?;
         query.stored_urls = stored_urls;
         let query = Arc::new(query);
@@ -108,23 +122,19 @@ impl QueryService {
             cache.update(&collected, &peers.routing());
         }
         let replies = || collected.replies.iter().map(|reply| &reply.content);
-        if replies().next().is_some() && !replies().any(|content| content.reply.removes_parameters) {
-            return Ok(LookupOutcome::Needless);
-        }
+        let keeps_parameters =
+            replies().next().is_some() && !replies().any(|content| content.reply.removes_parameters);
         // Days that are no longer kept have no URLs, so only data that cannot be read now is a gap here.
         let is_readable =
             collected.missing.is_empty() && !replies().any(|content| content.partial.facts.ask_another_owner);
         let answer = self.merge(peers, collected, Arc::clone(&query), None).await?;
-        let is_whole = is_readable && answer.rows.len() < query.limit;
-        Ok(LookupOutcome::Rows { answer: Box::new(answer), is_whole })
+        Ok(LookupOutcome { answer, is_readable, keeps_parameters })
     }
 }
 
-enum LookupOutcome {
-    /// The setting of the nodes keeps the parameters anyway.
-    Needless,
-    Rows {
-        answer: Box<v1::Answer>,
-        is_whole: bool,
-    },
+struct LookupOutcome {
+    answer: v1::Answer,
+    is_readable: bool,
+    /// True if the setting of the nodes keeps the parameters of the filter anyway.
+    keeps_parameters: bool,
 }

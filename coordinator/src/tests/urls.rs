@@ -16,12 +16,22 @@ async fn filled() -> PausedCluster {
     let cluster = PausedCluster::of(3).await;
     let view = |url: &str| event("s.de", url, "v", &[("previous_url", url)]);
     let yesterday = v1::Event { time_ms: now().as_unix_ms() - 86_400_000, ..view("/list?page=3") };
-    let events = [vec![view("/list"); 5], vec![view("/list?page=2"); 2], vec![yesterday]].concat();
+    let old = v1::Event { time_ms: now().as_unix_ms() - 40 * 86_400_000, ..view("/?p=1") };
+    let events = [
+        vec![view("/list"); 5],
+        vec![view("/list?page=2"); 2],
+        vec![yesterday, old, view("/"), view("/about")],
+    ]
+    .concat();
     let batch =
         v1::EventBatch { producer: ProducerId::from_u128(2).to_wire(), seq: 1, sealed_at_ms: 0, events };
     let keep_params = &KeepParams::all();
-    let rules =
-        SplitRules { schema: None, keep_params, times: TimeRules::default(), shards: config().shards };
+    let rules = SplitRules {
+        schema: None,
+        keep_params,
+        times: TimeRules { accept_late: std::time::Duration::MAX, ..TimeRules::default() },
+        shards: config().shards,
+    };
     for block in &split(&batch, &rules, now()).unwrap().blocks {
         for node in &cluster.nodes {
             node.apply(block);
@@ -40,10 +50,15 @@ async fn a_url_keeps_the_parameters_that_it_is_stored_with() {
     for field in ["url", "previous_url"] {
         for (how, url, rows) in [
             ("in", "/list?page=2", json!([[2]])),
-            ("notIn", "/list?page=2", json!([[5]])),
+            ("notIn", "/list?page=2", json!([[7]])),
             ("in", "https://www.s.de/list?page=2&utm_source=x", json!([[2]])),
             ("in", "/list?ref=mail", json!([[5]])),
             ("in", "/list?page=3", json!([])),
+            ("in", "/?p=1", json!([])),
+            ("in", "https://s.de/?page_id=9", json!([])),
+            ("in", "/about?page=2", json!([])),
+            ("in", "/about?x=1", json!([[1]])),
+            ("in", "/?ref=mail&utm_source=x", json!([[1]])),
         ] {
             let answer = cluster.query(&with_filter(field, how, url)).await;
             assert_eq!(

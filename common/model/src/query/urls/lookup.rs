@@ -5,18 +5,25 @@
 //!
 //! Imports, clients and earlier settings store parameters that a node's setting would remove. So only the data can tell if `/list?page=2` is a
 //! page of its own or a link to `/list`. The two pages are in different shards, so a coordinator decides for all nodes.
+//!
+//! A page without events is still no other page. So a URL that is not found keeps its parameters if the site has ever had a similar one: with the
+//! same path, or with a parameter of the same name.
 
-use super::{UrlPredicate, holds_urls, loses_parameters};
+use super::{NO_SITE, UrlPredicate, holds_urls, loses_parameters};
 use crate::data::calendar::Calendar;
-use crate::data::canonical::KeepParams;
+use crate::data::canonical::{self, KeepParams};
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::query::{Field, MAX_LIMIT, Predicate, SiteSelection};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 use v1::value::Kind;
 
-/// Days that are searched besides the range of a query, so that a page does not turn into another one in an hour without readers.
+/// Days that are searched besides the range of a query, before all others.
 const RECENT_DAYS: i64 = 30;
+/// Parameters that usually tell the origin of a link. They are no sign that two URLs are similar.
+const LINK_MARKERS: [&str; 6] = ["from", "ref", "share", "source", "src", "via"];
+/// Most examples of stored parameters that are compared with the setting of the nodes.
+const MAX_EXAMPLES: usize = 100;
 
 /// URLs of filters, as they were written, that are stored with their parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -104,34 +111,84 @@ impl UrlLookup {
     /// Returns the query for the remaining URLs in a [readable range](Self::readable_range), and the value for its [`stored_urls`](crate::query::Query::stored_urls).
     pub fn query(&self, (from, to): (EventTime, EventTime)) -> (v1::Query, StoredUrls) {
         let filter = in_filter(self.field.name(), self.pending.keys());
-        let query = v1::Query {
+        (self.rows_query((from, to), filter.clone()), StoredUrls::from_wire(vec![filter]))
+    }
+
+    /// Returns the query for the URLs with any parameters, on all days before `to`.
+    pub fn query_for_similar(&self, to: EventTime) -> v1::Query {
+        let dimension = self.field.name().to_owned();
+        self.rows_query(
+            (EventTime::EPOCH, to),
+            v1::Filter { dimension, contains: Some("?".to_owned()), ..v1::Filter::default() },
+        )
+    }
+
+    fn rows_query(&self, (from, to): (EventTime, EventTime), filter: v1::Filter) -> v1::Query {
+        v1::Query {
             site: self.site.name().to_owned(),
             from: from.to_string(),
             to: to.to_string(),
             group_by: vec![self.field.name().to_owned()],
-            filters: vec![filter.clone()],
+            filters: vec![filter],
             limit: MAX_LIMIT as u32,
             ..v1::Query::default()
-        };
-        (query, StoredUrls::from_wire(vec![filter]))
+        }
+    }
+
+    /// Returns a search for one URL of the answer with each parameter. Nodes tell in their replies if they would remove one.
+    #[must_use]
+    pub fn for_examples(&self, answer: &v1::Answer) -> Self {
+        let examples: BTreeMap<&str, &str> =
+            urls_in(answer).flat_map(|url| parameter_names(url).map(move |name| (name, url))).collect();
+        let pending = examples.into_values().take(MAX_EXAMPLES).map(|url| (url.to_owned(), BTreeSet::new()));
+        Self { site: self.site.clone(), field: self.field.clone(), pending: pending.collect() }
+    }
+
+    /// Moves the URLs that are similar to a row of the answer to `stored`.
+    pub fn take_similar(&mut self, answer: &v1::Answer, stored: &mut StoredUrls) {
+        let paths: BTreeSet<&str> = urls_in(answer).map(path).collect();
+        let parameters: BTreeSet<&str> = urls_in(answer).flat_map(parameter_names).collect();
+        let site = self.site.only().unwrap_or(NO_SITE).to_owned();
+        let all = KeepParams::all();
+        self.take(stored, |url| {
+            // Parameters for analytics are no part of any page.
+            let Ok(page) = canonical::url(&site, url, &all) else { return false };
+            let mut names = parameter_names(&page.url).filter(|name| !LINK_MARKERS.contains(name));
+            names.any(|name| paths.contains(path(url)) || parameters.contains(name))
+        });
     }
 
     /// Moves the URLs that have a row in the answer to `stored`.
     pub fn take_found(&mut self, answer: &v1::Answer, stored: &mut StoredUrls) {
-        let mut rows = BTreeSet::new();
-        for value in answer.rows.iter().filter_map(|row| row.values.first()) {
-            if let Some(Kind::Text(url)) = &value.kind {
-                rows.insert(url.as_str());
-            }
-        }
+        let rows: BTreeSet<&str> = urls_in(answer).collect();
+        self.take(stored, |url| rows.contains(url));
+    }
+
+    fn take(&mut self, stored: &mut StoredUrls, is_page: impl Fn(&str) -> bool) {
         self.pending.retain(|url, names| {
-            let has_row = names.iter().any(|name| rows.contains(name.as_str()));
-            if has_row {
+            let is_taken = names.iter().any(|name| is_page(name));
+            if is_taken {
                 stored.0.entry(self.field.name().to_owned()).or_default().insert(url.clone());
             }
-            !has_row
+            !is_taken
         });
     }
+}
+
+fn urls_in(answer: &v1::Answer) -> impl Iterator<Item = &str> {
+    answer.rows.iter().filter_map(|row| match &row.values.first()?.kind {
+        Some(Kind::Text(url)) if url.contains('?') => Some(url.as_str()),
+        _ => None,
+    })
+}
+
+fn path(url: &str) -> &str {
+    url.split_once('?').map_or(url, |(path, _)| path)
+}
+
+fn parameter_names(url: &str) -> impl Iterator<Item = &str> {
+    let parameters = url.split_once('?').into_iter().flat_map(|(_, query)| query.split('&'));
+    parameters.map(|parameter| parameter.split_once('=').map_or(parameter, |(name, _)| name))
 }
 
 fn in_filter<'a>(field: &str, urls: impl Iterator<Item = &'a String>) -> v1::Filter {
