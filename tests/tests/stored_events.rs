@@ -1,10 +1,11 @@
 //! Single events: each is found once in every stage of storage, and followed as it arrives.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_client::QueryClient;
+use tidemark_model::data::time::Clock as _;
 use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
@@ -150,6 +151,36 @@ async fn a_follower_gets_the_newest_events_and_then_each_that_arrives() {
     }
     let ids: BTreeSet<&str> = seen.iter().map(|event| event.id.as_str()).collect();
     assert_eq!((ids.len(), seen.len() as u64), (seen.len(), stream.len()), "each event comes once");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_gets_late_events_that_are_committed_at_once_or_follow_a_restart() {
+    let clock = noon();
+    let mut cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
+        quick(node, coordinator);
+        node.settle = Duration::ZERO;
+    })
+    .await;
+    cluster.until_history_is_read().await;
+    let client = QueryClient::connect(&format!("http://{}", cluster.http_address)).await.unwrap();
+    let request = v1::EventsRequest { site: SITE.into(), ..v1::EventsRequest::default() };
+    let mut replies = client.follow_events(request).await.unwrap();
+    let mut seen = replies.next().await.unwrap().unwrap().events;
+    for round in 1..=4 {
+        if round == 4 {
+            super::history::restart(&mut cluster, 1, |_| {}).await;
+        }
+        let late = json!({"site": SITE, "url": "/late", "time": clock.now().minus(20 * MINUTE).to_string()});
+        assert_eq!(cluster.http.post("/v1/events", json!([late]).to_string()).await.1["accepted"], 1);
+        let arrival = async {
+            while seen.len() < round {
+                seen.extend(replies.next().await.unwrap().unwrap().events);
+            }
+        };
+        tokio::time::timeout(WAIT_TIMEOUT, arrival).await.unwrap();
+    }
+    let ids: BTreeSet<&str> = seen.iter().map(|event| event.id.as_str()).collect();
+    assert_eq!((ids.len(), seen.len()), (4, 4));
 }
 
 #[tokio::test]

@@ -320,6 +320,11 @@ impl Journal {
         self.handle.inner.index().last_place()
     }
 
+    /// Returns the greatest place of a block that was trimmed in any of its buckets since the journal was opened.
+    pub fn last_trimmed_place(&self) -> Option<(u32, u64)> {
+        self.handle.inner.index().last_trimmed_place
+    }
+
     /// Returns the live blocks of a shard that were appended after a [place](Entry::place), in append order.
     pub fn blocks_after(&self, shard: ShardId, place: (u32, u64)) -> Vec<Entry> {
         self.handle.inner.index().blocks_after(shard, place)

@@ -3,8 +3,9 @@
 //! Owns: calling the nodes when events of the site arrive, and returning each event once.
 //! Does not own: searches (`query::event_search`), detecting changes (`live`), the wire formats (`grpc`, `http::stored_events`).
 //!
-//! Each node returns the events that its journal got since the last call, for the shards of which it is the first reader. If a node fails or
-//! another node becomes the first reader, a search finds the events between the two.
+//! Each node returns the events that its journal got since the last call, for the shards of which it is the first reader. If a node fails, another
+//! node becomes the first reader, or a commit takes events out of a journal first, a search of the journals and the recent commits fills the gap.
+//! It goes by the time of commits, because an event of any time may have arrived.
 
 use super::Subscriptions;
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
@@ -12,9 +13,10 @@ use crate::cluster::peers::Peers;
 use crate::cluster::routing::Peer;
 use crate::live::{SiteChanges, SubscriptionError};
 use crate::query::{CheckedSearch, QueryService, place_of};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::query::StoredUrls;
 use tidemark_model::query::event_search::{EventCursor, MAX_EVENTS, NewestEvents};
 use tidemark_proto::v1;
@@ -30,7 +32,7 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before a failed search is repeated.
 const RETRY: Duration = Duration::from_secs(1);
-/// Range of the search after a failure. After a longer pause, commits may have taken events out of the journals.
+/// Time before a gap from which it is searched: clocks differ, and blocks take time to arrive. A longer pause of the feed is reported.
 const CATCH_UP: Duration = Duration::from_secs(60);
 /// Events that are known to be sent. Only a search can find them again.
 const MAX_SENT: usize = 20_000;
@@ -48,6 +50,12 @@ pub(crate) struct EventFeed {
     readers: Readers,
     places: BTreeMap<Peer, v1::JournalPlace>,
     sent: BTreeSet<EventCursor>,
+    /// The same, the oldest reply first.
+    sent_order: VecDeque<EventCursor>,
+    /// True if `sent` lacks earlier events, because of a limit.
+    has_skipped: bool,
+    /// Start of the last call or search that left no gap.
+    caught_up_at: EventTime,
     is_first: bool,
     needs_search: bool,
     settles_until: Instant,
@@ -83,6 +91,7 @@ impl EventFeed {
     ) -> Self {
         let now = Instant::now();
         Self {
+            caught_up_at: queries.now(),
             queries,
             peers,
             changes,
@@ -91,6 +100,8 @@ impl EventFeed {
             readers: Readers::new(),
             places: BTreeMap::new(),
             sent: BTreeSet::new(),
+            sent_order: VecDeque::new(),
+            has_skipped: false,
             is_first: true,
             needs_search: true,
             settles_until: now,
@@ -118,10 +129,7 @@ impl EventFeed {
                 let reason = "the stream was interrupted for more than a minute".to_owned();
                 reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
             }
-            reply.events.retain(|event| place_of(event).is_some_and(|place| self.sent.insert(place)));
-            while self.sent.len() > MAX_SENT {
-                self.sent.pop_first();
-            }
+            self.keep_unsent(&mut reply);
             let is_empty = reply.events.is_empty() && reply.left_out == 0 && reply.missing.is_empty();
             if !is_empty || self.is_first || self.replied.elapsed() >= HEARTBEAT {
                 (self.is_first, self.replied) = (false, Instant::now());
@@ -129,6 +137,22 @@ impl EventFeed {
                 return Ok(reply);
             }
         }
+    }
+
+    /// Removes the events that were sent, and records the others.
+    fn keep_unsent(&mut self, reply: &mut v1::EventsReply) {
+        reply.events.retain(|event| place_of(event).is_some_and(|place| self.sent.insert(place)));
+        self.sent_order.extend(reply.events.iter().rev().filter_map(place_of));
+        let excess = self.sent_order.len().saturating_sub(MAX_SENT);
+        for place in self.sent_order.drain(..excess) {
+            self.sent.remove(&place);
+        }
+        self.has_skipped |= excess > 0 || reply.left_out > 0;
+    }
+
+    /// Returns the time from which the feed may lack events.
+    fn gap_start_ms(&self) -> i64 {
+        self.caught_up_at.minus(CATCH_UP).as_unix_ms()
     }
 
     async fn wait(&mut self) -> Result<(), SubscriptionError> {
@@ -148,6 +172,7 @@ impl EventFeed {
 
     /// Finds the newest events, and remembers the places from which later ones follow.
     async fn search(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
+        let searched_at = self.queries.now();
         self.places.clear();
         self.readers = self.current_readers();
         let mut all_replied = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
@@ -157,16 +182,16 @@ impl EventFeed {
         }
         let mut checked = self.checked.clone();
         if !self.is_first {
-            // The range must stay within that of the search, and must not become empty.
-            let last = checked.search.to.minus(Duration::from_millis(1));
-            let since = self.queries.now().minus(CATCH_UP).clamp(checked.search.from, last);
-            (checked.search.from, checked.wire.from) = (since, since.to_string());
+            checked.committed_since_ms = self.gap_start_ms();
             (checked.search.limit, checked.wire.limit) = (MAX_EVENTS, MAX_EVENTS as u32);
         }
         loop {
             match self.queries.find_events(&checked, None).await {
                 Ok(mut reply) => {
                     self.needs_search = !all_replied;
+                    if all_replied && reply.missing.is_empty() {
+                        self.caught_up_at = searched_at;
+                    }
                     if !all_replied {
                         sleep(RETRY).await;
                     }
@@ -174,6 +199,11 @@ impl EventFeed {
                         let reason = "too many events arrived while a node changed".to_owned();
                         reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
                     }
+                    if self.has_skipped {
+                        // Only the time of sealing tells new events from those that were skipped.
+                        reply.events.retain(|event| event.sealed_at_ms >= checked.committed_since_ms);
+                    }
+                    self.has_skipped |= !reply.next.is_empty();
                     return Ok(v1::EventsReply { next: String::new(), ..reply });
                 }
                 Err(error) if error.retry_after().is_some() => sleep(RETRY).await,
@@ -187,11 +217,13 @@ impl EventFeed {
         let mut newest = NewestEvents::new(self.checked.search.limit);
         let mut left_out = 0;
         let mut arrived = 0;
+        let called_at = self.queries.now();
         for (_, reply) in self.call().await {
             let Ok(reply) = reply else {
                 self.needs_search = true;
                 continue;
             };
+            self.needs_search |= reply.has_gap;
             left_out += reply.left_out;
             for event in reply.events {
                 if let Some(place) = place_of(&event).filter(|place| !self.sent.contains(place)) {
@@ -201,6 +233,10 @@ impl EventFeed {
             }
         }
         self.needs_search |= self.readers != self.current_readers();
+        let read_shards: usize = self.readers.values().map(Vec::len).sum();
+        if !self.needs_search && read_shards == self.peers.routing().shard_count() as usize {
+            self.caught_up_at = called_at;
+        }
         left_out += arrived - newest.len() as u64;
         let events = newest.into_events().map(|(_, event)| event).collect();
         let timezone = self.checked.timezone.clone();
@@ -230,6 +266,7 @@ impl EventFeed {
                 shard_count,
                 after: self.places.get(peer).copied(),
                 stored_urls: self.stored_urls.to_wire(),
+                committed_since_ms: self.gap_start_ms(),
             });
             async move { Ok(client?.find_arrivals(request).await?.into_inner()) }
         });

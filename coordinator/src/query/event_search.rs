@@ -32,6 +32,8 @@ pub(crate) struct CheckedSearch {
     /// The request with absolute times, for nodes.
     pub(crate) wire: v1::EventsRequest,
     pub(crate) timezone: String,
+    /// Nodes may leave out earlier commits.
+    pub(crate) committed_since_ms: i64,
 }
 
 impl QueryService {
@@ -60,7 +62,7 @@ impl QueryService {
             timezone: String::new(),
             ..request.clone()
         };
-        Ok(CheckedSearch { search, wire, timezone: calendar.timezone.to_string() })
+        Ok(CheckedSearch { search, wire, timezone: calendar.timezone.to_string(), committed_since_ms: 0 })
     }
 
     /// Finds the newest events of a search. `caller_timeout` shortens the time limit.
@@ -76,8 +78,7 @@ impl QueryService {
         // A search can take seconds, so the latencies of queries say nothing about a slow node.
         let timing = FanoutTiming { hedge_delay: deadline.remaining(), until: deadline.at() };
         let scheduler = |routing: &ReadRouting| FanoutScheduler::for_all_shards(routing, timing);
-        let send =
-            |request: &ShardRequest| self.request_events(request, &checked.wire, &stored_urls, deadline);
+        let send = |request: &ShardRequest| self.request_events(request, checked, &stored_urls, deadline);
         let mut round = FanoutRound::new(&self.peers, &self.metrics, scheduler, send);
         round.run_until(deadline.at()).await;
         let collected = round.finish(deadline);
@@ -152,7 +153,7 @@ impl QueryService {
     fn request_events(
         &self,
         request: &ShardRequest,
-        search: &v1::EventsRequest,
+        checked: &CheckedSearch,
         stored_urls: &StoredUrls,
         deadline: Deadline,
     ) -> BoxFuture<'static, Result<NodeReply<v1::LocalEventsReply>, NodeFailure>> {
@@ -160,7 +161,8 @@ impl QueryService {
         // The rest is for another node, if this one fails.
         let allowed = deadline.remaining() * 2 / 5;
         let message = deadline.request(v1::LocalEventsRequest {
-            search: Some(search.clone()),
+            search: Some(checked.wire.clone()),
+            committed_since_ms: checked.committed_since_ms,
             shards: request.shards.clone(),
             shard_count: self.settings.shard_count,
             nodes: self.peers.routing().settled_nodes().to_vec(),

@@ -60,6 +60,8 @@ struct SearchJob {
     search: EventSearch,
     /// By shard: whether it is searched.
     wanted_shards: Vec<bool>,
+    /// Earlier commits are left out.
+    committed_since_ms: i64,
     until: Instant,
 }
 
@@ -94,12 +96,14 @@ impl EventFinder {
         &self,
         shards: &[ShardId],
         search: EventSearch,
+        committed_since_ms: i64,
         allowed: Duration,
     ) -> LocalEvents {
         // The semaphore is never closed.
         let _permit = self.searches.acquire().await;
         let until = Instant::now() + allowed;
-        let job = Arc::new(SearchJob { search, wanted_shards: self.by_shard(shards), until });
+        let job =
+            Arc::new(SearchJob { search, wanted_shards: self.by_shard(shards), committed_since_ms, until });
         let mut tries = 1;
         loop {
             let sources = EventSources::list(&self.resources.journal, &self.history, &job);

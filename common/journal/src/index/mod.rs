@@ -78,6 +78,8 @@ pub(crate) struct Index {
     /// File that is being written. It is not deleted.
     active: Option<FileNumber>,
     totals: IndexTotals,
+    /// Greatest place of a block that has left a list.
+    pub(crate) last_trimmed_place: Option<(FileNumber, u64)>,
 }
 
 impl Index {
@@ -198,6 +200,9 @@ impl Index {
         list.retain(|&number| {
             let entry = self.slots.entry(shard, number);
             let keep = !covered.contains(entry.id.producer, entry.id.seq);
+            if !keep {
+                self.last_trimmed_place = self.last_trimmed_place.max(Some(entry.place()));
+            }
             if !keep && self.slots.cover(number) {
                 emptied.push(entry);
             }

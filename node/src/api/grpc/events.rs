@@ -47,7 +47,7 @@ impl Inner {
         let range = [(search.from, search.to)];
         let allowed = Duration::from_millis(request.time_ms.into()).min(self.timeout);
         let gaps = self.gaps(&routing, search.site.only(), &shards, &range);
-        let mut local = self.events.find(&shards, search, allowed).await;
+        let mut local = self.events.find(&shards, search, request.committed_since_ms, allowed).await;
         local.ask_another_owner |= !gaps.is_empty();
         local.gaps.extend(gaps);
         local.gaps.extend(self.resources.unreadable.gap(&shards, &range, &self.history.committed()));
@@ -66,7 +66,7 @@ impl Inner {
         request: v1::ArrivalsRequest,
     ) -> Result<v1::ArrivalsReply, Status> {
         let routing = Arc::clone(&self.router.routing.borrow());
-        let (shards, _) = self.shards(&routing, &request.shards, request.shard_count, &[])?;
+        let (shards, not_ready) = self.shards(&routing, &request.shards, request.shard_count, &[])?;
         let search = self.event_search(request.search, request.stored_urls).await?;
         let view = Arc::clone(&self.view.borrow());
         let incarnation = view.members().iter().find(|member| member.id == self.id);
@@ -75,12 +75,13 @@ impl Inner {
         let after = request.after.filter(|after| after.incarnation == incarnation);
         let after = after.map(|after| (after.file, after.offset));
         let shards = shards.iter().map(ShardReader::id).collect();
-        let arrivals = self.events.arrivals(shards, search, after).await;
+        let arrivals = self.events.arrivals(shards, search, after, request.committed_since_ms).await;
         let (file, offset) = arrivals.place;
         Ok(v1::ArrivalsReply {
             events: arrivals.events,
             place: Some(v1::JournalPlace { incarnation, file, offset }),
             left_out: arrivals.left_out,
+            has_gap: arrivals.has_gap || !not_ready.is_empty(),
         })
     }
 }

@@ -1,8 +1,9 @@
 //! Events that arrive, for callers that follow them.
 //!
-//! Owns: the events of journal blocks that were appended after a place.
+//! Owns: the events of journal blocks that were appended after a place, and noticing that a commit has taken some away.
 //! Does not own: the time of the next call (the coordinator).
 
+use super::sources::has_commits_since;
 use super::{EventFinder, read_block};
 use std::sync::Arc;
 use tidemark_model::data::block::DecodedBlock;
@@ -19,6 +20,8 @@ pub(crate) struct Arrivals {
     pub(crate) place: (u32, u64),
     /// Number of matching events that are not in `events`.
     pub(crate) left_out: u64,
+    /// True if further events may have arrived, which only a search finds.
+    pub(crate) has_gap: bool,
 }
 
 impl EventFinder {
@@ -28,14 +31,21 @@ impl EventFinder {
         shards: Vec<ShardId>,
         search: EventSearch,
         after: Option<(u32, u64)>,
+        committed_since_ms: i64,
     ) -> Arrivals {
         let resources = Arc::clone(&self.resources);
+        let history = Arc::clone(&self.history);
         tidemark_server::work::run(move || {
             // Read first: the next call returns later blocks.
-            let last = resources.journal.last_place().unwrap_or_default();
+            let last = resources
+                .journal
+                .last_place()
+                .max(resources.journal.last_trimmed_place())
+                .unwrap_or_default();
             let place = after.map_or(last, |after| after.max(last));
             let mut newest = NewestEvents::new(search.limit);
             let mut matching = 0;
+            let mut has_gap = false;
             let mut decoded = DecodedBlock::default();
             let after = after.unwrap_or(place);
             let entries = shards.into_iter().flat_map(|shard| resources.journal.blocks_after(shard, after));
@@ -43,15 +53,25 @@ impl EventFinder {
                 // The buckets come first: commits may cover the block at any time.
                 let buckets = resources.journal.buckets_of(&entry);
                 // Blocks that cannot be read are reported by searches.
-                if let Ok(true) = read_block(&resources, &entry, &mut decoded) {
+                let outcome = read_block(&resources, &entry, &mut decoded);
+                has_gap |= outcome.is_err();
+                if outcome == Ok(true) {
                     for bucket in buckets {
                         let events = BlockPart::in_bucket(&decoded, bucket).events;
                         matching += search.search_block((entry.id, &decoded), bucket, &events, &mut newest);
                     }
                 }
             }
+            // Read last: blocks can leave the journal while the others are searched.
+            has_gap |= resources.journal.last_trimmed_place() > Some(after)
+                && has_commits_since(&history, &search, committed_since_ms);
             let left_out = matching - newest.len() as u64;
-            Arrivals { events: newest.into_events().map(|(_, event)| event).collect(), place, left_out }
+            Arrivals {
+                events: newest.into_events().map(|(_, event)| event).collect(),
+                place,
+                left_out,
+                has_gap,
+            }
         })
         .await
     }

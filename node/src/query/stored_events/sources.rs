@@ -69,12 +69,12 @@ impl EventSources {
         match committed.history() {
             None => _ = gaps.insert(HistoryError::NotLoaded.to_string()),
             Some(history) => {
-                let is_needed =
-                    |day: &DayHistory| day.start().time() < search.to && day.start().end() > search.from;
-                for day in history.all_days().filter(|day| is_needed(day)) {
+                for day in history.all_days().filter(|day| is_needed(day, search)) {
                     gaps.extend(history.damage_of(day.start()).iter().map(ToString::to_string));
-                    segments.extend(segments_of(day, search));
-                    expired_until = expired_until.max(last_expired(day, search));
+                    segments.extend(segments_of(day, search, job.committed_since_ms));
+                    if replaced_at_ms(day) >= job.committed_since_ms {
+                        expired_until = expired_until.max(last_expired(day, search));
+                    }
                 }
             }
         }
@@ -113,7 +113,23 @@ fn is_in_range(search: &EventSearch, bucket: BucketStart) -> bool {
     bucket.time() < search.to && bucket.end() > search.from && !is_after_cursor
 }
 
-fn segments_of(day: &DayHistory, search: &EventSearch) -> Vec<CommittedSegment> {
+/// Returns true if events of a search may have been committed at this time or later.
+pub(super) fn has_commits_since(history: &NodeHistory, search: &EventSearch, since_ms: i64) -> bool {
+    let committed = history.committed();
+    committed.history().is_none_or(|history| {
+        history.all_days().any(|day| is_needed(day, search) && !segments_of(day, search, since_ms).is_empty())
+    })
+}
+
+fn is_needed(day: &DayHistory, search: &EventSearch) -> bool {
+    day.start().time() < search.to && day.start().end() > search.from
+}
+
+fn replaced_at_ms(day: &DayHistory) -> i64 {
+    day.replacement().map_or(0, |replacement| replacement.committed_at_ms)
+}
+
+fn segments_of(day: &DayHistory, search: &EventSearch, committed_since_ms: i64) -> Vec<CommittedSegment> {
     let mut by_path: BTreeMap<String, CommittedSegment> = BTreeMap::new();
     for StoredFlush { name, segment, commit: number } in day_flushes(day) {
         let commits = day.bucket(name.bucket).commits;
@@ -124,7 +140,8 @@ fn segments_of(day: &DayHistory, search: &EventSearch) -> Vec<CommittedSegment> 
             }
             _ => true,
         };
-        if has_site && is_in_range(search, name.bucket) {
+        let written_at_ms = commit.map_or(replaced_at_ms(day), |commit| commit.committed_at_ms);
+        if has_site && written_at_ms >= committed_since_ms && is_in_range(search, name.bucket) {
             let source = by_path.entry(segment.path.clone()).or_insert_with(|| CommittedSegment {
                 segment,
                 flushes: BTreeMap::new(),
