@@ -230,11 +230,14 @@ impl Measure {
                 kinds.split('|').any(|pattern| pattern == kind || (pattern == "*" && !is_mark(kind)))
             }
             (None, Aggregate::Count | Aggregate::Sum(_)) => !is_mark(kind),
-            (None, Aggregate::Unique | Aggregate::Distribution(_) | Aggregate::Active) => {
-                kind != OTHER_REQUEST
-            }
+            (None, Aggregate::Unique | Aggregate::Distribution(_) | Aggregate::Active) => is_of_person(kind),
         }
     }
+}
+
+/// Returns true if events of this kind are actions of a person. Only these count in visitors, `active` and distributions without a kind.
+pub(crate) fn is_of_person(kind: &str) -> bool {
+    kind != OTHER_REQUEST && !is_mark(kind)
 }
 
 /// Aggregate function of a measure, and its input.
@@ -368,6 +371,7 @@ mod tests {
     fn marks_of_visits_count_only_where_they_are_named() {
         let counts = |line: &str| line.parse::<Measure>().unwrap().counts("visit_continued");
         assert!(!["all=count()", "all=count(*)", "bytes=sum(bytes)"].into_iter().any(counts));
+        assert!(!["people=unique(visitor)", "load=distribution(load_ms)"].into_iter().any(counts));
         assert!(counts("continued=count(visit_continued|view)"));
     }
 
