@@ -13,7 +13,7 @@ use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::clusters::processes::run;
 use tidemark_tests::traffic::history_support::DAY;
 
-/// Posts a click from each previous page. A page is as long as its number, so the lowest numbers keep their names.
+/// Posts a click from each previous page. A page is as long as its number, so the lowest numbers of a post keep their names.
 async fn post_clicks(cluster: &Cluster, time: EventTime, pages: &[usize]) {
     let click = |&page: &usize| json!({"site": DAILY, "url": format!("/{page}"), "time": time.to_string(), "dimensions": {"previous_url": "/".repeat(page)}});
     let clicks: Vec<Value> = pages.iter().map(click).collect();
@@ -54,26 +54,31 @@ async fn assert_clicks(cluster: &Cluster, day: EventTime, named: [usize; 4], oth
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_values_share_the_limit_with_those_of_a_compacted_day_and_of_a_month() {
+async fn late_values_displace_none_of_a_commit_of_a_compacted_day_or_of_a_month() {
     let clock = clock();
     let day = days_before(clock.now(), 40);
-    let mut cluster = Cluster::start(1, 2, clock, |node, coordinator| {
+    let mut cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
         relax_timeouts(node, coordinator);
         node.dimension_values = 4;
         coordinator.dimension_values = 4;
     })
     .await;
     let history = cluster.folder.path().join("history");
-    post_clicks(&cluster, day, &[11, 12, 13, 14, 15]).await;
+    post_clicks(&cluster, day, &[12, 13, 14]).await;
+    cluster.until_committed().await;
+    clock.set(clock.now().plus(Duration::from_secs(1)));
+    post_clicks(&cluster, day, &[9, 10, 11, 15]).await;
+    assert_clicks(&cluster, day, [9, 12, 13, 14], 3).await;
     cluster.until_committed().await;
     restart(&mut cluster, 1, |_| {}).await;
-    assert_clicks(&cluster, day, [11, 12, 13, 14], 1).await;
+    assert_clicks(&cluster, day, [9, 12, 13, 14], 3).await;
     restart(&mut cluster, 1, |node| node.compact_after = Duration::ZERO).await;
     until_files(&history, "replacements", 1).await;
 
     restart(&mut cluster, 1, |node| node.settle = Duration::from_secs(300)).await;
+    clock.set(clock.now().plus(Duration::from_secs(1)));
     post_clicks(&cluster, day, &[8, 16]).await;
-    assert_clicks(&cluster, day, [8, 11, 12, 13], 3).await;
+    assert_clicks(&cluster, day, [9, 12, 13, 14], 5).await;
     restart(&mut cluster, 1, |node| {
         node.settle = Duration::ZERO;
         node.retention.raw = DAY;
@@ -82,12 +87,12 @@ async fn late_values_share_the_limit_with_those_of_a_compacted_day_and_of_a_mont
     cluster.until_committed().await;
     until_files(&history, "months", 1).await;
     until_files(&history, "replacements", 4).await;
-    assert_clicks(&cluster, day, [8, 11, 12, 13], 3).await;
+    assert_clicks(&cluster, day, [9, 12, 13, 14], 5).await;
 
     restart(&mut cluster, 1, |_| {}).await;
     post_clicks(&cluster, day, &[1, 2, 17]).await;
     cluster.until_committed().await;
-    assert_clicks(&cluster, day, [1, 2, 8, 11], 6).await;
+    assert_clicks(&cluster, day, [9, 12, 13, 14], 8).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

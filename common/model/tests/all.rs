@@ -9,6 +9,7 @@ mod changes;
 mod groups;
 mod history;
 mod hot_keys;
+mod late_values;
 mod local_steps;
 mod versus;
 mod visit_cost;

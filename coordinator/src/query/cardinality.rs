@@ -12,11 +12,13 @@ use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_proto::v1;
 
 /// Maximum size of the hashes in one reply to a census, in bytes.
-const MAX_CENSUS_BYTES: u64 = 16 << 20;
+const MAX_CENSUS_BYTES: u64 = 48 << 20;
+/// Maximum number of exceptions in the cutoffs of one query, of 8 bytes each.
+const MAX_EXCEPTIONS: usize = 2 << 20;
 
 /// Returns the number of dimensions of buckets that fit into one census.
 pub(super) fn dimensions_per_census(limit: u32) -> usize {
-    let bytes_per_dimension = 8 * (u64::from(limit) + 1);
+    let bytes_per_dimension = BottomKSketch::BYTES_PER_VALUE * (u64::from(limit) + 1);
     (MAX_CENSUS_BYTES / bytes_per_dimension).max(1) as usize
 }
 
@@ -58,8 +60,7 @@ pub(super) fn read_census(
 ) -> Option<Vec<BottomKSketch>> {
     let fits = reply.censuses.len() == asked.len()
         && reply.censuses.iter().zip(asked).all(|(census, asked)| census.of.as_ref() == Some(asked));
-    let decode_sketch = |census: &v1::Census| BottomKSketch::from_wire(&census.hashes);
-    fits.then(|| reply.censuses.iter().map(decode_sketch).collect()).flatten()
+    fits.then(|| reply.censuses.iter().map(BottomKSketch::from_census).collect()).flatten()
 }
 
 /// Union of the censuses of several nodes, by requested dimension of a bucket.
@@ -83,9 +84,28 @@ impl CensusUnion {
     pub(super) fn cutoffs(&self, asked: &[v1::DimensionOfBucket]) -> Vec<v1::Fold> {
         let cuts = self.censuses.iter().zip(asked);
         cuts.filter_map(|(census, dimension)| {
-            Some(v1::Fold { of: Some(dimension.clone()), max_kept_hash: census.max_kept_hash(self.limit)? })
+            let kept = census.kept_values(&dimension.dimension, self.limit)?;
+            Some(v1::Fold {
+                of: Some(dimension.clone()),
+                max_kept_hash: kept.max_kept_hash(),
+                exceptions: kept.exceptions().collect(),
+            })
         })
         .collect()
+    }
+}
+
+/// Bounds the size of a request. A bucket whose exceptions do not fit keeps all its names, because its cutoff alone would displace earlier ones.
+pub(super) fn bound_exceptions(cutoffs: &mut [v1::Fold]) {
+    let mut room = MAX_EXCEPTIONS;
+    for cutoff in cutoffs {
+        if let Some(rest) = room.checked_sub(cutoff.exceptions.len()) {
+            room = rest;
+        } else {
+            // Without any exception, each frame would apply a cutoff of its own.
+            cutoff.max_kept_hash = u64::MAX - 1;
+            cutoff.exceptions = vec![u64::MAX];
+        }
     }
 }
 
@@ -120,6 +140,17 @@ mod tests {
     }
 
     #[test]
+    fn a_bucket_with_one_exception_too_many_keeps_all_names() {
+        let mut cutoffs = [MAX_EXCEPTIONS, 1, 0].map(|count| v1::Fold {
+            of: None,
+            max_kept_hash: 5,
+            exceptions: vec![1; count],
+        });
+        bound_exceptions(&mut cutoffs);
+        assert_eq!(cutoffs.map(|cutoff| cutoff.max_kept_hash), [5, u64::MAX - 1, 5]);
+    }
+
+    #[test]
     fn a_high_limit_leaves_few_dimensions_per_census() {
         assert_eq!(dimensions_per_census(10_000), 209);
         assert_eq!(dimensions_per_census(u32::MAX), 1);
@@ -129,7 +160,11 @@ mod tests {
     fn a_reply_that_does_not_match_the_census_is_not_read() {
         let asked = [of("country")];
         let census = |dimension: v1::DimensionOfBucket, hashes: &[u8]| v1::CensusReply {
-            censuses: vec![v1::Census { of: Some(dimension), hashes: hashes.to_vec().into() }],
+            censuses: vec![v1::Census {
+                of: Some(dimension),
+                hashes: hashes.to_vec().into(),
+                earliest: None,
+            }],
         };
         assert_eq!(read_census(&v1::CensusReply::default(), &asked), None);
         assert_eq!(read_census(&census(of("device"), &[]), &asked), None);

@@ -97,6 +97,7 @@ impl PartialCollector<'_> {
             participants = readers_of(&census.replies);
             collected.missing.extend(census.missing);
             cutoffs.extend(self.cutoffs(dimensions, census.replies).await);
+            cardinality::bound_exceptions(&mut cutoffs);
         }
         // A partial must go as well if one of its shards took no part in the census.
         if !cutoffs.is_empty() || participants.len() < before {

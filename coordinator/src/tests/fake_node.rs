@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId};
 use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::cardinality::{BottomKSketch, KeptValues};
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::shard::{Shard, ShardRules};
 use tidemark_model::data::split::{SplitRules, split_encoded};
@@ -181,7 +181,9 @@ impl FakeNodeState {
         let share = self.rules.dimension_values / self.rules.shards.get();
         let mut folds = CardinalityCutoffs::default();
         for fold in &request.folds {
-            folds.insert(read_dimension(fold.of.as_ref().unwrap()), fold.max_kept_hash);
+            let key = read_dimension(fold.of.as_ref().unwrap());
+            let kept = KeptValues::new(&key.dimension, fold.max_kept_hash, fold.exceptions.clone());
+            folds.keep(key, kept);
         }
         let context = ScanContext { cutoffs: folds, share, ..ScanContext::default() };
         let answered: Vec<u32> =
@@ -347,10 +349,7 @@ impl Cluster for FakeNodeState {
                 mine.merge(&theirs, self.rules.dimension_values);
             }
         }
-        let census = |(dimension, census): (_, &BottomKSketch)| v1::Census {
-            of: Some(dimension),
-            hashes: census.to_wire(),
-        };
+        let census = |(dimension, census): (_, &BottomKSketch)| census.to_census(dimension);
         Ok(Response::new(v1::CensusReply {
             censuses: request.of.into_iter().zip(&merged).map(census).collect(),
         }))

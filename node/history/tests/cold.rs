@@ -495,7 +495,7 @@ async fn a_changed_byte_is_named_and_a_forged_one_causes_no_panic() {
 }
 
 #[tokio::test]
-async fn late_values_of_a_month_share_the_limit_with_the_earlier_ones() {
+async fn late_values_of_a_month_get_the_room_that_earlier_ones_leave() {
     let mut cold = ColdWorld::new("UTC", OldEvents::Returning).await;
     cold.world.limit = 5;
     for number in 0..2 {
@@ -505,6 +505,7 @@ async fn late_values_of_a_month_share_the_limit_with_the_earlier_ones() {
     cold.expire_through(40).await;
     let by_country = cold.question(v1::Query { group_by: vec!["country".into()], ..v1::Query::default() });
     for round in 0..2 {
+        cold.world.seal_after_ms += 2 * 86_400_000;
         cold.commit_day(1, 200, |at, event| {
             _ = event.dimensions.insert("country", format!("late{round}-{}", at % 9))
         })

@@ -145,6 +145,10 @@ async fn a_day_of_both_formats_counts_each_event_once() {
     for (seed, format) in (0..).zip([Format::RowsAndRaw, Format::Table, Format::Table, Format::RowsAndRaw]) {
         world.format = format;
         world.commit(&events(seed, 150, day(), &[0, 7])).await;
+        // In a day with rows, hashes alone choose the values.
+        for event in &mut world.events {
+            event.lateness_ms = 0;
+        }
         if seed > 0 {
             world.compactor(1).compact(day()).await.unwrap().unwrap();
             assert_compacted(&world).await;

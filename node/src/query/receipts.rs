@@ -14,7 +14,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::ColdRequest;
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
 use tidemark_model::data::canonical::{is_same_site, site_name};
-use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::cardinality::{BottomKSketch, LATENESS_FIELD};
 use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -172,7 +172,7 @@ impl QueryExecutor {
                 let request = ColdRequest { shards: Some(keep.shards.clone()), ..values };
                 cold_reads.extend(cold.iter().map(|segment| (segment.clone(), request.clone())));
             }
-            let dimensions = dimensions.into_iter().map(str::to_owned).collect();
+            let dimensions = dimensions.into_iter().chain([LATENESS_FIELD]).map(str::to_owned).collect();
             let want =
                 Arc::new(ScanRequest::for_values(Some(site.to_owned()), dimensions, first..last.next()));
             let compacted = day.form().five_minutes().iter();

@@ -3,17 +3,26 @@
 //! Owns: the limit per site, dimension and bucket, and the choice of the values that keep their names.
 //! Does not own: the values' names (`dictionary`), the agreement of several shards (`cutoffs`).
 //!
-//! Beyond the limit, the values with the smallest hashes keep their names, and all others count under `(other)`. The choice is a function of the set
-//! of values alone, so it does not depend on the order of events. Shards that see different parts of the set can agree on it, because the smallest
-//! hashes of a union are among the smallest of its parts. (Bottom-k sampling; Cohen and Kaplan, 2007.)
+//! Beyond the limit, the first values by [lateness](lateness_ms) and then by hash keep their names, and all others count under `(other)`. The choice
+//! is a function of the set of blocks alone, so it does not depend on their order. Shards that see different parts of the set can agree on it,
+//! because the first values of a union are among the first of its parts. (Bottom-k sampling; Cohen and Kaplan, 2007.)
+//!
+//! A frame alone orders its values only by hash. That shows that it exceeds the limit, and the census (`sketch`) then decides.
 //!
 //! Addresses of previous pages are ordered by their length first: see `KeepOrder`.
 //!
-//! Invariant: a value that was beyond the limit once stays beyond it.
+//! Invariant: a late value displaces no value of a block that was sealed before its own.
+
+mod sketch;
+
+pub use sketch::BottomKSketch;
 
 use crate::data::dictionary::Dictionary;
+use crate::data::event::GRACE;
 use crate::data::schema::PREVIOUS_URL;
+use crate::data::time::BucketStart;
 use std::collections::{BTreeSet, BinaryHeap};
+use std::sync::Arc;
 
 /// Default limit.
 pub const DEFAULT_LIMIT: u32 = 10_000;
@@ -26,6 +35,15 @@ pub(crate) const OTHER_ID: u32 = 1;
 
 /// Bits of both in a bitmap by id.
 const SPECIAL_BITS: u64 = 1 << UNSET_ID | 1 << OTHER_ID;
+
+/// Name of the [lateness](lateness_ms) of events among dimensions, as a decimal number. Rows of tables have it for a census. Other stored rows count
+/// as on time.
+pub const LATENESS_FIELD: &str = "event.lateness";
+
+/// Returns the time from the closing of a bucket to the sealing of a block, or 0 for a block on time.
+pub fn lateness_ms(bucket: BucketStart, sealed_at_ms: i64) -> u64 {
+    u64::try_from(sealed_at_ms.saturating_sub(bucket.end().plus(GRACE).as_unix_ms())).unwrap_or(0)
+}
 
 /// Order in which the values of a dimension keep their names. The rest of this module calls a value's rank its hash.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +70,7 @@ impl KeepOrder {
     }
 }
 
-/// Cutoff of one dimension in one bucket. Memory, rows, days and months all apply the limit through it.
+/// Cutoff of one dimension in one bucket, by hash alone.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueCutoff {
     order: KeepOrder,
@@ -68,6 +86,50 @@ impl ValueCutoff {
     /// Returns true if a value counts under [`OTHER`]. The dictionary begins with "not set" and [`OTHER`].
     pub fn folds(self, dictionary: &Dictionary, id: u32) -> bool {
         id > OTHER_ID && self.order.rank_of(dictionary, id) > self.max_kept_hash
+    }
+}
+
+/// Values of one dimension in one bucket that keep their names. Memory, rows, days and months all apply the limit through it.
+#[derive(Clone, Debug)]
+pub struct KeptValues {
+    cutoff: ValueCutoff,
+    /// Hashes for which the opposite of the cutoff holds: late values below it, and the earlier ones that they would displace.
+    exceptions: Arc<BTreeSet<u64>>,
+}
+
+impl KeptValues {
+    /// Keeps the values up to a hash, and does the opposite for the exceptions.
+    pub fn new(dimension: &str, max_kept_hash: u64, exceptions: impl IntoIterator<Item = u64>) -> Self {
+        Self {
+            cutoff: ValueCutoff::new(dimension, max_kept_hash),
+            exceptions: Arc::new(exceptions.into_iter().collect()),
+        }
+    }
+
+    /// Combines the agreement of all shards with the cutoff of one frame, which knows nothing of lateness.
+    pub(crate) fn for_frame(dimension: &str, agreed: Option<&Self>, own: Option<u64>) -> Option<Self> {
+        if agreed.is_some_and(|agreed| !agreed.exceptions.is_empty()) {
+            return agreed.cloned();
+        }
+        let max_kept_hash = agreed.map(Self::max_kept_hash).into_iter().chain(own).min()?;
+        Some(Self::new(dimension, max_kept_hash, []))
+    }
+
+    /// Returns the largest hash that keeps its name, apart from the exceptions.
+    pub fn max_kept_hash(&self) -> u64 {
+        self.cutoff.max_kept_hash
+    }
+
+    /// Returns the hashes for which the opposite of the cutoff holds.
+    pub fn exceptions(&self) -> impl Iterator<Item = u64> {
+        self.exceptions.iter().copied()
+    }
+
+    /// Returns true if a value counts under [`OTHER`]. The dictionary begins with "not set" and [`OTHER`].
+    pub fn folds(&self, dictionary: &Dictionary, id: u32) -> bool {
+        let is_exception =
+            id > OTHER_ID && self.exceptions.contains(&self.cutoff.order.rank_of(dictionary, id));
+        self.cutoff.folds(dictionary, id) != is_exception
     }
 }
 
@@ -180,8 +242,8 @@ impl ValueSet {
     /// Returns a sketch of the smallest hashes, at most one more than the limit.
     pub(crate) fn sketch(&self, hash_of: impl Fn(u32) -> u64) -> BottomKSketch {
         match &self.over {
-            None => BottomKSketch(self.admitted_ids().map(hash_of).collect()),
-            Some(over) => BottomKSketch(over.kept.iter().copied().chain([over.next]).collect()),
+            None => BottomKSketch::on_time(self.admitted_ids().map(hash_of).collect()),
+            Some(over) => BottomKSketch::on_time(over.kept.iter().copied().chain([over.next]).collect()),
         }
     }
 
@@ -207,40 +269,6 @@ impl ValueSet {
         words.flat_map(|(at, &word)| {
             (0..64).filter(move |bit| word >> bit & 1 == 1).map(move |bit| at as u32 * 64 + bit)
         })
-    }
-}
-
-/// Sketch of the smallest hashes of a set of values, merged over several shards.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BottomKSketch(BTreeSet<u64>);
-
-impl BottomKSketch {
-    /// Adds the values of another part.
-    pub fn merge(&mut self, other: &Self, limit: u32) {
-        self.0.extend(&other.0);
-        while self.0.len() > limit as usize + 1 {
-            self.0.pop_last();
-        }
-    }
-
-    /// Returns the largest hash that keeps its name, if there are more values than `limit`.
-    pub fn max_kept_hash(&self, limit: u32) -> Option<u64> {
-        match limit.checked_sub(1) {
-            _ if self.0.len() <= limit as usize => None,
-            Some(last_kept) => self.0.iter().nth(last_kept as usize).copied(),
-            None => Some(0),
-        }
-    }
-
-    /// Encodes the sketch, in 8 bytes per hash, ascending.
-    pub fn to_wire(&self) -> bytes::Bytes {
-        self.0.iter().flat_map(|hash| hash.to_le_bytes()).collect()
-    }
-
-    /// Decodes the output of [`to_wire`](Self::to_wire); `None` if the length is not a multiple of 8.
-    pub fn from_wire(bytes: &[u8]) -> Option<Self> {
-        let (hashes, rest) = bytes.as_chunks::<8>();
-        rest.is_empty().then(|| Self(hashes.iter().map(|&hash| u64::from_le_bytes(hash)).collect()))
     }
 }
 

@@ -7,6 +7,7 @@
 //! ([`DistinctCounts`]). If their sum exceeds the limit, the coordinator merges the sketches of all shards to count the union. If the union exceeds
 //! the limit too, the query is repeated with the cutoff ([`CardinalityCutoffs`]).
 
+use crate::data::cardinality::KeptValues;
 use crate::data::time::BucketStart;
 use std::collections::{BTreeMap, HashMap};
 
@@ -21,23 +22,34 @@ pub struct DimensionOfBucket {
     pub dimension: String,
 }
 
-/// Largest hashes of values that keep their names, for dimensions whose values in all shards exceed the limit.
+/// Values that keep their names, for dimensions whose values in all shards exceed the limit.
 #[derive(Clone, Debug, Default)]
-pub struct CardinalityCutoffs(HashMap<(BucketStart, String), BTreeMap<String, u64>>);
+pub struct CardinalityCutoffs(HashMap<(BucketStart, String), BTreeMap<String, KeptValues>>);
 
 impl CardinalityCutoffs {
-    /// Adds the cutoff of a dimension.
+    /// Adds the cutoff of a dimension, by hash alone.
     pub fn insert(&mut self, key: DimensionOfBucket, max_kept_hash: u64) {
-        self.0.entry((key.bucket, key.dimension)).or_default().insert(key.site, max_kept_hash);
+        let kept = KeptValues::new(&key.dimension, max_kept_hash, []);
+        self.keep(key, kept);
     }
 
-    /// Returns the cutoffs.
+    /// Sets the values of a dimension that keep their names.
+    pub fn keep(&mut self, key: DimensionOfBucket, kept: KeptValues) {
+        self.0.entry((key.bucket, key.dimension)).or_default().insert(key.site, kept);
+    }
+
+    /// Returns the cutoffs, without their exceptions.
     pub fn iter(&self) -> impl Iterator<Item = (DimensionOfBucket, u64)> + '_ {
+        self.kept_values().map(|(key, kept)| (key, kept.max_kept_hash()))
+    }
+
+    /// Returns the values that keep their names.
+    pub fn kept_values(&self) -> impl Iterator<Item = (DimensionOfBucket, &KeptValues)> {
         self.0.iter().flat_map(|((bucket, dimension), sites)| {
-            sites.iter().map(|(site, &hash)| {
+            sites.iter().map(|(site, kept)| {
                 let key =
                     DimensionOfBucket { site: site.clone(), bucket: *bucket, dimension: dimension.clone() };
-                (key, hash)
+                (key, kept)
             })
         })
     }
@@ -47,11 +59,11 @@ impl CardinalityCutoffs {
         self.0.is_empty()
     }
 
-    pub(crate) fn of(&self, bucket: BucketStart, dimension: &str, site: &str) -> Option<u64> {
+    pub(crate) fn of(&self, bucket: BucketStart, dimension: &str, site: &str) -> Option<&KeptValues> {
         if self.0.is_empty() {
             return None;
         }
-        self.0.get(&(bucket, dimension.to_owned()))?.get(site).copied()
+        self.0.get(&(bucket, dimension.to_owned()))?.get(site)
     }
 }
 

@@ -21,7 +21,7 @@ mod more;
 mod site_rows;
 
 use crate::data::block::ProducerId;
-use crate::data::cardinality::{KeepOrder, OTHER, OTHER_ID, UNSET_ID, ValueSet};
+use crate::data::cardinality::{KeepOrder, KeptValues, OTHER, OTHER_ID, UNSET_ID, ValueSet};
 use crate::data::checksum::EventsChecksum;
 use crate::data::column::RowSet;
 use crate::data::coverage::Coverage;
@@ -297,7 +297,12 @@ impl Frame {
     }
 
     /// Returns the cutoff that all shards agreed on for a dimension of this bucket.
-    pub(crate) fn cutoff(&self, dimension: &str, site: &str, cutoffs: &CardinalityCutoffs) -> Option<u64> {
+    pub(crate) fn cutoff<'a>(
+        &self,
+        dimension: &str,
+        site: &str,
+        cutoffs: &'a CardinalityCutoffs,
+    ) -> Option<&'a KeptValues> {
         // The frame of a day has the start of its first bucket, whose cutoff does not apply to the day.
         (self.origin != FrameOrigin::Day).then(|| cutoffs.of(self.start, dimension, site)).flatten()
     }

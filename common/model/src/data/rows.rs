@@ -16,7 +16,7 @@ pub use crate::released::RollupPart;
 pub use events::MeasuredEvents;
 pub use sort::order_by;
 
-use crate::data::cardinality::{OTHER, OTHER_ID, UNSET_ID, ValueCutoff};
+use crate::data::cardinality::{KeptValues, OTHER, OTHER_ID, UNSET_ID};
 use crate::data::cutoffs::CardinalityCutoffs;
 use crate::data::dictionary::Dictionary;
 use crate::data::frame::{Frame, SiteFacts};
@@ -261,13 +261,13 @@ impl<'a> RowConverter<'a> {
                 let own = (part.start != bucket.start || agreed.is_some())
                     .then(|| site.max_kept_hash(dimension))
                     .flatten();
-                let cutoff = agreed.into_iter().chain(own).min().map(|rank| ValueCutoff::new(name, rank));
+                let cutoff = KeptValues::for_frame(name, agreed, own);
                 let dictionary = &bucket.dictionaries[dimension];
                 let ids = &mut value_ids[dimension];
                 let column = &mut self.keys.dimensions[at];
                 column.resize(before, UNSET_ID);
                 column.extend(site.dimension_ids(dimension).iter().map(|&id| {
-                    if cutoff.is_some_and(|cutoff| cutoff.folds(dictionary, id)) {
+                    if cutoff.as_ref().is_some_and(|cutoff| cutoff.folds(dictionary, id)) {
                         return OTHER_ID;
                     }
                     let value_id = &mut ids[id as usize];

@@ -171,9 +171,7 @@ pub fn take_census(frames: &[Arc<Frame>], dimensions: &[DimensionOfBucket]) -> V
     let census = |frame: &Arc<Frame>, key: &DimensionOfBucket| {
         let site = frame.rows_of(&key.site)?;
         let dimension = frame.schema.dimension_index(&key.dimension)?;
-        let dictionary = &frame.dictionaries[dimension];
-        let order = frame.keep_order(dimension);
-        Some(site.value_set(dimension).sketch(|id| order.rank_of(dictionary, id)))
+        Some(site.census(dimension))
     };
     dimensions
         .iter()

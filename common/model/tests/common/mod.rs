@@ -213,8 +213,8 @@ impl Cluster {
         }
         let mut cutoffs = CardinalityCutoffs::default();
         for (of, census) in over.into_iter().zip(&sketches) {
-            if let Some(max_kept) = census.max_kept_hash(limit) {
-                cutoffs.insert(of, max_kept);
+            if let Some(kept) = census.kept_values(&of.dimension, limit) {
+                cutoffs.keep(of, kept);
             }
         }
         let merged = if cutoffs.is_empty() { first } else { self.partials(query, &cutoffs, reversed).0 };

@@ -1,6 +1,6 @@
 //! Random questions, their answers from cold tables, and the same from a plain loop over the events.
 
-use crate::world::{TestEvent, World, folds};
+use crate::world::{TestEvent, World, kept_hashes};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -165,7 +165,7 @@ pub(super) async fn ask(world: &World, query: &Query, reading: Reading) -> (Rows
 
 /// Answers a question with a plain loop. `identity` returns what else than its name tells a visitor apart.
 pub(super) fn plain_loop(world: &World, query: &Query, identity: impl Fn(&TestEvent) -> String) -> Rows {
-    let cutoffs: BTreeMap<DimensionOfBucket, u64> = folds(&world.events, world.limit).iter().collect();
+    let kept = kept_hashes(&world.events, world.limit);
     let mut groups: BTreeMap<(u32, Vec<String>), Vec<&TestEvent>> = BTreeMap::new();
     for event in &world.events {
         let bucket = BucketStart::containing(EventTime::from_unix_ms(event.time_ms));
@@ -177,7 +177,7 @@ pub(super) fn plain_loop(world: &World, query: &Query, identity: impl Fn(&TestEv
                 let value = event.dimensions.get(name.as_str()).cloned().unwrap_or_default();
                 let of = DimensionOfBucket { site: event.site.clone(), bucket, dimension: name.clone() };
                 let is_cut =
-                    !value.is_empty() && cutoffs.get(&of).is_some_and(|&cutoff| hash_text(&value) > cutoff);
+                    !value.is_empty() && kept.get(&of).is_some_and(|kept| !kept.contains(&hash_text(&value)));
                 if is_cut { "(other)".to_owned() } else { value }
             }
         };

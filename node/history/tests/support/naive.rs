@@ -4,6 +4,7 @@
 use super::{TestEvent, bucket};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::day::DayStart;
+use tidemark_model::data::cardinality::KeptValues;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::measure::MeasureColumn;
@@ -57,27 +58,42 @@ fn start_of(event: &TestEvent) -> BucketStart {
     BucketStart::containing(EventTime::from_unix_ms(event.time_ms))
 }
 
-/// Computes the cutoffs with plain sets.
-pub fn folds(events: &[TestEvent], limit: u32) -> CardinalityCutoffs {
-    let mut values: BTreeMap<(&str, BucketStart, &str), BTreeSet<u64>> = BTreeMap::new();
+/// Computes with plain sets the hashes that keep their names, for the dimensions beyond the limit.
+pub fn kept_hashes(events: &[TestEvent], limit: u32) -> BTreeMap<DimensionOfBucket, Vec<u64>> {
+    let mut values: BTreeMap<(&str, BucketStart, &str), BTreeSet<_>> = BTreeMap::new();
     for event in events {
         for (name, value) in &event.dimensions {
-            values.entry((&event.site, start_of(event), name)).or_default().insert(hash_text(value));
+            values
+                .entry((&event.site, start_of(event), name))
+                .or_default()
+                .insert((event.lateness_ms, hash_text(value)));
         }
     }
-    let mut folds = CardinalityCutoffs::default();
-    for ((site, bucket, dimension), hashes) in values {
+    let mut kept = BTreeMap::new();
+    for ((site, bucket, dimension), ranked) in values {
+        let mut seen = BTreeSet::new();
+        let hashes: Vec<u64> =
+            ranked.into_iter().map(|(_, hash)| hash).filter(|&hash| seen.insert(hash)).collect();
         if hashes.len() > limit as usize {
             let of = DimensionOfBucket { site: site.to_owned(), bucket, dimension: dimension.to_owned() };
-            folds.insert(of, *hashes.iter().nth(limit as usize - 1).unwrap());
+            kept.insert(of, hashes[..limit as usize].to_vec());
         }
+    }
+    kept
+}
+
+/// Returns the same as cutoffs.
+pub fn folds(events: &[TestEvent], limit: u32) -> CardinalityCutoffs {
+    let mut folds = CardinalityCutoffs::default();
+    for (of, hashes) in kept_hashes(events, limit) {
+        folds.keep(of.clone(), KeptValues::new(&of.dimension, 0, hashes));
     }
     folds
 }
 
 /// Computes the rows of buckets or of days with plain maps.
 pub fn naive(events: &[TestEvent], schema: &Schema, limit: u32, of_days: bool) -> Vec<String> {
-    let cuts: BTreeMap<DimensionOfBucket, u64> = folds(events, limit).iter().collect();
+    let kept = kept_hashes(events, limit);
     let mut rows: BTreeMap<(String, String, BucketStart, Vec<String>), Vec<&TestEvent>> = BTreeMap::new();
     for event in events {
         let value = |name: &String| {
@@ -87,7 +103,8 @@ pub fn naive(events: &[TestEvent], schema: &Schema, limit: u32, of_days: bool) -
                 bucket: start_of(event),
                 dimension: name.clone(),
             };
-            let cut = cuts.get(&of).is_some_and(|&cut| !value.is_empty() && hash_text(&value) > cut);
+            let cut =
+                kept.get(&of).is_some_and(|kept| !value.is_empty() && !kept.contains(&hash_text(&value)));
             if cut { "(other)".to_owned() } else { value }
         };
         let dimensions = schema.dimensions().iter().map(value).collect();

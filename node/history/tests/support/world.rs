@@ -43,10 +43,12 @@ use tidemark_model::query::scan::CardinalityCutoffs;
 use tidemark_proto::v1;
 
 #[allow(unused_imports, reason = "each test file uses a part of it")]
-pub use naive_rows::{assert_same, folds, naive, text_of};
+pub use naive_rows::{assert_same, folds, kept_hashes, naive, text_of};
 
 /// Later than the clock of any store, so every object is old.
 pub const DAY: &str = "2090-03-01";
+
+const BATCH_EVENTS: usize = 17;
 
 pub fn day() -> DayStart {
     DayStart::parse(DAY).unwrap()
@@ -89,6 +91,8 @@ pub struct TestEvent {
     pub site: String,
     pub url: String,
     pub time_ms: i64,
+    /// Time from the closing of the bucket to the sealing. It is set when a table gets the event.
+    pub lateness_ms: i64,
     pub kind: &'static str,
     pub visitor: Option<u32>,
     pub dimensions: BTreeMap<&'static str, String>,
@@ -116,6 +120,7 @@ pub fn events(seed: u64, count: usize, of: DayStart, buckets: &[usize]) -> Vec<T
             site: format!("site{}.com", random.random_range(0..3)),
             url: format!("/page/{}", random.random_range(0..8)),
             time_ms: at.time().as_unix_ms() + random.random_range(0..300_000),
+            lateness_ms: 0,
             kind: if random.random_range(0..5) == 0 { "share" } else { "view" },
             visitor: Some(random.random_range(0..40)).filter(|&visitor| visitor > 2),
             dimensions,
@@ -189,6 +194,8 @@ pub struct World {
     pub clock: Arc<TestClock>,
     pub shards: ShardCount,
     pub limit: u32,
+    /// Time from the newest event of a batch to its sealing.
+    pub seal_after_ms: i64,
     pub schema: Arc<Schema>,
     /// All committed events.
     pub events: Vec<TestEvent>,
@@ -218,6 +225,7 @@ impl World {
             clock,
             shards,
             limit,
+            seal_after_ms: 1_000,
             schema: old_schema(),
             events: Vec::new(),
             seq: 0,
@@ -259,6 +267,10 @@ impl World {
         }
     }
 
+    fn sealed_at_ms(&self, batch: &[TestEvent]) -> i64 {
+        batch.iter().map(|event| event.time_ms).max().unwrap() + self.seal_after_ms
+    }
+
     /// Creates unique blocks of these events.
     pub fn blocks(&mut self, events: &[TestEvent]) -> Vec<v1::Block> {
         let rules = self.rules();
@@ -270,9 +282,9 @@ impl World {
             shards: rules.shards,
         };
         let mut blocks = Vec::new();
-        for events in events.chunks(17) {
+        for events in events.chunks(BATCH_EVENTS) {
             self.seq += 1;
-            let sealed_at_ms = events.iter().map(|event| event.time_ms).max().unwrap() + 1_000;
+            let sealed_at_ms = self.sealed_at_ms(events);
             let producer = vec![1 + (self.seq % 3) as u8; 16].into();
             let events = events.iter().map(to_wire).collect();
             let batch = v1::EventBatch { producer, seq: self.seq, sealed_at_ms, events };
@@ -284,7 +296,15 @@ impl World {
     /// Commits these events like a node, with one commit per bucket.
     pub async fn commit(&mut self, events: &[TestEvent]) {
         let blocks = self.blocks(events);
-        self.events.extend_from_slice(events);
+        for batch in events.chunks(BATCH_EVENTS) {
+            // Rows have no time of sealing.
+            let sealed_at_ms = if self.format == Format::Table { self.sealed_at_ms(batch) } else { 0 };
+            for event in batch {
+                let closed_at_ms = event.time_ms / 300_000 * 300_000 + 330_000;
+                self.events
+                    .push(TestEvent { lateness_ms: (sealed_at_ms - closed_at_ms).max(0), ..event.clone() });
+            }
+        }
         self.commit_blocks(&blocks).await;
     }
 

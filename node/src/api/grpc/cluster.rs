@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::cardinality::{BottomKSketch, KeptValues};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
@@ -189,10 +189,10 @@ impl Inner {
                 mine.merge(theirs, self.rules.dimension_values);
             }
         }
-        let censuses = dimensions.iter().zip(&merged).map(|(dimension, census)| v1::Census {
-            of: Some(write_dimension(dimension)),
-            hashes: census.to_wire(),
-        });
+        let censuses = dimensions
+            .iter()
+            .zip(&merged)
+            .map(|(dimension, census)| census.to_census(write_dimension(dimension)));
         Ok(v1::CensusReply { censuses: censuses.collect() })
     }
 
@@ -228,7 +228,8 @@ fn read_folds(wire: Vec<v1::Fold>) -> Result<CardinalityCutoffs, Status> {
     let mut folds = CardinalityCutoffs::default();
     for fold in wire {
         let dimension = fold.of.ok_or_else(|| Status::invalid_argument("folds: one has no dimension"))?;
-        folds.insert(read_dimension(dimension)?, fold.max_kept_hash);
+        let kept = KeptValues::new(&dimension.dimension, fold.max_kept_hash, fold.exceptions);
+        folds.keep(read_dimension(dimension)?, kept);
     }
     Ok(folds)
 }

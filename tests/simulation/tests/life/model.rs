@@ -7,6 +7,7 @@ use crate::question::{Question, Ranges};
 use crate::settings::FEW_VALUES;
 use crate::traffic::Event;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Acknowledged event, with its site and URL in normal form.
@@ -15,6 +16,8 @@ pub(crate) struct Counted {
     pub(crate) event: Event,
     /// Number of equal events that this one stands for.
     pub(crate) copies: usize,
+    /// Times at which the event may have been sealed.
+    sealed: RangeInclusive<i64>,
     /// Time from which no answer has the forgotten visitor. Until then an answer may have it.
     pub(crate) visitor_gone_at: Option<i64>,
     /// True if the event may be in a month without hashes, which cannot forget a visitor.
@@ -36,6 +39,9 @@ pub(crate) type Rows = BTreeMap<RowKey, Vec<Number>>;
 /// Length and hash of a value.
 type Rank = (usize, u64);
 
+/// Earliest and latest time at which each value may have come first. All values on time have the time at which the bucket closed.
+type Arrivals = BTreeMap<Rank, (i64, i64)>;
+
 /// Events of a row.
 #[derive(Default)]
 struct Group<'a> {
@@ -46,7 +52,13 @@ struct Group<'a> {
 }
 
 impl Model {
-    pub(crate) fn acknowledge(&mut self, mut event: Event, copies: usize, keeps_page: bool) {
+    pub(crate) fn acknowledge(
+        &mut self,
+        mut event: Event,
+        copies: usize,
+        keeps_page: bool,
+        sealed: RangeInclusive<i64>,
+    ) {
         event.site = event.site.trim_start_matches("www.").to_owned();
         if !(keeps_page && event.url.contains("?page=")) {
             event.url.truncate(event.url.find('?').unwrap_or(event.url.len()));
@@ -55,6 +67,7 @@ impl Model {
         self.events.push(Counted {
             event,
             copies,
+            sealed,
             visitor_gone_at: None,
             may_be_anonymous: false,
             has_seen_other_limit: false,
@@ -143,8 +156,7 @@ impl Group<'_> {
 /// Distinct values by site, bucket and dimension, for the limit on values.
 #[derive(Default)]
 struct ValuesByBucket<'a> {
-    /// Values in the order in which they keep their names.
-    ranked: BTreeMap<(&'a str, i64, &'a str), BTreeSet<Rank>>,
+    ranked: BTreeMap<(&'a str, i64, &'a str), Arrivals>,
     /// Buckets that were stored under several limits.
     with_other_limit: BTreeSet<i64>,
 }
@@ -152,17 +164,21 @@ struct ValuesByBucket<'a> {
 impl<'a> ValuesByBucket<'a> {
     fn collect(events: &'a [Counted], question: &Question) -> Self {
         let mut values = Self::default();
-        for Counted { event, has_seen_other_limit, .. } in events {
+        for Counted { event, sealed, has_seen_other_limit, .. } in events {
             let bucket = floor(event.time, BUCKET);
             for (&name, value) in event.dimensions.iter().filter(|(name, _)| question.names(name)) {
-                values.ranked.entry((&event.site, bucket, name)).or_default().insert(rank(name, value));
+                let closed = bucket + BUCKET + MINUTE / 2;
+                let arrivals = values.ranked.entry((&event.site, bucket, name)).or_default();
+                let (earliest, latest) = arrivals.entry(rank(name, value)).or_insert((i64::MAX, i64::MAX));
+                *earliest = closed.max(*sealed.start()).min(*earliest);
+                *latest = closed.max(*sealed.end()).min(*latest);
                 values.with_other_limit.extend(has_seen_other_limit.then_some(bucket));
             }
         }
         values
     }
 
-    /// Returns the value of a field in answers; `None` if it depends on the moments at which the limit has changed.
+    /// Returns the value of a field in answers; `None` if it depends on the moments at which the limit has changed, or a receiver has sealed events.
     fn field(&self, counted: &Counted, field: &str, limit: u32) -> Option<String> {
         let event = &counted.event;
         let value = match (field, event.dimensions.get(field)) {
@@ -173,16 +189,27 @@ impl<'a> ValuesByBucket<'a> {
             (_, Some(value)) => value,
         };
         let bucket = floor(event.time, BUCKET);
-        let values_before =
-            self.ranked[&(event.site.as_str(), bucket, field)].range(..rank(field, value)).count() as u32;
-        if values_before >= FEW_VALUES && self.with_other_limit.contains(&bucket) {
+        let arrivals = &self.ranked[&(event.site.as_str(), bucket, field)];
+        let own = rank(field, value);
+        let (earliest, latest) = arrivals[&own];
+        let mut surely_before = 0;
+        let mut perhaps_before = 0;
+        for (&other, times) in arrivals.iter().filter(|(other, _)| **other != own) {
+            surely_before += u32::from((times.1, other) < (earliest, own));
+            perhaps_before += u32::from((times.0, other) < (latest, own));
+        }
+        // Cold tables have no times of sealing, so a lower limit can displace any of their values.
+        if arrivals.len() as u32 > FEW_VALUES && self.with_other_limit.contains(&bucket) {
             return None;
         }
-        Some(if values_before < limit { value.clone() } else { "(other)".to_owned() })
+        if perhaps_before < limit {
+            return Some(value.clone());
+        }
+        (surely_before >= limit).then(|| "(other)".to_owned())
     }
 }
 
-/// The smallest hashes keep their names. Of previous pages, the shortest addresses do.
+/// Among values of one time, the smallest hashes keep their names. Of previous pages, the shortest addresses do.
 fn rank(dimension: &str, value: &str) -> Rank {
     (if dimension == "previous_url" { value.len() } else { 0 }, xxh3_64(value.as_bytes()))
 }

@@ -11,11 +11,12 @@ use super::more::MoreRecords;
 use super::{Cells, Frame, SPECIAL_IDS};
 use crate::data::active::{MAX_DELAY, interval_of};
 use crate::data::block::{DecodedBlock, DimensionColumn};
-use crate::data::cardinality::{OTHER_ID, UNSET_ID};
+use crate::data::cardinality::{OTHER_ID, UNSET_ID, lateness_ms};
 use crate::data::checksum::EventsChecksum;
 use crate::data::dictionary::prefetch;
-use crate::data::event::{GRACE, MAX_DIMENSION_BYTES, OTHER_REQUEST};
-use crate::data::time::{BucketStart, EventTime};
+use crate::data::event::MAX_DIMENSION_BYTES;
+use crate::data::schema::is_of_person;
+use crate::data::time::BucketStart;
 use std::sync::Arc;
 
 const UNKNOWN: u32 = u32::MAX;
@@ -45,8 +46,8 @@ pub(crate) struct CountScratch {
 /// Effect of the time of sealing on events of a bucket. The time of counting has no part, so that the result is a function of the blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Timeliness {
-    /// The bucket had closed.
-    is_late: bool,
+    /// Time since the bucket had closed, or 0.
+    lateness_ms: u64,
     /// Earlier events do not make their visitor active.
     active_from_ms: i64,
 }
@@ -54,7 +55,7 @@ pub(crate) struct Timeliness {
 impl Timeliness {
     pub(crate) fn new(bucket: BucketStart, sealed_at_ms: i64) -> Self {
         Self {
-            is_late: EventTime::from_unix_ms(sealed_at_ms) > bucket.end().plus(GRACE),
+            lateness_ms: lateness_ms(bucket, sealed_at_ms),
             active_from_ms: sealed_at_ms.saturating_sub(MAX_DELAY.as_millis() as i64),
         }
     }
@@ -87,6 +88,8 @@ impl Frame {
         scratch: &mut CountScratch,
     ) {
         self.resolve_pages(block, events, scratch);
+        // The limit on values depends on the facts.
+        self.add_event_facts(block, events, timeliness.lateness_ms > 0, scratch);
         self.resolve_kinds(block, events, scratch);
         scratch.dimensions.resize_with(self.dictionaries.len(), Vec::new);
         for ids in &mut scratch.dimensions {
@@ -99,7 +102,6 @@ impl Frame {
         }
         self.append(block, events, timeliness, scratch);
         self.checksum += EventsChecksum::for_events(block, events);
-        self.add_event_facts(block, events, timeliness.is_late, scratch);
         self.columns.group_if_many(self.sites.len(), GROUP_FROM);
     }
 
@@ -210,6 +212,8 @@ impl Frame {
         let sites = Arc::make_mut(&mut self.sites);
         let mut resolve = |&event: &u32| {
             let (site, _) = scratch.pages[block.page[event as usize] as usize];
+            // Beside late values, a large hash may keep its name. Only a census can tell, so the row keeps the value.
+            let may_fold = sites[site as usize].facts.late == 0;
             let values = &mut sites[site as usize].values[index];
             let text = dimension.ids[event as usize];
             let value = block.text(text);
@@ -218,14 +222,19 @@ impl Frame {
             let id = match dictionary.find_hashed(value, hash) {
                 Some(existing) => existing,
                 None if value.len() > MAX_DIMENSION_BYTES => UNSET_ID,
-                None if !values
-                    .has_room_for(order.rank(value, hash), limit, |id| order.rank_of(dictionary, id)) =>
+                None if may_fold
+                    && !values
+                        .has_room_for(order.rank(value, hash), limit, |id| order.rank_of(dictionary, id)) =>
                 {
                     OTHER_ID
                 }
                 None => Arc::make_mut(dictionary).intern_hashed(value, hash),
             };
-            if values.admit(id, limit, |id| order.rank_of(dictionary, id)) { id } else { OTHER_ID }
+            if values.admit(id, limit, |id| order.rank_of(dictionary, id)) || !may_fold {
+                id
+            } else {
+                OTHER_ID
+            }
         };
         scratch.dimensions[index].extend(events.iter().map(&mut resolve));
     }
@@ -250,12 +259,24 @@ impl Frame {
         let Cells::Events(columns) = &mut self.columns.cells else { return };
         columns.kind.extend(scratch.kinds.iter().map(|&kind| u64::from(kind)));
         columns.visitor.extend(events.iter().map(|&event| block.visitor[event as usize]));
-        let ignored_kind = self.kinds.find(OTHER_REQUEST).unwrap_or(UNKNOWN);
-        columns.interval.extend(events.iter().zip(&scratch.kinds).map(|(&event, &kind)| {
+        match timeliness.lateness_ms {
+            0 => columns.lateness.extend_zeros(events.len()),
+            lateness_ms => columns.lateness.extend(std::iter::repeat_n(lateness_ms, events.len())),
+        }
+        // Events of one kind are mostly adjacent.
+        let mut last_kind = UNKNOWN;
+        let mut is_person = false;
+        let kinds = &self.kinds;
+        let start = self.start;
+        columns.interval.extend(events.iter().zip(&scratch.kinds).map(move |(&event, &kind)| {
             let time_ms = block.time_ms[event as usize];
             let visitor = block.visitor[event as usize];
-            let is_active = visitor != 0 && kind != ignored_kind && timeliness.is_active(time_ms);
-            u64::from(interval_of(self.start, time_ms)) + u64::from(if is_active { ACTIVE_FLAG } else { 0 })
+            if kind != last_kind {
+                last_kind = kind;
+                is_person = is_of_person(kinds.get(kind));
+            }
+            let is_active = visitor != 0 && is_person && timeliness.is_active(time_ms);
+            u64::from(interval_of(start, time_ms)) + u64::from(if is_active { ACTIVE_FLAG } else { 0 })
         }));
         let mut used_values = 0;
         for (column, name) in columns.values.iter_mut().zip(self.schema.values()) {

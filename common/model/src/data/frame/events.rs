@@ -26,6 +26,8 @@ pub(crate) struct EventColumns {
     pub(crate) kind: Column,
     /// Interval of ten seconds within the bucket, with or without [`ACTIVE_FLAG`].
     pub(crate) interval: Column,
+    /// [Lateness](crate::data::cardinality::lateness_ms) of the block. It takes no memory while all are on time.
+    pub(crate) lateness: Column,
     /// Hash of the visitor, or 0.
     pub(crate) visitor: Column,
     /// Values that the schema reads ([`Schema::values`]): each plus one, or 0 if it is not set.
@@ -121,6 +123,7 @@ impl EventColumns {
         Self {
             kind: self.kind.select(rows),
             interval: self.interval.select(rows),
+            lateness: self.lateness.select(rows),
             visitor: self.visitor.select(rows),
             more: self.more.select(rows),
             values: self.values.iter().map(|column| column.select(rows)).collect(),
@@ -128,7 +131,9 @@ impl EventColumns {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let columns = [&self.kind, &self.interval, &self.visitor, &self.more].into_iter().chain(&self.values);
+        let columns = [&self.kind, &self.interval, &self.lateness, &self.visitor, &self.more]
+            .into_iter()
+            .chain(&self.values);
         columns.map(Column::heap_bytes).sum::<usize>() + self.values.capacity() * size_of::<Column>()
     }
 }

@@ -8,7 +8,7 @@
 use super::groups::Groups;
 use super::result::ScanContext;
 use crate::data::canonical::site_name;
-use crate::data::cardinality::{OTHER_ID, UNSET_ID, ValueCutoff};
+use crate::data::cardinality::{KeptValues, OTHER_ID, UNSET_ID};
 use crate::data::dictionary::{Dictionary, hash_text};
 use crate::data::frame::SiteRows;
 use crate::data::hot_keys::url_of;
@@ -25,7 +25,7 @@ pub(super) struct SiteScan<'a> {
     site: &'a SiteRows<'a>,
     pub(super) query: &'a Query,
     /// By dimension of the frame. Set only for those that the query uses.
-    cutoffs: Vec<Option<ValueCutoff>>,
+    cutoffs: Vec<Option<KeptValues>>,
     /// By group of the query. Set for the dimensions that the frame has.
     group_texts: Vec<Option<&'a Dictionary>>,
 }
@@ -38,7 +38,7 @@ impl<'a> SiteScan<'a> {
             let Some(dimension) = frame.schema.dimension_index(name) else { continue };
             let agreed = frame.cutoff(name, site.name, &context.cutoffs);
             let own = site.max_kept_hash(dimension);
-            cutoffs[dimension] = agreed.into_iter().chain(own).min().map(|rank| ValueCutoff::new(name, rank));
+            cutoffs[dimension] = KeptValues::for_frame(name, agreed, own);
         }
         let group_texts =
             query.group_by.iter().map(|field| frame.texts(frame.schema.dimension_source(field.dimension()?)));
@@ -114,7 +114,7 @@ impl<'a> SiteScan<'a> {
 
     /// Returns the id under which a value counts: its own, or that of `(other)`.
     fn folded(&self, dimension: usize, id: u32) -> u32 {
-        match self.cutoffs[dimension] {
+        match &self.cutoffs[dimension] {
             Some(cutoff) if cutoff.folds(&self.site.frame.dictionaries[dimension], id) => OTHER_ID,
             _ => id,
         }

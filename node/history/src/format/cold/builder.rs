@@ -8,7 +8,7 @@ use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::calendar::Calendar;
-use tidemark_model::data::cardinality::{OTHER, ValueCutoff};
+use tidemark_model::data::cardinality::{KeptValues, OTHER};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::event_table::EventTable;
@@ -239,7 +239,7 @@ impl SliceBuilder {
 }
 
 /// Cutoffs of a site, by dimension and bucket.
-pub(crate) type SiteCutoffs = BTreeMap<String, BTreeMap<BucketStart, u64>>;
+pub(crate) type SiteCutoffs = BTreeMap<String, BTreeMap<BucketStart, KeptValues>>;
 
 impl Slice {
     /// Folds the values beyond the cutoffs into `(other)`. Returns true if there were any. A slice without events stays as it is.
@@ -253,9 +253,8 @@ impl Slice {
             let mut column = FieldColumn::new();
             let other = column.texts.intern(OTHER);
             let ids: Vec<u32> = self.keys[field].iter().map(|key| column.texts.intern(key)).collect();
-            let by_offset: Vec<Option<ValueCutoff>> = (0..head.bucket_count())
-                .map(|offset| Some(ValueCutoff::new(name, *by_bucket.get(&head.bucket_at(offset))?)))
-                .collect();
+            let by_offset: Vec<Option<&KeptValues>> =
+                (0..head.bucket_count()).map(|offset| by_bucket.get(&head.bucket_at(offset))).collect();
             let mut has_folded = false;
             for (event, &offset) in events.bucket.iter().enumerate() {
                 let id = ids[events.key(field, event)];

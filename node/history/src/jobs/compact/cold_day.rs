@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::data::cardinality::LATENESS_FIELD;
 use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::rows::order_by;
@@ -185,13 +186,13 @@ impl Compactor {
             groups.push(group);
         }
         let mut batches = ShardBatches::new(&self.loader, &groups, self.settings.rows_at_once);
-        for (dimension, cutoff) in batches.cutoffs().await?.iter() {
+        for (dimension, cutoff) in batches.cutoffs().await?.kept_values() {
             cutoffs
                 .entry(dimension.site)
                 .or_default()
                 .entry(dimension.dimension)
                 .or_default()
-                .insert(dimension.bucket, cutoff);
+                .insert(dimension.bucket, cutoff.clone());
         }
         Ok(cutoffs)
     }
@@ -264,6 +265,9 @@ fn with_all_values(source: &ColdSource, events: u64) -> InputGroup {
     let mut group = InputGroup::new(Arc::clone(&source.queried.schema));
     if source.queried.inputs.iter().all(|input| !input.footer.has_day_rows()) {
         group.inputs.clone_from(&source.queried.inputs);
+        for pick in group.inputs.iter_mut().flat_map(|input| &mut input.picks) {
+            pick.selection.dimensions.push(LATENESS_FIELD.to_owned());
+        }
         return group;
     }
     group.raw_rows = events;

@@ -3,8 +3,8 @@
 //! Owns: their further cold tables, and the limit on values over the earlier and the late events together.
 //! Does not own: making cold tables (`cold_day`), finding cutoffs (`cutoffs`).
 //!
-//! Invariant: the same values keep their names as if all events had arrived at once. Each of them has kept its name so far, so the earlier tables
-//! suffice to find them.
+//! The values of cold tables count as on time, so late values get only the room that is left. Only a lower limit can displace them, or a block that
+//! was sealed on time and has been under way since.
 
 use super::cold_day::{ColdSource, Cutoffs};
 use super::{CompactError, Compactor, collect_sites};
@@ -20,7 +20,7 @@ impl Compactor {
     /// Returns the record of a day that has only cold tables, with further ones for its commits.
     ///
     /// # Errors
-    /// [`CompactError::Busy`] if the day had to be replaced first, because late values displace earlier ones. The caller starts over.
+    /// [`CompactError::Busy`] if the day had to be replaced first, because some of its values are displaced. The caller starts over.
     pub(super) async fn with_late_events(
         &self,
         history: &History,

@@ -3,11 +3,11 @@
 //! Owns: finding the dimensions that may exceed the limit, and their cutoffs.
 //! Does not own: applying a cutoff (`tidemark_model::data::rows`), cutoffs over several nodes (`tidemark-coordinator`).
 //!
-//! Invariant: the cutoff is a function of the set of values alone, so it equals the one that coordinators compute.
+//! Invariant: the cutoff is a function of the set of blocks alone, so it equals the one that coordinators compute.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::cardinality::{BottomKSketch, LATENESS_FIELD};
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, take_census};
@@ -17,7 +17,7 @@ pub(crate) fn dimensions_over_limit(frames: &[Arc<Frame>], over: u64) -> BTreeSe
     let mut counts: HashMap<(BucketStart, &str, &str), u64> = HashMap::new();
     for frame in frames {
         for site in frame.sites() {
-            for dimension in frame.dimensions() {
+            for dimension in frame.dimensions().iter().filter(|name| *name != LATENESS_FIELD) {
                 let values = frame.value_count(site, dimension);
                 if values > 0 {
                     *counts.entry((frame.start(), site, dimension)).or_default() += values;
@@ -61,19 +61,23 @@ impl CutoffFinder {
 
     pub(crate) fn finish(self, cutoffs: &mut CardinalityCutoffs) {
         for (dimension, sketch) in self.dimensions.into_iter().zip(self.sketches) {
-            if let Some(cut) = sketch.max_kept_hash(self.limit) {
-                cutoffs.insert(dimension, cut);
+            if let Some(kept) = sketch.kept_values(&dimension.dimension, self.limit) {
+                cutoffs.keep(dimension, kept);
             }
         }
     }
 }
 
-/// Returns all cutoffs of these frames, which must be complete.
+/// Returns all cutoffs of these frames, which must be complete. They go by hash alone, as those of stored rows do.
 pub(crate) fn cutoffs_of(frames: &[Arc<Frame>], limit: u32) -> CardinalityCutoffs {
     let mut cutoffs = CardinalityCutoffs::default();
     let mut finder =
         CutoffFinder::new(dimensions_over_limit(frames, u64::from(limit)).into_iter().collect(), limit);
     finder.add(frames);
-    finder.finish(&mut cutoffs);
+    for (dimension, sketch) in finder.dimensions.into_iter().zip(finder.sketches) {
+        if let Some(max_kept_hash) = sketch.max_kept_hash(limit) {
+            cutoffs.insert(dimension, max_kept_hash);
+        }
+    }
     cutoffs
 }
