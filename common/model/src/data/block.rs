@@ -8,7 +8,7 @@
 mod columns_ref;
 mod group;
 
-use crate::data::canonical::{MAX_SITE_BYTES, MAX_URL_BYTES, is_same_site, site_spelling};
+use crate::data::canonical::{MAX_SITE_BYTES, fits_block, is_same_site, site_spelling};
 use crate::data::dictionary::hash_text;
 use crate::data::event::{MAX_KIND_BYTES, MAX_VALUE};
 use crate::data::properties::PropertiesColumn;
@@ -95,7 +95,7 @@ pub struct BlockId {
     pub producer: ProducerId,
     /// Shard of all its events.
     pub shard: ShardId,
-    /// Sequence number, unique and increasing per producer and shard.
+    /// Sequence number, unique per producer and shard.
     pub seq: u64,
 }
 
@@ -428,10 +428,9 @@ impl DecodedBlock {
             let url = text_id(url).ok_or(ERROR)?;
             let site_text = self.text(site);
             let url_text = self.text(url);
-            let fits = |text: &str, max| (1..=max).contains(&text.len());
             let is_checked =
                 std::mem::replace(&mut checked_sites[site as usize % CHECKED_SITES], site) == site;
-            if !fits(url_text, MAX_URL_BYTES) || !(is_checked || is_spelling(site_text)) {
+            if !fits_block(url_text) || !(is_checked || is_spelling(site_text)) {
                 return Err(ERROR);
             }
             let hash = page_hash(site_text, url_text);

@@ -135,12 +135,19 @@ impl<'a> CanonicalUrl<'a> {
     }
 
     /// Makes a URL with the dimensions that the parameters of its link stand for.
-    fn with_tags(url: String, tags: LinkTags, sources: &Sources) -> Self {
+    fn with_tags(mut url: String, tags: LinkTags, sources: &Sources) -> Result<Self, Reason> {
+        // The parser adds the path only for the schemes of the web, and not for an app's like `capacitor://example.com`.
+        if url.is_empty() {
+            url.push('/');
+        }
+        if !fits_block(&url) {
+            return Err(Reason::UrlTooLong);
+        }
         let (source, channel) = match sources.by_tags(&tags) {
             Some((source, channel)) => (source.map(Cow::into_owned), Some(channel.into_owned())),
             None => (None, None),
         };
-        Self { url: Cow::Owned(url), campaign: tags.campaign, channel, source }
+        Ok(Self { url: Cow::Owned(url), campaign: tags.campaign, channel, source })
     }
 }
 
@@ -155,11 +162,11 @@ pub fn url<'a>(site: &str, raw: &'a str, keep: &KeepParams) -> Result<CanonicalU
     if raw.len() > MAX_RAW_URL_BYTES {
         return Err(Reason::UrlTooLong);
     }
-    if raw.len() <= MAX_URL_BYTES && is_plain_path(raw) {
+    if fits_block(raw) && is_plain_path(raw) {
         return Ok(CanonicalUrl::plain(Cow::Borrowed(raw)));
     }
     if let Some(PlainAddress { host, path }) = PlainAddress::split(raw)
-        && (1..=MAX_URL_BYTES).contains(&path.len())
+        && fits_block(path)
         && is_host_of(host, site)
     {
         return Ok(CanonicalUrl::plain(Cow::Borrowed(path)));
@@ -181,10 +188,12 @@ fn parsed_url(site: &str, raw: &str, keep: &KeepParams) -> Result<CanonicalUrl<'
             separator = '&';
         }
     }
-    if canonical.len() > MAX_URL_BYTES {
-        return Err(Reason::UrlTooLong);
-    }
-    Ok(CanonicalUrl::with_tags(canonical, tags, &keep.sources))
+    CanonicalUrl::with_tags(canonical, tags, &keep.sources)
+}
+
+/// Returns true if a block can hold this URL.
+pub(crate) fn fits_block(url: &str) -> bool {
+    (1..=MAX_URL_BYTES).contains(&url.len())
 }
 
 /// Returns scheme, host and port of a URL; an empty text for the site itself.
@@ -242,6 +251,7 @@ mod tests {
             ("https://example.com/a#top", "/a"),
             ("HTTP://EXAMPLE.com:80/a", "/a"),
             ("https://example.com", "/"),
+            ("capacitor://example.com", "/"),
             ("https://example.com:8443/a", "https://example.com:8443/a"),
             ("https://user:word@other.org/a?b=c", "https://other.org/a"),
             ("/a/../b/./c", "/b/c"),

@@ -126,6 +126,30 @@ impl Default for TimeRules {
     }
 }
 
+/// Returns the kind under which an event counts.
+///
+/// # Errors
+/// `kind_too_long`.
+pub fn check_kind(kind: &str) -> Result<&str, Reason> {
+    match kind.len() {
+        0 => Ok("view"),
+        1..=MAX_KIND_BYTES => Ok(kind),
+        _ => Err(Reason::KindTooLong),
+    }
+}
+
+/// Checks a value of an event.
+///
+/// # Errors
+/// `negative_value` or `value_too_large`.
+pub fn check_value(value: i64) -> Result<(), Reason> {
+    match value {
+        ..0 => Err(Reason::NegativeValue),
+        0..=MAX_VALUE => Ok(()),
+        _ => Err(Reason::ValueTooLarge),
+    }
+}
+
 /// Returns the hash of a visitor's name. It is never 0, which means "no visitor".
 pub fn visitor_hash(visitor: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(visitor).max(1)

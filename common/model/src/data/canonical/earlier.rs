@@ -74,10 +74,7 @@ impl EarlierRelease {
                 separator = '&';
             }
         }
-        if name.len() > MAX_URL_BYTES {
-            return Err(Reason::UrlTooLong);
-        }
-        Ok(CanonicalUrl::with_tags(name, tags, keep.sources()))
+        CanonicalUrl::with_tags(name, tags, keep.sources())
     }
 
     fn is_own_host(self, host: &str, site: &str) -> bool {

@@ -7,7 +7,7 @@ use super::names::{ColumnName, ColumnNames};
 use crate::data::canonical::{CanonicalUrl, KeepParams};
 use crate::data::derived_id::DerivedId;
 use crate::data::dictionary::{Dictionary, mix};
-use crate::data::event::{MAX_DIMENSION_BYTES, MAX_KIND_BYTES, MAX_VALUE, TimeRules, visitor_hash};
+use crate::data::event::{MAX_DIMENSION_BYTES, TimeRules, check_kind, check_value, visitor_hash};
 use crate::data::event_ref::{EventRef, as_text};
 use crate::data::properties;
 use crate::data::schema::Schema;
@@ -23,6 +23,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Largest number of ignored names in an acknowledgement. Further names are listed under the empty name.
 const MAX_IGNORED_NAMES: usize = 64;
+
+/// Dimensions that an event gets from the parameters of its URL.
+pub(super) const URL_DIMENSIONS: [&str; 3] = ["campaign", "channel", "source"];
 
 /// Rules for splitting a batch.
 #[derive(Clone, Copy, Debug)]
@@ -240,11 +243,7 @@ impl<'a> BatchReader<'a> {
         if let Some((_, cached)) = self.last_kind.filter(|(last, _)| *last == kind) {
             return Ok(cached);
         }
-        let id = match as_text(kind)? {
-            "" => self.texts.intern("view"),
-            kind if kind.len() > MAX_KIND_BYTES => return Err(Reason::KindTooLong),
-            kind => self.texts.intern(kind),
-        };
+        let id = self.texts.intern(check_kind(as_text(kind)?)?);
         self.last_kind = Some((kind, id));
         Ok(id)
     }
@@ -252,12 +251,7 @@ impl<'a> BatchReader<'a> {
     fn read_values(&mut self, event: &EventRef<'a>) -> Result<(), Reason> {
         for (at, &(name, value)) in event.values.iter().enumerate() {
             // The check does not depend on the name, so that the result is the same with any schema.
-            let out_of_range = match value {
-                ..0 => Some(Reason::NegativeValue),
-                0..=MAX_VALUE => None,
-                _ => Some(Reason::ValueTooLarge),
-            };
-            if let Some(reason) = out_of_range {
+            if let Err(reason) = check_value(value) {
                 return as_text(name).and(Err(reason));
             }
             let schema = self.rules.schema;
@@ -276,14 +270,12 @@ impl<'a> BatchReader<'a> {
 
     fn read_dimensions(&mut self, event: &EventRef<'a>, page: u32) -> Result<(), Reason> {
         // Dimensions from the URL come first, so that those of the event take precedence.
-        if let Ok(page) = &self.pages[page as usize].read {
-            for (name, value) in
-                [("campaign", page.campaign), ("channel", page.channel), ("source", page.source)]
-            {
-                if let Some(value) = value
-                    && let Some(id) = self.dimension_names.id(name)
-                {
-                    self.dimensions.push((id, value));
+        if let Ok(page) = self.pages[page as usize].read {
+            for (name, value) in URL_DIMENSIONS.into_iter().zip([page.campaign, page.channel, page.source]) {
+                let Some(value) = value else { continue };
+                match self.dimension_names.id(name) {
+                    Some(id) => self.dimensions.push((id, value)),
+                    None => self.ignore(IgnoredWhy::DroppedName, name.as_bytes())?,
                 }
             }
         }
