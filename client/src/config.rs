@@ -80,8 +80,8 @@ impl ProducerConfig {
 /// Settings of the spool, a folder for blocks that cannot be delivered at the moment.
 #[derive(Clone, Debug)]
 pub struct SpoolConfig {
-    /// Path of the folder. It is created if necessary. Only one producer can use it at a time. It has the producer's id and
-    /// sequence numbers, and a later producer with the same folder continues with them.
+    /// Path of the folder. It is created if necessary. Only one producer can use it at a time. A later producer with the same
+    /// folder keeps its id and sends its blocks. The folder may be copied or restored: each start draws new sequence numbers.
     pub dir: PathBuf,
     /// Largest size of the blocks in the spool. A full spool keeps the oldest blocks, and callers get an error that the producer
     /// is full.

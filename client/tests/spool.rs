@@ -306,6 +306,38 @@ async fn with_an_old_copy_of_the_sequence_file_numbers_of_spooled_blocks_are_not
     assert_eq!((totals.accepted, totals.duplicate, cluster.events()), (30, 0, 30));
 }
 
+#[tokio::test]
+async fn copies_of_a_folder_count_their_new_events_and_the_spooled_ones_once() {
+    for spooled_events in [0, 10] {
+        let original = tempfile::tempdir().unwrap();
+        let cluster = Cluster::of(&["a:1"]);
+        let mut producer = start(&cluster, &config(original.path()), 1).await;
+        cluster.set("a:1", NodeBehavior::Down);
+        producer.send(events(spooled_events), NOW).await.unwrap();
+        assert_eq!(producer.close(Duration::ZERO).await.spooled, spooled_events);
+        cluster.set("a:1", NodeBehavior::Normal);
+        for id in 2..5 {
+            let copy = tempfile::tempdir().unwrap();
+            copy_folder(original.path(), copy.path());
+            let mut producer = start(&cluster, &config(copy.path()), id).await;
+            producer.send(events(100), NOW).await.unwrap();
+            assert_eq!(producer.finish().await.unwrap().recovered, spooled_events);
+        }
+        assert_eq!(cluster.events(), 300 + spooled_events);
+    }
+}
+
+fn copy_folder(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        if entry.path().is_dir() {
+            copy_folder(&entry.path(), &to.join(entry.file_name()));
+        } else {
+            std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Send(u64),

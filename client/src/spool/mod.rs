@@ -2,6 +2,9 @@
 //!
 //! Owns: a folder with a journal of blocks and the file of sequence numbers.
 //! Does not own: choosing the blocks to write and to send again (`scheduler`).
+//!
+//! A folder cannot tell if it was copied or restored, so the numbers after its last one may be in use elsewhere. Each start therefore continues
+//! at a random number. Spooled blocks keep theirs, and count once however many copies send them.
 
 pub(crate) mod sequence_file;
 mod store;
@@ -9,6 +12,8 @@ mod store;
 use crate::config::SpoolConfig;
 use crate::delivery::block::BlockKey;
 use crate::error::SpoolError;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use sequence_file::{RESERVED_NUMBERS, SequenceFile};
 use std::fs;
 use std::path::PathBuf;
@@ -51,7 +56,7 @@ pub(crate) struct OpenedSpool {
     pub(crate) spool: Spool,
     /// Id of the producer. An existing folder has its own.
     pub(crate) producer: ProducerId,
-    /// First number that no shard has used.
+    /// First number of this run.
     pub(crate) next_seq: u64,
     /// First number that is not reserved yet.
     pub(crate) reserved: u64,
@@ -98,7 +103,6 @@ impl Spool {
         let producer = sequence.map_or(id, |sequence| sequence.producer);
         let mut recovery = SpoolRecovery { damaged: recovered.damaged, ..SpoolRecovery::default() };
         let mut blocks = Vec::new();
-        let mut next_seq = sequence.map_or(0, |sequence| sequence.reserved);
         let mut entries: Vec<Entry> = shards.shards().flat_map(|shard| journal.blocks(shard)).collect();
         // Blocks are sent in the order in which they were written.
         entries.sort_unstable_by_key(Entry::place);
@@ -109,13 +113,12 @@ impl Spool {
             if entry.id.producer != producer {
                 return Err(SpoolError::Foreign { dir, found: entry.id.producer, ours: producer });
             }
-            // The file may be an old copy that was restored.
-            next_seq = next_seq.max(entry.id.seq.saturating_add(1));
             let events = journal.read(&entry).map_err(SpoolError::Read)?.event_count;
             recovery.blocks += 1;
             recovery.events += u64::from(events);
             blocks.push((BlockKey { batch, shard: entry.id.shard.get(), seq: entry.id.seq }, events));
         }
+        let next_seq = sequence.map_or(0, |sequence| draw_first_number(id, sequence.reserved, &blocks));
         let keeps_file = config.spool_after.is_zero() && limit >= FILES * MIN_FILE_BYTES;
         let spool = Self { dir, store: BlockStore::new(journal, keeps_file), producer, shards };
         let reserved = spool.reserve(next_seq)?;
@@ -163,6 +166,19 @@ impl Spool {
     fn shard(&self, key: BlockKey) -> Option<ShardId> {
         self.shards.shard(key.shard)
     }
+}
+
+/// Returns the first number of a run in a used folder. Two runs of a billion batches each overlap with a probability of 2^-31.
+///
+/// The content of the folder is mixed in for callers that give the same `id` at each start.
+fn draw_first_number(id: ProducerId, reserved: u64, blocks: &[(BlockKey, u32)]) -> u64 {
+    let last_spooled = blocks.last().map_or(0, |(key, _)| key.seq);
+    let mut number = 0_u64;
+    for part in [(id.as_u128() >> 64) as u64, id.as_u128() as u64, reserved, last_spooled] {
+        number = StdRng::seed_from_u64(number ^ part).random();
+    }
+    // Other engines read the numbers of tables as signed ones.
+    number >> 2
 }
 
 /// Describes the error of a journal in terms of a spool, which has other remedies.

@@ -18,7 +18,7 @@ const MAGIC: &[u8; 8] = b"tdmkseq\x01";
 const BYTES: usize = 8 + 16 + 4 + 8 + 4;
 const FILE: &str = "sequence";
 
-/// Sequence numbers that are reserved at a time. A restart skips the unused ones, which is harmless with 2^64 of them.
+/// Sequence numbers that are reserved at a time. Releases up to 0.4.0 continue after them if they get the folder back.
 pub(crate) const RESERVED_NUMBERS: u64 = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) struct SequenceFile {
     pub(crate) producer: ProducerId,
     /// Shard count of the cluster that the blocks are for.
     pub(crate) shards: ShardCount,
-    /// All numbers below this one may have been used.
+    /// The last run has used only numbers below this one.
     pub(crate) reserved: u64,
 }
 
