@@ -248,19 +248,15 @@ async fn invalid_events_are_reported_with_their_positions_and_the_others_count()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_block_that_is_too_large_for_nodes_is_refused_by_the_producer() {
+async fn a_block_that_is_too_large_for_nodes_is_divided_by_the_producer() {
     let cluster = Cluster::of(&["a:1"]);
     let mut producer = connect(&cluster, config()).await;
     // Each event has its own long URL.
     let long = |page: u64| event(&format!("/{page}/{}", "x".repeat(2_000)));
     let outcome = producer.try_send((0..20_000).map(long).collect(), NOW).unwrap().await;
-    assert_eq!(outcome.undelivered_events(), 20_000);
-    assert!(matches!(
-        outcome.undelivered[0].why,
-        DeliveryError::Refused { reason: RefusalReason::TooLarge, .. }
-    ));
+    assert_eq!(outcome.accepted, 20_000);
     let totals = producer.close(WAIT_TIMEOUT).await;
-    assert_eq!((totals.refused, cluster.received().len()), (20_000, 0));
+    assert_eq!((totals.refused, cluster.events()), (0, 20_000));
     assert_sum(&totals);
 }
 

@@ -73,13 +73,19 @@ impl RegionRoutes {
 
     /// Returns true if the events of a batch may need separate blocks.
     pub(crate) fn separates_sites(&self) -> bool {
-        self.has_bindings() || self.0.len() > 1 && self.shards().is_none()
+        self.has_bindings() || self.may_refuse_any_site() || self.nearest().token_sites().is_some()
+    }
+
+    /// A node refuses a whole block because of one site. Without a placement, its quotas, bindings and the token's sites are unknown.
+    fn may_refuse_any_site(&self) -> bool {
+        self.shards().is_none() || self.0.iter().any(|routes| routes.has_site_quotas())
     }
 
     /// Returns a key that is equal for the sites whose events may share a block.
     pub(crate) fn group_of<'a>(&'a self, site: &'a [u8]) -> Option<Cow<'a, str>> {
         let site = canonical::site(std::str::from_utf8(site).ok()?).ok()?;
-        if self.shards().is_none() {
+        let is_forbidden = self.nearest().token_sites().is_some_and(|sites| !sites.contains(&*site));
+        if is_forbidden || self.may_refuse_any_site() {
             return Some(site);
         }
         self.region_of_site(&site).map(|region| region.as_str().into())

@@ -36,6 +36,7 @@ pub(crate) struct Routes {
     region: Option<RegionName>,
     bindings: SiteBindings,
     token_sites: Option<Arc<BTreeSet<String>>>,
+    has_site_quotas: bool,
 }
 
 impl Routes {
@@ -108,6 +109,7 @@ impl Routes {
             schema: schema_of(reply),
             region: reply.region.parse().ok(),
             bindings: SiteBindings::from_wire(&reply.bindings),
+            has_site_quotas: reply.has_site_quotas,
             token_sites: (!reply.token_sites.is_empty())
                 .then(|| Arc::new(reply.token_sites.iter().cloned().collect())),
         })
@@ -136,6 +138,10 @@ impl Routes {
 
     pub(crate) fn token_sites(&self) -> Option<&Arc<BTreeSet<String>>> {
         self.token_sites.as_ref()
+    }
+
+    pub(crate) fn has_site_quotas(&self) -> bool {
+        self.has_site_quotas
     }
 
     pub(crate) fn addresses(&self) -> &[Arc<str>] {

@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! * A block keeps its identity in every retry, so it counts once.
-//! * A shard's sequence number is used once, also by a later producer with the same spool.
+//! * A shard's sequence number is used once, also by a later producer with the same spool, or with a copy of it.
 //! * Every accepted event is in exactly one of the [`Totals`], and so in its batch's [`BatchOutcome`](crate::BatchOutcome).
 
 pub(crate) mod batch;
@@ -90,7 +90,8 @@ impl Producer {
     /// [`timeout`](ProducerConfig::timeout).
     ///
     /// A spool that was used before has the number of shards, so the producer starts even if no node answers. It continues with
-    /// the id in the folder instead of `id`, and sends the blocks in the spool.
+    /// the id in the folder instead of `id`, and sends the blocks in the spool. `id` must still be a new random one: it
+    /// chooses the sequence numbers of this run, so that a copied or restored folder uses other ones than its original.
     ///
     /// # Errors If no node answers, or the spool cannot be used.
     pub async fn connect_with(
@@ -354,7 +355,7 @@ impl Producer {
     }
 
     fn deliver(&mut self, sealed: SealedBatch) -> Result<Ticket, SendError> {
-        let SealedBatch { events, blocks, bytes, mut outcome, too_large } = sealed;
+        let SealedBatch { events, blocks, bytes, outcome } = sealed;
         let batch = self.next_batch;
         let count = blocks.len();
         if !self.check_reservation(&blocks) {
@@ -362,7 +363,6 @@ impl Producer {
         }
         let rejected: Vec<(Reason, u64)> =
             outcome.rejected.iter().map(|(&reason, &events)| (reason, events)).collect();
-        outcome.undelivered.clone_from(&too_large);
         let (ticket_sender, ticket) = Ticket::new(&outcome);
         if self.commands.is_closed() {
             return Err(SendError::Ended { events });
@@ -378,9 +378,6 @@ impl Producer {
         self.totals.events += events.len() as u64;
         for (reason, events) in rejected {
             *self.totals.rejected.entry(reason).or_default() += events;
-        }
-        for block in too_large {
-            self.count_undelivered(block.events, block.why);
         }
         Ok(ticket)
     }

@@ -2,29 +2,29 @@
 //!
 //! Owns: the blocks of a batch before they are accepted.
 //! Does not own: splitting (`tidemark_model::data::split`), sequence numbers (`sequence_numbers`).
+//!
+//! Invariant: no event is refused, or loses a name, because of another event of its batch.
 
 use crate::error::SendError;
 use crate::placement::region_routes::RegionRoutes;
-use crate::producer::ticket::{BatchOutcome, DeliveryError, Undelivered};
+use crate::producer::ticket::BatchOutcome;
 use std::collections::BTreeMap;
 use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
-use tidemark_model::data::split::{BatchError, SplitBatch, SplitRules, split};
+use tidemark_model::data::split::{BatchError, SplitBatch, SplitRules, divide_block, group_by_names, split};
 use tidemark_model::data::time::EventTime;
-use tidemark_proto::v1::RefusalReason;
+use tidemark_proto::v1::IgnoredWhy;
 use tidemark_proto::{MAX_BATCH_BYTES, v1};
 
 /// Largest size of a block without its columns: identity, times and lengths.
 pub(crate) const BLOCK_OVERHEAD_BYTES: usize = 64;
 
-/// Batch as blocks that are not accepted yet. They ascend by shard. A shard has several only if sites are bound to regions.
+/// Batch as blocks that are not accepted yet. They ascend by shard. A shard has several if its events cannot share one.
 pub(crate) struct SealedBatch {
     pub(crate) events: Vec<v1::Event>,
     pub(crate) blocks: Vec<v1::Block>,
     pub(crate) bytes: usize,
     /// Outcome of the events that are rejected here.
     pub(crate) outcome: BatchOutcome,
-    /// Blocks that exceed the size limit of nodes.
-    pub(crate) too_large: Vec<Undelivered>,
 }
 
 /// Converts events into blocks without sequence numbers. Removes event ids: see `Event.id`.
@@ -41,7 +41,7 @@ pub(crate) fn seal(
     }
     let batch =
         v1::EventBatch { producer: producer.to_wire(), seq: 0, sealed_at_ms: sealed_at.as_unix_ms(), events };
-    let split = match split_by_region(&batch, rules, routes) {
+    let split = match split_by_site(&batch, rules, routes) {
         Ok(split) => split,
         Err(error) => return Err(SendError::Batch { events: batch.events, error }),
     };
@@ -50,43 +50,60 @@ pub(crate) fn seal(
         *outcome.rejected.entry(rejection.reason()).or_default() += 1;
         outcome.rejected_at.push((rejection.index, rejection.reason()));
     }
-    let mut sealed =
-        SealedBatch { events: batch.events, blocks: split.blocks, bytes: 0, outcome, too_large: Vec::new() };
-    sealed.blocks.retain(|block| {
-        let bytes = block.columns.len();
-        let fits = bytes + BLOCK_OVERHEAD_BYTES <= MAX_BATCH_BYTES;
-        if fits {
-            sealed.bytes += bytes;
-        } else {
-            // A node could close the stream because of it, which would fail other blocks too.
-            sealed.too_large.push(too_large(block))
-        }
-        fits
-    });
-    Ok(sealed)
+    let mut blocks = Vec::with_capacity(split.blocks.len());
+    for block in split.blocks {
+        divide_block(block, MAX_BATCH_BYTES - BLOCK_OVERHEAD_BYTES, rules.shards, &mut blocks);
+    }
+    let bytes = blocks.iter().map(|block| block.columns.len()).sum();
+    Ok(SealedBatch { events: batch.events, blocks, bytes, outcome })
 }
 
-/// Splits a batch so that no block has events of sites that go to different regions.
-fn split_by_region(
+/// Splits a batch so that no block has sites that go to different regions, or of which nodes may refuse only some.
+fn split_by_site(
     batch: &v1::EventBatch,
     rules: &SplitRules<'_>,
     routes: &RegionRoutes,
 ) -> Result<SplitBatch, BatchError> {
-    let sealed_at = EventTime::from_unix_ms(batch.sealed_at_ms);
     let mut groups: BTreeMap<_, Vec<u32>> = BTreeMap::new();
     if routes.separates_sites() && batch.events.len() <= MAX_BLOCK_EVENTS {
-        for (index, event) in (0..).zip(&batch.events) {
-            groups.entry(routes.group_of(&event.site)).or_default().push(index);
+        let mut start = 0;
+        for run in batch.events.chunk_by(|a, b| a.site == b.site) {
+            let end = start + run.len() as u32;
+            groups.entry(routes.group_of(&run[0].site)).or_default().extend(start..end);
+            start = end;
         }
     }
     if groups.len() < 2 {
-        return split(batch, rules, sealed_at);
+        return split_by_names(batch, rules);
     }
+    split_groups(batch, groups.into_values(), |group| split_by_names(group, rules))
+}
+
+/// Splits a batch so that each block has room for the names of its events.
+fn split_by_names(batch: &v1::EventBatch, rules: &SplitRules<'_>) -> Result<SplitBatch, BatchError> {
+    let sealed_at = EventTime::from_unix_ms(batch.sealed_at_ms);
+    let whole = split(batch, rules, sealed_at)?;
+    if whole.ignored.iter().all(|ignored| ignored.why() != IgnoredWhy::DroppedName) {
+        return Ok(whole);
+    }
+    let groups = group_by_names(&batch.events, rules.schema);
+    if groups.len() < 2 {
+        return Ok(whole);
+    }
+    split_groups(batch, groups, |group| split(group, rules, sealed_at))
+}
+
+/// Splits the events at each list of positions as a batch of their own.
+fn split_groups(
+    batch: &v1::EventBatch,
+    groups: impl IntoIterator<Item = Vec<u32>>,
+    split_group: impl Fn(&v1::EventBatch) -> Result<SplitBatch, BatchError>,
+) -> Result<SplitBatch, BatchError> {
     let mut all = SplitBatch::default();
-    for indexes in groups.into_values() {
+    for indexes in groups {
         let events = indexes.iter().map(|&index| batch.events[index as usize].clone()).collect();
         let group = v1::EventBatch { producer: batch.producer.clone(), events, ..*batch };
-        let SplitBatch { blocks, rejected, .. } = split(&group, rules, sealed_at)?;
+        let SplitBatch { blocks, rejected, .. } = split_group(&group)?;
         all.blocks.extend(blocks);
         all.rejected.extend(
             rejected
@@ -99,8 +116,5 @@ fn split_by_region(
     Ok(all)
 }
 
-fn too_large(block: &v1::Block) -> Undelivered {
-    let message = format!("the block has {} bytes: make smaller batches", block.columns.len());
-    let why = DeliveryError::Refused { reason: RefusalReason::TooLarge, message };
-    Undelivered { shard: Some(block.shard), events: u64::from(block.event_count), why }
-}
+#[cfg(test)]
+mod tests;

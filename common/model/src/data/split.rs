@@ -11,12 +11,14 @@
 //! * An invalid event does not affect other events.
 
 mod block_builder;
+mod divide;
 mod earlier;
 mod first_attempt;
 mod hot_urls;
 mod names;
 mod reader;
 
+pub use divide::{divide_block, group_by_names};
 pub use earlier::{KnownBlockSizes, choose_split, split_as};
 pub use first_attempt::{KnownParts, ReceivedBatch};
 pub use reader::SplitRules;

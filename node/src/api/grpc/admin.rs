@@ -90,6 +90,7 @@ impl Inner {
             region: self.regions.name().to_owned(),
             bindings,
             token_sites: caller.only_sites().into_iter().flatten().cloned().collect(),
+            has_site_quotas: self.quotas.are_set(),
             ..placement
         }
     }
