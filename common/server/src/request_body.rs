@@ -14,6 +14,7 @@ use futures::StreamExt as _;
 use http::HeaderMap;
 use http::header::CONTENT_ENCODING;
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io::{self, Read};
 
 /// First bytes of a gzip file. No text begins with them.
@@ -87,12 +88,33 @@ impl RequestBody {
     /// # Errors
     /// If the body is incomplete or too large.
     pub async fn receive(self, max_bytes: usize) -> Result<ReceivedBody, RequestBodyError> {
+        self.receive_within(max_bytes, |_| Ok(())).await
+    }
+
+    /// Same as [`receive`](Self::receive). Before each wait for a further part, `reserve` gets the number of bytes so far. So a sender holds
+    /// only as much of a budget as it has sent.
+    ///
+    /// # Errors
+    /// Also that of `reserve`.
+    pub async fn receive_within<E: From<RequestBodyError>>(
+        self,
+        max_bytes: usize,
+        mut reserve: impl FnMut(usize) -> Result<(), E>,
+    ) -> Result<ReceivedBody, E> {
         let mut bytes = BytesMut::new();
         let mut chunks = self.body.into_data_stream();
-        while let Some(chunk) = chunks.next().await {
+        loop {
+            let next = poll_fn(|context| {
+                let next = chunks.poll_next_unpin(context);
+                if next.is_pending() && !bytes.is_empty() {
+                    reserve(bytes.len())?;
+                }
+                next.map(Ok::<_, E>)
+            });
+            let Some(chunk) = next.await? else { break };
             let chunk = chunk.map_err(|error| RequestBodyError::Incomplete(error.to_string()))?;
             if bytes.len() + chunk.len() > max_bytes {
-                return Err(RequestBodyError::TooLarge(max_bytes));
+                return Err(RequestBodyError::TooLarge(max_bytes).into());
             }
             bytes.extend_from_slice(&chunk);
         }

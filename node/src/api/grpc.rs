@@ -97,6 +97,11 @@ impl Inner {
 }
 
 impl Services {
+    /// Returns the memory for messages that have not arrived completely.
+    pub(crate) fn upload_bytes(&self) -> u64 {
+        self.0.admission.memory_budget_bytes() / 8
+    }
+
     pub(crate) fn regions(&self) -> RegionService {
         RegionService { exchange: Arc::clone(&self.0.regions), shutdown: self.0.shutdown.clone() }
     }

@@ -120,6 +120,7 @@ pub(crate) fn routes(
         RefusedEventsServer::new(services.refused_events()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let regions = RegionsServer::new(services.regions()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
     let routes = GrpcServices::new(access)
+        .with_upload_bytes(services.upload_bytes())
         .service(ingest, INGEST_CALLS)
         .service(admin, ADMIN_CALLS)
         .service(refused, tidemark_refused::CALLS)

@@ -2,17 +2,23 @@
 //!
 //! Invariant: a client reaches only the calls that are declared. Any other one is `UNIMPLEMENTED`, even if the service has it.
 
+use super::upload::limit_messages;
 use crate::access::{Access, Requirement};
 use crate::net::listener::limit_streams;
+use crate::work::budget::Budget;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use axum::middleware::map_request_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use std::convert::Infallible;
 use tonic::Status;
 use tonic::server::NamedService;
 use tower::Service;
+
+/// Smallest budget for incomplete messages. The share of a caller holds two of the largest.
+const MIN_UPLOAD_BYTES: u64 = 64 << 20;
 
 /// Method of a service, with its permission.
 #[derive(Clone, Copy, Debug)]
@@ -38,13 +44,19 @@ impl Call {
 #[must_use]
 pub struct GrpcServices {
     access: Access,
+    uploads: Budget,
     router: Router,
 }
 
 impl GrpcServices {
     /// Creates a table without services.
     pub fn new(access: &Access) -> Self {
-        Self { access: access.clone(), router: Router::new() }
+        Self { access: access.clone(), uploads: Budget::new(MIN_UPLOAD_BYTES), router: Router::new() }
+    }
+
+    /// Raises the memory for incomplete messages to the services that are added afterwards.
+    pub fn with_upload_bytes(self, bytes: u64) -> Self {
+        Self { uploads: Budget::new(bytes.max(MIN_UPLOAD_BYTES)), ..self }
     }
 
     /// Adds these calls of a service.
@@ -55,6 +67,7 @@ impl GrpcServices {
     {
         for call in calls {
             let route = Router::new().route_service(&format!("/{}/{}", S::NAME, call.name), service.clone());
+            let route = route.route_layer(map_request_with_state(self.uploads.clone(), limit_messages));
             self = self.guarded(call.requirement, if call.stays_open { limit_streams(route) } else { route });
         }
         self.guarded(Requirement::AnyToken, Router::new().route(&all_calls::<S>(), any(unimplemented)))

@@ -10,6 +10,7 @@ mod grpc;
 mod openapi;
 mod route;
 mod shape;
+pub mod upload;
 
 pub use grpc::{Call, GrpcServices};
 pub use route::{Content, Route};
