@@ -5,9 +5,16 @@
 //!
 //! Mailboxes of actors are unbounded; this module bounds them. A permit is part of the message that it was issued for, so a sender that
 //! gives up does not free memory that is still in use.
+//!
+//! The first quarter of the bytes in flight is for anyone, because finding the site of a block takes time. Sites and tokens have shares of the rest.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tidemark_model::data::canonical;
+use tidemark_model::data::site_events::SiteEvents;
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+use tidemark_server::work::budget::{Budget, Owner, Reservation, Share};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Distance from the limit of memory within which permits say that it is near.
@@ -17,6 +24,7 @@ const NEAR_BYTES: u64 = 96 << 20;
 #[derive(Clone, Debug)]
 pub struct Permit {
     _bytes: Arc<OwnedSemaphorePermit>,
+    _share: Option<Arc<Reservation>>,
     /// The blocks must count at once: the memory that they take decides whether the next ones are admitted.
     pub(crate) is_near_limit: bool,
 }
@@ -48,6 +56,7 @@ pub enum AdmissionError {
 #[derive(Debug)]
 pub struct Admission {
     in_flight: Arc<Semaphore>,
+    shares: Budget,
     in_flight_bytes: usize,
     memory_budget_bytes: u64,
     memory_used_bytes: AtomicU64,
@@ -60,6 +69,7 @@ impl Admission {
             in_flight_bytes.clamp(tidemark_proto::MAX_MESSAGE_BYTES, Semaphore::MAX_PERMITS);
         Self {
             in_flight: Arc::new(Semaphore::new(in_flight_bytes)),
+            shares: Budget::new(in_flight_bytes as u64 / 4 * 3),
             in_flight_bytes,
             memory_budget_bytes,
             memory_used_bytes: AtomicU64::new(0),
@@ -89,15 +99,39 @@ impl Admission {
         })?;
         Ok(Permit {
             _bytes: Arc::new(permit),
+            _share: None,
             is_near_limit: limit_bytes.saturating_sub(soon_bytes) < NEAR_BYTES,
         })
+    }
+
+    /// Reserves `bytes` within the shares of a caller and a site. More than a share takes all of it, so that every accepted batch can count.
+    pub(crate) fn admit_from(
+        &self,
+        bytes: usize,
+        caller: &Caller,
+        site: impl FnOnce() -> Option<String>,
+    ) -> Result<Permit, AdmissionError> {
+        let used_bytes = self.in_flight_bytes();
+        if used_bytes + bytes <= self.in_flight_bytes / 4 {
+            return self.admit(bytes);
+        }
+        let mut owner = Owner::site(&canonical::site(&site().unwrap_or_default()).unwrap_or_default());
+        if let Some(token) = caller.holder() {
+            owner = owner.and("token", token, Share::TOKEN);
+        }
+        let share = self.shares.empty(&owner);
+        let bytes = share.limit().min(bytes as u64);
+        share
+            .grow(bytes)
+            .map_err(|_| AdmissionError::InFlight { in_flight_bytes: self.in_flight_bytes, used_bytes })?;
+        Ok(Permit { _share: Some(Arc::new(share)), ..self.admit(bytes as usize)? })
     }
 
     /// Reserves `bytes`, waiting as long as necessary. Ignores the memory budget: for blocks that this node must store as an owner.
     pub(crate) async fn wait(&self, bytes: usize) -> Permit {
         let permits = u32::try_from(bytes.min(self.in_flight_bytes)).unwrap_or(u32::MAX);
         match Arc::clone(&self.in_flight).acquire_many_owned(permits).await {
-            Ok(permit) => Permit { _bytes: Arc::new(permit), is_near_limit: false },
+            Ok(permit) => Permit { _bytes: Arc::new(permit), _share: None, is_near_limit: false },
             // The semaphore is never closed.
             Err(_) => std::future::pending().await,
         }
@@ -127,6 +161,12 @@ impl Admission {
     }
 }
 
+/// Returns the site that pays for blocks: the one with the most events in the largest.
+pub(crate) fn main_site(blocks: &[v1::Block]) -> Option<String> {
+    let sites = SiteEvents::of(blocks.iter().max_by_key(|block| block.columns.len())?)?;
+    sites.iter().max_by_key(|&(_, events)| events).map(|(site, _)| site.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -144,6 +184,19 @@ mod tests {
         );
         drop(clone);
         assert!(admission.admit(all).is_ok());
+    }
+
+    #[test]
+    fn a_site_leaves_room_for_others() {
+        let admission = Admission::new(64 << 20, u64::MAX);
+        let admit =
+            |site: &str, bytes| admission.admit_from(bytes, &Caller::Anyone, || Some(site.to_owned()));
+        let flood: Vec<Permit> = std::iter::from_fn(|| admit("b.example", 1 << 20).ok()).collect();
+        assert_eq!(flood.len(), 16 + 36);
+        assert!(admit("WWW.b.example", 1).is_err());
+        assert!(admit("a.example", tidemark_proto::MAX_BATCH_BYTES).is_ok());
+        drop(flood);
+        assert!(admit("b.example", 65 << 20).is_ok(), "columns can be larger than their batch");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! Does not own: counting blocks (`router`), answering queries (`query`), comparing blocks (`anti_entropy`).
 
 use super::{Inner, Services, schema_mismatch};
+use crate::ingest::admission::main_site;
 use crate::query::QueryRefused;
 use crate::query::live_queries::LivePartial;
 use crate::replication::anti_entropy::serve::BlockBatchStream;
@@ -23,6 +24,7 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1;
+use tidemark_server::access::Caller;
 use tidemark_server::explain::Step;
 use tidemark_server::work;
 use tonic::{Request, Response, Status, Streaming};
@@ -48,7 +50,7 @@ impl Inner {
             return Err(Status::invalid_argument("writers: needs one entry for each block"));
         }
         let bytes = request.blocks.iter().map(|block| block.columns.len()).sum();
-        let permit = self.admission.admit(bytes);
+        let permit = self.admission.admit_from(bytes, &Caller::Member, || main_site(&request.blocks));
         let permit = permit.map_err(|refused| Status::resource_exhausted(refused.to_string()))?;
         let blocks = request.blocks.into_iter().zip(request.writers).map(|(block, writers)| {
             let targets = Some(WriteTargets::from_wire(writers));

@@ -146,8 +146,9 @@ impl SendQueue {
             return Err(PeerError::CircuitOpen { address: self.address.to_string() });
         }
         let blocks = outgoing.blocks.len();
-        let permits =
-            [self.reserve(&self.free_blocks, blocks)?, self.reserve(&self.free_bytes, outgoing.bytes)?];
+        // The columns of a batch of rows can exceed the whole queue. Such a block travels alone.
+        let bytes = outgoing.bytes.min(self.bytes);
+        let permits = [self.reserve(&self.free_blocks, blocks)?, self.reserve(&self.free_bytes, bytes)?];
         let (reply, replied) = oneshot::channel();
         let waiter = Waiter { blocks, trace: TraceContext::current(), reply, _permits: permits };
         self.blocks.try_send(QueuedBlocks { outgoing, waiter }).map_err(|_| self.full())?;
@@ -301,5 +302,9 @@ mod tests {
             assert!(matches!(reply.await, Err(PeerError::NoReply { .. })));
         }
         assert_eq!(queue.free_blocks.available_permits(), UNACKNOWLEDGED);
+
+        let oversized = OutgoingBlocks { bytes: queue.bytes + 1, ..outgoing(1) };
+        *queue.breaker.lock().unwrap() = CircuitBreaker::default();
+        assert!(queue.push(oversized).is_ok(), "an empty queue takes any block");
     }
 }
