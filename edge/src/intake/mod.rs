@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! * A request is confirmed only after its events are on disk, or acknowledged by nodes. A crash does not lose them.
-//! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`].
+//! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`], and no site takes all of these.
 
 mod batcher;
 mod rules;
@@ -24,11 +24,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tidemark_client::{ClientError, Producer, ProducerConfig, ProducerParts, SpoolConfig};
 use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
 use tidemark_server::net::link::Connect;
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
+use tidemark_server::work::budget::{Budget, Owner};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use waiter::Waiter;
@@ -88,7 +90,7 @@ pub(crate) struct Intake {
     arrivals: mpsc::UnboundedSender<IncomingEvents>,
     arrived_bytes: AtomicUsize,
     may_be_full: Arc<Notify>,
-    room: Arc<Semaphore>,
+    room: Budget,
     rules: watch::Receiver<Arc<IntakeRules>>,
 }
 
@@ -111,7 +113,7 @@ impl Intake {
         let (arrivals, receiver) = mpsc::unbounded_channel();
         let may_be_full = Arc::new(Notify::new());
         let rules = watch::Sender::default();
-        let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
+        let room = Budget::new(IN_FLIGHT_BYTES as u64);
         let intake = Self {
             arrivals,
             arrived_bytes: AtomicUsize::new(0),
@@ -164,9 +166,9 @@ impl Intake {
             return Ok(Confirmation(outcome));
         }
         rules.status.clone()?;
-        let bytes = events.iter().map(memory_bytes).sum::<usize>().min(IN_FLIGHT_BYTES);
-        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let permit = Arc::clone(&self.room).try_acquire_many_owned(permits).map_err(|_| TakeError::Busy)?;
+        let bytes = events.iter().map(memory_bytes).sum::<usize>();
+        let permit = self.room.empty(&Owner::site(&site_name(&String::from_utf8_lossy(&events[0].site))));
+        permit.grow(permit.limit().min(bytes as u64)).map_err(|_| TakeError::Busy)?;
         let waiter = Waiter { arrived, counted, permit, reply: Some(reply) };
         self.arrivals.send(IncomingEvents { events, bytes, waiter }).map_err(|_| TakeError::Busy)?;
         if self.arrived_bytes.fetch_add(bytes, Ordering::Relaxed) % WAKE_EVERY_BYTES + bytes

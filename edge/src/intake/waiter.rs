@@ -8,14 +8,15 @@ use super::{IntakeRules, STORE_TIMEOUT, TakeError};
 use crate::post::retries::OutcomeSender;
 use std::pin::pin;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
+use tidemark_server::work::budget::Reservation;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 pub(super) struct Waiter {
     pub(super) arrived: Instant,
     pub(super) counted: OutcomeSender,
     /// Held until the events are stored, even if the request has ended.
-    pub(super) permit: OwnedSemaphorePermit,
+    pub(super) permit: Reservation,
     /// `None` after the reply.
     pub(super) reply: Option<oneshot::Sender<Result<(), TakeError>>>,
 }
@@ -90,7 +91,7 @@ mod tests {
     use tidemark_model::data::event::TimeRules;
     use tidemark_model::data::post::recent::PostHash;
     use tidemark_model::data::time::EventTime;
-    use tokio::sync::Semaphore;
+    use tidemark_server::work::budget::{Budget, Owner};
     use tokio::time::sleep;
 
     const ARRIVAL: Arrival = Arrival { now: EventTime::EPOCH, times: TimeRules::ANY_AGE };
@@ -102,7 +103,7 @@ mod tests {
 
     fn request(retries: &Retries, id: u8) -> (Waiter, Confirmation) {
         let (_, counted) = retries.begin(key(id), ARRIVAL).unwrap();
-        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        let permit = Budget::new(1).empty(&Owner::default());
         let (reply, outcome) = oneshot::channel();
         (Waiter { arrived: Instant::now(), counted, permit, reply: Some(reply) }, Confirmation(outcome))
     }
