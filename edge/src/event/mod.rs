@@ -16,13 +16,14 @@ use crate::visits::{DeviceVisit, VisitOf};
 use bytes::{Bytes, BytesMut};
 use ipnet::IpNet;
 use place::{Place, Places};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use tidemark_model::data::canonical::{self, KeepParams};
+use tidemark_model::data::canonical::{self, CanonicalUrl, KeepParams};
 use tidemark_model::data::enrich::{self, AgentCache, ClientHints, LinkTags, PageLoad, UserAgent};
-use tidemark_model::data::event::{MAX_KIND_BYTES, MAX_VALUE, OTHER_REQUEST, TimeRules};
+use tidemark_model::data::event::{OTHER_REQUEST, TimeRules, check_kind, check_value};
 use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::data::sender_clock::time_by_receiver;
 use tidemark_model::data::time::EventTime;
@@ -182,8 +183,13 @@ impl EventBuilder {
         }
         let kind = if is_of_person { posted.kind.trim() } else { OTHER_REQUEST };
         let time_ms = time_by_receiver(posted.time_ms, context.sent_ms, context.now);
-        let wrong_url = url.as_ref().err().copied();
-        let rejected = wrong_url.or_else(|| reason(kind, time_ms, &posted_values, context));
+        let wrong_url = match &url {
+            Ok(CanonicalUrl { url: Cow::Borrowed(_), .. }) => None,
+            // The splitter gets the rewritten URL, which may grow when it is read again.
+            Ok(page) => canonical::url(context.site, &page.url, &self.keep_params).err(),
+            Err(reason) => Some(*reason),
+        };
+        let rejected = wrong_url.or_else(|| check(kind, time_ms, &posted_values, context).err());
         let visitor_hash = if posted.visitor.is_empty() && !context.is_retry {
             self.visitors.hash(context.site, address, agent, context.now)?
         } else {
@@ -242,24 +248,16 @@ fn client_of(agent: UserAgent, context: &RequestContext<'_>) -> UserAgent {
     }
 }
 
-/// Returns the reason if nodes will reject an event because of its kind, time or values.
-fn reason(
+/// Checks kind, time and values of an event with the functions of the splitter.
+fn check(
     kind: &str,
     time_ms: i64,
     values: &BTreeMap<String, i64>,
     context: &RequestContext<'_>,
-) -> Option<Reason> {
-    if kind.len() > MAX_KIND_BYTES {
-        return Some(Reason::KindTooLong);
-    }
-    if let Err(reason) = context.times.check(EventTime::from_unix_ms(time_ms), context.now) {
-        return Some(reason);
-    }
-    values.values().find_map(|value| match value {
-        ..0 => Some(Reason::NegativeValue),
-        0..=MAX_VALUE => None,
-        _ => Some(Reason::ValueTooLarge),
-    })
+) -> Result<(), Reason> {
+    check_kind(kind)?;
+    context.times.check(EventTime::from_unix_ms(time_ms), context.now)?;
+    values.values().copied().try_for_each(check_value)
 }
 
 #[cfg(test)]
