@@ -45,7 +45,8 @@ tidemark_server::settings! {
 
         /// Time limit for a post of events, including retries at other nodes
         ///
-        /// A longer time outlasts the restart of a node. A shorter one frees the slot for the next post sooner.
+        /// A longer time outlasts the restart of a node. A shorter one frees the slot for the next post sooner. Before it begins, the
+        /// body may take as long to arrive, and a large post may wait half as long for its turn.
         pub ingest_timeout: Duration = Duration::from_secs(5) => Flag::timeout().under("Limits"),
 
         /// Memory budget for queries, live answers, unsent replies and posts; beyond it they are refused
@@ -67,7 +68,7 @@ tidemark_server::settings! {
 
         /// Posts of events at a time; further ones are refused until one ends
         ///
-        /// Each post holds up to 4 MiB of JSON, and several times that as events. A higher limit accepts more slow senders.
+        /// A post counts from the moment that its events are read. One site gets three quarters. --memory-budget limits their bytes.
         pub max_posts: NonZeroUsize = const { NonZeroUsize::new(32).unwrap() } => Flag::positive_count().under("Limits"),
 
         /// Connections with open streams, like those of live views; further ones are refused

@@ -60,6 +60,7 @@ use crate::cluster::peers::Peers;
 use crate::cluster::readiness::Readiness;
 use crate::cluster::regions::Regions;
 use crate::cluster::shared_links::SharedLinks;
+use crate::events::admission::PostAdmission;
 use crate::events::event_forwarder::EventForwarder;
 use crate::events::refused_events::{RefusedEventService, RefusedEventsApi};
 use crate::health::flow::FlowMonitor;
@@ -205,9 +206,10 @@ impl Coordinator {
         let similar_sites = Arc::new(SimilarSites::new(Arc::clone(&peers)));
         let shared_links = Arc::new(SharedLinks::new(Arc::clone(&peers), Arc::clone(&parts.clock)));
         tokio::spawn(tasks.clone().run_until_cancelled_owned(Arc::clone(&shared_links).follow()));
+        let posts = PostAdmission::new(config.post_budget_bytes(), config.max_posts, config.ingest_timeout);
         let events = EventForwarder::new(
             config.ingest_timeout,
-            config.max_posts,
+            posts,
             Arc::clone(&regions),
             parts.clock,
             parts.producer,

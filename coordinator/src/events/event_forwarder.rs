@@ -19,6 +19,8 @@
 //! another view of them, the same batch goes to the next node after a pause. The rounds over all nodes continue until the time limit, so
 //! that membership can converge.
 //!
+//! A node that has taken a batch keeps it for as long as it answers health checks. A second node would only repeat the work of a busy one.
+//!
 //! If another region is reachable, the own one gets half of the time, and the other one the same batch afterwards. Regions exchange what
 //! they have, so one acknowledgement is enough.
 
@@ -32,8 +34,9 @@ use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::regions::Regions;
 use crate::cluster::routing::{NO_NODES, Peer};
+use crate::events::admission::PostAdmission;
 use crate::events::event_json::EventBody;
-use std::num::NonZeroUsize;
+use prost::Message as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -43,19 +46,21 @@ use tidemark_model::data::canonical;
 use tidemark_model::data::derived_id::DerivedId;
 use tidemark_model::data::sender_clock::ReceiverClock;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_proto::{CLOCK_OFFSET_METADATA, SEALED_ON_RECEIPT_METADATA, v1};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{sleep, timeout_at};
+use tidemark_proto::{CLOCK_OFFSET_METADATA, MAX_BATCH_BYTES, SEALED_ON_RECEIPT_METADATA, v1};
+use tidemark_server::net::link::Link;
+use tokio::time::{sleep, timeout, timeout_at};
+use tonic::Code;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
 use unacknowledged::UnacknowledgedPosts;
 
 /// Pause before a batch goes to the next node, after a node failed to send it to the owners.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Number of nodes that share the time of a post if they are silent. With more, a short delay would look like silence.
+const SILENT_NODES: usize = 3;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PostError {
-    /// Retry a moment later.
-    #[error("{max} posts are in progress (max_posts): retry in a moment")]
-    Busy { max: NonZeroUsize },
     /// Start a node, or configure the addresses of the nodes.
     #[error("{NO_NODES}")]
     NoMembers,
@@ -71,7 +76,6 @@ impl PostError {
     /// Returns true if the region cannot accept any events, as opposed to these.
     fn is_outage(&self) -> bool {
         match self {
-            Self::Busy { .. } => false,
             Self::NoMembers | Self::Unacknowledged { .. } => true,
             Self::Refused(refusal) => is_transient(refusal),
         }
@@ -105,15 +109,14 @@ pub(crate) struct EventForwarder {
     next_seq: AtomicU64,
     next_node: AtomicUsize,
     pub(crate) timeout: Duration,
-    max_posts: NonZeroUsize,
-    permits: Arc<Semaphore>,
+    pub(crate) admission: PostAdmission,
     unacknowledged: UnacknowledgedPosts,
 }
 
 impl EventForwarder {
     pub(crate) fn new(
         timeout: Duration,
-        max_posts: NonZeroUsize,
+        admission: PostAdmission,
         regions: Arc<Regions>,
         clock: Arc<dyn Clock>,
         producer: ProducerId,
@@ -126,15 +129,8 @@ impl EventForwarder {
             next_seq: AtomicU64::new(1),
             next_node: AtomicUsize::new(0),
             timeout,
-            max_posts,
-            permits: Arc::new(Semaphore::new(max_posts.get())),
+            admission,
         }
-    }
-
-    /// Takes one of the permits for concurrent posts. Required before the body is read, because the body uses most of the memory.
-    pub(crate) fn admit(&self) -> Result<OwnedSemaphorePermit, PostError> {
-        let permit = Arc::clone(&self.permits).try_acquire_owned();
-        permit.map_err(|_| PostError::Busy { max: self.max_posts })
     }
 
     pub(crate) fn now(&self) -> EventTime {
@@ -189,6 +185,15 @@ impl EventForwarder {
 
     /// Sends a post to one node after another until one acknowledges or refuses it.
     async fn send_post(&self, post: &Post, deadline: Deadline) -> Result<v1::BatchAck, FailedPost> {
+        // Nodes cannot even refuse a batch that is far too large.
+        let size_bytes = post.batch.encoded_len();
+        if size_bytes > MAX_BATCH_BYTES {
+            let message = format!("the batch has {size_bytes} bytes; at most {MAX_BATCH_BYTES} are possible");
+            return Err(FailedPost {
+                error: refused(v1::RefusalReason::TooLarge, message),
+                may_be_counted: false,
+            });
+        }
         let others =
             if self.has_bound_site(&post.batch.events) { Vec::new() } else { self.regions.reachable() };
         let share = |regions_left: usize| Deadline::after(deadline.remaining() / regions_left as u32);
@@ -254,9 +259,11 @@ impl EventForwarder {
     ) -> Result<v1::BatchAck, PostError> {
         let mut last = PostError::NoMembers;
         for (tried, node) in nodes.iter().enumerate() {
-            // Each node gets an equal share of the remaining time, so that one that hangs does not use it up.
-            let share = Deadline::after(deadline.remaining() / (nodes.len() - tried) as u32);
-            match self.send_to(peers, node, post, share).await {
+            if tried > 0 && deadline.remaining().is_zero() {
+                break;
+            }
+            let patience = deadline.remaining() / (nodes.len() - tried).min(SILENT_NODES) as u32;
+            match self.send_to(peers, node, post, patience, deadline).await {
                 Ok(v1::BatchAck { refused: Some(refusal), nothing_counted, .. }) => {
                     *may_be_counted |= !nothing_counted;
                     if !is_transient(&refusal) {
@@ -267,6 +274,12 @@ impl EventForwarder {
                     sleep(RETRY_PAUSE.min(deadline.remaining() / 2)).await;
                 }
                 Ok(ack) => return Ok(ack),
+                // The node had no memory to receive the batch.
+                Err(NodeFailure { refusal: Some(refusal), .. })
+                    if refusal.code == Code::ResourceExhausted =>
+                {
+                    last = refused(v1::RefusalReason::Overloaded, refusal.message);
+                }
                 Err(NodeFailure { reason, .. }) => {
                     *may_be_counted = true;
                     tracing::debug!(node = %node.id, %reason, "posted events not acknowledged");
@@ -280,11 +293,13 @@ impl EventForwarder {
         Err(last)
     }
 
+    /// Waits for a node until the deadline, unless it is silent for `patience`.
     async fn send_to(
         &self,
         peers: &Peers,
         node: &Peer,
         post: &Post,
+        patience: Duration,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, NodeFailure> {
         let mut client = peers.ingest(&node.address)?;
@@ -295,13 +310,36 @@ impl EventForwarder {
         if let Some(offset_ms) = post.clock.offset_ms {
             request.metadata_mut().insert(CLOCK_OFFSET_METADATA, offset_ms.into());
         }
+        let health = HealthClient::new(peers.link(&node.address)?);
         let sending = async {
-            let mut acks = client.send_rows(request).await?.into_inner();
-            let ack = acks.message().await?;
-            ack.ok_or_else(|| NodeFailure::new("closed the stream without an acknowledgement"))
+            // A node accepts the call before it reads the batch.
+            let silence = Deadline::after(patience);
+            let call = timeout_at(silence.at(), client.send_rows(request)).await;
+            let mut acks = call.map_err(|_| silence.timeout_failure())??.into_inner();
+            tokio::select! {
+                biased;
+                ack = acks.message() => ack?.ok_or_else(|| NodeFailure::new("closed the stream without an acknowledgement")),
+                () = until_silent(health, patience) => Err(silence.timeout_failure()),
+            }
         };
         timeout_at(deadline.at(), sending).await.map_err(|_| deadline.timeout_failure())?
     }
+}
+
+/// Returns once a node has not answered for this long. Errors are left to the call of the batch: a node that stops finishes it, and refuses
+/// new ones.
+async fn until_silent(mut health: HealthClient<Link>, patience: Duration) {
+    let pause = (patience / 4).max(RETRY_PAUSE);
+    loop {
+        sleep(pause).await;
+        if timeout(patience * 3 / 4, health.check(HealthCheckRequest::default())).await.is_err() {
+            return;
+        }
+    }
+}
+
+fn refused(reason: v1::RefusalReason, message: String) -> PostError {
+    PostError::Refused(v1::Refusal { reason: reason.into(), message, ..v1::Refusal::default() })
 }
 
 /// Returns `true` if another node, or the same one later, may accept the batch.

@@ -24,6 +24,7 @@ use tidemark_proto::v1::cluster_server::{Cluster, ClusterServer};
 use tidemark_proto::v1::ingest_server::{Ingest, IngestServer};
 use tokio::net::TcpListener;
 use tokio::sync::broadcast;
+use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::{BroadcastStream, TcpListenerStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::service::Routes;
@@ -65,6 +66,8 @@ pub(super) enum Behavior {
     /// Sends a partial that matches no query.
     SendsGarbage,
     RefusesRows(v1::RefusalReason),
+    /// Takes this long for each batch, one after another, and also if its sender has gone.
+    CountsSlowly(Duration),
     /// Counts the events of the first half of the shards, and refuses the others as overloaded.
     HalfOverloaded,
 }
@@ -82,6 +85,7 @@ struct FakeNodeState {
     behavior: Mutex<Behavior>,
     calls: Mutex<Vec<NodeCall>>,
     changes: broadcast::Sender<()>,
+    busy_until: Mutex<Instant>,
     status: Mutex<v1::StatusReply>,
 }
 
@@ -95,6 +99,7 @@ impl FakeNode {
             shards: Mutex::new(shards),
             behavior: Mutex::new(Behavior::Healthy),
             calls: Mutex::default(),
+            busy_until: Mutex::new(Instant::now()),
             changes: broadcast::Sender::new(1),
             status: Mutex::new(v1::StatusReply {
                 flow: Some(v1::NodeFlow::default()),
@@ -432,6 +437,12 @@ impl Ingest for FakeNodeState {
             ack.duplicate += applied.duplicate;
         }
         (ack.rejected, ack.ignored) = (split.rejected, split.ignored);
+        if let Behavior::CountsSlowly(time) = behavior {
+            let mut busy_until = self.busy_until.lock().unwrap();
+            *busy_until = Instant::now().max(*busy_until) + time;
+            let counted = futures::stream::once(sleep_until(*busy_until));
+            return Ok(Response::new(counted.map(move |()| Ok(ack.clone())).boxed()));
+        }
         Ok(Response::new(tokio_stream::once(Ok(ack)).boxed()))
     }
 

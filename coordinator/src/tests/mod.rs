@@ -10,6 +10,7 @@ mod grpc;
 mod http_client;
 mod limit;
 mod old_days;
+mod overload;
 mod owners;
 mod pages;
 mod paused_cluster;

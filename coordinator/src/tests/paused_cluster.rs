@@ -109,6 +109,17 @@ impl PausedCluster {
         self.net.0.lock().unwrap().remove(&self.nodes[node].member.address);
     }
 
+    /// Makes a node leave all further calls unanswered.
+    pub(super) fn pause(&self, node: usize) {
+        let silent = Router::new().fallback(std::future::pending::<()>);
+        self.net.0.lock().unwrap().insert(self.nodes[node].member.address.clone(), silent);
+    }
+
+    pub(super) async fn post_events(&self, body: impl Into<Body>) -> u16 {
+        let request = Request::post("/v1/events").body(body.into()).unwrap();
+        self.router.clone().oneshot(request).await.unwrap().status().as_u16()
+    }
+
     pub(super) fn restart(&self, node: usize) {
         let node = &self.nodes[node];
         self.net.0.lock().unwrap().insert(node.member.address.clone(), node.routes().into_axum_router());

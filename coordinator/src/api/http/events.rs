@@ -6,10 +6,10 @@
 mod identity;
 
 use super::app_state::AppState;
-use super::body::read_body;
 use crate::cluster::fanout::Deadline;
+use crate::events::admission::ReceivedPost;
 use crate::events::event_forwarder::{BatchIdentity, DedupKey, FailedPost, PostError};
-use crate::events::event_json::{self, BodyError, EventBody};
+use crate::events::event_json::{BodyError, EventBody};
 use crate::metrics::post_outcome;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
@@ -93,10 +93,7 @@ async fn accept(
     may_be_json: bool,
     body: RequestBody,
 ) -> Result<Reply, ApiError> {
-    let deadline = Deadline::after(app.events.timeout);
-    let _permit = app.events.admit()?;
-    let bytes = read_body(body, deadline).await?;
-    let parsed = event_json::read(&bytes);
+    let ReceivedPost { memory: _memory, bytes, parsed } = app.events.admission.receive(body, caller).await?;
     let mut body = match parsed.and_then(|body| if may_be_json { Ok(body) } else { body.checked() }) {
         Ok(body) => body,
         Err(error) => {
@@ -113,6 +110,9 @@ async fn accept(
         app.refused.add_post(&body, given.identity_without_events(app, caller, &bytes), caller);
         return Ok(reply(v1::BatchAck::default(), &body));
     }
+    let _permit = app.events.admission.admit(&body, caller)?;
+    // The time for nodes begins here, so that no work starts without the time to finish it.
+    let deadline = Deadline::after(app.events.timeout);
     let is_sealed_on_receipt = given.is_sealed_on_receipt();
     let (key, sealed_at) = match given {
         GivenIdentity::Batch(given) => {
@@ -221,7 +221,6 @@ impl From<BodyError> for ApiError {
 impl From<PostError> for ApiError {
     fn from(error: PostError) -> Self {
         match &error {
-            PostError::Busy { .. } => Self::of(Code::ResourceExhausted, error, Some(RETRY)),
             PostError::NoMembers | PostError::Unacknowledged { .. } => {
                 Self::of(Code::Unavailable, error, Some(RETRY))
             }
@@ -259,6 +258,7 @@ fn not_acknowledged(post: FailedPost, identity: BatchIdentity) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::events::event_json;
     use tidemark_model::data::block::ProducerId;
     use tidemark_model::data::time::EventTime;
 
