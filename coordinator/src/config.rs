@@ -118,6 +118,7 @@ impl CoordinatorConfig {
             calendars: self.calendars.clone(),
             timeout: self.query_timeout,
             max_queries: self.max_queries,
+            memory_bytes: self.memory_budget_bytes.saturating_sub(self.post_budget_bytes()),
             site_quotas: self.site_quotas.clone(),
         }
     }

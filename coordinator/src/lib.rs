@@ -24,6 +24,7 @@
 //! port and the time.
 #![forbid(unsafe_code)]
 
+mod admission;
 pub mod api;
 pub mod check;
 mod cluster;
@@ -34,11 +35,11 @@ pub mod metrics;
 mod output;
 
 mod live;
-mod permit;
 pub mod query;
 #[cfg(test)]
 mod tests;
 
+pub use admission::MemoryError;
 pub use api::extension::{CoordinatorApi, Extension, ExtensionError};
 pub use api::http::params::{Pairs, set_once};
 pub use api::http::{ProxyPath, ProxyPathError, read_body_within};
@@ -62,7 +63,7 @@ use crate::cluster::regions::Regions;
 use crate::cluster::shared_links::SharedLinks;
 use crate::events::admission::PostAdmission;
 use crate::events::event_forwarder::EventForwarder;
-use crate::events::refused_events::{RefusedEventService, RefusedEventsApi};
+use crate::events::refused_events::RefusedEventService;
 use crate::health::flow::FlowMonitor;
 use crate::health::region_differences::compare_receipts;
 use crate::live::Subscriptions;
@@ -84,8 +85,9 @@ use tidemark_server::net::port::Port;
 use tidemark_server::net::tls::MemberTls;
 use tidemark_server::routes::Routes;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
+use tidemark_server::work::budget::Budget;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -230,7 +232,7 @@ impl Coordinator {
         };
         let telemetry = parts.telemetry;
         let readiness = Arc::new(Readiness::new(Arc::clone(&regions), shutdown.clone()));
-        let services = (service, RefusedEventsApi(Arc::clone(&refused)));
+        let services = (service, Arc::clone(&refused));
         let grpc = api::grpc::routes(services, Arc::clone(&readiness), &telemetry, &access)?;
         let scheme = if parts.tls.is_some() { "https" } else { "http" };
         let app = Arc::new(AppState {
@@ -246,11 +248,8 @@ impl Coordinator {
             readiness,
             shared_links,
             node: config.node.clone(),
-            body_permits: Semaphore::new(api::http::MAX_QUERY_BODIES),
-            link_permits: Semaphore::new(
-                (config.max_queries.get().min(api::http::MAX_QUERY_BODIES) / 2).max(1),
-            ),
-            file_permits: Arc::new(Semaphore::new(api::http::MAX_FILES)),
+            link_permits: Budget::new(config.max_queries.get().min(api::http::MAX_LINK_BUDGET) as u64),
+            file_permits: Budget::new(api::http::MAX_FILES),
             access: access.clone(),
             url: (!address.ip().is_unspecified()).then(|| format!("{scheme}://{address}/")),
             metrics: parts.metrics,

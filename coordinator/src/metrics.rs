@@ -42,11 +42,15 @@ tidemark_server::metrics! {
         query_seconds: Histogram,
         /// Shards missing in answers.
         query_shards_missing: Counter,
+        /// Part of `--memory-budget` that is for queries, live answers and unsent replies.
+        reader_memory_budget_bytes: Gauge,
+        /// Memory that queries, live answers and unsent replies have reserved.
+        reader_memory_bytes: Gauge,
         /// Updates of subscriptions, changed or not.
         subscription_answers: Family<Counter> [outcome],
         /// Open subscriptions.
         subscriptions: Gauge,
-        /// Subscriptions refused because of `--max-subscriptions` or `--max-connections`. Browsers retry.
+        /// Subscriptions refused because of `--max-subscriptions`, `--max-connections` or `--memory-budget`. Browsers retry.
         subscriptions_refused: Counter,
         /// Queries that took longer than a second.
         slow_queries: Counter,

@@ -152,8 +152,17 @@ fn every_serial_test_waits_for_its_turn() {
 #[test]
 fn a_module_of_the_coordinator_uses_only_those_below_it() {
     const TOP_DOWN: [&str; 11] = [
-        "config", "api", "check", "live", "health", "events", "query", "cluster", "output", "metrics",
-        "permit",
+        "config",
+        "api",
+        "check",
+        "live",
+        "health",
+        "events",
+        "query",
+        "cluster",
+        "output",
+        "metrics",
+        "admission",
     ];
     let Some(files) = tracked_files() else { return };
     for file in files.iter().filter(|file| file.ends_with(".rs") && !file.contains("tests")) {

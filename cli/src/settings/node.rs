@@ -31,6 +31,9 @@ use tidemark_node::ingest::quotas::SiteQuotas as IngestQuotas;
 use tidemark_server::settings::{Flag, Flatten};
 use tidemark_tables::{DeltaTable, Tables};
 
+/// Smallest memory budget of the coordinator in a node, so that a node without room for events still answers.
+const MIN_COORDINATOR_BYTES: u64 = 32 << 20;
+
 tidemark_server::settings! {
     /// Settings of a node.
     #[derive(Clone, Debug)]
@@ -217,7 +220,7 @@ impl NodeSettings {
             dimension_values: self.cluster.dimension_values,
             query_timeout: self.query_timeout.unwrap_or(defaults.query_timeout),
             max_queries: self.node.max_queries,
-            memory_budget_bytes: self.node.memory_budget_bytes / 4,
+            memory_budget_bytes: (self.node.memory_budget_bytes / 4).max(MIN_COORDINATOR_BYTES),
             regions: self.node.regions.clone(),
             max_connections: self.max_connections.unwrap_or(defaults.max_connections),
             site_quotas: QueryQuotas { times, ..self.query_quotas.clone() },

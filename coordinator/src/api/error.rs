@@ -3,6 +3,7 @@
 //! Owns: their gRPC codes.
 //! Does not own: their causes (`query`), statuses and JSON (`tidemark_server::http_error`).
 
+use crate::admission::MemoryError;
 use crate::query::AnswerError;
 use tidemark_server::http_error::ApiError;
 use tonic::metadata::MetadataValue;
@@ -14,10 +15,14 @@ const RETRY_METADATA: &str = "grpc-retry-pushback-ms";
 fn grpc_code(error: &AnswerError) -> Code {
     match error {
         AnswerError::Forbidden(_) => Code::PermissionDenied,
-        AnswerError::Invalid(_) | AnswerError::TooManyRows(_) | AnswerError::OverLimit { .. } => {
-            Code::InvalidArgument
-        }
-        AnswerError::Busy { .. } | AnswerError::OverQuota(_) => Code::ResourceExhausted,
+        AnswerError::Invalid(_)
+        | AnswerError::TooManyRows(_)
+        | AnswerError::OverLimit { .. }
+        | AnswerError::Memory(MemoryError::TooLarge { .. }) => Code::InvalidArgument,
+        AnswerError::Busy { .. }
+        | AnswerError::OverShare { .. }
+        | AnswerError::OverQuota(_)
+        | AnswerError::Memory(MemoryError::Busy) => Code::ResourceExhausted,
         AnswerError::Refused { code, .. } => *code,
         AnswerError::Failed => Code::Internal,
     }
@@ -40,6 +45,18 @@ impl From<AnswerError> for ApiError {
             AnswerError::Invalid(error) => Self::invalid_field(error.field, error.message),
             error => Self::of(grpc_code(&error), &error, error.retry_after()),
         }
+    }
+}
+
+impl From<MemoryError> for Status {
+    fn from(error: MemoryError) -> Self {
+        AnswerError::from(error).into()
+    }
+}
+
+impl From<MemoryError> for ApiError {
+    fn from(error: MemoryError) -> Self {
+        AnswerError::from(error).into()
     }
 }
 

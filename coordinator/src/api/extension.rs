@@ -3,6 +3,7 @@
 //! Owns: the trait that they implement, and the functions of a coordinator that they may call.
 //! Does not own: any extension.
 
+use crate::admission::{MemoryError, Reader};
 use crate::api::http::AppState;
 use crate::cluster::fanout::Deadline;
 use crate::query::{AnswerError, RefreshCache};
@@ -46,7 +47,7 @@ impl CoordinatorApi {
     /// # Errors
     /// See [`AnswerError`].
     pub async fn answer(&self, query: &v1::Query, caller: &Caller) -> Result<v1::Answer, AnswerError> {
-        self.0.queries.answer(query, caller, None).await
+        Ok(self.0.queries.answer(query, caller, None).await?.value)
     }
 
     /// Answers a query that is repeated, for any site. Returns `None` if the answer is the same as the last one.
@@ -58,7 +59,22 @@ impl CoordinatorApi {
         query: &v1::Query,
         cache: &mut RefreshCache,
     ) -> Result<Option<v1::Answer>, AnswerError> {
-        self.0.queries.refresh(query, cache).await
+        let queries = &self.0.queries;
+        let job = queries.job(&Reader::new(queries.parse(query)?.site.name(), &Caller::Member));
+        Ok(queries.refresh(&job, query, cache).await?.map(|answer| answer.value))
+    }
+
+    /// Reserves memory for a caller who has the permission for `site`. Dropping the result releases it.
+    ///
+    /// # Errors
+    /// If the caller's share of the budget lacks the memory.
+    pub fn reserve_memory(
+        &self,
+        site: &str,
+        caller: &Caller,
+        bytes: usize,
+    ) -> Result<impl Send + Sync + use<>, MemoryError> {
+        self.0.queries.job(&Reader::new(site, caller)).lease(bytes)
     }
 
     /// Returns the number of duplicates of a site; `None` if a shard has no complete receipts. Checks no rights.

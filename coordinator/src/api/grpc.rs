@@ -3,10 +3,14 @@
 //! Owns: the services `Analytics` and `Plans`, and the routes of all services, with health and reflection.
 //! Does not own: answering (`query`, `live`, `flow`, `describe`, `sites`), the port (`tidemark_server`).
 
+mod budgeted;
+mod refused;
+
+use crate::admission::Held;
 use crate::api::describe::describe_for;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::readiness::Readiness;
-use crate::events::refused_events::RefusedEventsApi;
+use crate::events::refused_events::RefusedEventService;
 use crate::health::flow::{FlowError, FlowFeed, FlowMonitor};
 use crate::live::event_feed::EventFeed;
 use crate::live::{Feed, SubscriptionError, Subscriptions};
@@ -14,8 +18,10 @@ use crate::query::QueryService;
 use crate::query::similar_sites::SimilarSites;
 use axum::Router;
 use axum::http;
+use budgeted::{Budgeted, Outbox};
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use refused::RefusedEventsApi;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::schema::Schema;
@@ -52,14 +58,15 @@ impl Analytics for AnalyticsService {
     async fn query(&self, request: Request<v1::Query>) -> Result<Response<v1::Answer>, Status> {
         let timeout = caller_timeout(request.metadata());
         let caller = Caller::of(request.extensions());
+        let outbox = Outbox::for_request(&request);
         let query = request.into_inner();
         let mut answer = self.queries.answer(&query, &caller, timeout).await?;
-        self.similar_sites.suggest(&mut answer, &query.site, &caller).await;
-        Ok(Response::new(answer))
+        self.similar_sites.suggest(&mut answer.value, &query.site, &caller).await;
+        Ok(outbox.reply(answer))
     }
 
     async fn sites(&self, request: Request<v1::SitesRequest>) -> Result<Response<v1::SitesReply>, Status> {
-        let _permit = self.queries.admit()?;
+        let _job = self.queries.admit(&Caller::of(request.extensions()))?;
         let deadline: Deadline = self.queries.deadline(caller_timeout(request.metadata()));
         Ok(Response::new(self.queries.sites(&Caller::of(request.extensions()), deadline).await))
     }
@@ -72,10 +79,11 @@ impl Analytics for AnalyticsService {
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         let caller = Caller::of(request.extensions());
         let connection = request.extensions().get::<RequestConnection>().cloned();
+        let outbox = Outbox::for_request(&request);
         let subscriptions = request.into_inner().subscriptions;
         let feeds = self.subscriptions.open(subscriptions, &caller, connection.as_ref())?;
         let updates = feeds.into_iter().enumerate().map(|(at, feed)| updates(at as u32, feed));
-        Ok(Response::new(stream::select_all(updates).boxed()))
+        Ok(outbox.stream(stream::select_all(updates)))
     }
 
     async fn describe(
@@ -91,9 +99,10 @@ impl Analytics for AnalyticsService {
     ) -> Result<Response<v1::EventsReply>, Status> {
         let timeout = caller_timeout(request.metadata());
         let caller = Caller::of(request.extensions());
+        let outbox = Outbox::for_request(&request);
         let search = request.into_inner();
         let checked = self.queries.check_search(&search, &caller)?;
-        Ok(Response::new(self.queries.find_events(&checked, timeout).await?))
+        Ok(outbox.reply(self.queries.find_events(&checked, timeout).await?))
     }
 
     type FollowEventsStream = BoxStream<'static, Result<v1::EventsReply, Status>>;
@@ -104,10 +113,11 @@ impl Analytics for AnalyticsService {
     ) -> Result<Response<Self::FollowEventsStream>, Status> {
         let caller = Caller::of(request.extensions());
         let connection = request.extensions().get::<RequestConnection>().cloned();
+        let outbox = Outbox::for_request(&request);
         let search = request.into_inner();
         let checked = self.queries.check_search(&search, &caller)?;
         let feed = self.subscriptions.follow_events(checked, connection.as_ref())?;
-        Ok(Response::new(arrivals(feed)))
+        Ok(outbox.stream(arrivals(feed)))
     }
 
     type WatchFlowStream = BoxStream<'static, Result<v1::Flow, Status>>;
@@ -125,16 +135,16 @@ impl Plans for QueryService {
     async fn explain(&self, request: Request<v1::Query>) -> Result<Response<v1::Explanation>, Status> {
         let timeout = caller_timeout(request.metadata());
         let caller = Caller::of(request.extensions());
-        Ok(Response::new(self.explain(request.get_ref(), &caller, timeout).await?))
+        Ok(Outbox::for_request(&request).reply(self.explain(request.get_ref(), &caller, timeout).await?))
     }
 }
 
 /// Converts a feed to a stream that ends with the first error.
-fn updates(subscription: u32, feed: Feed) -> BoxStream<'static, Result<v1::Update, Status>> {
+fn updates(subscription: u32, feed: Feed) -> BoxStream<'static, Result<Held<v1::Update>, Status>> {
     let updates = stream::unfold(Some(feed), move |feed| async move {
         let mut feed = feed?;
-        Some(match feed.next().await {
-            Ok(update) => (Ok(update.to_wire(subscription)), Some(feed)),
+        Some(match feed.next_message(subscription).await {
+            Ok(update) => (Ok(update), Some(feed)),
             Err(error) => (Err(error.into()), None),
         })
     });
@@ -142,7 +152,7 @@ fn updates(subscription: u32, feed: Feed) -> BoxStream<'static, Result<v1::Updat
 }
 
 /// Converts a feed of events to a stream that ends with the first error.
-fn arrivals(feed: EventFeed) -> BoxStream<'static, Result<v1::EventsReply, Status>> {
+fn arrivals(feed: EventFeed) -> BoxStream<'static, Result<Held<v1::EventsReply>, Status>> {
     let arrivals = stream::unfold(Some(feed), |feed| async move {
         let mut feed = feed?;
         Some(match feed.next().await {
@@ -183,9 +193,9 @@ impl From<SubscriptionError> for Status {
                 Self::invalid_argument(error.to_string())
             }
             SubscriptionError::Forbidden(forbidden) => forbidden.into(),
-            SubscriptionError::Full { .. } | SubscriptionError::Connections(_) => {
-                Self::resource_exhausted(error.to_string())
-            }
+            SubscriptionError::Full { .. }
+            | SubscriptionError::OverShare { .. }
+            | SubscriptionError::Connections(_) => Self::resource_exhausted(error.to_string()),
             SubscriptionError::Stopping => Self::unavailable(error.to_string()),
         }
     }
@@ -212,7 +222,7 @@ const ANALYTICS_CALLS: &[Call] = &[
 const PLANS_CALLS: &[Call] = &[Call::new("Explain", Requirement::AllSites(Scope::Query))];
 
 pub(crate) fn routes(
-    (analytics, refused): (AnalyticsService, RefusedEventsApi),
+    (analytics, refused): (AnalyticsService, Arc<RefusedEventService>),
     readiness: Arc<Readiness>,
     telemetry: &Telemetry,
     access: &Access,
@@ -221,10 +231,12 @@ pub(crate) fn routes(
         let readiness = Arc::clone(&readiness);
         async move { readiness.is_ready().await }
     };
+    let queries = Arc::clone(&analytics.queries);
+    let refused = RefusedEventsApi { refused, queries: Arc::clone(&queries) };
     let services = GrpcServices::new(access)
-        .service(PlansServer::from_arc(Arc::clone(&analytics.queries)), PLANS_CALLS)
-        .service(AnalyticsServer::new(analytics), ANALYTICS_CALLS)
-        .service(RefusedEventsServer::new(refused), tidemark_refused::CALLS);
+        .service(Budgeted::new(PlansServer::from_arc(Arc::clone(&queries)), &queries), PLANS_CALLS)
+        .service(Budgeted::new(AnalyticsServer::new(analytics), &queries), ANALYTICS_CALLS)
+        .service(Budgeted::new(RefusedEventsServer::new(refused), &queries), tidemark_refused::CALLS);
     let routes = add_standard_services(services, SERVICES, is_ready)?.into_router();
     // Also serves gRPC-Web, for browsers. The layer uses tonic's body type, the router axum's.
     let web = ServiceBuilder::new()

@@ -47,8 +47,8 @@ use tidemark_server::routes::Routes;
 /// Error text while the coordinator is stopping.
 const STOPPING: &str = "the coordinator is stopping: use another one";
 
-/// Maximum number of queries whose bodies are read at the same time; others wait. Each body has up to 4 MiB.
-pub(crate) const MAX_QUERY_BODIES: usize = 64;
+/// Largest budget of concurrent requests from which shared links get their shares.
+pub(crate) const MAX_LINK_BUDGET: usize = 64;
 
 /// Returns a router for the HTTP routes, those that extensions have added, and those of gRPC, for one port.
 pub(crate) fn router(app: Arc<AppState>, added: Routes, grpc: Router, access: &Access) -> Router {
@@ -60,6 +60,7 @@ pub(crate) fn router(app: Arc<AppState>, added: Routes, grpc: Router, access: &A
 async fn metrics(State(app): State<Arc<AppState>>) -> Response {
     let report = async { app.flow.watch(0).ok()?.next().await.ok() };
     let findings = report.await.map(|flow| health::to_metrics(&flow)).unwrap_or_default();
+    app.queries.update_gauges();
     tidemark_server::metrics::page(&[&app.registry.lock().unwrap_or_else(PoisonError::into_inner), &findings])
 }
 

@@ -5,13 +5,14 @@
 
 use super::event::without_query;
 use super::{MAX_EVENTS, Report, Sample, Subject};
+use crate::admission::Reader;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::events::refused_events::RefusedEventService;
 use crate::live::event_feed::EventFeed;
 use crate::live::{SubscriptionError, Subscriptions};
-use crate::query::QueryService;
 use crate::query::sites::list_sites;
+use crate::query::{AnswerError, QueryService};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,13 +88,13 @@ pub(crate) async fn reports(
     let mut sample = Sample::new(subject, request.since, started);
     let lister =
         RefusalLister { sources: sources.clone(), caller, site, start: sample.start, period: sample.period };
-    sample.add_events(&feed.next().await?);
+    sample.add_events(&feed.next().await?.value);
     sample.set_refusals(&lister.list().await);
     let first = sample.judge(sources.queries.now());
 
     let events = stream::unfold(feed, |mut feed: EventFeed| async move {
         sleep(EVENTS_PAUSE).await;
-        Some((Update::Events(feed.next().await), feed))
+        Some((Update::Events(feed.next().await.map(|reply| reply.value)), feed))
     });
     let refusals = stream::unfold(lister, |lister| async move {
         sleep(REFUSALS_PAUSE).await;
@@ -152,6 +153,7 @@ impl RefusalLister {
     async fn list(&self) -> Vec<v1::ListRefusedReply> {
         let since = self.start.max(self.sources.queries.now().minus(self.period));
         let mut replies = Vec::new();
+        let job = self.sources.queries.job(&Reader::new(&self.site, &self.caller));
         for site in [self.site.as_str(), ""] {
             let request = v1::ListRefusedRequest {
                 sites: vec![site.to_owned()],
@@ -159,8 +161,15 @@ impl RefusalLister {
                 since_ms: since.as_unix_ms(),
                 limit: MAX_REFUSALS,
             };
-            // Only a token for all sites may read copies without a site.
-            replies.extend(self.sources.refused.list(request, &self.caller).await.ok());
+            match self.sources.refused.list(&job, request, &self.caller).await {
+                Ok(reply) => replies.push(reply.value),
+                // Only a token for all sites may read copies without a site.
+                Err(AnswerError::Forbidden(_)) => {}
+                Err(error) => replies.push(v1::ListRefusedReply {
+                    missing: vec![error.to_string()],
+                    ..v1::ListRefusedReply::default()
+                }),
+            }
         }
         replies
     }

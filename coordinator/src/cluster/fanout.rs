@@ -3,6 +3,7 @@
 //! Owns: the deadline, collecting replies until then, and the reason for which a node has no reply.
 //! Does not own: the requests (`sites`, `readiness`), failover between nodes (`query::round`), connections (`peers`).
 
+use crate::admission::MemoryError;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::error::Error as _;
@@ -65,6 +66,8 @@ pub(crate) struct NodeFailure {
     pub(crate) refusal: Option<NodeRefusal>,
     /// True if the node's schema lacks a name of the query. A retry on this node is useless, one on another node may succeed.
     pub(crate) lacks_schema: bool,
+    /// Set if the coordinator has no memory for the reply. The node is not at fault.
+    pub(crate) memory: Option<MemoryError>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +92,7 @@ impl NodeFailure {
     pub(crate) fn new(reason: impl Into<String>) -> Self {
         let mut reason = reason.into();
         reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
-        Self { reason, refusal: None, lacks_schema: false }
+        Self { reason, refusal: None, lacks_schema: false, memory: None }
     }
 }
 
@@ -99,8 +102,17 @@ impl From<AddressError> for NodeFailure {
     }
 }
 
+impl From<MemoryError> for NodeFailure {
+    fn from(error: MemoryError) -> Self {
+        Self { memory: Some(error), ..Self::new(format!("was not read: {error}")) }
+    }
+}
+
 impl From<Status> for NodeFailure {
     fn from(status: Status) -> Self {
+        if let Some(error) = MemoryError::from_status(&status) {
+            return error.into();
+        }
         let message = status.message();
         match status.code() {
             // Only errors of the connection have a source. All others come from the node itself.

@@ -4,6 +4,7 @@
 //! Does not own: the view (given as a `watch`), the connections themselves (`tidemark_server::net::link`), the requests
 //! (`query`, `event_forwarder`, `sites`, `readiness`).
 
+use crate::admission::{Lease, metered_link};
 use crate::cluster::routing::ReadRouting;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -63,6 +64,17 @@ impl Peers {
 
     pub(crate) fn cluster(&self, address: &str) -> Result<ClusterClient<Link>, AddressError> {
         let client = ClusterClient::new(self.link(address)?);
+        Ok(client.max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
+    }
+
+    /// Returns a client whose replies add `factor` times their encoded size to the lease.
+    pub(crate) fn metered_cluster(
+        &self,
+        address: &str,
+        lease: &Arc<Lease>,
+        factor: usize,
+    ) -> Result<ClusterClient<Link>, AddressError> {
+        let client = ClusterClient::new(metered_link(self.link(address)?, lease, factor));
         Ok(client.max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
     }
 

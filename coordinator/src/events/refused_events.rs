@@ -1,33 +1,35 @@
 //! Refused events of all nodes.
 //!
-//! Owns: choosing the elements of a post that are copied, the requests to all nodes, and the service `RefusedEvents` of a coordinator.
+//! Owns: choosing the elements of a post that are copied, and the requests to all nodes.
 //! Does not own: the copies and everything that is done with them (`tidemark_refused`).
 
+use crate::admission::{Held, Job, metered_link};
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::Peer;
 use crate::events::event_forwarder::{BatchIdentity, EventForwarder};
 use crate::events::event_json::{self, EventBody};
+use crate::query::AnswerError;
 use futures::StreamExt as _;
 use futures::stream;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_proto::v1::refused_events_client::RefusedEventsClient;
-use tidemark_proto::v1::refused_events_server::RefusedEvents;
 use tidemark_proto::v1::{self, Reason};
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_MESSAGE_BYTES};
 use tidemark_refused::resend::{ResentBatch, ResentEvent, Tally, batches};
 use tidemark_refused::{
     CopyQueue, DEFAULT_SPACE_BYTES, RefusedBatch, RefusedBy, limit_sites, search, send_to_nodes,
 };
+use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
-use tidemark_server::access::{Caller, Forbidden};
-use tidemark_server::net::link::{AddressError, Link};
+use tidemark_server::net::link::Link;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status};
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Memory of decoded copies and their JSON, in multiples of their encoded size.
+const LIST_FACTOR: usize = 4;
 /// Concurrent batches of events that are sent again.
 const BATCHES_AT_A_TIME: usize = 16;
 
@@ -49,56 +51,64 @@ impl RefusedEventService {
         send_to_nodes(&self.queue, nodes, |address| self.peers.link(address), stop).await;
     }
 
-    fn client(&self, address: &str) -> Result<RefusedEventsClient<Link>, AddressError> {
-        let client = RefusedEventsClient::new(self.peers.link(address)?);
-        Ok(client
+    fn client(link: Link) -> RefusedEventsClient<Link> {
+        RefusedEventsClient::new(link)
             .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES))
+            .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns the newest refused events of all nodes that the caller may read.
     ///
     /// # Errors
-    /// If the caller lacks a permission.
+    /// If the caller lacks a permission, or the list gets no memory.
     pub(crate) async fn list(
         &self,
+        job: &Job,
         mut request: v1::ListRefusedRequest,
         caller: &Caller,
-    ) -> Result<v1::ListRefusedReply, Forbidden> {
+    ) -> Result<Held<v1::ListRefusedReply>, AnswerError> {
         limit_sites(&mut request, caller)?;
 
         let routing = self.peers.routing();
         let nodes: Vec<Peer> = routing.view().nodes().map(Peer::of).collect();
         let deadline = Deadline::after(LIST_TIMEOUT);
+        let received = Arc::new(job.empty_lease());
         let calls = nodes.iter().map(|node| {
-            let client = self.client(&node.address);
+            let client = self
+                .peers
+                .link(&node.address)
+                .map(|link| Self::client(metered_link(link, &received, LIST_FACTOR)));
             let request = deadline.request(request.clone());
             async move { Ok::<_, NodeFailure>(client?.list(request).await?.into_inner()) }
         });
         let replies = call_all(calls, deadline, |_| false).await;
+        if let Some(error) = replies.iter().find_map(|reply| reply.as_ref().err()?.memory) {
+            return Err(error.into());
+        }
         let replies = nodes
             .iter()
             .zip(replies)
             .map(|(node, reply)| reply.map_err(|failure| format!("{} {}", node.id, failure.reason)));
         let mut merged = search::merge(&request, replies);
         merged.missing.extend(routing.view().failed().iter().map(|node| format!("{node} failed")));
-        Ok(merged)
+        Ok(job.hold(merged, received.take()))
     }
 
     /// Sends the refused events that match a request again.
     ///
     /// # Errors
-    /// If the caller lacks a permission.
+    /// If the caller lacks a permission, or the list gets no memory.
     pub(crate) async fn resend(
         &self,
+        job: &Job,
         mut request: v1::ListRefusedRequest,
         caller: &Caller,
-    ) -> Result<v1::ResendReply, Forbidden> {
+    ) -> Result<v1::ResendReply, AnswerError> {
         caller.may_for_some_site(Scope::Ingest)?;
         if request.limit == 0 {
             request.limit = search::MAX_EVENTS;
         }
-        let listed = self.list(request.clone(), caller).await?;
+        let Held { value: listed, lease: _memory, .. } = self.list(job, request.clone(), caller).await?;
         let mut tally = Tally::default();
         let mut events = Vec::new();
         for copy in &listed.events {
@@ -136,7 +146,7 @@ impl RefusedEventService {
     async fn unlist(&self, counted: Vec<bytes::Bytes>) {
         let request = v1::KeepRefusedRequest { counted, ..v1::KeepRefusedRequest::default() };
         for node in self.peers.routing().view().nodes() {
-            let Ok(mut client) = self.client(&node.address) else { continue };
+            let Ok(mut client) = self.peers.link(&node.address).map(Self::client) else { continue };
             let request = Deadline::after(LIST_TIMEOUT / 4).request(request.clone());
             if client.keep(request).await.is_ok() {
                 return;
@@ -184,33 +194,5 @@ impl RefusedEventService {
     pub(crate) fn add_malformed(&self, body: &[u8], identity: BatchIdentity, message: String) {
         let batch = self.batch(identity);
         self.queue.add(batch.request(0, Reason::Unreadable, "", body, message), batch.refused_at);
-    }
-}
-
-pub(crate) struct RefusedEventsApi(pub(crate) Arc<RefusedEventService>);
-
-#[tonic::async_trait]
-impl RefusedEvents for RefusedEventsApi {
-    async fn keep(
-        &self,
-        _: Request<v1::KeepRefusedRequest>,
-    ) -> Result<Response<v1::KeepRefusedReply>, Status> {
-        Err(Status::unimplemented("coordinators keep no events: send them to a node"))
-    }
-
-    async fn list(
-        &self,
-        request: Request<v1::ListRefusedRequest>,
-    ) -> Result<Response<v1::ListRefusedReply>, Status> {
-        let caller = Caller::of(request.extensions());
-        Ok(Response::new(self.0.list(request.into_inner(), &caller).await?))
-    }
-
-    async fn resend(
-        &self,
-        request: Request<v1::ListRefusedRequest>,
-    ) -> Result<Response<v1::ResendReply>, Status> {
-        let caller = Caller::of(request.extensions());
-        Ok(Response::new(self.0.resend(request.into_inner(), &caller).await?))
     }
 }

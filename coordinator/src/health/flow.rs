@@ -14,12 +14,12 @@ mod tests;
 
 pub(crate) use json::FlowJson;
 
+use crate::admission::Permit;
 use crate::cluster::fanout::{Deadline, call_all};
 use crate::cluster::regions::Regions;
 use crate::cluster::routing::Peer;
 use crate::health::{self, SampleWindow};
 use crate::metrics::CoordinatorMetrics;
-use crate::permit::Permit;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;

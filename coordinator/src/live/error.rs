@@ -1,5 +1,6 @@
 //! Errors of subscriptions.
 
+use crate::admission::MemoryError;
 use crate::query::AnswerError;
 use std::num::NonZeroUsize;
 use tidemark_model::query::QueryError;
@@ -21,6 +22,11 @@ pub(crate) enum SubscriptionError {
     #[error("{max} subscriptions are open: close some, raise max_subscriptions, or use another coordinator")]
     Full { max: NonZeroUsize },
     /// Retry later, or use another coordinator.
+    #[error(
+        "this site, token or link has its share of {max} subscriptions: close some, raise max_subscriptions, or use another coordinator"
+    )]
+    OverShare { max: NonZeroUsize },
+    /// Retry later, or use another coordinator.
     #[error(transparent)]
     Connections(#[from] TooManyStreams),
     /// Follow the error's message, then subscribe again.
@@ -29,4 +35,10 @@ pub(crate) enum SubscriptionError {
     /// Reconnect, to another coordinator or later.
     #[error("the coordinator is stopping: reconnect, and resume")]
     Stopping,
+}
+
+impl From<MemoryError> for SubscriptionError {
+    fn from(error: MemoryError) -> Self {
+        Self::Ended(error.into())
+    }
 }

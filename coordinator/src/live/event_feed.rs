@@ -8,11 +8,13 @@
 //! It goes by the time of commits, because an event of any time may have arrived.
 
 use super::Subscriptions;
+use crate::admission::{Held, Lease};
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::Peer;
 use crate::live::{SiteChanges, SubscriptionError};
-use crate::query::{CheckedSearch, QueryService, place_of};
+use crate::query::{CheckedSearch, EVENT_FACTOR, QueryService, place_of};
+use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +38,8 @@ const RETRY: Duration = Duration::from_secs(1);
 const CATCH_UP: Duration = Duration::from_secs(60);
 /// Events that are known to be sent. Only a search can find them again.
 const MAX_SENT: usize = 20_000;
+/// Memory for each of them.
+const SENT_BYTES: usize = 3 * size_of::<EventCursor>();
 
 /// Shards by the node that is asked for their events.
 type Readers = BTreeMap<Peer, Vec<u32>>;
@@ -56,6 +60,7 @@ pub(crate) struct EventFeed {
     has_skipped: bool,
     /// Start of the last call or search that left no gap.
     caught_up_at: EventTime,
+    sent_memory: Lease,
     is_first: bool,
     needs_search: bool,
     settles_until: Instant,
@@ -72,7 +77,7 @@ impl Subscriptions {
         checked: CheckedSearch,
         connection: Option<&RequestConnection>,
     ) -> Result<EventFeed, SubscriptionError> {
-        let changes = self.listen(&checked.search.site, connection)?;
+        let changes = self.listen(&checked, connection)?;
         Ok(EventFeed::new(
             Arc::clone(&self.context.queries),
             Arc::clone(&self.context.peers),
@@ -91,6 +96,7 @@ impl EventFeed {
     ) -> Self {
         let now = Instant::now();
         Self {
+            sent_memory: changes.seat.job.empty_lease(),
             caught_up_at: queries.now(),
             queries,
             peers,
@@ -115,9 +121,9 @@ impl EventFeed {
     ///
     /// # Errors
     /// If the feed has ended.
-    pub(crate) async fn next(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
+    pub(crate) async fn next(&mut self) -> Result<Held<v1::EventsReply>, SubscriptionError> {
         loop {
-            let mut reply = if self.needs_search {
+            let Held { value: mut reply, lease, .. } = if self.needs_search {
                 self.search().await?
             } else {
                 self.wait().await?;
@@ -130,11 +136,13 @@ impl EventFeed {
                 reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
             }
             self.keep_unsent(&mut reply);
+            self.sent_memory.grow_to(self.sent.len() * SENT_BYTES)?;
             let is_empty = reply.events.is_empty() && reply.left_out == 0 && reply.missing.is_empty();
             if !is_empty || self.is_first || self.replied.elapsed() >= HEARTBEAT {
                 (self.is_first, self.replied) = (false, Instant::now());
                 reply.events.reverse();
-                return Ok(reply);
+                self.changes.seat.buffer.grow_to(reply.encoded_len())?;
+                return Ok(self.changes.seat.job.hold(reply, lease));
             }
         }
     }
@@ -171,12 +179,14 @@ impl EventFeed {
     }
 
     /// Finds the newest events, and remembers the places from which later ones follow.
-    async fn search(&mut self) -> Result<v1::EventsReply, SubscriptionError> {
+    async fn search(&mut self) -> Result<Held<v1::EventsReply>, SubscriptionError> {
         let searched_at = self.queries.now();
         self.places.clear();
         self.readers = self.current_readers();
-        let mut all_replied = self.call().await.into_iter().all(|(_, reply)| reply.is_ok());
-        match self.queries.look_up_urls(&self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
+        let job = self.changes.seat.job.sibling();
+        let mut all_replied =
+            self.call(&Arc::new(job.empty_lease())).await.into_iter().all(|(_, reply)| reply.is_ok());
+        match self.queries.look_up_urls(&job, &self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
             Ok((stored_urls, None)) => self.stored_urls = stored_urls,
             _ => all_replied = false,
         }
@@ -186,8 +196,9 @@ impl EventFeed {
             (checked.search.limit, checked.wire.limit) = (MAX_EVENTS, MAX_EVENTS as u32);
         }
         loop {
-            match self.queries.find_events(&checked, None).await {
-                Ok(mut reply) => {
+            // The permit is released here, before any pause.
+            match self.queries.find_events(&checked, None).await.map(|held| (held.value, held.lease)) {
+                Ok((mut reply, lease)) => {
                     self.needs_search = !all_replied;
                     if all_replied && reply.missing.is_empty() {
                         self.caught_up_at = searched_at;
@@ -204,21 +215,27 @@ impl EventFeed {
                         reply.events.retain(|event| event.sealed_at_ms >= checked.committed_since_ms);
                     }
                     self.has_skipped |= !reply.next.is_empty();
-                    return Ok(v1::EventsReply { next: String::new(), ..reply });
+                    return Ok(job.hold(v1::EventsReply { next: String::new(), ..reply }, lease));
                 }
                 Err(error) if error.retry_after().is_some() => sleep(RETRY).await,
+                Err(error) if error.is_too_large() && !self.is_first && checked.search.limit > 1 => {
+                    checked.search.limit = checked.search.limit.div_ceil(4);
+                    checked.wire.limit = checked.search.limit as u32;
+                }
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
     /// Returns the events that arrived since the last call.
-    async fn arrivals(&mut self) -> v1::EventsReply {
+    async fn arrivals(&mut self) -> Held<v1::EventsReply> {
+        let job = self.changes.seat.job.sibling();
+        let received = Arc::new(job.empty_lease());
         let mut newest = NewestEvents::new(self.checked.search.limit);
         let mut left_out = 0;
         let mut arrived = 0;
         let called_at = self.queries.now();
-        for (_, reply) in self.call().await {
+        for (_, reply) in self.call(&received).await {
             let Ok(reply) = reply else {
                 self.needs_search = true;
                 continue;
@@ -240,7 +257,10 @@ impl EventFeed {
         left_out += arrived - newest.len() as u64;
         let events = newest.into_events().map(|(_, event)| event).collect();
         let timezone = self.checked.timezone.clone();
-        v1::EventsReply { events, left_out, timezone, ..v1::EventsReply::default() }
+        job.hold(
+            v1::EventsReply { events, left_out, timezone, ..v1::EventsReply::default() },
+            received.take(),
+        )
     }
 
     fn current_readers(&self) -> Readers {
@@ -255,11 +275,11 @@ impl EventFeed {
     }
 
     /// Calls all readers, and keeps the places that they return.
-    async fn call(&mut self) -> Vec<(Peer, Result<v1::ArrivalsReply, NodeFailure>)> {
+    async fn call(&mut self, received: &Arc<Lease>) -> Vec<(Peer, Result<v1::ArrivalsReply, NodeFailure>)> {
         let deadline = Deadline::after(CALL_TIMEOUT);
         let shard_count = self.peers.routing().shard_count();
         let calls = self.readers.iter().map(|(peer, shards)| {
-            let client = self.peers.cluster(&peer.address);
+            let client = self.peers.metered_cluster(&peer.address, received, EVENT_FACTOR);
             let request = deadline.request(v1::ArrivalsRequest {
                 search: Some(self.checked.wire.clone()),
                 shards: shards.clone(),

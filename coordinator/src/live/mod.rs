@@ -17,30 +17,29 @@ mod error;
 pub(crate) mod event_feed;
 mod feed;
 mod upstream;
+mod version;
 
 pub(crate) use error::SubscriptionError;
-pub(crate) use feed::{Feed, FeedUpdate, UpdateContent};
+pub(crate) use feed::Feed;
 
+use crate::admission::{FairQueue, Job, Lease, MemoryError, Permit, Reader};
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
-use crate::permit::Permit;
 use crate::query::link_scope::LinkScope;
-use crate::query::{AnswerError, QueryService};
+use crate::query::{AnswerError, CheckedSearch, QueryService, request_bytes};
 use change_notifier::{ChangeListener, ChangeNotifier};
 use dashmap::mapref::entry::Entry;
 use prost::Message as _;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
-use tidemark_model::query::{QueryError, SiteSelection};
+use tidemark_model::query::QueryError;
 use tidemark_proto::v1;
-use tidemark_server::access::{Caller, Forbidden};
+use tidemark_server::access::Caller;
 use tidemark_server::net::listener::{OpenStream, RequestConnection};
-use tokio::sync::Semaphore;
+use tidemark_server::work::budget::{Budget, Reservation};
 use tokio_util::sync::CancellationToken;
-use upstream::{
-    AnswerPermits, Upstream, UpstreamContext, UpstreamKey, UpstreamRegistration, UpstreamRegistry,
-};
+use upstream::{Upstream, UpstreamContext, UpstreamKey, UpstreamRegistration, UpstreamRegistry};
 
 const MAX_PER_STREAM: usize = 32;
 /// Default of the time within which a change shows.
@@ -48,17 +47,31 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_LINK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of upstreams that query the nodes at the same time; others wait. Long ranges and single queries have limits of their own.
+/// Maximum number of upstreams of a site that query the nodes at the same time; others wait. Long ranges and single queries have limits of their own.
 const MAX_CONCURRENT_ANSWERS: usize = 8;
-/// The same for all shared links together.
+/// The same for the shared links of a site.
 const MAX_CONCURRENT_LINK_ANSWERS: usize = 2;
+/// Memory of a stream's connection: its task and its buffers.
+const STREAM_BYTES: usize = 24 << 10;
+/// Memory of a subscription within a stream.
+const SEAT_BYTES: usize = 2 << 10;
+
+/// Permits and memory of one subscription.
+struct Seat {
+    job: Job,
+    /// A gRPC stream keeps a buffer of the size of its largest message.
+    buffer: Arc<Lease>,
+    _memory: Lease,
+    _permit: Permit<Reservation>,
+    _stream: Option<OpenStream>,
+}
 
 pub(crate) struct Subscriptions {
     context: Arc<UpstreamContext>,
     upstreams: Arc<UpstreamRegistry>,
     /// Runs while at least one upstream exists.
     notifier: Mutex<Weak<ChangeNotifier>>,
-    permits: Arc<Semaphore>,
+    permits: Budget,
     max: NonZeroUsize,
     shutdown: CancellationToken,
 }
@@ -71,13 +84,13 @@ impl Subscriptions {
         metrics: CoordinatorMetrics,
         shutdown: CancellationToken,
     ) -> Self {
-        let permits = AnswerPermits::new(MAX_CONCURRENT_ANSWERS);
-        let link_permits = AnswerPermits::new(MAX_CONCURRENT_LINK_ANSWERS);
+        let short_ranges = FairQueue::new(MAX_CONCURRENT_ANSWERS, MAX_CONCURRENT_LINK_ANSWERS);
+        let long_ranges = FairQueue::new(MAX_CONCURRENT_ANSWERS, MAX_CONCURRENT_LINK_ANSWERS);
         Self {
-            context: Arc::new(UpstreamContext { queries, peers, permits, link_permits, metrics }),
+            context: Arc::new(UpstreamContext { queries, peers, short_ranges, long_ranges, metrics }),
             upstreams: Arc::default(),
             notifier: Mutex::default(),
-            permits: Arc::new(Semaphore::new(max.get().min(Semaphore::MAX_PERMITS))),
+            permits: Budget::new(max.get() as u64),
             max,
             shutdown,
         }
@@ -89,21 +102,47 @@ impl Subscriptions {
     /// If too many subscriptions are open.
     fn listen(
         &self,
-        sites: &SiteSelection,
+        checked: &CheckedSearch,
         connection: Option<&RequestConnection>,
     ) -> Result<SiteChanges, SubscriptionError> {
         let stream = connection.map(RequestConnection::open_stream).transpose();
-        let permit = Arc::clone(&self.permits).try_acquire_owned();
-        let full = |_| SubscriptionError::Full { max: self.max };
-        let opened =
-            stream.map_err(SubscriptionError::from).and_then(|stream| Ok((stream, permit.map_err(full)?)));
-        let (stream, permit) = opened.inspect_err(|_| self.context.metrics.subscriptions_refused.inc())?;
+        let bytes = STREAM_BYTES + request_bytes(&checked.wire, &checked.wire.filters);
+        let seat = stream
+            .map_err(SubscriptionError::from)
+            .and_then(|stream| self.seat(&checked.reader, bytes, stream));
+        let seat = seat.inspect_err(|_| self.context.metrics.subscriptions_refused.inc())?;
         let notifier = self.notifier();
         Ok(SiteChanges {
-            listener: notifier.listen(sites),
+            listener: notifier.listen(&checked.search.site),
             shutdown: self.shutdown.clone(),
             _notifier: notifier,
-            _permits: (Permit::new(permit, &self.context.metrics.subscriptions), stream),
+            seat,
+        })
+    }
+
+    fn seat(
+        &self,
+        reader: &Reader,
+        bytes: usize,
+        stream: Option<OpenStream>,
+    ) -> Result<Seat, SubscriptionError> {
+        let max = self.max;
+        let Ok(permit) = self.permits.reserve(reader.owner(), 1) else {
+            let is_full = self.permits.used() == self.permits.total();
+            return Err(if is_full {
+                SubscriptionError::Full { max }
+            } else {
+                SubscriptionError::OverShare { max }
+            });
+        };
+        // Updates may use the whole share of the site, so that open subscriptions go on when new ones are refused.
+        let job = self.context.queries.job(reader);
+        Ok(Seat {
+            _memory: self.context.queries.job(&reader.subscribing()).lease(SEAT_BYTES + bytes)?,
+            _permit: Permit::new(permit, &self.context.metrics.subscriptions),
+            _stream: stream,
+            buffer: Arc::new(job.empty_lease()),
+            job,
         })
     }
 
@@ -119,7 +158,13 @@ impl Subscriptions {
         connection: Option<&RequestConnection>,
     ) -> Result<Vec<Feed>, SubscriptionError> {
         let opened = self.open_all(subscriptions, caller, connection);
-        if let Err(SubscriptionError::Full { .. } | SubscriptionError::Connections(_)) = &opened {
+        if let Err(
+            SubscriptionError::Full { .. }
+            | SubscriptionError::OverShare { .. }
+            | SubscriptionError::Connections(_)
+            | SubscriptionError::Ended(AnswerError::Memory(_)),
+        ) = &opened
+        {
             self.context.metrics.subscriptions_refused.inc();
         }
         opened
@@ -135,66 +180,68 @@ impl Subscriptions {
             return Err(SubscriptionError::Count { count: subscriptions.len(), max: MAX_PER_STREAM });
         }
         let stream = connection.map(RequestConnection::open_stream).transpose()?;
-        let open = |(at, subscription)| {
-            self.open_one(subscription, caller, stream.clone()).map_err(|error| match error {
-                OpenError::Invalid(error) => SubscriptionError::Invalid { at, error },
-                OpenError::Forbidden(forbidden) => SubscriptionError::Forbidden(forbidden),
-                OpenError::OutOfScope(error) => error.into(),
-                OpenError::Full => SubscriptionError::Full { max: self.max },
-            })
-        };
-        subscriptions.into_iter().enumerate().map(open).collect()
+        let subscriptions = subscriptions.into_iter().enumerate();
+        subscriptions
+            .map(|(at, subscription)| self.open_one(at, subscription, caller, stream.clone()))
+            .collect()
     }
 
     fn open_one(
         &self,
+        at: usize,
         subscription: v1::Subscription,
         caller: &Caller,
         stream: Option<OpenStream>,
-    ) -> Result<Feed, OpenError> {
+    ) -> Result<Feed, SubscriptionError> {
+        let invalid = |error| SubscriptionError::Invalid { at, error };
         let query = subscription.query.unwrap_or_default();
-        let query = self.context.queries.restrict(&query, caller).map_err(OpenError::OutOfScope)?;
-        let interval = interval(subscription.every_ms)?;
+        let query = self.context.queries.restrict(&query, caller)?;
+        let interval = interval(subscription.every_ms).map_err(invalid)?;
         // A query that is valid now stays valid, apart from limits on its size.
-        let parsed = self.context.queries.parse(&query)?;
+        let parsed = self.context.queries.parse(&query).map_err(invalid)?;
         self.context.queries.authorize(&parsed, caller)?;
         let link_scope = LinkScope::for_caller(caller);
         let interval = if link_scope.is_some() { interval.max(MIN_LINK_INTERVAL) } else { interval };
-        // A link on a busy page must not lock out the editors.
-        if link_scope.is_some()
-            && self.permits.available_permits() <= self.max.get().min(Semaphore::MAX_PERMITS) / 2
-        {
-            return Err(OpenError::Full);
-        }
-        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| OpenError::Full)?;
-        let permit = Permit::new(permit, &self.context.metrics.subscriptions);
-        let upstream = self.upstream(query.into_owned(), interval, link_scope);
-        Ok(Feed::new(upstream, subscription.resume, (permit, stream), &self.shutdown))
+        let reader = Reader::new(parsed.site.name(), caller);
+        let stream_bytes = if at == 0 { STREAM_BYTES } else { 0 };
+        let seat = self.seat(&reader, stream_bytes + subscription.resume.len(), stream)?;
+        let upstream = self.upstream(query.into_owned(), interval, link_scope, reader)?;
+        Ok(Feed::new(upstream, subscription.resume, seat, &self.shutdown))
     }
 
     /// Returns the upstream of a query, and starts it if necessary.
-    fn upstream(&self, query: v1::Query, interval: Duration, link_scope: Option<LinkScope>) -> Arc<Upstream> {
+    fn upstream(
+        &self,
+        query: v1::Query,
+        interval: Duration,
+        link_scope: Option<LinkScope>,
+        reader: Reader,
+    ) -> Result<Arc<Upstream>, MemoryError> {
         let key = UpstreamKey { query: query.encode_to_vec(), interval, link_scope };
-        let start = || {
-            let registration =
-                UpstreamRegistration { key: key.clone(), registry: Arc::clone(&self.upstreams) };
-            Upstream::start(query, interval, Arc::clone(&self.context), self.notifier(), registration)
-        };
-        match self.upstreams.entry(key.clone()) {
-            Entry::Occupied(mut entry) => match entry.get().upgrade() {
-                Some(upstream) => upstream,
-                None => {
-                    let upstream = start();
-                    entry.insert(Arc::downgrade(&upstream));
-                    upstream
-                }
-            },
-            Entry::Vacant(vacant) => {
-                let upstream = start();
-                vacant.insert(Arc::downgrade(&upstream));
-                upstream
+        // Declared first, so that it outlives the lock of the entry: dropping the last reference to an upstream takes that lock.
+        let existing;
+        let entry = self.upstreams.entry(key.clone());
+        if let Entry::Occupied(entry) = &entry {
+            existing = entry.get().upgrade();
+            // A subscriber that does not read can keep an upstream that has ended.
+            if let Some(upstream) = existing.as_ref().filter(|upstream| !upstream.has_ended()) {
+                return Ok(Arc::clone(upstream));
             }
         }
+        let memory =
+            self.context.queries.job(&reader.subscribing()).lease(request_bytes(&query, &query.filters))?;
+        let registration = UpstreamRegistration { key, registry: Arc::clone(&self.upstreams) };
+        let upstream = Upstream::start(
+            query,
+            interval,
+            Arc::clone(&self.context),
+            self.notifier(),
+            registration,
+            reader,
+            memory,
+        );
+        entry.insert(Arc::downgrade(&upstream));
+        Ok(upstream)
     }
 
     /// Returns the notifier, and starts it if necessary.
@@ -213,7 +260,7 @@ pub(crate) struct SiteChanges {
     listener: Arc<ChangeListener>,
     shutdown: CancellationToken,
     _notifier: Arc<ChangeNotifier>,
-    _permits: (Permit, Option<OpenStream>),
+    seat: Seat,
 }
 
 impl SiteChanges {
@@ -224,25 +271,6 @@ impl SiteChanges {
     pub(crate) async fn changed(&self) -> Result<(), SubscriptionError> {
         let changed = self.shutdown.run_until_cancelled(self.listener.changed()).await;
         changed.ok_or(SubscriptionError::Stopping)
-    }
-}
-
-enum OpenError {
-    Invalid(QueryError),
-    Forbidden(Forbidden),
-    OutOfScope(AnswerError),
-    Full,
-}
-
-impl From<QueryError> for OpenError {
-    fn from(error: QueryError) -> Self {
-        Self::Invalid(error)
-    }
-}
-
-impl From<Forbidden> for OpenError {
-    fn from(forbidden: Forbidden) -> Self {
-        Self::Forbidden(forbidden)
     }
 }
 

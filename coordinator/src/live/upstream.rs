@@ -9,51 +9,42 @@
 
 use super::change_notifier::{ChangeListener, ChangeNotifier};
 use super::error::SubscriptionError;
+use super::version::AnswerVersion;
+use crate::admission::{FairQueue, Held, Lease, Reader};
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
-use crate::output::answer_json::change_event;
 use crate::query::link_scope::{LinkScope, redact_error};
 use crate::query::{
     AnswerError, BUSY_RETRY, QueryService, RefreshCache, has_long_range, is_from_other_region,
 };
-use bytes::Bytes;
 use dashmap::DashMap;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::data::active::ACTIVE_INTERVAL;
 use tidemark_model::data::schema::ACTIVE;
 use tidemark_model::data::time::BUCKET_SECONDS;
-use tidemark_model::query::change::{QueryFingerprint, diff, token};
+use tidemark_model::query::change::QueryFingerprint;
 use tidemark_model::query::{MINUTE_STEPS, SiteSelection};
 use tidemark_proto::v1;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::Code;
 
 /// Minimum interval at which an incomplete answer is retried.
 const INCOMPLETE_RETRY: Duration = Duration::from_secs(1);
+/// Time for which a refused query is retried. Then the subscription ends, so that no subscriber takes an old answer for the current one.
+const BUSY_PATIENCE: Duration = Duration::from_secs(10);
+/// The same for the memory of the first answer, for which the caller is waiting.
+const FIRST_PATIENCE: Duration = Duration::from_millis(200);
 
 pub(super) struct UpstreamContext {
     pub(super) queries: Arc<QueryService>,
     pub(super) peers: Arc<Peers>,
-    pub(super) permits: AnswerPermits,
-    /// Editors never wait behind shared links.
-    pub(super) link_permits: AnswerPermits,
-    pub(super) metrics: CoordinatorMetrics,
-}
-
-/// Limits the number of upstreams that query the nodes at the same time.
-pub(super) struct AnswerPermits {
-    short_range: Semaphore,
+    /// Limits the number of upstreams that query the nodes at the same time.
+    pub(super) short_ranges: FairQueue,
     /// Separate, so that the view of a year does not keep all others waiting.
-    long_range: Semaphore,
-}
-
-impl AnswerPermits {
-    pub(super) fn new(each: usize) -> Self {
-        Self { short_range: Semaphore::new(each), long_range: Semaphore::new(each) }
-    }
+    pub(super) long_ranges: FairQueue,
+    pub(super) metrics: CoordinatorMetrics,
 }
 
 /// Identity of an upstream. Subscriptions with the same key share one.
@@ -91,53 +82,30 @@ pub(super) enum UpstreamState {
     Ended(SubscriptionError),
 }
 
-/// One in the sequence of answers of an upstream.
-pub(crate) struct AnswerVersion {
-    /// Consecutive number.
-    pub(crate) number: u64,
-    pub(crate) answer: v1::Answer,
-    pub(crate) answered_at: Instant,
-    /// Change from the previous version.
-    pub(crate) change: Option<v1::Change>,
-    /// Token with which a subscriber resumes from this version.
-    pub(crate) resume_token: String,
-    /// `change` as a server-sent event. Encoded once for all subscribers.
-    change_event: OnceLock<Bytes>,
-}
-
-impl AnswerVersion {
-    /// Returns the change as a server-sent event, or no bytes for the first version.
-    pub(crate) fn change_event(&self) -> Bytes {
-        let encode =
-            |change| self.change_event.get_or_init(|| change_event(change, &self.resume_token)).clone();
-        self.change.as_ref().map(encode).unwrap_or_default()
-    }
-
-    /// Returns the facts with the current age of the newest event.
-    pub(crate) fn facts_now(&self) -> Option<v1::Facts> {
-        let age = |ms: u64| ms.saturating_add(self.answered_at.elapsed().as_millis() as u64);
-        self.answer
-            .facts
-            .clone()
-            .map(|facts| v1::Facts { freshness_ms: facts.freshness_ms.map(age), ..facts })
-    }
-}
-
 /// Upstream of one query. It ends when its last subscriber drops it.
 pub(super) struct Upstream {
     pub(super) fingerprint: QueryFingerprint,
     pub(super) state: watch::Receiver<UpstreamState>,
     _registration: UpstreamRegistration,
+    /// Memory of the query and the task.
+    _memory: Lease,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Upstream {
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(*self.state.borrow(), UpstreamState::Ended(_))
+    }
+
+    /// Starts an upstream. Its memory is charged to `reader`, the first subscriber.
     pub(super) fn start(
         query: v1::Query,
         interval: Duration,
         context: Arc<UpstreamContext>,
         notifier: Arc<ChangeNotifier>,
         registration: UpstreamRegistration,
+        reader: Reader,
+        memory: Lease,
     ) -> Arc<Self> {
         let (publisher, state) = watch::channel(UpstreamState::Pending);
         let fingerprint = QueryFingerprint::of(&query);
@@ -152,6 +120,7 @@ impl Upstream {
             _ => BUCKET_SECONDS.into(),
         };
         let task = UpstreamTask {
+            reader,
             query,
             fingerprint,
             has_long_range,
@@ -170,6 +139,7 @@ impl Upstream {
             fingerprint,
             state,
             _registration: registration,
+            _memory: memory,
             _task: AbortOnDropHandle::new(tokio::spawn(task.run())),
         })
     }
@@ -177,6 +147,7 @@ impl Upstream {
 
 /// Background task of an upstream.
 struct UpstreamTask {
+    reader: Reader,
     query: v1::Query,
     fingerprint: QueryFingerprint,
     has_long_range: bool,
@@ -197,16 +168,24 @@ struct UpstreamTask {
 
 impl UpstreamTask {
     async fn run(mut self) {
+        let mut refused_at = None;
         loop {
             let started = Instant::now();
-            match self.answer().await {
-                Ok(Some(answer)) => self.publish(answer, started),
-                Ok(None) => self.context.metrics.subscription_answers.with(["unchanged"]).inc(),
-                Err(error) if is_transient(&error) => {
+            match self.update(started).await {
+                Ok(has_changed) => {
+                    refused_at = None;
+                    let outcome = if has_changed { "changed" } else { "unchanged" };
+                    self.context.metrics.subscription_answers.with([outcome]).inc();
+                }
+                Err(error)
+                    if refused_at.get_or_insert_with(Instant::now).elapsed() < self.patience(&error) =>
+                {
+                    self.cache.clear();
                     sleep(BUSY_RETRY).await;
                     continue;
                 }
                 Err(error) => {
+                    self.context.metrics.subscriptions_refused.add(error.retry_after().is_some().into());
                     self.publisher.send_replace(UpstreamState::Ended(error.into()));
                     return;
                 }
@@ -221,20 +200,54 @@ impl UpstreamTask {
         }
     }
 
-    async fn answer(&mut self) -> Result<Option<v1::Answer>, AnswerError> {
+    /// Returns the time for which a query is retried after this error.
+    fn patience(&self, error: &AnswerError) -> Duration {
+        match error {
+            _ if error.retry_after().is_none() => Duration::ZERO,
+            AnswerError::Memory(_) if self.newest().is_none() => FIRST_PATIENCE,
+            _ => BUSY_PATIENCE,
+        }
+    }
+
+    fn newest(&self) -> Option<Arc<AnswerVersion>> {
+        match &*self.publisher.borrow() {
+            UpstreamState::Answered(version) => Some(Arc::clone(version)),
+            UpstreamState::Pending | UpstreamState::Ended(_) => None,
+        }
+    }
+
+    /// Repeats the query. Returns `true` if it has published a new version.
+    async fn update(&mut self, started: Instant) -> Result<bool, AnswerError> {
         let is_slow = self.has_long_range || self.cache.is_slow();
-        let permits =
-            if self.link_scope.is_some() { &self.context.link_permits } else { &self.context.permits };
-        let permits = if is_slow { &permits.long_range } else { &permits.short_range };
-        // Acquiring cannot fail, because the semaphore is never closed.
-        let _permit = permits.acquire().await;
-        let queries = &self.context.queries;
-        let refreshed = match queries.refresh(&self.query, &mut self.cache).await {
+        let queue = if is_slow { &self.context.long_ranges } else { &self.context.short_ranges };
+        let _turn = queue.turn(&self.reader).await;
+        let Some(answer) = self.answer().await? else { return Ok(false) };
+        let previous = self.newest();
+        let fingerprint = self.fingerprint;
+        let bytes =
+            answer.lease.bytes() + previous.as_ref().map_or(0, |previous| previous.answer_size.heap_bytes);
+        let job = answer.job.clone();
+        let comparing = job
+            .compute(bytes, move |_| AnswerVersion::after(previous.as_deref(), answer, fingerprint, started));
+        let Some(version) = comparing.await? else { return Ok(false) };
+        self.publisher.send_replace(UpstreamState::Answered(Arc::new(version)));
+        Ok(true)
+    }
+
+    async fn answer(&mut self) -> Result<Option<Held<v1::Answer>>, AnswerError> {
+        let job = if self.newest().is_some() {
+            self.context.queries.job(&self.reader)
+        } else {
+            self.context.queries.job(&self.reader.subscribing())
+        };
+        // Boxed, so that a waiting upstream does not keep the space for a running query.
+        let refreshed = match Box::pin(self.context.queries.refresh(&job, &self.query, &mut self.cache)).await
+        {
             Ok(Some(answer)) if self.link_scope.is_some() => {
-                let viewed = queries.keep_viewed(&self.query, answer).await;
+                let viewed = self.context.queries.keep_viewed(&self.query, answer).await;
                 if !viewed
                     .as_ref()
-                    .is_ok_and(|answer| answer.facts.as_ref().is_some_and(|facts| facts.complete))
+                    .is_ok_and(|answer| answer.value.facts.as_ref().is_some_and(|facts| facts.complete))
                 {
                     // The next attempt can give more rows from the same partials.
                     self.cache.forget_answer();
@@ -243,31 +256,13 @@ impl UpstreamTask {
             }
             refreshed => refreshed,
         };
-        if let Ok(Some(answer)) = &refreshed {
+        if let Ok(Some(Held { value: answer, .. })) = &refreshed {
             self.needs_polling =
                 is_from_other_region(answer) || answer.facts.as_ref().is_none_or(|facts| !facts.complete);
         }
         let Some(scope) = self.link_scope else { return refreshed };
-        Ok(refreshed.map_err(redact_error)?.map(|answer| scope.redact_answer(answer)))
-    }
-
-    fn publish(&self, answer: v1::Answer, answered_at: Instant) {
-        let (number, change) = match &*self.publisher.borrow() {
-            UpstreamState::Answered(version) => {
-                let change = diff(&version.answer, &answer);
-                if !is_relevant(&change, &version.answer) {
-                    self.context.metrics.subscription_answers.with(["unchanged"]).inc();
-                    return;
-                }
-                (version.number + 1, Some(change))
-            }
-            UpstreamState::Pending | UpstreamState::Ended(_) => (1, None),
-        };
-        self.context.metrics.subscription_answers.with(["changed"]).inc();
-        let resume_token = token(self.fingerprint, &answer);
-        let change_event = OnceLock::new();
-        let version = AnswerVersion { number, answer, answered_at, change, resume_token, change_event };
-        self.publisher.send_replace(UpstreamState::Answered(Arc::new(version)));
+        let Some(answer) = refreshed.map_err(redact_error)? else { return Ok(None) };
+        Ok(Some(Held { value: scope.redact_answer(answer.value), ..answer }))
     }
 
     /// Returns the time until the answer changes even without new events.
@@ -275,40 +270,5 @@ impl UpstreamTask {
         let period_ms = self.period_seconds * 1000;
         let now_ms = self.context.queries.now().as_unix_ms().rem_euclid(period_ms as i64) as u64;
         Duration::from_millis(period_ms - now_ms)
-    }
-}
-
-/// Returns `true` if a retry a moment later may succeed.
-fn is_transient(error: &AnswerError) -> bool {
-    matches!(error, AnswerError::Busy { .. } | AnswerError::Refused { code: Code::ResourceExhausted, .. })
-}
-
-/// Returns `true` if the change is worth sending to subscribers. Facts that change with time alone are not sent.
-fn is_relevant(change: &v1::Change, before: &v1::Answer) -> bool {
-    let lasting = |facts: &Option<v1::Facts>| {
-        let facts = facts.clone().unwrap_or_default();
-        v1::Facts {
-            freshness_ms: None,
-            from_memory: 0,
-            from_history: 0,
-            versus_until: String::new(),
-            ..facts
-        }
-    };
-    let rows = change.added.len() + change.changed.len() + change.gone.len();
-    rows > 0 || lasting(&change.facts) != lasting(&before.facts)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_missing_node_is_sent_and_the_growing_age_of_the_newest_event_is_not() {
-        let facts = |freshness_ms, complete| v1::Facts { freshness_ms, complete, ..v1::Facts::default() };
-        let answer = v1::Answer { facts: Some(facts(Some(7), true)), ..v1::Answer::default() };
-        let change = |facts| v1::Change { facts: Some(facts), ..v1::Change::default() };
-        assert!(!is_relevant(&change(facts(Some(900), true)), &answer));
-        assert!(is_relevant(&change(facts(Some(7), false)), &answer));
     }
 }

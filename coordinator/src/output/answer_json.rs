@@ -46,8 +46,10 @@ pub(crate) fn change_event(change: &v1::Change, id: &str) -> Bytes {
 
 fn event(name: &str, data: &impl Serialize, id: &str) -> Bytes {
     // Serialization cannot fail, as for answers.
-    let data = serde_json::to_string(data).unwrap_or_default();
-    format!("event: {name}\nid: {id}\ndata: {data}\n\n").into()
+    let mut event = format!("event: {name}\nid: {id}\ndata: ").into_bytes();
+    let _ = serde_json::to_writer(&mut event, data);
+    event.extend(b"\n\n");
+    event.into()
 }
 
 #[derive(Serialize)]

@@ -6,6 +6,7 @@
 //! The fields of the event have the names that `POST /v1/events` accepts, except for the visitor, of whom only a hash is stored.
 
 use crate::output::answer_json::MissingJson;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::EventTime;
@@ -13,20 +14,39 @@ use tidemark_proto::v1;
 
 /// Converts a reply to JSON.
 pub fn events_to_json(reply: &v1::EventsReply) -> Value {
-    let calendar = calendar_of(reply);
-    let events = reply.events.iter().map(|event| event_json(event, &calendar));
-    let missing: Vec<MissingJson> = reply.missing.iter().cloned().map(MissingJson::from).collect();
-    let mut json = json!({
-        "events": events.collect::<Vec<Value>>(),
-        "next": (!reply.next.is_empty()).then_some(&reply.next),
-        "complete": missing.is_empty(),
-        "missing": missing,
-        "timezone": reply.timezone,
-    });
-    if reply.left_out > 0 {
-        json["leftOut"] = reply.left_out.into();
+    serde_json::to_value(EventsJson::new(reply)).unwrap_or_default()
+}
+
+/// JSON of a reply. It converts one event at a time, because a tree of all events takes many times their size.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct EventsJson<'a> {
+    #[serde(serialize_with = "serialize_events")]
+    events: &'a v1::EventsReply,
+    next: Option<&'a String>,
+    complete: bool,
+    missing: Vec<MissingJson>,
+    timezone: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    left_out: Option<u64>,
+}
+
+impl<'a> EventsJson<'a> {
+    pub(crate) fn new(reply: &'a v1::EventsReply) -> Self {
+        Self {
+            events: reply,
+            next: (!reply.next.is_empty()).then_some(&reply.next),
+            complete: reply.missing.is_empty(),
+            missing: reply.missing.iter().cloned().map(MissingJson::from).collect(),
+            timezone: &reply.timezone,
+            left_out: (reply.left_out > 0).then_some(reply.left_out),
+        }
     }
-    json
+}
+
+fn serialize_events<S: Serializer>(reply: &v1::EventsReply, serializer: S) -> Result<S::Ok, S::Error> {
+    let calendar = calendar_of(reply);
+    serializer.collect_seq(reply.events.iter().map(|event| event_json(event, &calendar)))
 }
 
 /// Converts an event to JSON. Times have the offset of the time zone in `reply`.

@@ -25,7 +25,8 @@ use super::node_partial::{CollectedPartials, NodePartial};
 use super::partial_cache::PartialCache;
 use super::round::{FanoutRound, NodeReply, ReplyData, RoundResult};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
-use crate::cluster::fanout::{Deadline, NodeFailure, NodeRefusal};
+use crate::admission::{Job, Lease, MemoryError};
+use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{Peer, ReadRouting};
 use crate::metrics::CoordinatorMetrics;
@@ -36,12 +37,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::query::Query;
+use tidemark_model::query::answer::size::decoded_bytes;
 use tidemark_model::query::partial::{Partial, PartialFacts};
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
-use tidemark_server::work;
+
+/// Memory of a reply while it is read, in multiples of its encoded size.
+const REPLY_FACTOR: usize = 2;
 
 pub(super) struct PartialCollector<'a> {
+    pub(super) job: &'a Job,
     pub(super) peers: &'a Peers,
     pub(super) query: &'a Arc<Query>,
     /// Definitions of the query's measures, as the schema spells them.
@@ -62,7 +67,7 @@ impl PartialCollector<'_> {
         let first = Step::new("ask the nodes").run(self.first_round()).await;
         if !self.query.is_part() {
             for &latency in &first.latencies {
-                self.latencies.record(latency);
+                self.latencies.record(self.query.site.name(), latency);
             }
         }
         let mut collected = collected(first)?;
@@ -71,13 +76,15 @@ impl PartialCollector<'_> {
             let mut query = Query::clone(self.query);
             query.has_spread_urls = true;
             let query = Arc::new(query);
+            drop(collected);
             let again = PartialCollector { query: &query, cache: None, ..*self };
             return Step::new("start again: the site has several spellings").run(Box::pin(again.run())).await;
         }
         if self.shares_totals() && !collected.agree_on_history() {
+            let participants = readers_of(&std::mem::take(&mut collected.replies));
             let CollectedPartials { replies, missing } =
                 Step::new("ask again: nodes disagree about old days")
-                    .run(self.last_round(&[], &readers_of(&collected.replies)))
+                    .run(self.last_round(&[], &participants))
                     .await?;
             collected.replies = replies;
             collected.missing.extend(missing);
@@ -91,9 +98,15 @@ impl PartialCollector<'_> {
         let before = participants.len();
         let mut cutoffs = Vec::new();
         for dimensions in contested.chunks(cardinality::dimensions_per_census(self.value_limit)) {
+            let memory = Arc::new(self.job.empty_lease());
             let census = Step::new("count the values of dimensions")
-                .run(self.census_round(dimensions, &participants))
+                .run(self.census_round(dimensions, &participants, &memory))
                 .await;
+            if let Some(refusal) =
+                census.refusal.filter(|refusal| refusal.is_too_large() || refusal.retry_after().is_some())
+            {
+                return Err(refusal);
+            }
             participants = readers_of(&census.replies);
             collected.missing.extend(census.missing);
             cutoffs.extend(self.cutoffs(dimensions, census.replies).await);
@@ -101,6 +114,7 @@ impl PartialCollector<'_> {
         }
         // A partial must go as well if one of its shards took no part in the census.
         if !cutoffs.is_empty() || participants.len() < before {
+            collected.replies.clear();
             let CollectedPartials { replies, missing } = Step::new("ask again with the limit on values")
                 .run(self.last_round(&cutoffs, &participants))
                 .await?;
@@ -154,12 +168,13 @@ impl PartialCollector<'_> {
         &self,
         dimensions: &[v1::DimensionOfBucket],
         participants: &BTreeMap<u32, Arc<Peer>>,
+        memory: &Arc<Lease>,
     ) -> RoundResult<Vec<BottomKSketch>> {
         // Half of the time is reserved for the last round, even if a shard does not answer.
         let half = self.deadline.half();
         let scheduler =
             |routing: &ReadRouting| FanoutScheduler::for_shards(routing, participants, self.timing(half));
-        let send = |request: &ShardRequest| self.request_census(request, dimensions, half);
+        let send = |request: &ShardRequest| self.request_census(request, dimensions, half, memory);
         let mut round = FanoutRound::new(self.peers, self.metrics, scheduler, send);
         round.run_until(half.at()).await;
         round.finish(half)
@@ -173,14 +188,15 @@ impl PartialCollector<'_> {
         let dimensions = dimensions.to_vec();
         let limit = self.value_limit;
         // Runs off the runtime's threads, because a census of many buckets has megabytes of hashes.
-        work::run(move || {
-            let mut union = CensusUnion::new(dimensions.len(), limit);
-            for census in &censuses {
-                union.add(&census.content);
-            }
-            union.cutoffs(&dimensions)
-        })
-        .await
+        self.job
+            .compute(usize::MAX, move |_| {
+                let mut union = CensusUnion::new(dimensions.len(), limit);
+                for census in &censuses {
+                    union.add(&census.content);
+                }
+                union.cutoffs(&dimensions)
+            })
+            .await
     }
 
     /// Asks the participants for partials with these cutoffs.
@@ -199,8 +215,11 @@ impl PartialCollector<'_> {
 
     fn timing(&self, deadline: Deadline) -> FanoutTiming {
         // A page of an export takes long on any node, so the latencies of other queries say nothing about a slow one.
-        let hedge_delay =
-            if self.query.is_part() { deadline.remaining() } else { self.latencies.hedge_delay() };
+        let hedge_delay = if self.query.is_part() {
+            deadline.remaining()
+        } else {
+            self.latencies.hedge_delay(self.query.site.name())
+        };
         FanoutTiming { hedge_delay, until: deadline.at() }
     }
 
@@ -210,7 +229,9 @@ impl PartialCollector<'_> {
         cutoffs: &[v1::Fold],
         shares_totals: bool,
     ) -> BoxFuture<'static, Result<NodeReply<NodePartial>, NodeFailure>> {
-        let client = self.peers.cluster(&request.peer.address);
+        let job = self.job.clone();
+        let received = Arc::new(job.empty_lease());
+        let client = self.peers.metered_cluster(&request.peer.address, &received, REPLY_FACTOR);
         let cached = self.cache.map(|cache| cache.find(request, cutoffs)).unwrap_or_default();
         let message = self.deadline.request(v1::PartialRequest {
             query: Some(self.query.to_node_wire()),
@@ -240,16 +261,21 @@ impl PartialCollector<'_> {
                 return Err(NodeFailure::new("answered for shards that it was not asked for"));
             }
             let answered = reply.answered.clone();
-            let (partial, bytes) = match (reply.unchanged, cached) {
+            let (partial, memory) = match (reply.unchanged, cached) {
                 (false, _) => {
                     let partial = reply.partial.take().unwrap_or_default();
-                    let bytes = partial.encoded_len();
-                    let decoded = work::run_sized(bytes, move || Partial::from_wire(partial, &query)).await;
-                    (Arc::new(decoded.ok_or_else(unreadable)?), bytes)
+                    let other_bytes = 4 * reply.encoded_len();
+                    let decoding = job.compute(4 * received.bytes(), move |job| {
+                        let _received = received;
+                        let memory = job.lease(decoded_bytes(&partial, &query) + other_bytes)?;
+                        Ok::<_, MemoryError>((Partial::from_wire(partial, &query), memory))
+                    });
+                    let (decoded, memory) = decoding.await?;
+                    (Arc::new(decoded.ok_or_else(unreadable)?), Arc::new(memory))
                 }
                 (true, Some(cached)) if cached.reply.answered == answered => {
                     reply.distinct_values.clone_from(&cached.reply.distinct_values);
-                    (cached.partial, cached.bytes)
+                    (cached.partial, cached.memory)
                 }
                 (true, _) => return Err(unreadable()),
             };
@@ -258,7 +284,7 @@ impl PartialCollector<'_> {
             } else {
                 ReplyData::Complete
             };
-            let content = NodePartial { partial, bytes, reply: Arc::new(reply) };
+            let content = NodePartial { partial, memory, reply: Arc::new(reply) };
             Ok(NodeReply { peer, answered, requested: shards, data, content })
         }
         .boxed()
@@ -269,8 +295,10 @@ impl PartialCollector<'_> {
         request: &ShardRequest,
         dimensions: &[v1::DimensionOfBucket],
         deadline: Deadline,
+        memory: &Arc<Lease>,
     ) -> BoxFuture<'static, Result<NodeReply<Vec<BottomKSketch>>, NodeFailure>> {
-        let client = self.peers.cluster(&request.peer.address);
+        let job = self.job.clone();
+        let client = self.peers.metered_cluster(&request.peer.address, memory, REPLY_FACTOR);
         let ShardRequest { peer, shards, .. } = request.clone();
         let requested = dimensions.to_vec();
         let message = deadline.request(v1::CensusRequest {
@@ -280,7 +308,8 @@ impl PartialCollector<'_> {
         });
         async move {
             let reply = client?.take_census(message).await?.into_inner();
-            let decoded = work::run(move || cardinality::read_census(&reply, &requested)).await;
+            let decoded =
+                job.compute(usize::MAX, move |_| cardinality::read_census(&reply, &requested)).await;
             let content = decoded.ok_or_else(unreadable)?;
             let answered = shards.clone();
             let data = ReplyData::Complete;
@@ -316,15 +345,7 @@ fn unreadable() -> NodeFailure {
 
 fn collected(round: RoundResult<NodePartial>) -> Result<CollectedPartials, AnswerError> {
     match round.refusal {
-        Some(refusal) => Err(refused(refusal)),
+        Some(refusal) => Err(refusal),
         None => Ok(CollectedPartials { replies: round.replies, missing: round.missing }),
-    }
-}
-
-pub(super) fn refused(refusal: NodeRefusal) -> AnswerError {
-    if refusal.is_over_limit() {
-        AnswerError::OverLimit { message: refusal.message }
-    } else {
-        AnswerError::Refused { code: refusal.code, message: refusal.message }
     }
 }

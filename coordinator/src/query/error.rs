@@ -3,6 +3,7 @@
 //! Owns: the reasons for which a query gets no answer.
 //! Does not own: their gRPC codes and HTTP statuses (`crate::api::error`).
 
+use crate::admission::MemoryError;
 use crate::metrics::query_outcome;
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -29,6 +30,17 @@ pub enum AnswerError {
         /// Limit on concurrent queries.
         max: NonZeroUsize,
     },
+    /// Retry a moment later.
+    #[error(
+        "this site, token or link is running its share of {max} queries (max_queries): retry in a moment"
+    )]
+    OverShare {
+        /// Limit on the concurrent queries of all callers.
+        max: NonZeroUsize,
+    },
+    /// Follow the message.
+    #[error(transparent)]
+    Memory(#[from] MemoryError),
     /// Retry when the site has quota again.
     #[error(transparent)]
     OverQuota(#[from] OverQuota),
@@ -58,7 +70,7 @@ impl AnswerError {
     /// Returns the time after which a retry may succeed.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
-            Self::Busy { .. } => Some(BUSY_RETRY),
+            Self::Busy { .. } | Self::OverShare { .. } | Self::Memory(MemoryError::Busy) => Some(BUSY_RETRY),
             Self::OverQuota(over) => Some(over.retry_after),
             Self::Refused { code: tonic::Code::ResourceExhausted, .. } => Some(BUSY_RETRY),
             Self::Invalid(_)
@@ -66,8 +78,17 @@ impl AnswerError {
             | Self::TooManyRows(_)
             | Self::OverLimit { .. }
             | Self::Refused { .. }
+            | Self::Memory(MemoryError::TooLarge { .. })
             | Self::Failed => None,
         }
+    }
+
+    /// Returns `true` if a query for fewer rows may succeed.
+    pub fn is_too_large(&self) -> bool {
+        matches!(
+            self,
+            Self::TooManyRows(_) | Self::OverLimit { .. } | Self::Memory(MemoryError::TooLarge { .. })
+        )
     }
 
     pub(super) const fn outcome(&self) -> &'static str {
@@ -75,6 +96,8 @@ impl AnswerError {
             Self::Invalid(_)
             | Self::Forbidden(_)
             | Self::Busy { .. }
+            | Self::OverShare { .. }
+            | Self::Memory(_)
             | Self::OverQuota(_)
             | Self::TooManyRows(_)
             | Self::OverLimit { .. }

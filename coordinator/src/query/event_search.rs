@@ -3,11 +3,11 @@
 //! Owns: checking a search and the caller's permission, and merging the events of all nodes.
 //! Does not own: following events (`crate::live::event_feed`), failover between nodes (`round`), the events of a node.
 
-use super::collector::refused;
 use super::round::{FanoutRound, NodeReply, ReplyData};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
 use super::stored_urls::UrlQuestion;
-use super::{AnswerError, QueryService, missing};
+use super::{AnswerError, QueryService, missing, request_bytes};
+use crate::admission::{Held, Job, Lease, Reader};
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::routing::ReadRouting;
 use futures::FutureExt as _;
@@ -25,6 +25,9 @@ use tidemark_server::access::token::Scope;
 /// Default time limit, unless that of queries is longer. A search can read many segments.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Memory of decoded events and their JSON, in multiples of their encoded size.
+pub(crate) const EVENT_FACTOR: usize = 8;
+
 /// Valid search of a caller with the permission for it.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckedSearch {
@@ -32,6 +35,7 @@ pub(crate) struct CheckedSearch {
     /// The request with absolute times, for nodes.
     pub(crate) wire: v1::EventsRequest,
     pub(crate) timezone: String,
+    pub(crate) reader: Reader,
     /// Nodes may leave out earlier commits.
     pub(crate) committed_since_ms: i64,
 }
@@ -62,7 +66,14 @@ impl QueryService {
             timezone: String::new(),
             ..request.clone()
         };
-        Ok(CheckedSearch { search, wire, timezone: calendar.timezone.to_string(), committed_since_ms: 0 })
+        let reader = Reader::new(search.site.name(), caller);
+        Ok(CheckedSearch {
+            reader,
+            search,
+            wire,
+            timezone: calendar.timezone.to_string(),
+            committed_since_ms: 0,
+        })
     }
 
     /// Finds the newest events of a search. `caller_timeout` shortens the time limit.
@@ -70,25 +81,28 @@ impl QueryService {
         &self,
         checked: &CheckedSearch,
         caller_timeout: Option<Duration>,
-    ) -> Result<v1::EventsReply, AnswerError> {
-        let _permits = self.admit_for(checked.search.site.name())?;
+    ) -> Result<Held<v1::EventsReply>, AnswerError> {
+        let job = self.admit_for(&checked.reader)?;
+        let _request = job.lease(request_bytes(&checked.wire, &checked.wire.filters))?;
+        let received = Arc::new(job.empty_lease());
         let timeout = self.settings.timeout.max(TIMEOUT);
         let deadline = Deadline::after(caller_timeout.map_or(timeout, |caller| caller.min(timeout)));
-        let (stored_urls, unknown_urls) = self.look_up_urls(&checked.search, deadline).await?;
+        let (stored_urls, unknown_urls) = self.look_up_urls(&job, &checked.search, deadline).await?;
         // A search can take seconds, so the latencies of queries say nothing about a slow node.
         let timing = FanoutTiming { hedge_delay: deadline.remaining(), until: deadline.at() };
         let scheduler = |routing: &ReadRouting| FanoutScheduler::for_all_shards(routing, timing);
-        let send = |request: &ShardRequest| self.request_events(request, checked, &stored_urls, deadline);
+        let send =
+            |request: &ShardRequest| self.request_events(request, checked, &stored_urls, deadline, &received);
         let mut round = FanoutRound::new(&self.peers, &self.metrics, scheduler, send);
         round.run_until(deadline.at()).await;
         let collected = round.finish(deadline);
         match collected.refusal {
-            Some(refusal) => Err(refused(refusal)),
+            Some(refusal) => Err(refusal),
             None => {
                 let mut missing = missing::shard_entries(&self.peers.routing(), &collected.missing);
                 missing.extend(unknown_urls);
                 let replies = collected.replies.into_iter().map(|reply| reply.content).collect();
-                Ok(self.merge_events(checked, replies, missing))
+                Ok(job.hold(self.merge_events(checked, replies, missing), received.take()))
             }
         }
     }
@@ -96,6 +110,7 @@ impl QueryService {
     /// Returns the URLs of a search that keep their parameters, and an entry for the reply if some of them are unknown.
     pub(crate) async fn look_up_urls(
         &self,
+        job: &Job,
         search: &EventSearch,
         deadline: Deadline,
     ) -> Result<(StoredUrls, Option<v1::Missing>), AnswerError> {
@@ -108,7 +123,7 @@ impl QueryService {
             return Ok((StoredUrls::default(), None));
         }
         let question = UrlQuestion { site: &search.site, candidates, ranges: vec![(search.from, search.to)] };
-        Box::pin(self.find_stored_urls(&self.peers, question, deadline, None)).await
+        Box::pin(self.find_stored_urls(job, &self.peers, question, deadline, None)).await
     }
 
     fn merge_events(
@@ -156,8 +171,9 @@ impl QueryService {
         checked: &CheckedSearch,
         stored_urls: &StoredUrls,
         deadline: Deadline,
+        received: &Arc<Lease>,
     ) -> BoxFuture<'static, Result<NodeReply<v1::LocalEventsReply>, NodeFailure>> {
-        let client = self.peers.cluster(&request.peer.address);
+        let client = self.peers.metered_cluster(&request.peer.address, received, EVENT_FACTOR);
         // The rest is for another node, if this one fails.
         let allowed = deadline.remaining() * 2 / 5;
         let message = deadline.request(v1::LocalEventsRequest {

@@ -6,6 +6,7 @@
 //! An answer always comes from one region. Merging shards of several would hide which events it may lack.
 
 use super::{AnswerError, QueryService};
+use crate::admission::Held;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::query::sites::list_sites;
@@ -38,17 +39,17 @@ impl QueryService {
     }
 
     /// Returns the answer of the nearest region that is complete. Without one, it is the answer that lacks the least.
-    pub(super) async fn most_complete<F: Future<Output = Result<v1::Answer, AnswerError>>>(
+    pub(super) async fn most_complete<F: Future<Output = Result<Held<v1::Answer>, AnswerError>>>(
         &self,
-        own: v1::Answer,
+        own: Held<v1::Answer>,
         sites: &SiteSelection,
         answer_from: impl Fn(Arc<Peers>) -> F,
-    ) -> v1::Answer {
+    ) -> Held<v1::Answer> {
         let own_name = &self.regions.own.name;
         let mut best = own;
-        best.facts.get_or_insert_default().region.clone_from(own_name);
-        let is_complete = |answer: &v1::Answer| completeness(answer).0;
-        if is_complete(&best) {
+        best.value.facts.get_or_insert_default().region.clone_from(own_name);
+        let is_complete = |answer: &v1::Answer| answer.facts.as_ref().is_some_and(|facts| facts.complete);
+        if is_complete(&best.value) {
             return best;
         }
         for region in self.regions.reachable_for(sites) {
@@ -59,18 +60,18 @@ impl QueryService {
                 continue;
             };
             step.note("not used: no more complete");
-            if completeness(&answer) > completeness(&best) {
-                let facts = answer.facts.get_or_insert_default();
+            if completeness(&answer.value) > completeness(&best.value) {
+                let facts = answer.value.facts.get_or_insert_default();
                 facts.region = region.name;
                 facts.instead_of.clone_from(own_name);
                 step.note("replaces the partial answer above");
                 best = answer;
             }
-            if is_complete(&best) {
+            if is_complete(&best.value) {
                 break;
             }
         }
-        self.metrics.queries_from_other_region.add(is_from_other_region(&best).into());
+        self.metrics.queries_from_other_region.add(is_from_other_region(&best.value).into());
         best
     }
 

@@ -26,10 +26,11 @@ mod stored_urls;
 
 pub use error::AnswerError;
 pub(crate) use error::BUSY_RETRY;
-pub(crate) use event_search::{CheckedSearch, place_of};
+pub(crate) use event_search::{CheckedSearch, EVENT_FACTOR, place_of};
 pub(crate) use failover::is_from_other_region;
 pub use partial_cache::RefreshCache;
 
+use crate::admission::{Held, Job, ReadResources, Reader, run_in_place};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::cluster::regions::Regions;
@@ -40,9 +41,10 @@ use latency::LatencyTracker;
 use link_scope::{LinkQuery, LinkScope};
 use node_partial::CollectedPartials;
 use partial_cache::PartialCache;
-use quotas::{QuotaPermit, QuotaTracker, SiteQuotas};
+use quotas::{QuotaTracker, SiteQuotas};
 pub(crate) use refresh::has_long_range;
 use std::borrow::Cow;
+use std::future::poll_fn;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -50,7 +52,7 @@ use std::time::Duration;
 use tidemark_model::data::calendar::{Calendar, SiteCalendars};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_model::query::answer::answer;
+use tidemark_model::query::answer::{answer_within, size};
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::{Query, QueryError, SiteSelection, with_site_calendar};
@@ -59,16 +61,15 @@ use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller, Forbidden};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
-use tidemark_server::work;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tidemark_server::work::budget::{Budget, Reservation};
 use tokio::time::Instant;
 
 /// Default time limit for a page of an export, unless that of queries is longer. Nobody looks at a screen meanwhile, and a page that is given
 /// up would have to be computed again.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Permits for concurrent queries, and of the site's quota.
-type QueryPermits = (OwnedSemaphorePermit, QuotaPermit);
+/// Memory of an answer without rows.
+const FACTS_BYTES: usize = 2 << 10;
 
 /// The settings of a coordinator that concern queries.
 pub(crate) struct QuerySettings {
@@ -78,6 +79,7 @@ pub(crate) struct QuerySettings {
     pub(crate) calendars: SiteCalendars,
     pub(crate) timeout: Duration,
     pub(crate) max_queries: NonZeroUsize,
+    pub(crate) memory_bytes: u64,
     pub(crate) site_quotas: SiteQuotas,
 }
 
@@ -90,7 +92,8 @@ pub(crate) struct QueryService {
     clock: Arc<dyn Clock>,
     busy_log: LogThrottle,
     panic_log: LogThrottle,
-    permits: Arc<Semaphore>,
+    permits: Budget,
+    resources: Arc<ReadResources>,
     quotas: Arc<QuotaTracker>,
     latencies: LatencyTracker,
     metrics: CoordinatorMetrics,
@@ -112,7 +115,8 @@ impl QueryService {
             access,
             busy_log: LogThrottle::default(),
             panic_log: LogThrottle::default(),
-            permits: Arc::new(Semaphore::new(settings.max_queries.get())),
+            permits: Budget::new(settings.max_queries.get() as u64),
+            resources: ReadResources::new(settings.memory_bytes),
             quotas: Arc::new(QuotaTracker::new(settings.site_quotas.clone())),
             latencies: LatencyTracker::default(),
             metrics,
@@ -126,15 +130,15 @@ impl QueryService {
         query: &v1::Query,
         caller: &Caller,
         caller_timeout: Option<Duration>,
-    ) -> Result<v1::Answer, AnswerError> {
+    ) -> Result<Held<v1::Answer>, AnswerError> {
         let start = Instant::now();
         let derived = DerivedQuery::of(query, &self.settings.schema);
         let answer = match self.try_answer(query, caller, caller_timeout).await {
-            Ok(answer) => Ok(finish(derived, answer).await),
+            Ok(answer) => finish(derived, query, answer).await,
             error => error,
         };
         let outcome = match &answer {
-            Ok(answer) if answer.facts.as_ref().is_some_and(|facts| facts.complete) => {
+            Ok(answer) if answer.value.facts.as_ref().is_some_and(|facts| facts.complete) => {
                 query_outcome::COMPLETE
             }
             Ok(_) => query_outcome::PARTIAL,
@@ -144,21 +148,36 @@ impl QueryService {
         let Some(scope) = LinkScope::for_caller(caller) else { return answer };
         let answer = answer.map_err(link_scope::redact_error)?;
         let viewed = self.keep_viewed(&*self.restrict(query, caller)?, answer).await;
-        Ok(scope.redact_answer(viewed.map_err(link_scope::redact_error)?))
+        let viewed = viewed.map_err(link_scope::redact_error)?;
+        Ok(Held { value: scope.redact_answer(viewed.value), ..viewed })
     }
 
     /// See [`LinkQuery::keep_viewed`].
     pub(crate) async fn keep_viewed(
         &self,
         query: &v1::Query,
-        answer: v1::Answer,
-    ) -> Result<v1::Answer, AnswerError> {
-        let ask = |further: v1::Query| async move {
-            self.refresh(&further, &mut RefreshCache::default()).await?.ok_or(AnswerError::Failed)
+        answer: Held<v1::Answer>,
+    ) -> Result<Held<v1::Answer>, AnswerError> {
+        let Held { value, lease, job } = answer;
+        let ask = |further: v1::Query| {
+            let job = &job;
+            let lease = &lease;
+            async move {
+                let further = self
+                    .refresh(job, &further, &mut RefreshCache::default())
+                    .await?
+                    .ok_or(AnswerError::Failed)?;
+                lease.absorb(&further.lease);
+                Ok(further.value)
+            }
         };
         let link_query =
             LinkQuery { wire: query, parsed: &self.parse(query)?, schema: &self.settings.schema, ask };
-        Box::pin(link_query.keep_viewed(answer)).await
+        let viewed = {
+            let mut keeping = Box::pin(link_query.keep_viewed(value));
+            poll_fn(|context| run_in_place(lease.bytes(), || keeping.as_mut().poll(context))).await?
+        };
+        Ok(job.hold(viewed, lease))
     }
 
     /// Answers a query, and reports its steps. The route must require a token for all sites: sites share files, so the number and size of
@@ -168,11 +187,13 @@ impl QueryService {
         query: &v1::Query,
         caller: &Caller,
         caller_timeout: Option<Duration>,
-    ) -> Result<v1::Explanation, AnswerError> {
+    ) -> Result<Held<v1::Explanation>, AnswerError> {
         let root = Step::root();
         let answering = Box::pin(self.answer(query, caller, caller_timeout));
         let answer = root.run(async { Step::new("query").run(answering).await }).await?;
-        Ok(v1::Explanation { answer: Some(answer), plan: root.to_wire() })
+        Ok(answer
+            .job
+            .hold(v1::Explanation { answer: Some(answer.value), plan: root.to_wire() }, answer.lease))
     }
 
     async fn try_answer(
@@ -180,20 +201,19 @@ impl QueryService {
         query: &v1::Query,
         caller: &Caller,
         caller_timeout: Option<Duration>,
-    ) -> Result<v1::Answer, AnswerError> {
+    ) -> Result<Held<v1::Answer>, AnswerError> {
+        let bytes = request_bytes(query, &query.filters);
         let query = Arc::new(self.parse(&*self.restrict(query, caller)?)?);
         self.authorize(&query, caller)?;
-        let permits = Arc::new(self.admit_for(query.site.name())?);
+        let job = &self.admit_for(&Reader::new(query.site.name(), caller))?;
+        let _request = job.lease(bytes)?;
         let timeout =
             if query.is_part() { self.settings.timeout.max(EXPORT_TIMEOUT) } else { self.settings.timeout };
         let timeout = caller_timeout.map_or(timeout, |caller| caller.min(timeout));
-        let own = self
-            .answer_from(&self.peers, &query, self.own_timeout(&query.site, timeout), Some(&permits))
-            .await?;
+        let own = self.answer_from(&self.peers, &query, self.own_timeout(&query.site, timeout), job).await?;
         let elsewhere = |peers: Arc<Peers>| {
             let query = &query;
-            let permits = &permits;
-            async move { self.answer_from(&peers, query, timeout, Some(permits)).await }
+            async move { self.answer_from(&peers, query, timeout, job).await }
         };
         Ok(self.most_complete(own, &query.site, elsewhere).await)
     }
@@ -204,17 +224,18 @@ impl QueryService {
         peers: &Peers,
         query: &Arc<Query>,
         timeout: Duration,
-        permits: Option<&Arc<QueryPermits>>,
-    ) -> Result<v1::Answer, AnswerError> {
+        job: &Job,
+    ) -> Result<Held<v1::Answer>, AnswerError> {
         let measures = self.measure_definitions(query);
         let deadline = Deadline::after(timeout);
-        let (query, unknown_urls) = self.with_stored_urls(peers, query, deadline, None).await?;
+        let (query, unknown_urls) = self.with_stored_urls(job, peers, query, deadline, None).await?;
         let query = &query;
         let probe = query.versus_probe().map(Arc::new);
-        let answering = self.collector(peers, query, &measures, deadline, None);
-        let probing = probe.as_ref().map(|probe| self.collector(peers, probe, &measures, deadline, None));
+        let answering = self.collector(job, peers, query, &measures, deadline, None);
+        let probing =
+            probe.as_ref().map(|probe| self.collector(job, peers, probe, &measures, deadline, None));
         let (collected, probed) = tokio::try_join!(answering.run(), probe::collect_probe(probing))?;
-        if permits.is_some() {
+        if job.has_permits() {
             let probed_rows = probed.as_ref().map_or(0, CollectedPartials::rows_scanned);
             self.quotas.charge(
                 query.site.name(),
@@ -222,8 +243,8 @@ impl QueryService {
                 self.clock.now(),
             );
         }
-        let mut answer = self.merge(peers, collected, Arc::clone(query), permits.cloned()).await?;
-        missing::add(&mut answer, unknown_urls);
+        let mut answer = self.merge(peers, collected, Arc::clone(query), job).await?;
+        missing::add(&mut answer.value, unknown_urls);
         self.with_probe(peers, answer, query, probe.zip(probed)).await
     }
 
@@ -235,6 +256,7 @@ impl QueryService {
 
     fn collector<'a>(
         &'a self,
+        job: &'a Job,
         peers: &'a Peers,
         query: &'a Arc<Query>,
         measures: &'a [String],
@@ -242,6 +264,7 @@ impl QueryService {
         cache: Option<&'a PartialCache>,
     ) -> PartialCollector<'a> {
         PartialCollector {
+            job,
             peers,
             query,
             measures,
@@ -260,24 +283,30 @@ impl QueryService {
         peers: &Peers,
         collected: CollectedPartials,
         query: Arc<Query>,
-        permits: Option<Arc<QueryPermits>>,
-    ) -> Result<v1::Answer, AnswerError> {
+        job: &Job,
+    ) -> Result<Held<v1::Answer>, AnswerError> {
         self.metrics.query_shards_missing.add(collected.missing.len() as u64);
         let routing = peers.routing();
         let clock = Arc::clone(&self.clock);
         // Rows without events have no size in a partial.
         let bytes = if query.fill { usize::MAX } else { collected.bytes() };
-        let merging = work::run_sized(bytes, move || {
-            // Held until the work is done, even if the caller has disconnected.
-            let _permits = permits;
+        let merging = job.compute(bytes, move |job| {
+            let partials: Vec<&Partial> =
+                collected.replies.iter().map(|reply| &*reply.content.partial).collect();
+            let _merged_memory = job.lease(collected.bytes() + size::growth_by_merging(&partials))?;
             let mut merged = Partial::new(&query);
-            merged.merge_all(collected.replies.iter().map(|reply| reply.content.partial.as_ref()));
+            merged.merge_all(partials.into_iter().take_while(|_| !job.is_abandoned()));
+            check_awaited(job)?;
             missing::note_gaps(&mut merged.facts, &collected, &query);
             // Read after the nodes replied, because their newest event may be younger than the query.
             let now = clock.now();
-            let mut answer = answer(merged.checked()?, &query, now);
+            let lease = job.lease(FACTS_BYTES)?;
+            let mut answer = answer_within(merged.checked()?, &query, now, &|bytes| {
+                check_awaited(job)?;
+                lease.grow(bytes).map_err(AnswerError::from)
+            })?;
             missing::note_shards(answer.facts.get_or_insert_default(), &collected, &routing, query.to, now);
-            Ok(answer)
+            Ok(job.hold(answer, lease))
         });
         // A panic must not close the connection, which other queries share.
         let merged = AssertUnwindSafe(Step::new("merge the replies").run(merging))
@@ -333,16 +362,30 @@ impl QueryService {
         self.clock.now()
     }
 
-    /// Takes a permit for concurrent queries, and one of the site's quota.
-    pub(crate) fn admit_for(&self, site: &str) -> Result<QueryPermits, AnswerError> {
-        let quota_permit = self.quotas.admit(site, self.clock.now())?;
-        Ok((self.admit()?, quota_permit))
+    /// Starts a job that has a limit of its own, like a subscription.
+    pub(crate) fn job(&self, reader: &Reader) -> Job {
+        self.resources.job(reader, None)
     }
 
-    /// Takes one of the permits for concurrent queries.
-    pub(crate) fn admit(&self) -> Result<OwnedSemaphorePermit, AnswerError> {
-        let permit = Arc::clone(&self.permits).try_acquire_owned();
-        permit.map_err(|_| {
+    /// Starts a job with a permit for concurrent queries, and one of the site's quota.
+    pub(crate) fn admit_for(&self, reader: &Reader) -> Result<Job, AnswerError> {
+        let quota_permit = self.quotas.admit(reader.site(), self.clock.now())?;
+        Ok(self.resources.job(reader, Some(Box::new((self.permit(reader)?, quota_permit)))))
+    }
+
+    /// Starts a job that is about no single site, with a permit for concurrent queries.
+    pub(crate) fn admit(&self, caller: &Caller) -> Result<Job, AnswerError> {
+        let reader = Reader::without_site(caller);
+        Ok(self.resources.job(&reader, Some(Box::new(self.permit(&reader)?))))
+    }
+
+    pub(crate) fn update_gauges(&self) {
+        self.metrics.reader_memory_bytes.set(self.resources.memory.used());
+        self.metrics.reader_memory_budget_bytes.set(self.resources.memory.total());
+    }
+
+    fn permit(&self, reader: &Reader) -> Result<Reservation, AnswerError> {
+        self.permits.reserve(reader.owner(), 1).map_err(|_| {
             if let Some(left_out) = self.busy_log.due() {
                 tracing::warn!(
                     max_queries = self.settings.max_queries,
@@ -350,7 +393,12 @@ impl QueryService {
                     "refused a query: max_queries reached"
                 );
             }
-            AnswerError::Busy { max: self.settings.max_queries }
+            let max = self.settings.max_queries;
+            if self.permits.used() < self.permits.total() {
+                AnswerError::OverShare { max }
+            } else {
+                AnswerError::Busy { max }
+            }
         })
     }
 
@@ -361,12 +409,26 @@ impl QueryService {
     }
 }
 
-async fn finish(derived: Option<DerivedQuery>, answer: v1::Answer) -> v1::Answer {
-    match derived {
-        Some(derived) => {
-            let bytes = answer.rows.len() * answer.columns.len() * size_of::<v1::Value>();
-            work::run_sized(bytes, move || derived.finish(answer)).await
-        }
-        None => answer,
-    }
+/// Ends a computation whose caller has gone. No caller sees the error.
+fn check_awaited(job: &Job) -> Result<(), AnswerError> {
+    if job.is_abandoned() { Err(AnswerError::Failed) } else { Ok(()) }
+}
+
+/// Estimates the memory of a query or search itself: its task, its parsed forms, and its copies for the nodes.
+pub(crate) fn request_bytes(request: &impl prost::Message, filters: &[v1::Filter]) -> usize {
+    let values: usize = filters.iter().map(|filter| filter.r#in.len() + filter.not_in.len()).sum();
+    (24 << 10) + 8 * (request.encoded_len() + values * 2 * size_of::<String>())
+}
+
+/// Computes the derived measures of `query` from the answer to their inputs.
+async fn finish(
+    derived: Option<DerivedQuery>,
+    query: &v1::Query,
+    answer: Held<v1::Answer>,
+) -> Result<Held<v1::Answer>, AnswerError> {
+    let Some(derived) = derived else { return Ok(answer) };
+    let ranges = if query.versus.is_empty() { 1 } else { 2 };
+    let added_columns = ranges * query.measures.len().saturating_sub(derived.inputs.measures.len());
+    answer.lease.grow(answer.value.rows.len() * added_columns * size::VALUE_BYTES)?;
+    Ok(answer.map(move |answer| derived.finish(answer)).await)
 }

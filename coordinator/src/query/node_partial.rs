@@ -2,6 +2,7 @@
 
 use super::round::NodeReply;
 use super::scheduler::MissingShard;
+use crate::admission::Lease;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::query::partial::Partial;
@@ -11,8 +12,7 @@ use tidemark_proto::v1;
 #[derive(Clone)]
 pub(super) struct NodePartial {
     pub(super) partial: Arc<Partial>,
-    /// Encoded size of `partial`.
-    pub(super) bytes: usize,
+    pub(super) memory: Arc<Lease>,
     /// Reply that contained the partial, without it.
     pub(super) reply: Arc<v1::PartialReply>,
 }
@@ -46,9 +46,9 @@ impl CollectedPartials {
         numbers.next().is_none_or(|first| numbers.all(|other| other == first))
     }
 
-    /// Returns the encoded size of all partials.
+    /// Returns the memory of all partials.
     pub(super) fn bytes(&self) -> usize {
-        self.replies.iter().map(|reply| reply.content.bytes).sum()
+        self.replies.iter().map(|reply| reply.content.memory.bytes()).sum()
     }
 
     /// Returns the number of rows that the nodes scanned.

@@ -6,13 +6,13 @@
 use super::collector::PartialCollector;
 use super::node_partial::CollectedPartials;
 use super::{AnswerError, QueryService};
+use crate::admission::Held;
 use crate::cluster::peers::Peers;
 use std::sync::Arc;
 use tidemark_model::query::Query;
 use tidemark_model::query::versus::add_open_bucket;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
-use tidemark_server::work;
 
 /// Collects the partials of a probe, if the query has one.
 pub(super) async fn collect_probe(
@@ -27,15 +27,15 @@ impl QueryService {
     pub(super) async fn with_probe(
         &self,
         peers: &Peers,
-        mut answer: v1::Answer,
+        answer: Held<v1::Answer>,
         query: &Arc<Query>,
         probed: Option<(Arc<Query>, CollectedPartials)>,
-    ) -> Result<v1::Answer, AnswerError> {
+    ) -> Result<Held<v1::Answer>, AnswerError> {
         let Some((probe, collected)) = probed else { return Ok(answer) };
-        let bytes = collected.bytes();
-        let probed = self.merge(peers, collected, probe, None).await?;
+        let Held { value: probed, lease, .. } = self.merge(peers, collected, probe, &answer.job).await?;
+        answer.lease.absorb(&lease);
         let query = Arc::clone(query);
-        let adding = work::run_sized(bytes, move || {
+        let adding = answer.map(move |mut answer| {
             add_probe(&mut answer, probed, &query);
             answer
         });

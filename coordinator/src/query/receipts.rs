@@ -3,7 +3,6 @@
 //! Owns: adding up the receipts of all nodes, each shard once.
 //! Does not own: the caller's permission, failover between nodes (`round`), the receipts of a node.
 
-use super::collector::refused;
 use super::round::{FanoutRound, NodeReply, ReplyData};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
 use super::{AnswerError, QueryService, missing};
@@ -53,7 +52,7 @@ impl QueryService {
         round.run_until(deadline.at()).await;
         let collected = round.finish(deadline);
         if let Some(refusal) = collected.refusal {
-            return Err(refused(refusal));
+            return Err(refusal);
         }
         let routing = peers.routing();
         let mut missing = missing::shard_entries(&routing, &collected.missing);

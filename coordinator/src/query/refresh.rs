@@ -6,6 +6,7 @@
 use super::partial_cache::{PartialCache, RefreshCache};
 use super::probe::collect_probe;
 use super::{AnswerError, QueryService, finish, is_from_other_region, missing};
+use crate::admission::{Held, Job};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use std::sync::Arc;
@@ -37,6 +38,11 @@ pub(super) struct RefreshTimes {
 }
 
 impl RefreshCache {
+    /// Drops the partials, so that the next answer is computed in any case.
+    pub(crate) fn clear(&mut self) {
+        *self = Self { times: self.times, ..Self::default() };
+    }
+
     /// Makes the next refresh return an answer, even if no node has a change.
     pub(crate) fn forget_answer(&mut self) {
         self.answer = PartialCache::default();
@@ -70,26 +76,37 @@ impl QueryService {
     /// the answer is the same as the last one.
     pub(crate) async fn refresh(
         &self,
+        job: &Job,
         query: &v1::Query,
         cache: &mut RefreshCache,
-    ) -> Result<Option<v1::Answer>, AnswerError> {
-        let derived = DerivedQuery::of(query, &self.settings.schema);
-        let asked = Arc::new(self.parse(query)?);
+    ) -> Result<Option<Held<v1::Answer>>, AnswerError> {
+        // The cache may already have the partials of an answer that then fails.
+        self.try_refresh(job, query, cache).await.inspect_err(|_| cache.clear())
+    }
+
+    async fn try_refresh(
+        &self,
+        job: &Job,
+        wire: &v1::Query,
+        cache: &mut RefreshCache,
+    ) -> Result<Option<Held<v1::Answer>>, AnswerError> {
+        let derived = DerivedQuery::of(wire, &self.settings.schema);
+        let asked = Arc::new(self.parse(wire)?);
         let started = Instant::now();
         let needed =
             if has_long_range(&asked) || cache.is_slow() { cache.times.needed() } else { Duration::ZERO };
         let timeout = self.settings.timeout.max(needed);
         let deadline = Deadline::after(self.own_timeout(&asked.site, timeout));
         let (query, unknown_urls) =
-            self.with_stored_urls(&self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
+            self.with_stored_urls(job, &self.peers, &asked, deadline, Some(&mut cache.lookups)).await?;
         let probe = query.versus_probe().map(Arc::new);
         cache.answer.set_query(&query);
         cache.probe.set_query(probe.as_ref().unwrap_or(&query));
         let measures = self.measure_definitions(&query);
-        let answering = self.collector(&self.peers, &query, &measures, deadline, Some(&cache.answer));
+        let answering = self.collector(job, &self.peers, &query, &measures, deadline, Some(&cache.answer));
         let probing = probe
             .as_ref()
-            .map(|probe| self.collector(&self.peers, probe, &measures, deadline, Some(&cache.probe)));
+            .map(|probe| self.collector(job, &self.peers, probe, &measures, deadline, Some(&cache.probe)));
         let (collected, probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
         cache.times.note(started.elapsed(), collected.missing.is_empty());
         let can_differ = cache.answer.update(&collected, &self.peers.routing());
@@ -104,23 +121,24 @@ impl QueryService {
         if !can_differ && probed.is_none() && unknown_urls.is_none() {
             return Ok(None);
         }
-        let mut own = self.merge(&self.peers, collected, Arc::clone(&query), None).await?;
-        missing::add(&mut own, unknown_urls);
+        let mut own = self.merge(&self.peers, collected, Arc::clone(&query), job).await?;
+        missing::add(&mut own.value, unknown_urls);
         let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
         let elsewhere = |peers: Arc<Peers>| {
             let query = &asked;
-            async move { self.answer_from(&peers, query, timeout, None).await }
+            async move { self.answer_from(&peers, query, timeout, job).await }
         };
         let answer = self.most_complete(own, &query.site, elsewhere).await;
         let is_first = cache.times.slowest.is_none() && cache.times.misses == 1;
         if is_first && started.elapsed() >= timeout {
-            cache.times.began_empty = answer.facts.as_ref().is_some_and(|facts| facts.shards_answered == 0);
+            cache.times.began_empty =
+                answer.value.facts.as_ref().is_some_and(|facts| facts.shards_answered == 0);
         }
-        if is_from_other_region(&answer) {
+        if is_from_other_region(&answer.value) {
             // Unchanged partials of the own nodes say nothing about this answer.
-            *cache = RefreshCache { times: cache.times, ..RefreshCache::default() };
+            cache.clear();
         }
-        Ok(Some(finish(derived, answer).await))
+        Ok(Some(finish(derived, wire, answer).await?))
     }
 }
 

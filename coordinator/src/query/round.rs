@@ -3,7 +3,9 @@
 //! Owns: the requests in flight, the replies that count, and following changes of the view.
 //! Does not own: the order of requests and the choice of replies (`scheduler`), the content of requests (`collector`).
 
+use super::AnswerError;
 use super::scheduler::{FanoutScheduler, MissingShard, ReplyVerdict, RequestId, RequestReason, ShardRequest};
+use crate::admission::MemoryError;
 use crate::cluster::fanout::{Deadline, NodeFailure, NodeRefusal};
 use crate::cluster::peers::{Peers, ViewChanges};
 use crate::cluster::routing::{Peer, ReadRouting};
@@ -53,6 +55,8 @@ pub(super) struct FanoutRound<'a, T, M> {
     /// Empty unless the query is explained.
     steps: BTreeMap<RequestId, Step>,
     latencies: Vec<Duration>,
+    /// Set if a reply got no memory. That of another owner would need as much.
+    memory_error: Option<MemoryError>,
 }
 
 pub(super) struct RoundResult<T> {
@@ -60,7 +64,7 @@ pub(super) struct RoundResult<T> {
     pub(super) replies: Vec<NodeReply<T>>,
     pub(super) missing: BTreeMap<u32, MissingShard>,
     /// Refusal of the query as a whole.
-    pub(super) refusal: Option<NodeRefusal>,
+    pub(super) refusal: Option<AnswerError>,
     pub(super) latencies: Vec<Duration>,
 }
 
@@ -90,6 +94,7 @@ where
             hedges: BTreeSet::new(),
             steps: BTreeMap::new(),
             latencies: Vec::new(),
+            memory_error: None,
         }
     }
 
@@ -115,7 +120,7 @@ where
 
     /// Returns `true` if no shard remains to wait for, or the nodes refuse the query.
     pub(super) fn is_over(&self) -> bool {
-        self.scheduler.is_settled() || self.scheduler.refusal().is_some()
+        self.scheduler.is_settled() || self.scheduler.refusal().is_some() || self.memory_error.is_some()
     }
 
     /// Iterates over the replies that count so far, or may count in the end.
@@ -131,9 +136,10 @@ where
         }
         let timeout_reason: Arc<str> = deadline.timeout_failure().reason.into();
         let missing = self.scheduler.missing_shards(Instant::now(), &timeout_reason);
+        let refusal = self.scheduler.refusal().or_else(|| self.scheduler.busy_refusal());
         RoundResult {
             missing,
-            refusal: self.scheduler.refusal().cloned(),
+            refusal: self.memory_error.map(AnswerError::from).or_else(|| refusal.cloned().map(refused)),
             replies: self.counted.into_values().collect(),
             latencies: self.latencies,
         }
@@ -197,6 +203,7 @@ where
             Err(failure) => {
                 tracing::debug!(reason = %failure.reason, "request to a node failed");
                 self.step(id).note(format_args!("failed: {}", failure.reason));
+                self.memory_error = self.memory_error.or(failure.memory);
                 self.scheduler.on_failure(id, failure);
             }
         }
@@ -230,5 +237,13 @@ impl<T> NodeReply<T> {
             ReplyData::Complete => u64::MAX,
             ReplyData::Incomplete { rows } => rows / (self.answered.len() as u64).max(1),
         }
+    }
+}
+
+fn refused(refusal: NodeRefusal) -> AnswerError {
+    if refusal.is_over_limit() {
+        AnswerError::OverLimit { message: refusal.message }
+    } else {
+        AnswerError::Refused { code: refusal.code, message: refusal.message }
     }
 }

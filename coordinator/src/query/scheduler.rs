@@ -108,6 +108,8 @@ struct ShardState {
     counted_by: Option<RequestId>,
     was_requested: bool,
     last_failure: Option<(Arc<Peer>, Arc<str>)>,
+    /// Last refusal of a reader that was busy with other queries.
+    busy: Option<NodeRefusal>,
 }
 
 #[derive(Debug)]
@@ -323,6 +325,13 @@ impl FanoutScheduler {
         if failure.lacks_schema || failure.refusal.as_ref().is_some_and(NodeRefusal::is_permanent) {
             self.exclude(id, &requested);
         }
+        if failure.refusal.as_ref().is_some_and(|refusal| !refusal.is_permanent()) {
+            for number in &requested {
+                if let Some(shard) = self.shards.get_mut(number) {
+                    shard.busy.clone_from(&failure.refusal);
+                }
+            }
+        }
         match failure.refusal {
             Some(refusal) => _ = self.refusals.insert(Arc::clone(&self.requests[id.0].peer), refusal),
             None => self.has_other_outcome = true,
@@ -378,6 +387,11 @@ impl FanoutScheduler {
             |shard: &ShardState| shard.in_flight.is_empty() && shard.next_reader(&self.requests).is_none();
         let by_all = !self.has_other_outcome && self.shards.values().all(is_exhausted);
         self.refusals.values().next().filter(|_| by_all)
+    }
+
+    /// Returns the refusal of a busy node for a shard that does not count. Other callers must not turn an answer into a partial one.
+    pub(super) fn busy_refusal(&self) -> Option<&NodeRefusal> {
+        self.shards.values().filter(|shard| shard.counted_by.is_none()).find_map(|shard| shard.busy.as_ref())
     }
 
     /// Returns the shards that do not count, with the reason. `timeout_reason` is the reason for nodes that have not replied.

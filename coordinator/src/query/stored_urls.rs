@@ -5,6 +5,7 @@
 
 use super::partial_cache::PartialCache;
 use super::{AnswerError, QueryService};
+use crate::admission::{Held, Job};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use std::sync::Arc;
@@ -13,7 +14,6 @@ use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, MAX_LIMIT, Query, SiteSelection, StoredUrls, UrlLookup};
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
-use tidemark_server::work;
 
 const UNKNOWN: &str = "cannot tell if a URL of the filters is stored with its parameters; ask again";
 
@@ -31,6 +31,7 @@ impl QueryService {
     /// Sets the stored URLs of a query. Returns the entry for its facts if some of them are unknown.
     pub(super) async fn with_stored_urls(
         &self,
+        job: &Job,
         peers: &Peers,
         query: &Arc<Query>,
         deadline: Deadline,
@@ -46,7 +47,7 @@ impl QueryService {
         let unknown;
         // Few queries need the lookups, so their state stays out of the future of the others.
         (query.stored_urls, unknown) = Step::new("look up URLs with parameters")
-            .run(Box::pin(self.find_stored_urls(peers, question, deadline, caches)))
+            .run(Box::pin(self.find_stored_urls(job, peers, question, deadline, caches)))
             .await?;
         Ok((Arc::new(query), unknown))
     }
@@ -54,6 +55,7 @@ impl QueryService {
     /// Returns the stored URLs, and an entry for the facts if some of them are unknown. Takes up to half of the time.
     pub(super) async fn find_stored_urls(
         &self,
+        job: &Job,
         peers: &Peers,
         UrlQuestion { site, candidates, mut ranges }: UrlQuestion<'_>,
         deadline: Deadline,
@@ -64,9 +66,9 @@ impl QueryService {
         let recent = UrlLookup::recent_range(&self.calendar(site.name()), now);
         ranges.push(recent);
         let ranges: Vec<_> = ranges.into_iter().filter_map(UrlLookup::readable_range).collect();
-        let bytes = candidates.iter().map(|(_, url)| url.len()).sum();
+        let bytes: usize = candidates.iter().map(|(_, url)| url.len()).sum();
         let site = site.clone();
-        let lookups = work::run_sized(bytes, move || UrlLookup::for_candidates(&site, candidates)).await;
+        let lookups = job.compute(8 * bytes, move |_| UrlLookup::for_candidates(&site, candidates)).await;
         let queries = ranges.len() + FURTHER_QUERIES;
         if let Some(caches) = &mut caches {
             caches.resize_with(lookups.len() * queries, PartialCache::default);
@@ -78,25 +80,25 @@ impl QueryService {
             let mut caches = caches.next().unwrap_or_default().iter_mut();
             let mut lacks_data = false;
             for &range in &ranges {
-                let rows = self.look_up(peers, lookup.query(range), deadline, caches.next()).await?;
+                let rows = self.look_up(job, peers, lookup.query(range), deadline, caches.next()).await?;
                 if rows.keeps_parameters {
                     continue 'lookups;
                 }
-                lookup.take_found(&rows.answer, &mut stored);
+                lookup.take_found(&rows.answer.value, &mut stored);
                 if lookup.is_done() {
                     continue 'lookups;
                 }
-                lacks_data |= !rows.is_readable || rows.answer.rows.len() >= MAX_LIMIT;
+                lacks_data |= !rows.is_readable || rows.answer.value.rows.len() >= MAX_LIMIT;
             }
             let query = (lookup.query_for_similar(recent.1), StoredUrls::default());
-            let similar = self.look_up(peers, query, deadline, caches.next()).await?;
-            lookup.take_found(&similar.answer, &mut stored);
-            let examples = lookup.for_examples(&similar.answer);
+            let similar = self.look_up(job, peers, query, deadline, caches.next()).await?;
+            lookup.take_found(&similar.answer.value, &mut stored);
+            let examples = lookup.for_examples(&similar.answer.value);
             if !lookup.is_done() && !examples.is_done() {
                 // If the setting of the nodes explains all stored parameters, it also decides for the remaining URLs.
-                let rows = self.look_up(peers, examples.query(recent), deadline, caches.next()).await?;
+                let rows = self.look_up(job, peers, examples.query(recent), deadline, caches.next()).await?;
                 if !rows.keeps_parameters {
-                    lookup.take_similar(&similar.answer, &mut stored);
+                    lookup.take_similar(&similar.answer.value, &mut stored);
                 }
             }
             is_unknown |= (lacks_data || !similar.is_readable) && !lookup.is_done();
@@ -106,6 +108,7 @@ impl QueryService {
 
     async fn look_up(
         &self,
+        job: &Job,
         peers: &Peers,
         (wire, stored_urls): (v1::Query, StoredUrls),
         deadline: Deadline,
@@ -117,7 +120,7 @@ impl QueryService {
         if let Some(cache) = &mut cache {
             cache.set_query(&query);
         }
-        let collected = self.collector(peers, &query, &[], deadline, cache.as_deref()).run().await?;
+        let collected = self.collector(job, peers, &query, &[], deadline, cache.as_deref()).run().await?;
         if let Some(cache) = cache {
             cache.update(&collected, &peers.routing());
         }
@@ -127,13 +130,13 @@ impl QueryService {
         // Days that are no longer kept have no URLs, so only data that cannot be read now is a gap here.
         let is_readable =
             collected.missing.is_empty() && !replies().any(|content| content.partial.facts.ask_another_owner);
-        let answer = self.merge(peers, collected, Arc::clone(&query), None).await?;
+        let answer = self.merge(peers, collected, Arc::clone(&query), job).await?;
         Ok(LookupOutcome { answer, is_readable, keeps_parameters })
     }
 }
 
 struct LookupOutcome {
-    answer: v1::Answer,
+    answer: Held<v1::Answer>,
     is_readable: bool,
     /// True if the setting of the nodes keeps the parameters of the filter anyway.
     keeps_parameters: bool,

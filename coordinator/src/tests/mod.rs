@@ -1,6 +1,7 @@
 //! Tests of the coordinator with fake nodes that have real shards: over sockets (`test_cluster`), and without sockets, with paused time
 //! (`paused_cluster`).
 
+mod budgets;
 mod event_feed;
 mod events;
 mod explain;

@@ -9,11 +9,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use serde_json::Value;
-use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::{
-    AnswerError, ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, read_body_within, set_once,
+    ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, read_body_within, set_once,
 };
+use tidemark_model::data::canonical::site_name;
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Requirement};
@@ -21,13 +21,17 @@ use tidemark_server::request_body::RequestBody;
 use tidemark_server::routes::Shape::{self, Boolean, Either, Integer, List, Null, Object, Text};
 use tidemark_server::routes::{Content, Field, Route, Routes};
 use tidemark_server::work;
-use tokio::sync::Semaphore;
+use tidemark_server::work::budget::{Budget, Owner, Share};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 /// Comparisons at a time. Each holds an export and the site's pages in memory.
-const MAX_COMPARISONS: usize = 2;
+const MAX_COMPARISONS: u64 = 3;
+/// A site may run two of them.
+const SITE_SHARE: Share = Share::sixteenths(8);
+/// Memory for a line of an export, for the same page in Tidemark, and for their comparison, without texts.
+const LINE_BYTES: usize = 256;
 const MAX_BYTES: usize = 32 << 20;
 /// Most rows of Tidemark's numbers: pages times days.
 const MAX_ROWS: usize = 200_000;
@@ -75,7 +79,7 @@ pub struct CompareRoute;
 
 impl Extension for CompareRoute {
     fn start(&self, api: &CoordinatorApi, _: &CancellationToken) -> Result<Routes, ExtensionError> {
-        let permits = Arc::new(Semaphore::new(MAX_COMPARISONS));
+        let permits = Budget::new(MAX_COMPARISONS);
         let route =
             Route::post("/v1/compare", Requirement::QUERY, "Compare with the export of another product")
                 .manual("compare.md")
@@ -88,7 +92,7 @@ impl Extension for CompareRoute {
 }
 
 async fn post(
-    State((api, permits)): State<(CoordinatorApi, Arc<Semaphore>)>,
+    State((api, permits)): State<(CoordinatorApi, Budget)>,
     axum::Extension(caller): axum::Extension<Caller>,
     uri: Uri,
     body: RequestBody,
@@ -99,13 +103,17 @@ async fn post(
     request.lacks_visitors = !has("visitors");
     // Checked before the body is read.
     caller.may(Scope::Query, &request.site)?;
-    let Ok(_permit) = permits.try_acquire() else {
-        let message = format!("{MAX_COMPARISONS} exports are being compared: retry in a moment");
+    let site = site_name(&request.site).into_owned();
+    let Ok(permit) = permits.reserve(&Owner::default().and("site", &site, SITE_SHARE), 1) else {
+        let message = format!("{} exports are being compared: retry in a moment", permits.used());
         return Err(ApiError::of(Code::ResourceExhausted, message, Some(BUSY_RETRY)));
     };
     let bytes = read_body_within(MAX_BYTES, body, BODY_TIMEOUT).await?;
-    let export =
-        work::run_sized(bytes.len(), move || Export::read(&bytes)).await.map_err(ApiError::invalid)?;
+    let lines = bytes.iter().filter(|&&byte| byte == b'\n').count();
+    // Each computation holds both until it ends, even if the caller has gone.
+    let held = (permit, api.reserve_memory(&site, &caller, 4 * bytes.len() + lines * LINE_BYTES)?);
+    let (export, held) = work::run_sized(bytes.len(), move || (Export::read(&bytes), held)).await;
+    let export = export.map_err(ApiError::invalid)?;
     let source = Source { api: &api, caller: &caller };
     let numbers = timeout(TIMEOUT, Numbers::read(&source, &request, &export)).await.map_err(|_| {
         ApiError::of(Code::DeadlineExceeded, "the comparison takes too long: compare fewer days", None)
@@ -124,7 +132,10 @@ async fn post(
     };
     let elsewhere = CountedElsewhere { duplicates, do_not_track: None };
     let numbers = Numbers { elsewhere, ..numbers };
-    let compare = move || report::to_json(&Comparison::of(&export, &numbers), &export, &numbers, MAX_PAGES);
+    let compare = move || {
+        let _held = held;
+        report::to_json(&Comparison::of(&export, &numbers), &export, &numbers, MAX_PAGES)
+    };
     Ok(Json(work::run(compare).await))
 }
 
@@ -175,7 +186,7 @@ impl crate::Coordinator for Source<'_> {
         loop {
             let error = match self.api.answer(&query, self.caller).await {
                 Ok(answer) => return Ok(answer),
-                Err(AnswerError::TooManyRows(_) | AnswerError::OverLimit { .. }) => return Err(TooLarge),
+                Err(error) if error.is_too_large() => return Err(TooLarge),
                 Err(error) => error,
             };
             match error.retry_after() {

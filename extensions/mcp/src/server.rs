@@ -14,15 +14,14 @@ use rmcp::model::{
 };
 use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler};
-use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Credential;
 use tidemark_server::access::Caller;
-use tokio::sync::Semaphore;
+use tidemark_server::work::budget::{Budget, Owner, Share};
 use tokio::time::timeout;
 
 /// Half of a coordinator's default limit on queries, so that assistants leave room for dashboards.
-const MAX_CALLS: usize = 32;
+const MAX_CALLS: u64 = 32;
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 const INSTRUCTIONS: &str = "\
@@ -44,12 +43,12 @@ pub(crate) enum TokenSource {
 pub(crate) struct McpServer {
     coordinator: CoordinatorClient,
     token_source: TokenSource,
-    permits: Arc<Semaphore>,
+    permits: Budget,
 }
 
 impl McpServer {
     pub(crate) fn new(coordinator: CoordinatorClient, token_source: TokenSource) -> Self {
-        Self { coordinator, token_source, permits: Arc::new(Semaphore::new(MAX_CALLS)) }
+        Self { coordinator, token_source, permits: Budget::new(MAX_CALLS) }
     }
 
     /// Returns the client with the token and rights of a call.
@@ -70,8 +69,12 @@ impl McpServer {
         arguments: JsonObject,
         coordinator: CoordinatorClient,
     ) -> Result<Report, ToolError> {
-        let Ok(_permit) = self.permits.try_acquire() else {
-            let message = format!("{MAX_CALLS} calls are running: retry in a moment");
+        let owner = match &coordinator.caller {
+            Caller::Token(grant) => Owner::default().and("token", &grant.id.to_string(), Share::TOKEN),
+            _ => Owner::default(),
+        };
+        let Ok(_permit) = self.permits.reserve(&owner, 1) else {
+            let message = format!("{} calls are running: retry in a moment", self.permits.used());
             return Err(ToolError::new("resource_exhausted", message));
         };
         timeout(CALL_TIMEOUT, tool.call(&coordinator, arguments)).await.unwrap_or_else(|_| {

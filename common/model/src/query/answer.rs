@@ -3,6 +3,8 @@
 //! Owns: order and limit, and the columns of an answer.
 //! Does not own: which shards answered (the coordinator adds that to the facts).
 
+pub mod size;
+
 use crate::data::measure::distribution::{RELATIVE_ERROR, VALUE_MAX};
 use crate::data::measure::unique::STANDARD_ERROR;
 use crate::data::measure::{MeasureColumn, distribution::Distribution, unique::Unique};
@@ -12,21 +14,42 @@ use crate::query::partial::Partial;
 use crate::query::statistic::read;
 use crate::query::{Query, QueryMeasure};
 use std::collections::HashMap;
+use std::convert::Infallible;
 use tidemark_proto::v1;
 use v1::value::Kind;
+
+/// Rows after which the caller may stop the work.
+const ROWS_PER_CHECK: usize = 4096;
 
 /// Returns the answer to `query` at `now`, from a partial that was merged over all shards.
 ///
 /// The facts do not say yet which shards were asked and answered.
-pub fn answer(mut partial: Partial, query: &Query, now: EventTime) -> v1::Answer {
+pub fn answer(partial: Partial, query: &Query, now: EventTime) -> v1::Answer {
+    let Ok(answer) = answer_within(partial, query, now, &|_| Ok::<(), Infallible>(()));
+    answer
+}
+
+/// Returns the same as [`answer`]. Calls `reserve` with a number of bytes before it allocates them, and regularly with 0. The bytes include
+/// room for encoding the answer.
+///
+/// # Errors
+/// The first error of `reserve`.
+pub fn answer_within<E>(
+    mut partial: Partial,
+    query: &Query,
+    now: EventTime,
+    reserve: &dyn Fn(usize) -> Result<(), E>,
+) -> Result<v1::Answer, E> {
     // The partial has all rows of all shards now, so salted URLs need no exception.
     partial.salted_urls.clear();
     let rows_before = partial.len();
     partial.truncate_to_limit(query);
     let truncated = partial.len() < rows_before || may_lack_rows(&partial, query);
     if query.fill && !truncated {
-        partial.fill_steps(query);
+        partial.fill_steps(query, reserve)?;
     }
+    let columns = columns(query);
+    reserve(size::answer_bytes(&partial, columns.len()))?;
     let keys = partial.order_keys(query);
     let mut rows: Vec<u32> = (0..partial.len() as u32).collect();
     rows.sort_by(|&a, &b| {
@@ -35,11 +58,16 @@ pub fn answer(mut partial: Partial, query: &Query, now: EventTime) -> v1::Answer
         let by_key = || keys[b as usize].cmp(&keys[a as usize]);
         time_a.cmp(&time_b).then_with(by_key).then_with(|| partial.compare_groups(a, b))
     });
-    v1::Answer {
-        columns: columns(query),
-        rows: rows.into_iter().map(|row| answer_row(&partial, query, row as usize)).collect(),
-        facts: Some(v1::Facts { truncated, limit: query.limit as u32, ..facts(&partial, query, now) }),
+    let mut answer_rows = Vec::with_capacity(rows.len());
+    for chunk in rows.chunks(ROWS_PER_CHECK) {
+        reserve(0)?;
+        answer_rows.extend(chunk.iter().map(|&row| answer_row(&partial, query, row as usize, columns.len())));
     }
+    Ok(v1::Answer {
+        columns,
+        rows: answer_rows,
+        facts: Some(v1::Facts { truncated, limit: query.limit as u32, ..facts(&partial, query, now) }),
+    })
 }
 
 /// Returns whether nodes may have more rows than they returned. Nodes return one row more than the limit, but never more than
@@ -58,7 +86,7 @@ fn columns(query: &Query) -> Vec<String> {
     time.into_iter().chain(groups).chain(measures).chain(versus.into_iter().flatten()).collect()
 }
 
-fn answer_row(partial: &Partial, query: &Query, row: usize) -> v1::Row {
+fn answer_row(partial: &Partial, query: &Query, row: usize, width: usize) -> v1::Row {
     let text = |text: String| v1::Value { kind: Some(Kind::Text(text)) };
     let time = (query.granularity != Granularity::All)
         .then(|| text(query.calendar.format(EventTime::from_unix_ms(i64::from(partial.time[row]) * 1000))));
@@ -78,8 +106,9 @@ fn answer_row(partial: &Partial, query: &Query, row: usize) -> v1::Row {
             if is_there { number } else { v1::Value { kind: None } }
         })
     });
-    let values = time.into_iter().chain(groups).chain(numbers(0)).chain(versus.into_iter().flatten());
-    v1::Row { values: values.collect() }
+    let mut values = Vec::with_capacity(width);
+    values.extend(time.into_iter().chain(groups).chain(numbers(0)).chain(versus.into_iter().flatten()));
+    v1::Row { values }
 }
 
 fn facts(partial: &Partial, query: &Query, now: EventTime) -> v1::Facts {

@@ -4,6 +4,7 @@
 //! Does not own: the numbers of a row without events (`statistic`).
 
 use super::Query;
+use super::answer::size::row_bytes;
 use super::partial::Partial;
 use crate::data::time::{BucketStart, Granularity};
 use std::collections::BTreeSet;
@@ -13,20 +14,29 @@ const MAX_ROWS: usize = 100_000;
 
 impl Partial {
     /// Adds a row for each group and time step that has none. Does nothing if there would be more than [`MAX_ROWS`].
-    pub(super) fn fill_steps(&mut self, query: &Query) {
+    pub(super) fn fill_steps<E>(
+        &mut self,
+        query: &Query,
+        reserve: &dyn Fn(usize) -> Result<(), E>,
+    ) -> Result<(), E> {
         let steps: Vec<u32> = steps(query).take(MAX_ROWS + 1).collect();
-        let ids = |row: usize| self.groups.iter().map(|group| group.ids[row]).collect();
-        let groups: BTreeSet<Vec<u32>> =
-            if query.group_by.is_empty() { [Vec::new()].into() } else { (0..self.len()).map(ids).collect() };
-        if steps.len().saturating_mul(groups.len()) > MAX_ROWS {
-            return;
+        let mut groups: BTreeSet<Vec<u32>> = BTreeSet::new();
+        // Without groups there is one series, even if it has no row.
+        let rows = if query.group_by.is_empty() { 1 } else { self.len() };
+        for row in 0..rows {
+            groups.insert(self.groups.iter().map(|group| group.ids[row]).collect());
+            if steps.is_empty() || steps.len() * groups.len() > MAX_ROWS {
+                return Ok(());
+            }
         }
+        reserve(steps.len() * groups.len() * row_bytes(self.groups.len(), self.measures.len()))?;
         for step in steps {
             for group in &groups {
                 self.row(step, group);
             }
         }
         self.fit_measures();
+        Ok(())
     }
 }
 

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
     sixteenths: u8,
+    is_of_total: bool,
 }
 
 impl Share {
@@ -25,7 +26,14 @@ impl Share {
     /// Returns a share of 1 to 16 sixteenths.
     pub const fn sixteenths(sixteenths: u8) -> Self {
         assert!(matches!(sixteenths, 1..=16));
-        Self { sixteenths }
+        Self { sixteenths, is_of_total: false }
+    }
+
+    /// Returns the same share of the whole budget, whatever others hold. It suits a group of strangers, whom a shrinking share would lock out
+    /// together.
+    #[must_use]
+    pub const fn of_total(self) -> Self {
+        Self { is_of_total: true, ..self }
     }
 
     /// Rounds up, so that a budget of one permit is usable.
@@ -178,7 +186,8 @@ impl Reservation {
             }
             for (account, share) in &self.owner.accounts {
                 let held = usage.by_account.get(account).copied().unwrap_or(0);
-                if held + more > share.applied_to(held + free) {
+                let available = if share.is_of_total { self.budget.total } else { held + free };
+                if held + more > share.applied_to(available) {
                     return Err(OverBudget::Busy);
                 }
             }

@@ -103,7 +103,8 @@ fn lower_priority() {
 #[cfg(not(target_os = "linux"))]
 fn lower_priority() {}
 
-fn has_one_thread() -> bool {
+/// Returns `true` if the current runtime has one thread, so that all work runs in the calling task.
+pub fn has_one_thread() -> bool {
     Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread
 }
 

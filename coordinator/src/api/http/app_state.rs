@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::schema::Schema;
 use tidemark_server::access::Access;
-use tokio::sync::Semaphore;
+use tidemark_server::work::budget::Budget;
 
 pub(crate) struct AppState {
     pub(crate) similar_sites: Arc<SimilarSites>,
@@ -32,10 +32,9 @@ pub(crate) struct AppState {
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) shared_links: Arc<SharedLinks>,
     pub(crate) node: Option<NodeId>,
-    pub(crate) body_permits: Semaphore,
-    pub(crate) file_permits: Arc<Semaphore>,
-    /// Limits the concurrent requests of all shared links, so that editors keep half of the permits for queries and bodies.
-    pub(crate) link_permits: Semaphore,
+    pub(crate) file_permits: Budget,
+    /// Limits the concurrent requests of shared links, including those whose body has not arrived.
+    pub(crate) link_permits: Budget,
     pub(crate) access: Access,
     /// `None` if the coordinator listens on all addresses.
     pub(crate) url: Option<String>,

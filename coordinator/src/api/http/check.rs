@@ -6,6 +6,7 @@
 use super::app_state::AppState;
 use super::params::{Pairs, set_once};
 use super::watch::{event_stream, last_event};
+use crate::admission::Reader;
 use crate::check::{CheckRequest, DEFAULT_PERIOD, Report, reports};
 use axum::body::Body;
 use axum::extract::State;
@@ -21,20 +22,21 @@ use std::time::Duration;
 use tidemark_model::data::canonical;
 use tidemark_model::data::time::{EventTime, parse_offset};
 use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::listener::RequestConnection;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tidemark_server::work::budget::{Budget, Reservation};
 use tonic::Code;
 
-/// Checks at a time. Each holds a sample of events in memory.
-const MAX_CHECKS: usize = 32;
+/// Checks at a time. The share of a site is 32. Each holds a sample of events in memory.
+const MAX_CHECKS: u64 = 42;
 const BUSY_RETRY: Duration = Duration::from_secs(5);
 const MAX_PERIOD: Duration = Duration::from_secs(24 * 3600);
 
-type Shared = (Arc<AppState>, Arc<Semaphore>);
+type Shared = (Arc<AppState>, Budget);
 
 pub(super) fn state(app: &Arc<AppState>) -> Shared {
-    (Arc::clone(app), Arc::new(Semaphore::new(MAX_CHECKS)))
+    (Arc::clone(app), Budget::new(MAX_CHECKS))
 }
 
 pub(super) async fn get(
@@ -44,7 +46,7 @@ pub(super) async fn get(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let request = parse(Pairs::of(&uri)?, &headers, app.queries.now())?;
-    let _permit = admit(permits)?;
+    let _permit = admit(&permits, &request.site, &caller)?;
     let (report, _) = reports(app.check_sources(), request, caller, None).await?;
     Ok(([(CACHE_CONTROL, "no-store")], Json(report)).into_response())
 }
@@ -57,7 +59,7 @@ pub(super) async fn follow(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let request = parse(Pairs::of(&uri)?, &headers, app.queries.now())?;
-    let permit = admit(permits)?;
+    let permit = admit(&permits, &request.site, &caller)?;
     let connection = connection.map(|Extension(connection)| connection);
     let (first, later) = reports(app.check_sources(), request, caller, connection.as_ref()).await?;
     let later = stream::unfold(Some((later, permit)), |open| async move {
@@ -76,9 +78,15 @@ fn event(report: &Report) -> Bytes {
     format!("event: report\ndata: {}\n\n", serde_json::to_string(report).unwrap_or_default()).into()
 }
 
-fn admit(permits: Arc<Semaphore>) -> Result<OwnedSemaphorePermit, ApiError> {
-    permits.try_acquire_owned().map_err(|_| {
-        let message = format!("{MAX_CHECKS} checks are running: close one, or retry in a moment");
+fn admit(permits: &Budget, site: &str, caller: &Caller) -> Result<Reservation, ApiError> {
+    // A caller without the permission is refused later, and must not use the site's share until then.
+    let reader = if caller.may(Scope::Events, site).is_ok() {
+        Reader::new(site, caller)
+    } else {
+        Reader::without_site(caller)
+    };
+    permits.reserve(reader.owner(), 1).map_err(|_| {
+        let message = format!("{} checks are running: close one, or retry in a moment", permits.used());
         ApiError::of(Code::ResourceExhausted, message, Some(BUSY_RETRY))
     })
 }

@@ -9,6 +9,7 @@
 use super::app_state::AppState;
 use super::export::with_retries;
 use super::typed::{Page, PageStream, first_reason};
+use crate::admission::{Held, Job};
 use crate::output::record_batches;
 use crate::query::CheckedSearch;
 use futures::{StreamExt as _, stream};
@@ -21,7 +22,6 @@ use tidemark_model::query::event_search::MAX_EVENTS;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
-use tidemark_server::work;
 use tonic::Code;
 
 /// Earlier buckets of an export. Each can take a search.
@@ -82,6 +82,7 @@ fn invalid_buckets(message: impl ToString) -> ApiError {
 }
 
 struct EventExport {
+    job: Job,
     app: Arc<AppState>,
     caller: Caller,
     request: v1::EventsRequest,
@@ -103,6 +104,7 @@ pub(super) fn event_pages(
     let has_limit = parameters.has_limit;
     let limit = if has_limit { checked.wire.limit } else { MAX_EVENTS as u32 };
     let export = EventExport {
+        job: app.queries.job(&checked.reader),
         app,
         caller,
         request: v1::EventsRequest { limit, ..checked.wire.clone() },
@@ -123,11 +125,12 @@ impl EventExport {
         let mut page = Page::default();
         let mut events = Vec::new();
         // Each search may wait for a missing node, so the response does not wait for further ones.
-        while events.len() < MAX_EVENTS
+        while events.len() < self.request.limit as usize
             && page.missing.is_none()
             && let Some(range) = self.ranges.pop()
         {
-            let reply = self.search(&range).await?;
+            let Held { value: reply, lease, .. } = self.search(&range).await?;
+            page.memory.push(lease);
             events.extend(reply.events);
             page.missing = page.missing.or_else(|| first_reason(&reply.missing));
             if reply.next.is_empty() {
@@ -143,12 +146,13 @@ impl EventExport {
             }
         }
         let schema = Arc::clone(&self.app.schema);
-        page.batches = work::run(move || record_batches::of_events(&events, &schema)).await?;
+        page.batches =
+            self.job.compute(usize::MAX, move |_| record_batches::of_events(&events, &schema)).await?;
         Ok(Some((page, self)))
     }
 
-    async fn search(&mut self, range: &Range<EventTime>) -> Result<v1::EventsReply, ApiError> {
-        let request = v1::EventsRequest {
+    async fn search(&mut self, range: &Range<EventTime>) -> Result<Held<v1::EventsReply>, ApiError> {
+        let mut request = v1::EventsRequest {
             from: range.start.to_string(),
             to: range.end.to_string(),
             before: self.before.clone(),
@@ -156,7 +160,15 @@ impl EventExport {
         };
         let has_begun = std::mem::replace(&mut self.has_begun, true);
         let queries = &self.app.queries;
-        let checked = queries.check_search(&request, &self.caller)?;
-        Ok(with_retries(has_begun, || queries.find_events(&checked, None)).await?)
+        loop {
+            let checked = queries.check_search(&request, &self.caller)?;
+            match with_retries(has_begun, || queries.find_events(&checked, None)).await {
+                Err(error) if error.is_too_large() && !self.has_limit && request.limit > 1 => {
+                    request.limit = request.limit.div_ceil(4);
+                    self.request.limit = request.limit;
+                }
+                reply => return Ok(reply?),
+            }
+        }
     }
 }

@@ -5,16 +5,14 @@ use super::params::{self, Pairs};
 use super::query::{json_response, read_query};
 use crate::output::plan_json::ExplanationJson;
 use axum::Extension;
+use axum::body::Body;
 use axum::extract::State;
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
-use prost::Message as _;
 use std::sync::Arc;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
-use tidemark_server::request_body::RequestBody;
-use tidemark_server::work;
 
 pub(super) async fn get(
     State(app): State<Arc<AppState>>,
@@ -27,13 +25,14 @@ pub(super) async fn get(
 pub(super) async fn post(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
-    body: RequestBody,
+    headers: HeaderMap,
+    body: Body,
 ) -> Result<Response, ApiError> {
-    explain(&app, &read_query(&app, body).await?, &caller).await
+    let (query, _memory) = read_query(&app, &caller, &headers, body).await?;
+    explain(&app, &query, &caller).await
 }
 
 async fn explain(app: &AppState, query: &v1::Query, caller: &Caller) -> Result<Response, ApiError> {
     let explanation = app.queries.explain(query, caller, None).await?;
-    work::run_sized(explanation.encoded_len(), move || json_response(&ExplanationJson::new(&explanation)))
-        .await
+    json_response(explanation, |explanation| serde_json::to_vec(&ExplanationJson::new(explanation))).await
 }

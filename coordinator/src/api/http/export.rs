@@ -10,6 +10,7 @@
 use super::app_state::AppState;
 use super::csv::CsvFormat;
 use super::typed::{Page, PageStream, first_reason};
+use crate::admission::Held;
 use crate::output::answer_csv::{answer_to_csv, rows_to_csv};
 use crate::output::answer_json::facts_to_json;
 use crate::output::record_batches;
@@ -25,7 +26,6 @@ use tidemark_model::query::export::{PageOutcome, PageTooLarge, Pages};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
-use tidemark_server::work;
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -49,16 +49,15 @@ pub(super) async fn export(
     csv: CsvFormat,
 ) -> Result<(Body, bool), ApiError> {
     let mut export = Export { app, caller, pages: Pages::of(query), is_complete: None };
-    let first = export.next_answer().await?.unwrap_or_default();
-    let first = Bytes::from(work::run(move || csv.begin(answer_to_csv(&first))).await);
+    let first = match export.next_answer().await? {
+        Some(first) => first.render(move |first| csv.begin(answer_to_csv(&first))).await?,
+        None => Bytes::new(),
+    };
     let complete = export.is_complete.unwrap_or_default();
     let others = stream::unfold(Some(export), |export| async move {
         let mut export = export?;
-        match export.next_answer().await {
-            Ok(answer) => {
-                let answer = answer?;
-                Some((Ok(Bytes::from(work::run(move || rows_to_csv(&answer)).await)), Some(export)))
-            }
+        match export.next_rows().await {
+            Ok(rows) => Some((Ok(rows?), Some(export))),
             Err(error) => {
                 tracing::warn!(error = error.message, "export aborted");
                 Some((Err(io::Error::other(error.message)), None))
@@ -93,11 +92,17 @@ pub(super) fn single_page(
     stream::once(page).boxed()
 }
 
-async fn typed_page(app: &AppState, mut answer: v1::Answer, parsed: Arc<Query>) -> Result<Page, ApiError> {
-    let facts = answer.facts.take().unwrap_or_default();
+async fn typed_page(
+    app: &AppState,
+    mut answer: Held<v1::Answer>,
+    parsed: Arc<Query>,
+) -> Result<Page, ApiError> {
+    let facts = answer.value.facts.take().unwrap_or_default();
     let schema = Arc::clone(&app.schema);
+    let batches = answer.map(move |answer| record_batches::of_answer(&answer, &parsed, &schema)).await;
     Ok(Page {
-        batches: work::run(move || record_batches::of_answer(&answer, &parsed, &schema)).await?,
+        batches: batches.value?,
+        memory: vec![batches.lease],
         missing: (!facts.complete).then(|| first_reason(&facts.missing).unwrap_or_default()),
         is_truncated: facts.truncated,
         facts: Some(facts_to_json(&facts)),
@@ -105,6 +110,11 @@ async fn typed_page(app: &AppState, mut answer: v1::Answer, parsed: Arc<Query>) 
 }
 
 impl Export {
+    async fn next_rows(&mut self) -> Result<Option<Bytes>, ApiError> {
+        let Some(answer) = self.next_answer().await? else { return Ok(None) };
+        Ok(Some(answer.render(|answer| rows_to_csv(&answer)).await?))
+    }
+
     async fn next_typed_page(mut self, parsed: Arc<Query>) -> Result<Option<(Page, Self)>, ApiError> {
         let is_first = self.is_complete.is_none();
         let Some(answer) = self.next_answer().await? else { return Ok(None) };
@@ -116,27 +126,30 @@ impl Export {
     }
 
     /// Returns the answer of the next page, or `None` after the last one.
-    async fn next_answer(&mut self) -> Result<Option<v1::Answer>, ApiError> {
+    async fn next_answer(&mut self) -> Result<Option<Held<v1::Answer>>, ApiError> {
         let is_link = matches!(self.caller, Caller::Link(_));
-        // The gateway's permit covers only the first page.
-        let _permit = if is_link && self.is_complete.is_some() {
-            self.app.link_permits.acquire().await.ok()
-        } else {
-            None
-        };
+        let mut has_shrunk = false;
         while let Some(query) = self.pages.next_query() {
             let ask = || self.app.queries.answer(&query, &self.caller, None);
             let answer = with_retries(self.is_complete.is_some(), ask).await;
             let answer = match answer {
                 Ok(answer) => answer,
-                Err(AnswerError::TooManyRows(_) | AnswerError::OverLimit { .. }) => {
+                // The unsent page before this one may hold the memory, so a smaller page also helps after all retries.
+                Err(error @ AnswerError::Memory(_))
+                    if error.is_too_large() || self.is_complete.is_some() && !has_shrunk =>
+                {
+                    has_shrunk |= !error.is_too_large();
+                    self.pages.split().map_err(|_| error)?;
+                    continue;
+                }
+                Err(error) if error.is_too_large() => {
                     self.pages.split().map_err(too_large)?;
                     continue;
                 }
                 Err(AnswerError::Refused { message, .. }) if self.pages.accept_limit(&message) => continue,
                 Err(error) => return Err(error.into()),
             };
-            let outcome = match self.pages.judge(&answer) {
+            let outcome = match self.pages.judge(&answer.value) {
                 // The page may be full of URLs that the link does not show.
                 Err(PageTooLarge) if is_link => self.pages.split().map(|()| PageOutcome::Split),
                 outcome => outcome,
@@ -149,6 +162,7 @@ impl Export {
                 }
                 PageOutcome::Partial(_) => false,
                 PageOutcome::Repeat(pause) => {
+                    drop(answer);
                     sleep(pause).await;
                     continue;
                 }
@@ -156,7 +170,7 @@ impl Export {
             };
             let is_first = self.is_complete.is_none();
             self.is_complete.get_or_insert(is_complete);
-            if answer.rows.is_empty() && !is_first {
+            if answer.value.rows.is_empty() && !is_first {
                 continue;
             }
             return Ok(Some(answer));

@@ -8,6 +8,7 @@
 
 use super::app_state::AppState;
 use super::pages;
+use crate::admission::Reader;
 use crate::cluster::shared_links::LinkRejection;
 use axum::extract::{Request, State};
 use axum::http::header::{
@@ -95,16 +96,18 @@ impl Gateway {
         }
     }
 
-    /// Holds a permit until the reply begins, or the link ends.
+    /// Holds a permit until the reply begins, or the link ends. A query also has a permit of its own, which lasts as long as its work.
     async fn forward(self, link: Arc<LinkGrant>, mut request: Request) -> Response {
-        let permit = self.app.link_permits.try_acquire();
+        let caller = Caller::Link(Arc::clone(&link));
         // An `EventSource` never retries after a refusal, and subscriptions have their own limit.
-        if permit.is_err() && request.uri().path() != "/v1/watch" {
+        let permits = u64::from(request.uri().path() != "/v1/watch");
+        let permit = self.app.link_permits.reserve(Reader::without_site(&caller).owner(), permits);
+        if permit.is_err() {
             return refuse(&request, Code::ResourceExhausted, "shared links are busy: retry in a moment");
         }
         request.headers_mut().remove(AUTHORIZATION);
         request.headers_mut().remove(COOKIE);
-        request.extensions_mut().insert(Caller::Link(Arc::clone(&link)));
+        request.extensions_mut().insert(caller);
         let ended = refuse(&request, Code::Unauthenticated, ENDED);
         match link.ended.run_until_cancelled(self.routes.oneshot(request)).await {
             Some(response) => response.into_response(),

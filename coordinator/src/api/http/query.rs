@@ -10,15 +10,16 @@ use super::csv::{CsvFormat, FormatParameters, TIMEZONE, TRUNCATED, accepts_csv, 
 use super::export::{all_pages, export, single_page};
 use super::params::{self, Pairs};
 use super::typed::TypedRequest;
+use crate::admission::{Held, Lease, Reader, metered_request};
 use crate::output::answer_csv::answer_to_csv;
 use crate::output::answer_json::AnswerJson;
 use crate::output::file_name;
 use axum::Extension;
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, IntoResponseParts, Response};
-use prost::Message as _;
 use std::sync::Arc;
 use tidemark_model::data::json::shortened;
 use tidemark_model::query::{Query, QueryError};
@@ -26,8 +27,6 @@ use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBody;
-use tidemark_server::work;
-use tokio::time::timeout_at;
 use tonic::Code;
 
 /// Longest message of the JSON parser that an error has in full.
@@ -38,9 +37,9 @@ pub(super) async fn post(
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     uri: Uri,
-    body: RequestBody,
+    body: Body,
 ) -> Result<Response, ApiError> {
-    let query = read_query(&app, body).await?;
+    let (query, _memory) = read_query(&app, &caller, &headers, body).await?;
     if let (Some(typed), _) = TypedRequest::take(Pairs::of(&uri)?, &headers)? {
         return answer_typed(app, query, caller, &Method::POST, typed).await;
     }
@@ -48,13 +47,34 @@ pub(super) async fn post(
     answer(&app, query, &caller, csv).await
 }
 
-/// Reads and parses the body. The body is dropped before the permit, so that the permits bound the memory for bodies.
-pub(super) async fn read_query(app: &AppState, body: RequestBody) -> Result<v1::Query, ApiError> {
-    let deadline = app.queries.deadline(None);
-    let _permit =
-        timeout_at(deadline.at(), app.body_permits.acquire()).await.map_err(|_| ApiError::slow_body())?;
-    let body = read_body(body, deadline).await?;
-    work::run_sized(body.len(), move || read(&body)).await
+/// Reads and parses the body. It takes memory as it arrives, so a slow sender holds up no other.
+pub(super) async fn read_query(
+    app: &AppState,
+    caller: &Caller,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<(v1::Query, Arc<Lease>), ApiError> {
+    let job = app.queries.job(&Reader::without_site(caller));
+    let lease = Arc::new(job.empty_lease());
+    let (body, refusal) = metered_request(body, &lease, |piece| 2 * piece.len());
+    let body = read_body(RequestBody::new(headers, body), app.queries.deadline(None)).await;
+    let body = body.map_err(|error| refusal.get().map_or(error, |&refusal| refusal.into()))?;
+    lease.grow_for_request(2 * body.len())?;
+    let parsing = job.compute(8 * body.len(), move |_| {
+        lease.grow_for_request(parsed_bytes(&body))?;
+        Ok((read(&body)?, lease))
+    });
+    parsing.await
+}
+
+/// Estimates the memory of a body and its query. Three bytes can become a whole filter.
+fn parsed_bytes(body: &[u8]) -> usize {
+    let costs = body.iter().map(|byte| match byte {
+        b'{' | b'[' => size_of::<v1::Filter>(),
+        b'"' => size_of::<String>(),
+        _ => 2,
+    });
+    costs.sum()
 }
 
 pub(super) async fn get(
@@ -118,12 +138,13 @@ async fn answer_typed(
     }
     let parsed = Arc::new(parse(&app, &query, &caller)?);
     app.queries.authorize(&parsed, &caller)?;
+    let reader = Reader::new(parsed.site.name(), &caller);
     let pages = if query.limit == 0 {
         all_pages(Arc::clone(&app), with_fixed_range(query, &parsed), Arc::clone(&parsed), caller)
     } else {
         single_page(Arc::clone(&app), query, Arc::clone(&parsed), caller)
     };
-    typed.respond(&app, method, parsed.calendar.timezone.name(), pages).await
+    typed.respond(&app, &reader, method, parsed.calendar.timezone.name(), pages).await
 }
 
 fn parse(app: &AppState, query: &v1::Query, caller: &Caller) -> Result<Query, ApiError> {
@@ -141,22 +162,24 @@ async fn answer(
         query.fill = query.fill.or(Some(true));
     }
     let mut answer = app.queries.answer(&query, caller, None).await?;
-    app.similar_sites.suggest(&mut answer, &query.site, caller).await;
-    let bytes = answer.encoded_len();
+    app.similar_sites.suggest(&mut answer.value, &query.site, caller).await;
     if let Some(csv) = csv {
-        let facts = answer.facts.as_ref();
+        let facts = answer.value.facts.as_ref();
         let (complete, truncated) = facts.map_or((false, false), |facts| (facts.complete, facts.truncated));
         let headers = headers_of(&parse(app, &query, caller)?, complete, truncated);
-        let csv = work::run_sized(bytes, move || csv.begin(answer_to_csv(&answer))).await;
+        let csv = answer.render(move |answer| csv.begin(answer_to_csv(&answer))).await?;
         return Ok((headers, csv).into_response());
     }
-    // Runs off the runtime's threads, because an answer can have a million values.
-    work::run_sized(bytes, move || json_response(&AnswerJson(&answer))).await
+    json_response(answer, |answer| serde_json::to_vec(&AnswerJson(answer))).await
 }
 
-pub(super) fn json_response(answer: &impl serde::Serialize) -> Result<Response, ApiError> {
-    match serde_json::to_vec(answer) {
-        Ok(json) => Ok(([(CONTENT_TYPE, "application/json")], json).into_response()),
+pub(super) async fn json_response<T: Send + 'static>(
+    result: Held<T>,
+    encode: fn(&T) -> serde_json::Result<Vec<u8>>,
+) -> Result<Response, ApiError> {
+    let encoded = result.map(move |value| encode(&value)).await;
+    match encoded.value {
+        Ok(json) => Ok(([(CONTENT_TYPE, "application/json")], encoded.lease.fit(json)?).into_response()),
         Err(_) => Err(ApiError::of(Code::Internal, "the answer cannot be encoded as JSON", None)),
     }
 }

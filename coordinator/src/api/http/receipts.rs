@@ -7,6 +7,7 @@ use super::app_state::AppState;
 use super::export::with_retries;
 use super::params::{self, Pairs};
 use super::typed::{Page, TypedRequest, first_reason};
+use crate::admission::Reader;
 use crate::cluster::fanout::Deadline;
 use crate::output::record_batches;
 use crate::query::AnswerError;
@@ -32,7 +33,7 @@ const PAGE_ROWS: usize = 10_000;
 
 struct ReceiptExport {
     app: Arc<AppState>,
-    site: String,
+    reader: Reader,
     /// Start of the range that remains.
     from: BucketStart,
     to: BucketStart,
@@ -71,15 +72,16 @@ pub(super) async fn get(
     if query.to.since(query.from) > Duration::from_secs(MAX_DAYS * 86_400) {
         return Err(ApiError::invalid_field("from", format!("is too early: give at most {MAX_DAYS} days")));
     }
+    let reader = Reader::new(query.site.name(), &caller);
     let export = ReceiptExport {
         app: Arc::clone(&app),
-        site: query.site.name().to_owned(),
+        reader: reader.clone(),
         from: BucketStart::containing(query.from),
         to: BucketStart::containing(query.to),
         has_begun: false,
     };
     let pages = stream::try_unfold(export, ReceiptExport::next_page).boxed();
-    typed.respond(&app, &method, query.calendar.timezone.name(), pages).await
+    typed.respond(&app, &reader, &method, query.calendar.timezone.name(), pages).await
 }
 
 impl ReceiptExport {
@@ -93,8 +95,11 @@ impl ReceiptExport {
         while receipts.len() < PAGE_ROWS && self.from < self.to && page.missing.is_none() {
             let end = BucketStart::containing(self.from.time().plus(STEP)).min(self.to);
             let step = with_retries(self.has_begun, || async {
-                let _permits = self.app.queries.admit_for(&self.site)?;
-                self.app.queries.receipts(&self.site, (self.from, end), Deadline::after(STEP_TIMEOUT)).await
+                let _job = self.app.queries.admit_for(&self.reader)?;
+                self.app
+                    .queries
+                    .receipts(self.reader.site(), (self.from, end), Deadline::after(STEP_TIMEOUT))
+                    .await
             });
             let step = step.await?;
             receipts.extend(step.receipts);

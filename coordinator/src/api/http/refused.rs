@@ -6,6 +6,7 @@
 use super::app_state::AppState;
 use super::csv::{FormatParameters, TRUNCATED, csv_headers, flag};
 use super::params::{Pairs, set_once};
+use crate::admission::Reader;
 use crate::output::answer_csv::answer_to_csv;
 use crate::output::file_name;
 use axum::extract::State;
@@ -36,15 +37,17 @@ pub(super) async fn get(
     let csv = format.csv(&headers)?;
     let request = parse(others, app.events.now())?;
     let file_name = file_name::of_refused_events(&request.sites);
-    let refused = app.refused.list(request, &caller).await?;
+    let job = app.queries.job(&Reader::without_site(&caller));
+    let refused = app.refused.list(&job, request, &caller).await?;
     let no_store = [(CACHE_CONTROL, "no-store")];
     let Some(csv) = csv else {
-        let json = refused_to_json(&refused);
+        let json = refused.render(|refused| refused_to_json(&refused).into()).await?;
         return Ok(([(CONTENT_TYPE, "application/json")], no_store, json).into_response());
     };
-    let head = csv_headers(file_name, refused.missing.is_empty());
-    let truncated = [(TRUNCATED, flag(refused.has_more))];
-    Ok((head, truncated, no_store, csv.begin(answer_to_csv(&refused_to_table(&refused)))).into_response())
+    let head = csv_headers(file_name, refused.value.missing.is_empty());
+    let truncated = [(TRUNCATED, flag(refused.value.has_more))];
+    let file = refused.render(move |refused| csv.begin(answer_to_csv(&refused_to_table(&refused)))).await?;
+    Ok((head, truncated, no_store, file).into_response())
 }
 
 pub(super) async fn resend(
@@ -53,7 +56,8 @@ pub(super) async fn resend(
     uri: Uri,
 ) -> Result<Json<Value>, ApiError> {
     let request = parse(Pairs::of(&uri)?, app.events.now())?;
-    Ok(Json(resent_to_json(&app.refused.resend(request, &caller).await?)))
+    let job = app.queries.job(&Reader::without_site(&caller));
+    Ok(Json(resent_to_json(&app.refused.resend(&job, request, &caller).await?)))
 }
 
 fn parse(

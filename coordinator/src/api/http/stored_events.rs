@@ -11,17 +11,18 @@ use super::app_state::AppState;
 use super::csv::{CsvFormat, FormatParameters, TRUNCATED, csv_headers, flag};
 use super::event_export::{ExportParameters, event_pages};
 use super::params::{self, Pairs};
+use super::query::json_response;
 use super::typed::TypedRequest;
 use super::watch::{event_stream, is_transient, last_event};
 use crate::live::event_feed::EventFeed;
 use crate::output::file_name;
 use crate::output::stored_event_csv::events_to_csv;
-use crate::output::stored_event_json::{calendar_of, events_to_json};
+use crate::output::stored_event_json::{EventsJson, calendar_of};
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, Uri};
 use axum::response::{IntoResponse as _, Response};
-use axum::{Extension, Json};
 use bytes::Bytes;
 use futures::stream;
 use std::convert::Infallible;
@@ -30,7 +31,6 @@ use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::listener::RequestConnection;
-use tidemark_server::work;
 
 pub(super) async fn get(
     State(app): State<Arc<AppState>>,
@@ -45,16 +45,16 @@ pub(super) async fn get(
     let checked = app.queries.check_search(&request, &caller)?;
     if let Some((typed, export)) = typed.zip(export) {
         let pages = event_pages(Arc::clone(&app), caller, &checked, &export)?;
-        return typed.respond(&app, &method, &checked.timezone, pages).await;
+        return typed.respond(&app, &checked.reader, &method, &checked.timezone, pages).await;
     }
     let reply = app.queries.find_events(&checked, None).await?;
     let Some(csv) = csv else {
-        return Ok(Json(work::run(move || events_to_json(&reply)).await).into_response());
+        return json_response(reply, |reply| serde_json::to_vec(&EventsJson::new(reply))).await;
     };
-    let file_name = file_name::of_events(&checked.search, &calendar_of(&reply), app.queries.now());
-    let head = csv_headers(file_name, reply.missing.is_empty());
-    let truncated = [(TRUNCATED, flag(!reply.next.is_empty()))];
-    Ok((head, truncated, work::run(move || csv.begin(events_to_csv(&reply))).await).into_response())
+    let file_name = file_name::of_events(&checked.search, &calendar_of(&reply.value), app.queries.now());
+    let head = csv_headers(file_name, reply.value.missing.is_empty());
+    let truncated = [(TRUNCATED, flag(!reply.value.next.is_empty()))];
+    Ok((head, truncated, reply.render(move |reply| csv.begin(events_to_csv(&reply))).await?).into_response())
 }
 
 pub(super) async fn follow(
@@ -86,15 +86,21 @@ async fn open(
     let feed = app.subscriptions.follow_events(checked, connection)?;
     let events = stream::unfold(Some(feed), |feed| async move {
         let mut feed: EventFeed = feed?;
-        Some(match feed.next().await {
-            Ok(reply) => {
-                let event = format!("event: events\ndata: {}\n\n", events_to_json(&reply));
-                (Ok::<Bytes, Infallible>(event.into()), Some(feed))
-            }
-            Err(error) => (Ok(last_event(&error.into())), None),
+        Some(match next_event(&mut feed).await {
+            Ok(event) => (Ok::<Bytes, Infallible>(event), Some(feed)),
+            Err(error) => (Ok(last_event(&error)), None),
         })
     });
     Ok(Body::from_stream(events))
+}
+
+async fn next_event(feed: &mut EventFeed) -> Result<Bytes, ApiError> {
+    let rendering = feed.next().await?.render(|reply| {
+        // Serialization cannot fail, because all keys are texts.
+        let json = serde_json::to_string(&EventsJson::new(&reply)).unwrap_or_default();
+        format!("event: events\ndata: {json}\n\n").into_bytes()
+    });
+    Ok(rendering.await?)
 }
 
 /// Parses the parameters, and returns the form of the file if the answer is to be CSV.

@@ -11,7 +11,9 @@
 
 use super::app_state::AppState;
 use super::csv::{COMPLETE, TIMEZONE, TRUNCATED, flag};
+use super::export::with_retries;
 use super::params::{self, Pairs};
+use crate::admission::{Job, Lease, Reader};
 use crate::output::typed_file::{EncodeError, FileFormat, FileWriter};
 use arrow_array::RecordBatch;
 use axum::body::Body;
@@ -23,18 +25,16 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_proto::v1;
 use tidemark_server::http_error::ApiError;
-use tidemark_server::work;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
-/// Files that are sent at the same time. Each holds a page in memory.
-pub(crate) const MAX_FILES: usize = 16;
+/// Files that are sent at the same time. The share of a site is 16. Each holds a page in memory.
+pub(crate) const MAX_FILES: u64 = 21;
 /// Time in which a client has to read a piece. A stalled client would keep its permit otherwise.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -52,6 +52,8 @@ pub(super) struct Page {
     pub(super) is_truncated: bool,
     /// JSON of all facts, if the page is the whole answer.
     pub(super) facts: Option<String>,
+    /// Memory of the batches, with room for encoding them.
+    pub(super) memory: Vec<Lease>,
 }
 
 /// At least one page. No work is done before the stream is polled.
@@ -98,6 +100,7 @@ impl TypedRequest {
     pub(super) async fn respond(
         self,
         app: &AppState,
+        reader: &Reader,
         method: &Method,
         timezone: &str,
         mut pages: PageStream,
@@ -111,8 +114,8 @@ impl TypedRequest {
             // An empty body would announce a length of 0.
             return Ok((headers, Body::from_stream(stream::empty::<io::Result<Bytes>>())).into_response());
         }
-        let permit = Arc::clone(&app.file_permits).try_acquire_owned().map_err(|_| {
-            let message = format!("{MAX_FILES} files are being sent: retry in a moment");
+        let permit = app.file_permits.reserve(reader.owner(), 1).map_err(|_| {
+            let message = format!("{} files are being sent: retry in a moment", app.file_permits.used());
             ApiError::of(Code::ResourceExhausted, message, Some(RETRY_AFTER))
         })?;
         let first = pages.try_next().await?.unwrap_or_default();
@@ -125,11 +128,12 @@ impl TypedRequest {
         let writer = FileWriter::new(self.format, &fields, metadata(&first, timezone))?;
         let pages = stream::iter([Ok(first)]).chain(pages).boxed();
         let (sender, receiver) = mpsc::channel(1);
+        let job = app.queries.job(reader);
         let sending = tokio::spawn(async move {
             let _permit = permit;
             tokio::select! {
                 () = sender.closed() => Ok(()),
-                outcome = send_file(writer, pages, is_complete, &sender) => outcome,
+                outcome = send_file(&job, writer, pages, is_complete, &sender) => outcome,
             }
         });
         let failure = stream::once(sending).filter_map(|outcome| async move {
@@ -168,6 +172,7 @@ fn metadata(first: &Page, timezone: &str) -> BTreeMap<String, String> {
 
 /// Sends all pages. A file that has begun as complete must not lack anything later.
 async fn send_file(
+    job: &Job,
     mut writer: FileWriter,
     mut pages: PageStream,
     is_complete: bool,
@@ -177,13 +182,25 @@ async fn send_file(
         if let Some(reason) = page.missing.filter(|_| is_complete) {
             return Err(aborted(format!("a part of the data is missing: {reason}")));
         }
+        // The rows from which the batches were made are gone. Their memory goes to the pieces.
+        let bytes = page.batches.iter().map(RecordBatch::get_array_memory_size).sum();
+        for lease in &page.memory {
+            lease.shrink_to(bytes);
+        }
         for batch in page.batches {
             let piece;
-            (writer, piece) = work::run(move || writer.push(&batch).map(|piece| (writer, piece))).await?;
-            sender.send_timeout(piece, SEND_TIMEOUT).await.map_err(aborted)?;
+            (writer, piece) =
+                job.compute(usize::MAX, move |_| writer.push(&batch).map(|piece| (writer, piece))).await?;
+            send_piece(job, piece, sender).await?;
         }
     }
-    let piece = work::run(move || writer.finish()).await?;
+    send_piece(job, job.compute(usize::MAX, move |_| writer.finish()).await?, sender).await
+}
+
+async fn send_piece(job: &Job, piece: Bytes, sender: &mpsc::Sender<Bytes>) -> Result<(), ApiError> {
+    let has_begun = true;
+    let lease = with_retries(has_begun, || async { Ok(job.sibling().lease(piece.len())?) }).await?;
+    let piece = lease.attach(piece);
     sender.send_timeout(piece, SEND_TIMEOUT).await.map_err(aborted)
 }
 

@@ -18,8 +18,7 @@
 
 use super::app_state::AppState;
 use super::params::{self, Pairs};
-use crate::live::{Feed, FeedUpdate, SubscriptionError, UpdateContent};
-use crate::output::answer_json::{answer_event, change_event};
+use crate::live::{Feed, SubscriptionError};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
@@ -35,12 +34,15 @@ use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::listener::RequestConnection;
+use tokio::time::timeout;
 
 /// Header with which an `EventSource` resumes.
 const LAST_EVENT_ID: &str = "last-event-id";
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
 /// Pause before an `EventSource` reconnects after an error without a time to retry. Browsers keep it for later errors as well.
 const RETRY: Duration = Duration::from_secs(5);
+/// Time for which the status waits for the first answer, which may get no memory. A later refusal is an event.
+const STATUS_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn get(
     State(app): State<Arc<AppState>>,
@@ -81,23 +83,19 @@ async fn open(
         last.clone_into(&mut subscription.resume);
     }
     let feeds = app.subscriptions.open(vec![subscription], caller, connection)?;
+    if let Some(feed) = feeds.first()
+        && let Ok(Some(error)) = timeout(STATUS_WAIT, feed.memory_error()).await
+    {
+        return Err(error.into());
+    }
     let events = stream::unfold(feeds.into_iter().next(), |feed| async move {
         let mut feed: Feed = feed?;
-        Some(match feed.next().await {
-            Ok(update) => (Ok::<Bytes, Infallible>(event(&update)), Some(feed)),
+        Some(match feed.next_event().await {
+            Ok(event) => (Ok::<Bytes, Infallible>(event), Some(feed)),
             Err(error) => (Ok(last_event(&error.into())), None),
         })
     });
     Ok(Body::from_stream(events))
-}
-
-fn event(update: &FeedUpdate) -> Bytes {
-    let version = &update.version;
-    match &update.content {
-        UpdateContent::Answer => answer_event(&version.answer, version.facts_now(), &version.resume_token),
-        UpdateContent::VersionChange => version.change_event(),
-        UpdateContent::Change(change) => change_event(change, &version.resume_token),
-    }
 }
 
 pub(super) fn last_event(error: &ApiError) -> Bytes {
@@ -145,7 +143,9 @@ impl From<SubscriptionError> for ApiError {
             SubscriptionError::Ended(error) => error.into(),
             SubscriptionError::Count { .. } => Self::invalid(error),
             SubscriptionError::Forbidden(forbidden) => forbidden.into(),
-            SubscriptionError::Full { .. } | SubscriptionError::Connections(_) => {
+            SubscriptionError::Full { .. }
+            | SubscriptionError::OverShare { .. }
+            | SubscriptionError::Connections(_) => {
                 Self::of(Code::ResourceExhausted, error, Some(Duration::from_secs(5)))
             }
             SubscriptionError::Stopping => Self::of(Code::Unavailable, error, Some(Duration::from_secs(1))),

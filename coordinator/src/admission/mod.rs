@@ -1,0 +1,24 @@
+//! Memory and threads of readers.
+//!
+//! Owns: the owner of a reader's work (`reader`), its memory (`lease`, `metered`), and its turns on threads (`job`, `queue`).
+//! Does not own: the rule for shares (`tidemark_server::work::budget`), the numbers of queries and subscriptions (`query`, `live`), the
+//! memory of posts (`events`).
+//!
+//! Invariants:
+//! * Data whose size a caller can influence has a [`Lease`] from before its allocation until it is dropped or sent.
+//! * Nothing waits for memory, so jobs that each hold a part cannot block each other.
+
+mod job;
+mod lease;
+mod metered;
+mod permit;
+mod queue;
+mod reader;
+
+pub(crate) use job::{Held, Job, LARGE_BYTES, ReadResources, run_in_place};
+pub(crate) use lease::Lease;
+pub use lease::MemoryError;
+pub(crate) use metered::{metered_link, metered_request};
+pub(crate) use permit::Permit;
+pub(crate) use queue::FairQueue;
+pub(crate) use reader::Reader;

@@ -1,0 +1,60 @@
+//! Queue in which no site waits behind the backlog of another.
+//!
+//! A reader first waits for a turn of its site, and only then for a common one. Shared links have turns of their own.
+
+use super::Reader;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+pub(crate) struct FairQueue {
+    editors: Lane,
+    links: Lane,
+}
+
+struct Lane {
+    per_site: usize,
+    sites: Mutex<BTreeMap<Arc<str>, Weak<Semaphore>>>,
+    common: Arc<Semaphore>,
+}
+
+/// Right to run, until it is dropped.
+pub(crate) struct Turn {
+    _permits: [Option<OwnedSemaphorePermit>; 2],
+}
+
+impl FairQueue {
+    /// Creates a queue with these turns at a time for a site, and for its links. All sites together have half as many more.
+    pub(crate) fn new(per_site: usize, for_links_per_site: usize) -> Self {
+        Self { editors: Lane::new(per_site), links: Lane::new(for_links_per_site) }
+    }
+
+    /// Waits for a turn. Call it in a task of its own: a future that a slow client stops polling would keep the turn.
+    pub(crate) async fn turn(&self, reader: &Reader) -> Turn {
+        let lane = if reader.is_link { &self.links } else { &self.editors };
+        // The semaphores are never closed.
+        let own = lane.site_turns(&reader.site).acquire_owned().await.ok();
+        let common = Arc::clone(&lane.common).acquire_owned().await.ok();
+        Turn { _permits: [own, common] }
+    }
+}
+
+impl Lane {
+    fn new(per_site: usize) -> Self {
+        let common = Arc::new(Semaphore::new(per_site + per_site.div_ceil(2)));
+        Self { per_site, sites: Mutex::default(), common }
+    }
+
+    fn site_turns(&self, site: &Arc<str>) -> Arc<Semaphore> {
+        let mut sites = self.sites.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(turns) = sites.get(site).and_then(Weak::upgrade) {
+            return turns;
+        }
+        if sites.len().is_multiple_of(64) {
+            sites.retain(|_, turns| turns.strong_count() > 0);
+        }
+        let turns = Arc::new(Semaphore::new(self.per_site));
+        sites.insert(Arc::clone(site), Arc::downgrade(&turns));
+        turns
+    }
+}

@@ -1,0 +1,69 @@
+//! Owners of queries and subscriptions, and their shares of each budget.
+
+use std::sync::Arc;
+use tidemark_server::access::Caller;
+use tidemark_server::work::budget::{Owner, Share};
+
+const ALL_LINKS: Share = Share::sixteenths(8).of_total();
+const LINKS_OF_SITE: Share = Share::sixteenths(7);
+const ONE_LINK: Share = Share::sixteenths(6);
+/// Shares up to which subscriptions are opened. They stay for hours, and leave the rest to their own updates and to queries.
+const SUBSCRIBING_SITE: Share = Share::sixteenths(10);
+const SUBSCRIBING_LINK: Share = Share::sixteenths(5);
+
+/// Caller who asks about a site.
+#[derive(Clone, Debug)]
+pub(crate) struct Reader {
+    pub(super) site: Arc<str>,
+    pub(super) is_link: bool,
+    owner: Owner,
+    caller: Caller,
+}
+
+impl Reader {
+    /// Creates a reader. The caller must have the permission for `site`, or it could use up the share of a stranger.
+    pub(crate) fn new(site: &str, caller: &Caller) -> Self {
+        Self::with_shares(site, caller, Share::SITE, ONE_LINK)
+    }
+
+    fn with_shares(site: &str, caller: &Caller, site_share: Share, link_share: Share) -> Self {
+        let owner = match caller {
+            // Links do not count for their site, so that a link on a busy page never locks out its editors.
+            Caller::Link(link) => Owner::default()
+                .and("links", "", ALL_LINKS)
+                .and("links of", &link.site, LINKS_OF_SITE)
+                .and("link", &format!("{} {:?} {}", link.site, link.filter, link.expires), link_share),
+            Caller::Token(grant) => Owner::default().and("site", site, site_share).and(
+                "token",
+                &grant.id.to_string(),
+                Share::TOKEN,
+            ),
+            Caller::Anyone | Caller::Member | Caller::Unauthenticated => {
+                Owner::default().and("site", site, site_share)
+            }
+        };
+        Self { site: site.into(), is_link: matches!(caller, Caller::Link(_)), owner, caller: caller.clone() }
+    }
+
+    /// Creates the reader of a request that names no site, or has not been read yet. The caller takes the place of the site.
+    pub(crate) fn without_site(caller: &Caller) -> Self {
+        match caller {
+            Caller::Link(link) => Self::new(&link.site, caller),
+            Caller::Token(grant) => Self::new(&format!("of token {}", grant.id), caller),
+            Caller::Anyone | Caller::Member | Caller::Unauthenticated => Self::new("", caller),
+        }
+    }
+
+    /// Returns the same reader with the smaller shares for the memory of a new subscription.
+    pub(crate) fn subscribing(&self) -> Self {
+        Self::with_shares(&self.site, &self.caller, SUBSCRIBING_SITE, SUBSCRIBING_LINK)
+    }
+
+    pub(crate) fn site(&self) -> &str {
+        &self.site
+    }
+
+    pub(crate) fn owner(&self) -> &Owner {
+        &self.owner
+    }
+}
