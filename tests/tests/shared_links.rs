@@ -361,3 +361,34 @@ async fn links_leave_half_of_the_queries_to_editors() {
     delete(&cluster, PATH, &id).await;
     until("revoking frees the permit", async || open(&cluster, &link, QUERY).await.status() == 200).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn live_answers_of_a_link_leave_memory_to_editors_and_other_links() {
+    let cluster = Cluster::start(1, 8, noon(), |node, coordinator| {
+        quick(node, coordinator);
+        coordinator.memory_budget_bytes = 4 << 20;
+    })
+    .await;
+    cluster.until_history_is_read().await;
+    let view = json!({ "site": "example.com", "url": "/" });
+    assert_eq!(cluster.http.post("/v1/events", view.to_string()).await.1["accepted"], 1);
+    let (link, _) = share(&cluster, json!({})).await;
+    let series = "granularity=5m&fill=true&versus=1d&measures=load_ms.p1,load_ms.p2";
+    let mut streams = Vec::new();
+    loop {
+        let mut stream =
+            open(&cluster, &link, &format!("{WATCH}&{series}&from=-{}h", 72 + streams.len())).await;
+        // On a slow machine, the refusal comes after the status.
+        if stream.status() == 429 || next_event(&mut stream).await.contains("resource_exhausted") {
+            break;
+        }
+        streams.push(stream);
+        assert!(streams.len() < 6);
+    }
+    assert!(!streams.is_empty());
+    let (other_link, _) = share(&cluster, json!({ "author": "Ann" })).await;
+    assert_eq!(open(&cluster, &other_link, QUERY).await.status(), 200);
+    let large = format!("{QUERY}&{series}&from=-12d");
+    assert_eq!(open(&cluster, &link, &large).await.status(), 400);
+    assert_eq!(open(&cluster, "/", &large).await.status(), 200);
+}
