@@ -3,6 +3,8 @@
 //! Owns: the names of a quota, and the error for a site that has used it up.
 //! Does not own: the quotas and their usage (nodes, coordinators), counting rates (`rates`).
 
+pub mod fair_tables;
+
 use crate::cluster::rates::{Rate, RateLimiter};
 use crate::data::time::EventTime;
 use std::num::NonZeroU32;

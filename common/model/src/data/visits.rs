@@ -16,6 +16,7 @@ mod device;
 mod trail;
 mod visit;
 
+use crate::cluster::quota::fair_tables::FairTable;
 use crate::data::dictionary::mix;
 use crate::data::event::{MAX_AHEAD, OTHER_REQUEST, visitor_hash};
 use bytes::Bytes;
@@ -242,6 +243,16 @@ impl VisitTracker {
             is_kept
         });
         self.visits.shrink_to(2 * self.visits.len());
+    }
+}
+
+impl FairTable for VisitTracker {
+    fn size(&self) -> usize {
+        self.bytes
+    }
+
+    fn make_room(&mut self) {
+        self.forget_groups(self.groups.len().min(1));
     }
 }
 

@@ -14,11 +14,13 @@ use super::identity::BatchIdentity;
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tidemark_model::cluster::quota::fair_tables::FairTables;
+use tidemark_model::data::derived_id::DerivedId;
 use tidemark_model::data::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Caller;
 
-/// Maximum number of cached identities. Each takes about 200 bytes. The oldest are evicted first.
+/// Maximum number of cached identities. Each takes about 200 bytes. The sender with the most loses its oldest.
 const MAX_IDENTITIES: usize = 65_536;
 /// Time for which an identity is cached. A sender repeats a post within seconds or minutes. A post with the same content much later is a new
 /// one, and has its own seal time.
@@ -29,20 +31,39 @@ const IDENTITY_TTL: Duration = Duration::from_secs(3600);
 pub(crate) enum DedupKey {
     /// Sender and body.
     Body(Caller, Bytes),
-    /// Hash of the idempotency key.
-    Key(PostHash),
+    Key(IdempotencyKey),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct IdempotencyKey {
+    sender: String,
+    hash: PostHash,
+}
+
+impl IdempotencyKey {
+    pub(super) fn block_id(&self) -> DerivedId {
+        self.hash.block_id()
+    }
 }
 
 impl DedupKey {
     /// Returns the key of a post with an idempotency key.
     pub(crate) fn of_key(caller: &Caller, key: &[u8]) -> Self {
-        Self::Key(PostHash::of_key(sender(caller).as_bytes(), key))
+        let sender = sender(caller);
+        Self::Key(IdempotencyKey { hash: PostHash::of_key(sender.as_bytes(), key), sender })
+    }
+
+    fn sender(&self) -> String {
+        match self {
+            Self::Body(caller, _) => sender(caller),
+            Self::Key(key) => key.sender.clone(),
+        }
     }
 
     fn hash(&self) -> PostHash {
         match self {
             Self::Body(caller, body) => PostHash::of_body(sender(caller).as_bytes(), body),
-            Self::Key(hash) => *hash,
+            Self::Key(key) => key.hash,
         }
     }
 }
@@ -56,12 +77,13 @@ fn sender(caller: &Caller) -> String {
 
 pub(crate) struct UnacknowledgedPosts {
     clock: Arc<dyn Clock>,
-    identities: Mutex<RecentPosts<BatchIdentity>>,
+    identities: Mutex<FairTables<RecentPosts<BatchIdentity>>>,
 }
 
 impl UnacknowledgedPosts {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, identities: Mutex::new(RecentPosts::new(MAX_IDENTITIES, IDENTITY_TTL)) }
+        let identities = FairTables::new(MAX_IDENTITIES, || RecentPosts::new(MAX_IDENTITIES, IDENTITY_TTL));
+        Self { clock, identities: Mutex::new(identities) }
     }
 
     /// Begins a post with the identity of an equal one that was not acknowledged, or with a new one.
@@ -78,15 +100,16 @@ impl UnacknowledgedPosts {
     }
 
     fn take(&self, key: &DedupKey, matches: impl Fn(&BatchIdentity) -> bool) -> Option<BatchIdentity> {
+        let sender = key.sender();
         // Hashing takes time, and the cache is mostly empty.
-        if self.lock().is_empty() {
+        if self.lock().update(&sender, |posts| posts.is_empty()) {
             return None;
         }
         let hash = key.hash();
-        self.lock().take(hash, self.clock.now(), matches)
+        self.lock().update(&sender, |posts| posts.take(hash, self.clock.now(), matches))
     }
 
-    fn lock(&self) -> MutexGuard<'_, RecentPosts<BatchIdentity>> {
+    fn lock(&self) -> MutexGuard<'_, FairTables<RecentPosts<BatchIdentity>>> {
         self.identities.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -111,7 +134,8 @@ impl Drop for RunningPost<'_> {
     fn drop(&mut self) {
         if let Some(key) = self.key.take() {
             let hash = key.hash();
-            self.unacknowledged.lock().insert(hash, self.identity, self.unacknowledged.clock.now());
+            let now = self.unacknowledged.clock.now();
+            self.unacknowledged.lock().update(&key.sender(), |posts| posts.insert(hash, self.identity, now));
         }
     }
 }
@@ -212,5 +236,19 @@ mod tests {
         drop(test.begin("a"));
         test.clock.0.store(3_600_001, Ordering::Relaxed);
         assert!(!test.begin("a").is_resumed);
+    }
+
+    #[test]
+    fn a_flood_of_another_sender_evicts_no_identity() {
+        let test = TestPosts::new();
+        let identity = test.begin("a").identity;
+        for number in 0..MAX_IDENTITIES {
+            let key = IdempotencyKey {
+                sender: "b".to_owned(),
+                hash: PostHash::of_key(b"b", &number.to_le_bytes()),
+            };
+            drop(test.posts.begin(DedupKey::Key(key), || identity));
+        }
+        assert!(test.begin("a").is_resumed);
     }
 }

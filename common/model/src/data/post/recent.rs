@@ -5,6 +5,7 @@
 //!
 //! Equal posts have an entry each, oldest first. So each entry matches one retry, and posts that are equal on purpose all count.
 
+use crate::cluster::quota::fair_tables::FairTable;
 use crate::data::derived_id::DerivedId;
 use crate::data::time::EventTime;
 use sha2::{Digest as _, Sha256};
@@ -117,6 +118,21 @@ impl<T> RecentPosts<T> {
         }
         self.by_age.remove(&number);
         Some(value)
+    }
+}
+
+impl<T> FairTable for RecentPosts<T> {
+    fn size(&self) -> usize {
+        self.by_age.len()
+    }
+
+    fn make_room(&mut self) {
+        const MAX_EVICTED: usize = 32;
+        for _ in 0..self.size().div_ceil(8).min(MAX_EVICTED) {
+            let Some((_, &(hash, _))) = self.by_age.first_key_value() else { break };
+            self.remove_oldest(hash, |_| true);
+        }
+        self.by_hash.shrink_to(4 * self.by_hash.len());
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
     PAUSE_MS, VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CONTINUED, VISIT_MS, VISIT_SOURCE, VISIT_START,
     VISIT_VIEW, add_dimension, dimension, is_view, value,
 };
+use crate::data::event::MAX_DIMENSION_BYTES;
 use crate::data::wire::{put_varint, take_varint};
 use bytes::Bytes;
 use tidemark_proto::v1;
@@ -46,8 +47,13 @@ pub(super) struct Origin {
 
 impl Origin {
     pub(super) fn from_view(view: &v1::Event) -> Self {
-        let [source, campaign] =
-            ["source", "campaign"].map(|name| dimension(view, name).cloned().unwrap_or_default());
+        // Nodes ignore a longer value, and each later event of the visit would copy it.
+        let [source, campaign] = ["source", "campaign"].map(|name| {
+            dimension(view, name)
+                .filter(|value| value.len() <= MAX_DIMENSION_BYTES)
+                .cloned()
+                .unwrap_or_default()
+        });
         Self { source, campaign }
     }
 
