@@ -131,7 +131,7 @@ async fn refused_events_are_listed_and_count_once_after_a_correction() {
 }
 
 #[tokio::test]
-async fn events_refused_just_before_a_stop_are_listed_after_the_next_start() {
+async fn events_refused_just_before_a_stop_are_listed_after_the_next_start_without_personal_fields() {
     let folder = tempfile::tempdir().unwrap();
     let [listen, http_address, edge_address] = std::array::from_fn(|_| format!("127.0.0.1:{}", free_port()));
     let [data, spool] = ["data", "edge"].map(|name| folder.path().join(name).to_str().unwrap().to_owned());
@@ -143,16 +143,23 @@ async fn events_refused_just_before_a_stop_are_listed_after_the_next_start() {
     until_ready(&[http_address.clone(), edge_address.clone()]).await;
 
     let http = Http::new(&http_address);
-    let posted = json!({"site": SITE, "events": [{"url": false}]});
+    let posted = json!({"site": SITE, "events": [{"url": false, "address": "203.0.113.7"}]});
     assert_eq!(Http::new(&edge_address).post("/v1/collect", posted.to_string()).await.0, 200);
+    let call = json!({"userId": "ann lee", "context": {"ip": "203.0.113.7", "page": {"url": "https://unknown.example/"}}});
+    assert_eq!(Http::new(&edge_address).post("/v1/page", call.to_string()).await.0, 403);
     assert_eq!(edge.terminate().await, Some(0));
     let long_ago = SystemClock.now().minus(100_000 * HOUR).as_unix_ms();
-    let posted = json!([{"site": SITE, "url": 7}, {"site": SITE, "url": "/late", "time": long_ago}]);
+    let posted = json!([{"site": SITE, "url": 7, "visitor": "ann lee"}, {"site": SITE, "url": "/late", "time": long_ago}]);
     assert_eq!(http.post("/v1/events", posted.to_string()).await.0, 200);
     assert_eq!(node.terminate().await, Some(0));
 
     let _node = Process::start(&of_node, READY_COORDINATOR).await.unwrap();
     until_ready(std::slice::from_ref(&http_address)).await;
-    let refused = listed(&http, 3).await;
-    assert_eq!(refused.keys().collect::<Vec<_>>(), ["/late", "7", "false"]);
+    let refused = listed(&http, 4).await;
+    assert_eq!(refused.keys().collect::<Vec<_>>(), ["/late", "7", "false", "null"]);
+    let (_, copies) = http.get("/v1/events/refused?since=1h").await;
+    assert!(
+        copies.contains("unknown.example") && !copies.contains("203.0.113.7") && !copies.contains("ann lee"),
+        "{copies}"
+    );
 }

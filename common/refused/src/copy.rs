@@ -6,6 +6,7 @@
 //! The id is a function of the event's batch and position, so that a batch that is refused twice has one copy of each event. An event with
 //! an id of its own keeps it, also if it comes in another batch.
 
+use crate::redaction::{Format, redacted};
 use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -78,7 +79,8 @@ impl RefusedBatch<'_> {
         if parsed.read(event).is_err() || event.len() > MAX_CONTENT_BYTES {
             // The permission was checked for this site. The fields before the damage can name another one.
             let site = event_ref::site_of(event).map(site_of).unwrap_or_default();
-            return self.copy(position, reason, &site, Content::Other(cut(event)), event.len());
+            let content = Content::Other(cut(&without_visitor(&parsed, event)));
+            return self.copy(position, reason, &site, content, event.len());
         }
         let content = Content::Event(without_visitor(&parsed, event));
         let copy = self.copy(position, reason, &site_of(parsed.site), content, event.len());
@@ -96,8 +98,8 @@ impl RefusedBatch<'_> {
         message: String,
     ) -> v1::RefusedEvent {
         let content = match json.len() {
-            ..=MAX_CONTENT_BYTES => Content::Json(cut(json)),
-            _ => Content::Other(cut(json)),
+            ..=MAX_CONTENT_BYTES => Content::Json(cut_text(json, Format::Event)),
+            _ => Content::Other(cut_text(json, Format::Event)),
         };
         v1::RefusedEvent { message, ..self.copy(position, Reason::Unreadable, site, content, json.len()) }
     }
@@ -113,7 +115,7 @@ impl RefusedBatch<'_> {
     ) -> v1::RefusedEvent {
         v1::RefusedEvent {
             message,
-            ..self.copy(position, reason, site, Content::Other(cut(body)), body.len())
+            ..self.copy(position, reason, site, Content::Other(cut_text(body, Format::Request)), body.len())
         }
     }
 
@@ -170,6 +172,11 @@ pub(crate) fn site_of(site: &[u8]) -> String {
     site.unwrap_or_default().into_owned()
 }
 
+/// Returns the id of a copy, followed by its site. Senders choose producers and ids, so copies of two sites can have the same id.
+pub(crate) fn id_in_site(copy: &v1::RefusedEvent) -> Bytes {
+    [&copy.id[..], b" ", canonical::site_name(&copy.site).as_bytes()].concat().into()
+}
+
 /// Removes the site of a copy or count whose sender was not allowed to write to it. So it is neither shown to that site nor uses its share.
 pub(crate) fn disown(site: &mut String, reason: i32) {
     if reason == i32::from(Reason::SiteNotAllowed) {
@@ -208,6 +215,11 @@ fn own_id(event: &EventRef<'_>) -> Option<Bytes> {
 
 fn first_half(hash: Sha256) -> Bytes {
     hash.finalize().iter().copied().take(16).collect()
+}
+
+fn cut_text(text: &[u8], format: Format) -> Bytes {
+    // The first cut bounds the work. The text can grow when it is converted to UTF-8.
+    cut(&redacted(&cut(text), format))
 }
 
 fn cut(content: &[u8]) -> Bytes {
@@ -270,6 +282,10 @@ mod tests {
         let Some(Content::Event(bytes)) = copy.content else { panic!("{copy:?}") };
         let hashed = v1::Event { visitor: Bytes::new(), visitor_hash: visitor_hash(b"ann"), ..event };
         assert_eq!(v1::Event::decode(bytes).unwrap(), hashed);
+        let long =
+            v1::Event { visitor: "ann".into(), properties: vec![b'1'; MAX_CONTENT_BYTES].into(), ..hashed };
+        let copy = batch(RefusedBy::Edge).encoded(1, Reason::MissingUrl, &long.encode_to_vec());
+        assert!(!format!("{copy:?}").contains("ann"));
     }
 
     #[test]

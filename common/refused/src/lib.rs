@@ -20,6 +20,7 @@ pub mod json;
 mod keeper;
 mod permission;
 mod queue;
+mod redaction;
 pub mod resend;
 pub mod search;
 mod store;

@@ -147,7 +147,8 @@ impl WaitingCopies {
         if self.left_out.len() >= MAX_COUNTS && !self.left_out.contains_key(&key) {
             key.0.clear();
         }
-        *self.left_out.entry(key).or_default() += events;
+        let count = self.left_out.entry(key).or_default();
+        *count = count.saturating_add(events);
     }
 }
 

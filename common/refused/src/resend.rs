@@ -8,7 +8,7 @@
 //! * A batch has the seal time of the refused one. So events keep their times, nodes judge them as at the first time unless a setting has
 //!   changed, and a block that nodes may have forgotten is refused by its age.
 
-use crate::copy::{RESENT, site_of};
+use crate::copy::{RESENT, id_in_site, site_of};
 use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -143,7 +143,7 @@ impl Tally {
         self.counted.extend(counted.map(|(_, id)| id));
     }
 
-    /// Returns the reply for the listed events, and the ids of the copies whose events count now.
+    /// Returns the reply for the listed events, and the ids of the copies whose events count now, each with its site.
     pub fn finish(self, listed: v1::ListRefusedReply) -> (v1::ResendReply, Vec<Bytes>) {
         let rejected = self
             .rejected
@@ -156,7 +156,16 @@ impl Tally {
             rejected: rejected.collect(),
             ..self.reply
         };
-        (reply, self.counted)
+        // If copies of several sites have one id and not all count, all stay listed.
+        let mut uncounted: BTreeMap<&Bytes, i64> = BTreeMap::new();
+        for copy in &listed.events {
+            *uncounted.entry(&copy.id).or_default() += 1;
+        }
+        for id in &self.counted {
+            *uncounted.entry(id).or_default() -= 1;
+        }
+        let counted = listed.events.iter().filter(|copy| uncounted.get(&copy.id) == Some(&0));
+        (reply, counted.map(id_in_site).collect())
     }
 }
 
@@ -196,5 +205,29 @@ mod tests {
         let mut long = event(1, 1, "");
         long.event.url = vec![b'x'; MAX_BYTES / 2].into();
         assert_eq!(batches(vec![long.clone(), long.clone(), long]).len(), 3);
+    }
+
+    #[test]
+    fn a_copy_with_the_same_id_does_not_hide_that_of_another_site() {
+        let copies = ["a.example", "b.example"].map(|site| v1::RefusedEvent {
+            id: vec![1; 16].into(),
+            site: site.to_owned(),
+            ..Default::default()
+        });
+        let listed = |counted| {
+            let reply = v1::ListRefusedReply { events: copies.to_vec(), counted, ..Default::default() };
+            crate::search::merge(&v1::ListRefusedRequest::default(), [Ok(reply)].into_iter()).events
+        };
+        assert_eq!(listed(Vec::new()).len(), 2);
+        let mut tally = Tally::default();
+        tally.add(vec![copies[1].id.clone()], Ok(v1::BatchAck::default()));
+        let (_, counted) =
+            tally.finish(v1::ListRefusedReply { events: copies[1..].to_vec(), ..Default::default() });
+        assert_eq!(listed(counted), copies[..1]);
+        let mut tally = Tally::default();
+        tally.add(vec![copies[1].id.clone()], Ok(v1::BatchAck::default()));
+        let (_, counted) =
+            tally.finish(v1::ListRefusedReply { events: copies.to_vec(), ..Default::default() });
+        assert!(listed(counted).contains(&copies[0]));
     }
 }

@@ -3,7 +3,7 @@
 //! Owns: the limits of a reply, its order, and leaving out copies of the same event and events that count now.
 //! Does not own: reading files (`store`), the requests to the nodes.
 
-use crate::copy::disown;
+use crate::copy::{disown, id_in_site};
 use bytes::Bytes;
 use prost::Message as _;
 use std::borrow::Cow;
@@ -56,7 +56,7 @@ pub(crate) struct Search<'a> {
     max_events: usize,
     max_bytes: usize,
     bytes: usize,
-    /// Ids of the copies that were found, or whose events count now.
+    /// Ids of the copies that were found, or whose events count now, each with its site. Earlier releases recorded only the id.
     seen: BTreeSet<Bytes>,
     left_out: LeftOut,
     reply: v1::ListRefusedReply,
@@ -93,7 +93,7 @@ impl<'a> Search<'a> {
             disown(&mut event.site, event.reason);
             let is_wanted =
                 event.refused_at_ms >= self.request.since_ms && self.matches(&event.site, event.reason);
-            if !is_wanted || self.seen.contains(&event.id) {
+            if !is_wanted || self.seen.contains(&event.id) || !self.seen.insert(id_in_site(&event)) {
                 continue;
             }
             self.bytes += event.encoded_len();
@@ -101,7 +101,6 @@ impl<'a> Search<'a> {
                 self.reply.has_more = true;
                 return false;
             }
-            self.seen.insert(event.id.clone());
             self.reply.events.push(event);
         }
         self.add_left_out(record.left_out);
@@ -112,7 +111,8 @@ impl<'a> Search<'a> {
         for v1::LeftOutEvents { mut site, reason, events } in counts {
             disown(&mut site, reason);
             if self.matches(&site, reason) {
-                *self.left_out.entry((site, reason)).or_default() += events;
+                let count = self.left_out.entry((site, reason)).or_default();
+                *count = count.saturating_add(events);
             }
         }
     }
