@@ -3,7 +3,8 @@
 //! Owns: judging the elements of a post, and the parts of a reply that tell the result.
 //! Does not own: building an event (`event`), storing the events (`http`, `intake`).
 //!
-//! Invariant: the result is a function of the post, its context and the schema. So a retry with the first context gets the first reply.
+//! Invariant: the result is a function of the post, its context and the schema. So a retry with the first context gets the first reply,
+//! apart from the names that `new_values` adds.
 
 use crate::api::refusal;
 use crate::event::{EventBuilder, RequestContext};
@@ -59,6 +60,7 @@ impl JudgedPost {
             let mut event = match event {
                 Ok(event) => event,
                 Err(UnreadableEvent { text, message }) => {
+                    stories.remember_unreadable(&text);
                     post.refused.push((index, RefusedElement::Unreadable(text, message.clone())));
                     let reason = Reason::Unreadable.name();
                     post.result.rejected.push(RejectedElement { index, reason, message: Some(message) });
@@ -66,6 +68,7 @@ impl JudgedPost {
                 }
             };
             if builder.ignores(&event, context) {
+                stories.remember(event.markup);
                 post.has_ignored_address = true;
                 continue;
             }

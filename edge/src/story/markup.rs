@@ -5,7 +5,7 @@
 
 use super::Story;
 use super::date::Publication;
-use super::headline::{SiteNames, as_heading, is_home};
+use super::headline::{SiteNames, as_heading, is_home, path};
 use super::names;
 use super::text::{folded, is_name, readable, shortened};
 use super::things::{Class, PageIdentity, Things};
@@ -85,7 +85,6 @@ struct Collected {
     items: Value,
 }
 
-#[derive(Default)]
 pub(super) struct Markup {
     meta: Vec<(String, String)>,
     linked: Things,
@@ -95,7 +94,7 @@ pub(super) struct Markup {
 impl Markup {
     pub(super) fn parse(json: &str) -> Self {
         let Collected { meta, linked, items } = serde_json::from_str(json).unwrap_or_default();
-        let mut markup = Self { meta, ..Self::default() };
+        let mut markup = Self { meta, linked: Things::new(json.len()), items: Things::new(json.len()) };
         for script in linked {
             markup.linked.add_script(script);
         }
@@ -167,8 +166,10 @@ struct OwnMarkup<'a> {
 impl<'a> OwnMarkup<'a> {
     fn new(markup: &'a Markup, url: &str) -> Self {
         let titles = ["og:title", "html:title"].into_iter().filter_map(|name| markup.contents(name).next());
+        let addresses = [url].into_iter().chain(markup.contents("og:url").next());
         let page = PageIdentity {
-            addresses: [url].into_iter().chain(markup.contents("og:url").next()).map(str::to_owned).collect(),
+            paths: addresses.map(|address| path(address).to_owned()).collect(),
+            is_home: is_home(url),
             titles: titles.map(|title| folded(&readable(title))).collect(),
             denies_article: markup.contents("og:type").any(|kind| kind == "website"),
         };

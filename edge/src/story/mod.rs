@@ -18,14 +18,18 @@ pub(crate) use cache::StoryCache;
 use crate::post::PostedEvent;
 use date::Publication;
 use headline::SiteNames;
+use std::borrow::Cow;
 use std::sync::Arc;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
+use tidemark_model::data::json;
 use tidemark_model::data::list::{ListDimension, SEPARATOR};
 
 /// Markup of an event that has the same as the last event with markup in its post.
 const SAME_MARKUP: &str = r#""same""#;
 /// The tracker sends at most a third of this, in characters of up to three bytes.
 const MAX_MARKUP_BYTES: usize = 60_000;
+/// Limit for the markup of a post that is read again for other URLs. Further ones get the story of the last reading.
+const MAX_REREAD_BYTES: usize = 4 * MAX_MARKUP_BYTES;
 
 /// Values of the dimensions. An empty one is not set.
 #[derive(Debug, Default)]
@@ -37,30 +41,70 @@ struct Story {
     published_at: String,
 }
 
-/// Reads the stories of the events of one post, in their order.
-pub(crate) struct StoryReader<'a> {
-    cache: &'a StoryCache,
-    last: Option<Arc<Story>>,
+/// Reads the stories of one post. It must see every element in order, because any of them can have the markup of the next.
+pub(crate) struct StoryReader<'cache, 'post> {
+    cache: &'cache StoryCache,
+    /// Markup that [`SAME_MARKUP`] stands for; empty if it is unknown.
+    markup: Cow<'post, str>,
+    /// Its story, with the URL for which it was read.
+    last: Option<(Cow<'post, str>, Arc<Story>)>,
+    reread_bytes: usize,
 }
 
-impl<'a> StoryReader<'a> {
-    pub(crate) fn new(cache: &'a StoryCache) -> Self {
-        Self { cache, last: None }
+impl<'cache, 'post> StoryReader<'cache, 'post> {
+    pub(crate) fn new(cache: &'cache StoryCache) -> Self {
+        Self { cache, markup: Cow::default(), last: None, reread_bytes: 0 }
+    }
+
+    /// Takes the markup of an event, also of one that does not count.
+    pub(crate) fn remember(&mut self, markup: Cow<'post, str>) {
+        if !markup.is_empty() && markup != SAME_MARKUP {
+            self.markup = markup;
+            self.last = None;
+        }
+    }
+
+    /// Takes the markup of an element that is not an event.
+    pub(crate) fn remember_unreadable(&mut self, element: &str) {
+        if !element.contains("markup") {
+            return;
+        }
+        let repaired = json::repaired(element);
+        let Ok(fields) = serde_json::from_str::<json::Fields<'_>>(repaired.as_deref().unwrap_or(element))
+        else {
+            self.markup = Cow::default();
+            return;
+        };
+        for (name, value) in fields {
+            if name.trim() == "markup" && value.get() != "null" {
+                self.remember(value.get().to_owned().into());
+            }
+        }
+    }
+
+    fn story(&mut self, event: &PostedEvent<'post>, site: &str) -> Option<&Story> {
+        if !(1..=MAX_MARKUP_BYTES).contains(&self.markup.len()) {
+            return None;
+        }
+        if self.reread_bytes < MAX_REREAD_BYTES && self.last.take_if(|(url, _)| *url != event.url).is_some() {
+            self.reread_bytes += self.markup.len();
+        }
+        let (_, story) = self
+            .last
+            .get_or_insert_with(|| (event.url.clone(), self.cache.story(&self.markup, site, &event.url)));
+        Some(story)
     }
 
     /// Sets the dimensions of an event's story, and the status of a page that says that it was not found.
-    pub(crate) fn describe(&mut self, event: &mut PostedEvent<'_>, site: &str) {
+    pub(crate) fn describe(&mut self, event: &mut PostedEvent<'post>, site: &str) {
         for (name, value) in &mut event.dimensions {
             if let Some(normal) = normal_form(name, value, site, &event.url) {
                 *value = normal.into();
             }
         }
         if !event.markup.is_empty() {
-            if event.markup != SAME_MARKUP {
-                let fits = event.markup.len() <= MAX_MARKUP_BYTES;
-                self.last = fits.then(|| self.cache.story(&event.markup, site, &event.url));
-            }
-            if let Some(story) = &self.last {
+            self.remember(std::mem::take(&mut event.markup));
+            if let Some(story) = self.story(event, site) {
                 story.add_to(event);
             }
         }

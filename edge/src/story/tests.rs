@@ -225,6 +225,53 @@ fn values_past_their_limits_are_cut_between_characters_and_items() {
     assert_eq!(story(&json!({"meta": [["og:title", "x".repeat(MAX_MARKUP_BYTES)]]})), "");
 }
 
+fn story_by(author: &Value) -> String {
+    story(&json!({"linked": [{"@type": "NewsArticle", "headline": "Ferry", "author": author}]}))
+}
+
+#[test]
+fn the_limit_on_depth_holds_across_nested_documents() {
+    // The text with the inner document is a level, and so is the name.
+    let nested =
+        |objects: usize| json!(format!(r#"{}"Ann"{}"#, r#"{"name":"#.repeat(objects), "}".repeat(objects)));
+    assert_eq!(story_by(&nested(things::MAX_NAME_DEPTH - 2)), "Ferry|Ann");
+    assert_eq!(story_by(&nested(things::MAX_NAME_DEPTH - 1)), "Ferry");
+    let mut author = "Ann".to_owned();
+    for _ in 0..60 {
+        let escaped = author.replace('\\', "\\u005c").replace('"', "\\u0022");
+        author = format!(r#"{{"name":{}"{escaped}"{}}}"#, "[".repeat(125), "]".repeat(125));
+    }
+    assert_eq!(story_by(&author.into()), "Ferry");
+}
+
+#[test]
+fn references_expand_only_in_proportion_to_their_markup() {
+    let thing = json!({"@id": "a", "name": "x".repeat(200), "author": vec!["a"; 64]});
+    let mut things = things::Things::new(500);
+    things.add(thing.clone());
+    assert_eq!([things.texts(&thing, "author").len(), things.texts(&thing, "author").len()], [20, 0]);
+}
+
+#[test]
+fn styles_past_their_limit_stay() {
+    let styled = "<b>x</b>".repeat(text::MAX_STYLES + 1);
+    assert_eq!(text::readable(&styled), "x".repeat(text::MAX_STYLES) + "<b>x</b>");
+}
+
+#[test]
+fn the_same_markup_is_read_again_for_another_page_up_to_a_limit() {
+    let markup = json!({"linked": [article("A", "/a"), article("B", "/b")]}).to_string();
+    let cache = StoryCache::default();
+    let mut reader = StoryReader::new(&cache);
+    reader.remember(format!("{markup:MAX_MARKUP_BYTES$}").into());
+    let titles = ["/a", "/b", "/a", "/b", "/a", "/b"].map(|url| {
+        let mut event = PostedEvent { url: url.into(), markup: SAME_MARKUP.into(), ..PostedEvent::default() };
+        reader.describe(&mut event, "harbour.example");
+        event.dimensions["title"].to_string()
+    });
+    assert_eq!(titles.concat(), "ABABAA");
+}
+
 proptest! {
     #[test]
     fn any_text_is_read_without_a_panic(text in r#"([-|｜–<>/&#;{}\[\]", é]|</?i>|<i |Harbour|by |amp){0,24}"#) {

@@ -6,6 +6,8 @@ use std::borrow::Cow;
 pub(super) const MAX_CHARACTERS: usize = 200;
 /// The rest of a longer text is not read.
 const MAX_READ_BYTES: usize = 3_000;
+/// Further elements stay in a text. Removing one takes a pass over all of it.
+pub(super) const MAX_STYLES: usize = 64;
 /// Elements with which editors style a headline.
 const INLINE_ELEMENTS: [&str; 10] = ["a", "b", "cite", "code", "em", "i", "span", "strong", "sub", "sup"];
 
@@ -33,12 +35,15 @@ fn without_styles(text: &str) -> Cow<'_, str> {
         return text.into();
     }
     let mut text = text.replace("<br>", " ").replace("<br/>", " ").replace("<br />", " ");
+    let mut removed = 0;
     for name in INLINE_ELEMENTS {
-        while let Some((before, after)) = text.split_once(&format!("</{name}>"))
+        while removed < MAX_STYLES
+            && let Some((before, after)) = text.split_once(&format!("</{name}>"))
             && let Some(start) = before.rfind(&format!("<{name}>")).max(before.rfind(&format!("<{name} ")))
             && let Some((_, content)) = before[start..].split_once('>')
         {
             text = [&before[..start], content, after].concat();
+            removed += 1;
         }
     }
     text.into()

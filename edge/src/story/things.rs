@@ -2,14 +2,19 @@
 //!
 //! Owns: reading them leniently, and telling the page's own story from those that it lists.
 
-use super::headline::{is_home, path};
+use super::headline::path;
 use super::text::{folded, is_name, readable, shortened};
 use serde_json::Value;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use tidemark_model::data::json;
 
 /// Limit for the things of a page, and for the values of a property.
 const MAX_ITEMS: usize = 64;
+/// Levels in which a name is looked for. JSON within a text continues the count.
+pub(super) const MAX_NAME_DEPTH: usize = 12;
+/// Limit for the bytes of all texts that are read, as a multiple of the markup's size. References can repeat a long name thousands of times.
+const MAX_EXPANSION: usize = 8;
 
 /// Types of works beside articles that can be the subject of a page, in lower case.
 const OTHER_WORKS: [&str; 14] = [
@@ -42,8 +47,9 @@ pub(super) enum Class {
 
 /// Facts by which a page's own story is recognised.
 pub(super) struct PageIdentity {
-    /// The address that counts, and those that the markup names.
-    pub(super) addresses: Vec<String>,
+    /// Paths of the address that counts, and of those that the markup names.
+    pub(super) paths: Vec<String>,
+    pub(super) is_home: bool,
     /// Folded titles.
     pub(super) titles: Vec<String>,
     /// True if Open Graph calls the page something else than an article.
@@ -51,14 +57,23 @@ pub(super) struct PageIdentity {
 }
 
 /// Things at the top of a page's markup. Those in lists belong to other pages.
-#[derive(Default)]
 pub(super) struct Things {
     all: Vec<Value>,
     /// Readable names by `@id`. Each is read once, however many references it has.
     names: BTreeMap<String, String>,
+    /// Once this is 0, all further values count as absent.
+    budget_bytes: Cell<usize>,
 }
 
 impl Things {
+    pub(super) fn new(markup_bytes: usize) -> Self {
+        Self {
+            all: Vec::new(),
+            names: BTreeMap::new(),
+            budget_bytes: Cell::new(MAX_EXPANSION * markup_bytes),
+        }
+    }
+
     /// Adds the content of a script. A text is JSON that the browser could not parse.
     pub(super) fn add_script(&mut self, script: Value) {
         let Value::String(text) = script else { return self.add(script) };
@@ -86,7 +101,7 @@ impl Things {
                 let nested =
                     ["@graph", "mainEntity"].into_iter().filter_map(|name| thing.remove(name)).collect();
                 let thing = Value::Object(thing);
-                if let (Some(id), Some(name)) = (thing["@id"].as_str(), name_text(&thing)) {
+                if let (Some(id), Some(name)) = (thing["@id"].as_str(), name_text(&thing, MAX_NAME_DEPTH)) {
                     self.names.insert(id.to_owned(), shortened(&readable(&name)).to_owned());
                 }
                 self.all.push(thing);
@@ -102,8 +117,12 @@ impl Things {
     }
 
     fn text(&self, value: &Value) -> Option<String> {
+        let budget_bytes = self.budget_bytes.get().checked_sub(1)?;
         let id = value.get("@id").unwrap_or(value).as_str().filter(|_| value.get("name").is_none());
-        id.and_then(|id| self.names.get(id).cloned()).or_else(|| Some(readable(&name_text(value)?)))
+        let referenced = id.and_then(|id| self.names.get(id).cloned());
+        let text = referenced.or_else(|| Some(readable(&name_text(value, MAX_NAME_DEPTH)?)))?;
+        self.budget_bytes.set(budget_bytes.saturating_sub(text.len()));
+        Some(text)
     }
 
     pub(super) fn has_articles(&self) -> bool {
@@ -131,8 +150,8 @@ impl Things {
             .map(|candidate| candidate.label.clone());
         let is_list =
             candidates.iter().any(|other| other.evidence == best && Some(&other.label) != first.as_ref());
-        let is_home = page.addresses.first().is_some_and(|address| is_home(address));
-        let lists_stories = is_home || self.all.iter().any(|thing| class(thing) == Some(Class::Collection));
+        let lists_stories =
+            page.is_home || self.all.iter().any(|thing| class(thing) == Some(Class::Collection));
         let is_own = match (wanted, best) {
             // A home page has the time at which it was set up.
             (Class::Page, _) => !lists_stories,
@@ -159,12 +178,12 @@ impl Things {
         }
         // A short headline is a part of many titles.
         let has_title =
-            page.titles.iter().any(|title| title.contains(&label) && 3 * label.len() >= title.len());
+            page.titles.iter().any(|title| 3 * label.len() >= title.len() && title.contains(&label));
         let links = ["url", "mainEntityOfPage", "@id"].into_iter().flat_map(|name| values(thing, name));
         let links = links.filter_map(|link| link.get("@id").unwrap_or(link).as_str());
         let paths: Vec<&str> =
             links.filter(|link| link.starts_with("http") || link.starts_with('/')).map(path).collect();
-        let has_address = page.addresses.iter().any(|address| paths.contains(&path(address)));
+        let has_address = page.paths.iter().any(|own| paths.contains(&own.as_str()));
         let evidence = match (has_address, has_title) {
             (true, true) => Evidence::AddressAndTitle,
             (true, false) => Evidence::Address,
@@ -238,25 +257,26 @@ fn values<'a>(thing: &'a Value, name: &str) -> &'a [Value] {
     }
 }
 
-fn name_text(value: &Value) -> Option<String> {
+fn name_text(value: &Value, levels: usize) -> Option<String> {
+    let levels = levels.checked_sub(1)?;
     match value {
         // Some templates encode a person twice.
         Value::String(text)
             if text.starts_with('{')
                 && let Ok(thing) = serde_json::from_str(text) =>
         {
-            name_text(&thing)
+            name_text(&thing, levels)
         }
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
-        Value::Array(values) => joined(values.iter(), ", "),
-        Value::Object(_) => joined(values(value, "name").iter().chain(values(value, "@value")), ", ")
-            .or_else(|| joined([&value["givenName"], &value["familyName"]].into_iter(), " ")),
+        Value::Array(values) => joined(values.iter(), ", ", levels),
+        Value::Object(_) => joined(values(value, "name").iter().chain(values(value, "@value")), ", ", levels)
+            .or_else(|| joined([&value["givenName"], &value["familyName"]].into_iter(), " ", levels)),
         Value::Null | Value::Bool(_) => None,
     }
 }
 
-fn joined<'a>(values: impl Iterator<Item = &'a Value>, separator: &str) -> Option<String> {
-    let text = values.filter_map(name_text).collect::<Vec<_>>().join(separator);
+fn joined<'a>(values: impl Iterator<Item = &'a Value>, separator: &str, levels: usize) -> Option<String> {
+    let text = values.filter_map(|value| name_text(value, levels)).collect::<Vec<_>>().join(separator);
     Some(text).filter(|text| !text.is_empty())
 }
