@@ -26,6 +26,7 @@ use tidemark_model::data::time::Clock;
 use tidemark_server::backoff::Backoff;
 use tidemark_server::work;
 use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
@@ -163,58 +164,87 @@ struct Deliveries {
     clock: Arc<dyn Clock>,
 }
 
+/// Reason for which a request is sent again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failure {
+    /// The old system accepts nothing now. All requests wait.
+    Unavailable,
+    /// Status 500, which the request itself may have caused. Later requests pass it.
+    ServerError,
+}
+
 impl Deliveries {
     async fn run(self) {
-        let mut failures = 0_u32;
+        let mut failed_passes = 0_u32;
+        loop {
+            failed_passes = if self.pass(failed_passes).await { 0 } else { failed_passes.saturating_add(1) };
+        }
+    }
+
+    /// Sends the oldest requests, and returns true if none fails. Otherwise it goes on with later ones until the retry is due.
+    async fn pass(&self, failed_passes: u32) -> bool {
+        let mut failed = 0;
+        let mut retry_at = None;
         loop {
             let spool = Arc::clone(&self.spool);
             let number = self.number;
-            let entries = work::run(move || spool.read(number, READ_AT_A_TIME)).await;
-            if entries.is_empty() {
+            let entries = work::run(move || spool.read(number, failed, READ_AT_A_TIME)).await;
+            if entries.is_empty() && failed == 0 {
                 self.wake.notified().await;
                 continue;
             }
+            let is_last = entries.len() < READ_AT_A_TIME;
             let sent = futures::stream::iter(entries).map(|entry| self.deliver(entry));
-            let failed =
-                sent.buffer_unordered(SENT_AT_A_TIME).filter(|done| std::future::ready(!done)).count().await;
-            failures = if failed > 0 { failures.saturating_add(1) } else { 0 };
-            if failures > 0 {
-                if failures == 1 {
-                    tracing::warn!(
-                        product = self.product,
-                        failed,
-                        "old system does not accept requests; retrying"
-                    );
-                }
-                tokio::time::sleep(BACKOFF.delay(failures, 1.0)).await;
+            let outcomes: Vec<_> = sent.buffer_unordered(SENT_AT_A_TIME).collect().await;
+            failed += outcomes.iter().filter(|outcome| outcome.is_err()).count();
+            if failed == 0 {
+                return true;
+            }
+            if failed_passes == 0 && retry_at.is_none() {
+                tracing::warn!(
+                    product = self.product,
+                    failed,
+                    "old system does not accept requests; retrying"
+                );
+            }
+            let due = *retry_at
+                .get_or_insert_with(|| Instant::now() + BACKOFF.delay(failed_passes.saturating_add(1), 1.0));
+            if outcomes.contains(&Err(Failure::Unavailable)) {
+                sleep_until(due).await;
+                return false;
+            }
+            if !is_last && !outcomes.contains(&Ok(())) {
+                // A system whose database is down answers every request with 500.
+                sleep(BACKOFF.delay((failed / READ_AT_A_TIME) as u32, 1.0)).await;
+            }
+            if is_last && (Instant::now() >= due || timeout_at(due, self.wake.notified()).await.is_err()) {
+                return false;
             }
         }
     }
 
-    /// Sends a request, and removes it from the spool. Returns `false` if it has to be sent again.
-    async fn deliver(&self, entry: SpoolEntry) -> bool {
+    /// Sends a request, and removes it from the spool.
+    async fn deliver(&self, entry: SpoolEntry) -> Result<(), Failure> {
         let is_old = self.clock.now().since(entry.stored_at) > MAX_AGE;
         let outcome = match entry.request().filter(|_| !is_old) {
             None => "lost",
-            Some(request) => match self.send(request).await {
-                Some(outcome) => outcome,
-                None => return false,
-            },
+            Some(request) => self.send(request).await?,
         };
         self.metrics.requests_forwarded.with([&self.product, outcome]).inc();
         self.spool.remove(&entry);
-        true
+        Ok(())
     }
 
-    /// Returns the outcome for the metrics, or `None` if a later attempt may succeed.
-    async fn send(&self, request: StoredRequest) -> Option<&'static str> {
+    /// Returns the outcome for the metrics.
+    async fn send(&self, request: StoredRequest) -> Result<&'static str, Failure> {
         let address = format!("{}{}", self.address.as_str().trim_end_matches('/'), request.path);
         let call = self.http.request(request.method, address).headers(request.headers).body(request.body);
-        let status = call.send().await.ok()?.status();
+        let status = call.send().await.map_err(|_| Failure::Unavailable)?.status();
         match status.as_u16() {
-            200..400 => Some("delivered"),
-            408 | 429 | 500.. => None,
-            _ => Some("refused"),
+            200..400 => Ok("delivered"),
+            500 => Err(Failure::ServerError),
+            408 | 429 | 501.. => Err(Failure::Unavailable),
+            _ => Ok("refused"),
         }
     }
 }

@@ -117,10 +117,10 @@ impl ForwardingSpool {
         }
     }
 
-    /// Reads the oldest requests of a product. Blocks the thread.
-    pub(super) fn read(&self, product: u32, most: usize) -> Vec<SpoolEntry> {
+    /// Reads the oldest requests of a product, after `skipped` ones. Blocks the thread.
+    pub(super) fn read(&self, product: u32, skipped: usize, most: usize) -> Vec<SpoolEntry> {
         let Some(shard) = PRODUCTS.shard(product) else { return Vec::new() };
-        let entries = self.journal.blocks(shard).into_iter().take(most);
+        let entries = self.journal.blocks(shard).into_iter().skip(skipped).take(most);
         entries.map(|entry| self.open_entry(entry)).collect()
     }
 

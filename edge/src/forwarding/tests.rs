@@ -22,7 +22,7 @@ impl Clock for FixedClock {
 /// Requests that an old system got: address and body.
 type Received = Arc<Mutex<Vec<(String, Bytes)>>>;
 
-/// Starts an old system that refuses this number of requests first.
+/// Starts an old system that refuses this number of requests first, and always fails on an empty body.
 async fn old_system(refuses: usize) -> (Url, Received) {
     let received = Received::default();
     let left = Arc::new(Mutex::new(refuses));
@@ -30,6 +30,9 @@ async fn old_system(refuses: usize) -> (Url, Received) {
                         uri: Uri,
                         headers: HeaderMap,
                         body: Bytes| {
+        if body.is_empty() {
+            return StatusCode::INTERNAL_SERVER_ERROR;
+        }
         let mut left = left.lock().unwrap();
         if *left > 0 {
             *left -= 1;
@@ -173,4 +176,19 @@ proptest! {
     fn any_bytes_are_a_request_or_not(bytes in prop::collection::vec(any::<u8>(), 0..99)) {
         let _ = StoredRequest::decode(&bytes);
     }
+}
+
+#[tokio::test]
+async fn requests_that_always_fail_do_not_block_later_ones() {
+    let folder = tempfile::tempdir().unwrap();
+    let (address, received) = old_system(0).await;
+    let shutdown = CancellationToken::new();
+    let forwarder = start(folder.path(), &address, &shutdown).await;
+    let head = (&Method::POST, &Uri::from_static("/api/event"), &HeaderMap::new());
+    for _ in 0..=READ_AT_A_TIME {
+        forwarder.store("plausible", head, ADDRESS.parse().unwrap(), &Bytes::new()).await;
+    }
+    store(&forwarder, 0).await;
+    assert_eq!(until_received(&received, 1).await, expected(0..1));
+    shutdown.cancel();
 }
