@@ -71,7 +71,8 @@ tidemark_server::settings! {
 
         /// Events per second of a client address, with bursts of ten times as many; 0 is unlimited
         ///
-        /// Many people may share an address. An IPv6 network of 64 bits counts as one address.
+        /// Many people may share an address. An IPv6 network of 64 bits counts as one address. In five minutes, an address may bring
+        /// a site 20 times as many new values of each dimension, and at least 2,000. Further ones become (other).
         pub address_rate: u32 = 100 => Flag::count().under("Limits"),
 
         /// Events per second of a site, with bursts of twice as many; 0 is unlimited

@@ -6,7 +6,7 @@
 use crate::event::place::{PlaceDetail, Places};
 use crate::event::visitor::{VisitorMode, Visitors};
 use crate::event::{EventBuilder, RequestContext};
-use crate::post::{self, Post};
+use crate::post::{self, Post, PostedEvent};
 use crate::story::{StoryCache, StoryReader};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use tidemark_model::data::canonical::{self, KeepParams};
 use tidemark_model::data::enrich::ClientHints;
-use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::event::{MAX_DIMENSION_BYTES, TimeRules};
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
@@ -88,6 +88,18 @@ impl Collector {
     }
 }
 
+/// Reads the markup of the page `https://a.example/a`, and returns the number of dimensions that it yields.
+///
+/// # Panics
+/// If nodes would ignore one of them.
+pub fn markup(json: &str) -> usize {
+    let mut event =
+        PostedEvent { url: "https://a.example/a".into(), markup: json.into(), ..PostedEvent::default() };
+    StoryReader::new(&StoryCache::default()).describe(&mut event, "a.example");
+    assert!(event.dimensions.values().all(|value| value.len() <= MAX_DIMENSION_BYTES), "{event:?}");
+    event.dimensions.len()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,5 +112,6 @@ mod tests {
         assert_eq!((of_body.len(), &of_body), (1, &of_pixel));
         assert!(!of_body[0].1);
         assert_eq!(collector.body(b"{}"), None);
+        assert_eq!(markup(r#"{"meta": [["og:title", "Ferry"]]}"#), 1);
     }
 }

@@ -62,8 +62,8 @@ use tidemark_server::net::listener::{self, Handlers, Limits};
 use tidemark_server::net::port::Port;
 use tidemark_server::net::tls::MemberTls;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
+use tidemark_server::work::budget::Budget;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -204,10 +204,10 @@ impl Edge {
                 MAX_ADDRESSES,
             ),
             site_rates: RateLimiter::new(Rate::new(config.site_rate, SITE_BURST_SECONDS), usize::MAX),
-
+            new_values: post::new_values::NewValues::new(config.address_rate),
             retries: post::retries::Retries::default(),
             refused,
-            reading: Semaphore::new(api::http::MAX_BODIES),
+            reading: Budget::new(api::http::MAX_BODIES * config.max_body_bytes as u64),
             clock: parts.clock,
             tracker: PageScript::tracker(config.ignore_do_not_track),
             overlay: PageScript::overlay(),

@@ -20,6 +20,8 @@ tidemark_server::metrics! {
         requests_refused: Family<Counter> [reason],
         /// Elements of posts that are not events.
         events_unreadable: Counter,
+        /// Values that became `(other)`, because their address brought too many new ones (`--address-rate`).
+        values_capped: Counter,
         /// Events acknowledged by nodes, with duplicates.
         events_delivered: Counter,
         /// Of these, counted before: a block was resent.

@@ -3,6 +3,8 @@
 
 #[path = "edge_http/real_pages.rs"]
 mod real_pages;
+#[path = "edge_http/strangers.rs"]
+mod strangers;
 
 use axum::Router;
 use axum::extract::{Request, State};

@@ -1,6 +1,6 @@
 //! Acceptance of a parsed post, in any format.
 //!
-//! Owns: the order of its steps: retries, rates, events, visits, the queue; and undoing them if the events are not stored.
+//! Owns: the order of its steps: retries, rates, events, visits, new values, the queue; and undoing them if the events are not stored.
 //! Does not own: the steps themselves, replies (`collect`, `http`, `trackers`).
 //!
 //! All steps run before the only wait, so a waiting post needs nothing of its request.
@@ -35,6 +35,8 @@ pub(crate) struct TakenPost<'a> {
     result: PostResult,
     /// `None` if the post is ignored, or has counted before.
     queued: Option<Box<QueuedEvents<'a>>>,
+    /// `None` if the post is ignored.
+    attempt: Option<Attempt<'a>>,
 }
 
 struct QueuedEvents<'a> {
@@ -43,24 +45,31 @@ struct QueuedEvents<'a> {
     now: EventTime,
     started: Instant,
     confirmation: Confirmation,
-    attempt: Attempt<'a>,
     changes: Vec<VisitChange>,
     refused: Vec<(u32, RefusedElement)>,
 }
 
-impl TakenPost<'_> {
+impl<'a> TakenPost<'a> {
     /// Waits until the events are stored.
     pub(crate) async fn stored(self) -> Result<PostResult, ApiError> {
-        let Some(queued) = self.queued else { return Ok(self.result) };
+        let (result, attempt) = self.stored_unconfirmed().await?;
+        if let Some(attempt) = attempt {
+            attempt.succeed();
+        }
+        Ok(result)
+    }
+
+    /// Same for one of several posts of a request. Its attempt succeeds only if the sender need not repeat the request.
+    pub(crate) async fn stored_unconfirmed(self) -> Result<(PostResult, Option<Attempt<'a>>), ApiError> {
+        let Some(queued) = self.queued else { return Ok((self.result, self.attempt)) };
         let app = queued.app;
         if let Err(error) = queued.confirmation.stored().await {
-            return Err(app.not_stored(error, queued.changes));
+            return Err(app.not_stored(error, queued.site, queued.changes));
         }
         app.refused.add(queued.site, queued.refused, queued.now);
         app.metrics.events_taken.add(self.result.accepted as u64);
         app.metrics.safe_seconds.observe(queued.started.elapsed());
-        queued.attempt.succeed();
-        Ok(self.result)
+        Ok((self.result, self.attempt))
     }
 }
 
@@ -84,7 +93,10 @@ impl AppState {
         let rules = self.intake.rules();
         // Without the rules of nodes, the events are not accepted anyway.
         let times = rules.status.clone().unwrap_or_else(|_| TimeRules::of_producers());
-        let place = client.is_proxied.then(|| Place::from_headers(headers, client.address)).flatten();
+        let place = client
+            .is_proxied
+            .then(|| Place::from_headers(headers, client.address, self.proxies.header.as_ref()))
+            .flatten();
         let context = RequestContext {
             site,
             address: client.address,
@@ -97,26 +109,33 @@ impl AppState {
             times,
             is_retry: false,
         };
-        let key = post_key(id.as_deref(), content, &context);
+        let key = || post_key(id.as_deref(), &content, &context);
         // An early return drops `counted` first, so that the attempt knows that it has failed.
-        let (attempt, counted) = match self.retries.begin(key, Arrival { now, times }) {
+        let (attempt, counted) = match self.retries.begin(site, key(), Arrival { now, times }) {
             Ok(begun) => begun,
             Err(Earlier::Counted(Arrival { now, times })) => {
                 let first = RequestContext { now, times, is_retry: true, ..context };
                 let judged = JudgedPost::new(events, &first, &self.builder, rules.schema.as_deref())?;
-                return Ok(self.ignore(RefusalReason::REPEATED, judged.result));
+                let attempt = Some(self.retries.repeat(site, key(), Arrival { now, times }));
+                return Ok(TakenPost { attempt, ..self.ignore(RefusalReason::REPEATED, judged.result) });
             }
             Err(Earlier::InProgress) => return Err(self.in_progress()),
         };
         let started = Instant::now();
-        let JudgedPost { result, mut events, visits, refused, .. } = self.admit(events, &context, &rules)?;
-        let changes = self.visits.place(&mut events, &visits, now);
+        let JudgedPost { mut result, mut events, visits, refused, .. } =
+            self.admit(events, &context, &rules)?;
+        let changes = self.visits.place(site, &mut events, &visits, now);
+        for (dimension, values) in self.new_values.cap(&mut events, &context, rules.schema.as_deref()) {
+            self.metrics.values_capped.add(values);
+            self.warnings.new_values(site, &dimension);
+            result.ignored.insert(dimension);
+        }
         let confirmation = match self.intake.take(events, &rules, started, counted) {
             Ok(confirmation) => confirmation,
-            Err(error) => return Err(self.not_stored(error, changes)),
+            Err(error) => return Err(self.not_stored(error, site, changes)),
         };
-        let queued = QueuedEvents { app: self, site, now, started, confirmation, attempt, changes, refused };
-        Ok(TakenPost { result, queued: Some(Box::new(queued)) })
+        let queued = QueuedEvents { app: self, site, now, started, confirmation, changes, refused };
+        Ok(TakenPost { result, queued: Some(Box::new(queued)), attempt: Some(attempt) })
     }
 
     /// Checks the site and the rates, and builds the events.
@@ -149,7 +168,7 @@ impl AppState {
 
     fn ignore(&self, reason: RefusalReason, result: PostResult) -> TakenPost<'_> {
         self.metrics.requests_refused.with([reason.name]).inc();
-        TakenPost { result, queued: None }
+        TakenPost { result, queued: None, attempt: None }
     }
 
     /// Refuses a retry while the outcome of the first attempt is unknown, which may wait for a full spool.
@@ -160,9 +179,9 @@ impl AppState {
         }
     }
 
-    fn not_stored(&self, error: TakeError, changes: Vec<VisitChange>) -> ApiError {
+    fn not_stored(&self, error: TakeError, site: &str, changes: Vec<VisitChange>) -> ApiError {
         // The sender posts the same events again.
-        self.visits.undo(changes);
+        self.visits.undo(site, changes);
         match error {
             TakeError::Lost(_) => RefusalReason::LOST.refuse(error),
             TakeError::Busy | TakeError::Full(_) | TakeError::NotReady | TakeError::Late(_) => {
@@ -172,14 +191,15 @@ impl AppState {
     }
 }
 
-fn post_key(id: Option<&str>, content: Bytes, context: &RequestContext<'_>) -> PostKey {
+fn post_key(id: Option<&str>, content: &Bytes, context: &RequestContext<'_>) -> PostKey {
     let RequestContext { site, address, agent, .. } = context;
     match id {
         Some(id) => PostKey::Id(PostHash::of_key(site.as_bytes(), id.as_bytes())),
         None if content.is_empty() => PostKey::None,
-        None => {
-            PostKey::Content { sender: [format!("{address} ").as_bytes(), agent].concat(), body: content }
-        }
+        None => PostKey::Content {
+            sender: [format!("{address} ").as_bytes(), agent].concat(),
+            body: content.clone(),
+        },
     }
 }
 

@@ -65,8 +65,10 @@ impl TrustedProxies {
 
 /// Returns an address in a header by its position from the end, which starts at 1.
 pub(crate) fn reported(headers: &HeaderMap, name: &str, from_end: u32) -> Option<IpAddr> {
-    let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
-    let entry = values.flat_map(|value| value.split(',')).nth_back(from_end.checked_sub(1)? as usize)?;
+    // A proxy appends to what the client has sent, which need not be text.
+    let mut entries =
+        headers.get_all(name).into_iter().flat_map(|value| value.as_bytes().split(|&byte| byte == b','));
+    let entry = str::from_utf8(entries.nth_back(from_end.checked_sub(1)? as usize)?).ok()?;
     parse(if name == CLOUDFRONT { entry.rsplit_once(':')?.0 } else { entry })
 }
 
@@ -93,7 +95,7 @@ mod tests {
     fn headers(values: &[&'static str]) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for value in values {
-            headers.append(FORWARDED_FOR, axum::http::HeaderValue::from_static(value));
+            headers.append(FORWARDED_FOR, axum::http::HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         headers
     }
@@ -132,6 +134,7 @@ mod tests {
     fn entries_that_a_client_forged_are_ignored() {
         assert_eq!(of(&["6.6.6.6, 1.2.3.4"], 1), "1.2.3.4");
         assert_eq!(of(&["6.6.6.6", "1.2.3.4,10.0.0.1"], 2), "1.2.3.4");
+        assert_eq!(of(&["6.6.6.6", "é, 1.2.3.4"], 1), "1.2.3.4");
         // The client bypassed the outer proxy.
         assert_eq!(of(&["1.2.3.4"], 2), "10.0.0.9");
         assert_eq!(of(&[], 1), "10.0.0.9");

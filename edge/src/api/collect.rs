@@ -82,7 +82,7 @@ async fn receive(
     let client = app.client(peer.as_ref(), headers);
     // A client over its rate is refused before its body is read.
     app.admit_address(client.address, 0)?;
-    let body = app.read(RequestBody::new(headers, body)).await?;
+    let body = app.read(RequestBody::new(headers, body), client).await?;
     take(app, &body, client, headers)
 }
 

@@ -12,6 +12,7 @@ use crate::event::EventBuilder;
 use crate::forwarding::Forwarder;
 use crate::intake::Intake;
 use crate::metrics::EdgeMetrics;
+use crate::post::new_values::NewValues;
 use crate::post::post_result::name_ignored;
 use crate::post::refused_events::RefusedEvents;
 use crate::post::retries::Retries;
@@ -41,12 +42,14 @@ use tidemark_server::metrics::{self, Registry};
 use tidemark_server::net::maybe_tls_stream::PeerInfo;
 use tidemark_server::request_body::{ReceivedBody, RequestBody};
 use tidemark_server::routes::Content;
-use tokio::sync::Semaphore;
+use tidemark_server::work::budget::{Budget, Owner, Share};
 use tokio::time::timeout;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bodies that are read at a time. Further ones wait up to the same time limit.
-pub(crate) const MAX_BODIES: usize = 256;
+/// Memory for bodies that have arrived in part, as a number of the largest ones.
+pub(crate) const MAX_BODIES: u64 = 256;
+/// Part of this memory that one address may hold.
+const ADDRESS_SHARE: Share = Share::sixteenths(8);
 /// Statuses with which the edge refuses events.
 pub(crate) const REFUSALS: &[u16] = &[400, 403, 408, 413, 415, 429, 500, 503];
 pub(crate) const PIXEL: Content = Content::Media("image/gif");
@@ -67,9 +70,10 @@ pub(crate) struct AppState {
     pub(crate) forwarder: Option<Forwarder>,
     pub(crate) address_rates: RateLimiter<u128>,
     pub(crate) site_rates: RateLimiter<String>,
+    pub(crate) new_values: NewValues,
     pub(crate) retries: Retries,
     pub(crate) refused: RefusedEvents,
-    pub(crate) reading: Semaphore,
+    pub(crate) reading: Budget,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) tracker: PageScript,
     pub(crate) overlay: PageScript,
@@ -234,18 +238,23 @@ impl AppState {
     }
 
     /// Reads and decompresses a body.
-    pub(super) async fn read(&self, body: RequestBody) -> Result<Bytes, ApiError> {
-        self.decompress(&self.receive(body).await?).await
+    pub(super) async fn read(&self, body: RequestBody, client: Client) -> Result<Bytes, ApiError> {
+        self.decompress(&self.receive(body, client).await?).await
     }
 
     /// Reads a body as it was sent.
-    pub(crate) async fn receive(&self, body: RequestBody) -> Result<ReceivedBody, ApiError> {
-        let receive = async {
-            // The semaphore is never closed.
-            let _permit = self.reading.acquire().await.map_err(|_| refusal::slow())?;
-            body.receive(self.max_body_bytes).await.map_err(refusal::of_body)
-        };
-        timeout(BODY_TIMEOUT, receive).await.map_err(|_| refusal::slow())?
+    pub(crate) async fn receive(&self, body: RequestBody, client: Client) -> Result<ReceivedBody, ApiError> {
+        let mut reserved = None;
+        let receive = body.receive_within(self.max_body_bytes, |bytes| {
+            let reserved = reserved.get_or_insert_with(|| {
+                let address = address::rate_key(client.address).to_string();
+                self.reading.empty(&Owner::default().and("address", &address, ADDRESS_SHARE))
+            });
+            reserved
+                .resize(bytes as u64)
+                .map_err(|_| refusal::unavailable("too many bodies are incomplete: post again in a moment"))
+        });
+        timeout(BODY_TIMEOUT, receive).await.map_err(|_| refusal::slow())?.map_err(refusal::of_body)
     }
 
     /// Returns the content of a body.

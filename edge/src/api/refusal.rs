@@ -7,7 +7,6 @@ use axum::http::StatusCode;
 use std::time::Duration;
 use tidemark_model::cluster::region::RegionName;
 use tidemark_server::http_error::ApiError;
-use tidemark_server::request_body::RequestBodyError;
 
 /// Reason, with its name in JSON and metrics.
 #[derive(Clone, Copy, Debug)]
@@ -99,9 +98,9 @@ pub(crate) fn unavailable(message: impl ToString) -> ApiError {
     ApiError { retry_after: Some(Duration::from_secs(1)), ..RefusalReason::UNAVAILABLE.refuse(message) }
 }
 
-pub(crate) fn of_body(error: RequestBodyError) -> ApiError {
-    let error = ApiError::from(error);
-    if RefusalReason::TOO_LARGE.is_reason_of(&error) {
+pub(crate) fn of_body(error: impl Into<ApiError>) -> ApiError {
+    let error = error.into();
+    if RefusalReason::TOO_LARGE.is_reason_of(&error) || RefusalReason::UNAVAILABLE.is_reason_of(&error) {
         error
     } else {
         ApiError { code: RefusalReason::MALFORMED.name.into(), ..error }

@@ -4,6 +4,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use tidemark_model::data::time::EventTime;
+use tidemark_server::log_throttle::LogThrottle;
 
 /// Interval between two messages about refused origins.
 const EVERY_MS: i64 = 60_000;
@@ -14,6 +15,7 @@ pub(crate) struct SettingWarnings {
     ignored_proxy: AtomicBool,
     refused_origin_ms: AtomicI64,
     bot: AtomicBool,
+    new_values: LogThrottle,
 }
 
 impl SettingWarnings {
@@ -30,6 +32,13 @@ impl SettingWarnings {
         if !self.bot.swap(true, Ordering::Relaxed) {
             let remedy = "to count a headless browser, give it the user agent of an ordinary one";
             tracing::info!(name, remedy, "events of a bot count as requests, not as views");
+        }
+    }
+
+    pub(crate) fn new_values(&self, site: &str, dimension: &str) {
+        if self.new_values.due().is_some() {
+            let remedy = "further ones become (other); if the sender is your server, raise --address-rate";
+            tracing::warn!(site, dimension, remedy, "an address sends too many new values");
         }
     }
 

@@ -6,7 +6,7 @@
 use super::geo::PlaceDatabase;
 use crate::api::address;
 use crate::post::PostedEvent;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName};
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -93,14 +93,29 @@ impl Place {
     }
 
     /// Returns the place that a CDN reports for a client. A CDN behind another proxy reports the place of that proxy.
-    pub(crate) fn from_headers(headers: &HeaderMap, client: IpAddr) -> Option<Self> {
-        let (_, names) = CDN_HEADERS.iter().find(|(seen, [country, ..])| {
-            headers.contains_key(*country)
+    ///
+    /// A CDN passes on the headers of other CDNs as a visitor sends them. So if `client_header` is that of a CDN, only this one counts.
+    pub(crate) fn from_headers(
+        headers: &HeaderMap,
+        client: IpAddr,
+        client_header: Option<&HeaderName>,
+    ) -> Option<Self> {
+        let named = client_header
+            .map(HeaderName::as_str)
+            .filter(|name| CDN_HEADERS.iter().any(|(seen, _)| seen == name));
+        let reports = CDN_HEADERS.iter().filter(|(seen, [country, ..])| {
+            named.is_none_or(|named| named == *seen)
+                && headers.contains_key(*country)
                 && address::reported(headers, seen, 1).is_none_or(|seen| seen == client)
-        })?;
-        let [country, subdivision, city] = names
-            .map(|name| headers.get(name).map(|value| header_text(value.as_bytes())).unwrap_or_default());
-        Self::new(&country, &subdivision, &city)
+        });
+        let mut places = reports.filter_map(|(_, names)| {
+            let [country, subdivision, city] = names
+                .map(|name| headers.get(name).map(|value| header_text(value.as_bytes())).unwrap_or_default());
+            Self::new(&country, &subdivision, &city)
+        });
+        let place = places.next()?;
+        // Either of two countries may be the forged one.
+        places.all(|other| other.country == place.country).then_some(place)
     }
 
     /// Returns false if an event names another country, so that the finer parts cannot be its own.
@@ -169,7 +184,7 @@ mod tests {
         for (name, value) in names.into_iter().zip(values) {
             headers.insert(name, HeaderValue::from_bytes(value).unwrap());
         }
-        Place::from_headers(&headers, address::UNKNOWN_ADDRESS)
+        Place::from_headers(&headers, address::UNKNOWN_ADDRESS, None)
     }
 
     #[test]
@@ -180,7 +195,10 @@ mod tests {
         {
             headers.insert(name, HeaderValue::from_static(value));
         }
-        assert_eq!(Place::from_headers(&headers, "203.0.113.7".parse().unwrap()).unwrap().country, "FR");
+        assert_eq!(
+            Place::from_headers(&headers, "203.0.113.7".parse().unwrap(), None).unwrap().country,
+            "FR"
+        );
     }
 
     #[test]
@@ -205,5 +223,22 @@ mod tests {
         let country = Some(Place { country: "US".into(), subdivision: None, city: None });
         assert_eq!(Place::new("US", "NO REGION", "?"), country);
         assert_eq!(Place::new("US", "?", &"x".repeat(MAX_CITY_BYTES + 1)), country);
+    }
+
+    #[test]
+    fn a_header_that_the_visitor_adds_does_not_beat_the_cdn() {
+        for (named, real, forged, expected) in [
+            ("CloudFront-Viewer-Address", "cloudfront-viewer-country", "cf-ipcountry", Some("DE")),
+            ("CloudFront-Viewer-Address", "other", "cf-ipcountry", None),
+            ("Fastly-Client-IP", "fastly-geo-country", "client-geo-country", None),
+            ("", "cloudfront-viewer-country", "cf-ipcountry", None),
+            ("X-Real-IP", "cf-ipcountry", "other", Some("DE")),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(real, HeaderValue::from_static("DE"));
+            headers.insert(forged, HeaderValue::from_static("KP"));
+            let place = Place::from_headers(&headers, address::UNKNOWN_ADDRESS, named.parse().ok().as_ref());
+            assert_eq!(place.map(|place| place.country).as_deref(), expected, "{named}");
+        }
     }
 }

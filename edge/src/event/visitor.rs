@@ -15,6 +15,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visitor::{self, SALT_BYTES, salt_of_day, salt_of_key, visitor_hash};
 
@@ -23,7 +24,7 @@ const MS_PER_DAY: i64 = 86_400_000;
 const STAY_MS: i64 = 30 * 60_000;
 /// Time after midnight at which yesterday's salt is deleted, even if some of its visitors are still active.
 const LONGEST_STAY_MS: i64 = 4 * 3_600_000;
-/// Limit for visitors around midnight whose hash is kept. Further ones count twice.
+/// Limit for visitors around midnight whose hash is kept. Beyond it, some of the largest site count twice.
 const MAX_READERS: usize = 1 << 20;
 /// File of the daily salt, in the edge's folder.
 const FILE: &str = "salt";
@@ -56,17 +57,37 @@ pub(crate) struct Visitors {
     days: Mutex<DailySalts>,
 }
 
-#[derive(Default)]
 struct DailySalts {
     today: Option<DatedSalt>,
-    /// Visitors of the last minutes of the day by hash, with the time of their last event.
-    late_readers: HashMap<u64, i64>,
+    late_readers: FairTables<LateReaders>,
     yesterday: Option<Yesterday>,
 }
 
 struct Yesterday {
     salt: DatedSalt,
-    readers: HashMap<u64, i64>,
+    readers: FairTables<LateReaders>,
+}
+
+/// Visitors of the last minutes of a day by hash, with the time of their last event.
+#[derive(Default)]
+struct LateReaders(HashMap<u64, i64>);
+
+impl FairTable for LateReaders {
+    fn size(&self) -> usize {
+        self.0.len()
+    }
+
+    fn make_room(&mut self) {
+        let mut by_age: Vec<(i64, u64)> = self.0.iter().map(|(&hash, &seen_ms)| (seen_ms, hash)).collect();
+        let last = *by_age.select_nth_unstable(self.0.len() / 8).1;
+        self.0.retain(|&hash, &mut seen_ms| (seen_ms, hash) > last);
+    }
+}
+
+impl LateReaders {
+    fn by_site() -> FairTables<Self> {
+        FairTables::new(MAX_READERS, Self::default)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,7 +102,7 @@ impl DailySalts {
     fn rotate(&mut self, now: EventTime) -> bool {
         let ended = self.today.take_if(|salt| !is_of(salt.day, now));
         if let Some(salt) = ended {
-            let readers = std::mem::take(&mut self.late_readers);
+            let readers = std::mem::replace(&mut self.late_readers, LateReaders::by_site());
             let was_yesterday = salt.day + 1 == day_of(now);
             self.yesterday = (was_yesterday && !readers.is_empty()).then_some(Yesterday { salt, readers });
         }
@@ -96,25 +117,27 @@ impl DailySalts {
     }
 
     /// Returns yesterday's hash of a visitor who was active at midnight and has not left since.
-    fn stayed(&mut self, now: EventTime, hash: impl Fn(&visitor::Salt) -> u64) -> Option<u64> {
+    fn stayed(&mut self, site: &str, now: EventTime, hash: impl Fn(&visitor::Salt) -> u64) -> Option<u64> {
         let yesterday = self.yesterday.as_mut()?;
         let hash = hash(&yesterday.salt.bytes);
         let now_ms = now.as_unix_ms();
-        let seen_ms = yesterday.readers.get_mut(&hash)?;
-        if now_ms - *seen_ms > STAY_MS {
-            yesterday.readers.remove(&hash);
-            return None;
-        }
-        *seen_ms = now_ms.max(*seen_ms);
-        Some(hash)
+        yesterday.readers.update(site, |LateReaders(readers)| {
+            let seen_ms = readers.get_mut(&hash)?;
+            if now_ms - *seen_ms > STAY_MS {
+                readers.remove(&hash);
+                return None;
+            }
+            *seen_ms = now_ms.max(*seen_ms);
+            Some(hash)
+        })
     }
 
     /// Records a visitor of the last minutes of the day.
-    fn note(&mut self, hash: u64, now: EventTime) {
+    fn note(&mut self, site: &str, hash: u64, now: EventTime) {
         let now_ms = now.as_unix_ms();
         let is_late = now_ms.rem_euclid(MS_PER_DAY) >= MS_PER_DAY - STAY_MS;
-        if is_late && (self.late_readers.len() < MAX_READERS || self.late_readers.contains_key(&hash)) {
-            self.late_readers.insert(hash, now_ms);
+        if is_late {
+            self.late_readers.update(site, |readers| readers.0.insert(hash, now_ms));
         }
     }
 }
@@ -125,7 +148,7 @@ impl Visitors {
         let file = folder.join(FILE);
         let is_random = mode == VisitorMode::Daily { key: None };
         let today = is_random.then(|| read(&file)).flatten();
-        let days = Mutex::new(DailySalts { today, ..DailySalts::default() });
+        let days = Mutex::new(DailySalts { today, late_readers: LateReaders::by_site(), yesterday: None });
         Self { mode, entropy, file, days }
     }
 
@@ -148,11 +171,11 @@ impl Visitors {
             (None, None) => self.draw(now)?,
         };
         days.today = Some(salt);
-        if let Some(hash) = days.stayed(now, hash) {
+        if let Some(hash) = days.stayed(site, now, hash) {
             return Ok(hash);
         }
         let hash = hash(&salt.bytes);
-        days.note(hash, now);
+        days.note(site, hash, now);
         Ok(hash)
     }
 
@@ -322,5 +345,17 @@ mod tests {
         let fixed = VisitorMode::Fixed { key };
         assert_eq!(visitor_in(fixed.clone(), DAY), visitor_in(fixed, later(400 * MS_PER_DAY)));
         assert_eq!(visitor_in(VisitorMode::None, DAY), 0);
+    }
+
+    #[test]
+    fn a_flood_before_midnight_takes_no_reader_from_another_site() {
+        let folder = tempfile::tempdir().unwrap();
+        let visitors = daily(folder.path(), &entropy());
+        visitors.days.lock().unwrap().late_readers = FairTables::new(10, LateReaders::default);
+        let flood: Vec<u64> =
+            (0..10).map(|n| at(&visitors, "b.example", ADDRESS, &n.to_string(), later(n - 99))).collect();
+        let reader = at(&visitors, "a.example", ADDRESS, "agent", later(-1));
+        assert_eq!(at(&visitors, "a.example", ADDRESS, "agent", later(1)), reader);
+        assert_ne!(at(&visitors, "b.example", ADDRESS, "0", later(1)), flood[0]);
     }
 }

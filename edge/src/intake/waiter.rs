@@ -102,7 +102,7 @@ mod tests {
     }
 
     fn request(retries: &Retries, id: u8) -> (Waiter, Confirmation) {
-        let (_, counted) = retries.begin(key(id), ARRIVAL).unwrap();
+        let (_, counted) = retries.begin("a.example", key(id), ARRIVAL).unwrap();
         let permit = Budget::new(1).empty(&Owner::default());
         let (reply, outcome) = oneshot::channel();
         (Waiter { arrived: Instant::now(), counted, permit, reply: Some(reply) }, Confirmation(outcome))
@@ -122,9 +122,9 @@ mod tests {
         tokio::spawn(answer(vec![older, younger], stored, watch::Sender::default().subscribe()));
         assert_eq!(late.stored().await, Err(TakeError::Late("the disk is slow".into())));
         assert_eq!(start.elapsed(), STORE_TIMEOUT);
-        assert_eq!(retries.begin(key(1), ARRIVAL).err(), Some(Earlier::InProgress));
+        assert_eq!(retries.begin("a.example", key(1), ARRIVAL).err(), Some(Earlier::InProgress));
         assert_eq!(in_time.stored().await, Ok(()));
-        assert_eq!(retries.begin(key(1), ARRIVAL).err(), Some(Earlier::Counted(ARRIVAL)));
+        assert_eq!(retries.begin("a.example", key(1), ARRIVAL).err(), Some(Earlier::Counted(ARRIVAL)));
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@
 //! `"address"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
 
 mod copies;
+pub(crate) mod new_values;
 pub(crate) mod post_result;
 pub(crate) mod refused_events;
 pub(crate) mod retries;
@@ -49,7 +50,7 @@ pub(crate) struct UnreadableEvent {
 type Dimensions<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 
 /// An event as the client sent it.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PostedEvent<'a> {
     pub(crate) kind: Cow<'a, str>,
     pub(crate) url: Cow<'a, str>,
@@ -74,7 +75,7 @@ pub(crate) struct PostedEvent<'a> {
 }
 
 /// Visit as its device remembers it.
-#[derive(Debug, Deserialize, PartialEq)]
+#[derive(Clone, Debug, Deserialize, PartialEq)]
 pub(crate) struct PostedVisit {
     /// Random id, which the device keeps until the visit ends.
     pub(crate) id: String,

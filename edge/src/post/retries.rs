@@ -11,6 +11,7 @@
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
+use tidemark_model::cluster::quota::fair_tables::FairTables;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::EventTime;
@@ -35,6 +36,7 @@ struct AttemptState {
 }
 
 type Outcome = Arc<AttemptState>;
+type PostsBySite = FairTables<RecentPosts<Outcome>>;
 
 /// Sets the outcome of a post. If it is dropped unused, the events do not count.
 #[derive(Debug)]
@@ -75,16 +77,18 @@ pub(crate) enum Earlier {
 
 #[derive(Debug)]
 pub(crate) struct Retries {
-    with_id: Mutex<RecentPosts<Outcome>>,
+    with_id: Mutex<PostsBySite>,
     /// Apart from the others, so that a flood of ids does not evict them.
-    unanswered: Mutex<RecentPosts<Outcome>>,
+    unanswered: Mutex<PostsBySite>,
 }
 
 impl Default for Retries {
     fn default() -> Self {
         Self {
-            with_id: Mutex::new(RecentPosts::new(MAX_IDS, Duration::MAX)),
-            unanswered: Mutex::new(RecentPosts::new(MAX_UNANSWERED, UNANSWERED_TTL)),
+            with_id: Mutex::new(FairTables::new(MAX_IDS, || RecentPosts::new(MAX_IDS, Duration::MAX))),
+            unanswered: Mutex::new(FairTables::new(MAX_UNANSWERED, || {
+                RecentPosts::new(MAX_UNANSWERED, UNANSWERED_TTL)
+            })),
         }
     }
 }
@@ -94,32 +98,41 @@ impl Retries {
     ///
     /// # Errors
     /// If an earlier attempt counts, or may count.
-    pub(crate) fn begin(
-        &self,
+    pub(crate) fn begin<'a>(
+        &'a self,
+        site: &'a str,
         key: PostKey,
         arrival: Arrival,
-    ) -> Result<(Attempt<'_>, OutcomeSender), Earlier> {
+    ) -> Result<(Attempt<'a>, OutcomeSender), Earlier> {
         let now = arrival.now;
         let outcome = Arc::new(AttemptState { arrival, counts: OnceLock::new() });
         match &key {
-            PostKey::Id(hash) => {
-                let mut posts = lock(&self.with_id);
-                check_earlier(&mut posts, *hash, now)?;
-                posts.insert(*hash, Arc::clone(&outcome), now);
-            }
-            PostKey::Content { sender, body } if !lock(&self.unanswered).is_empty() => {
+            PostKey::Id(hash) => lock(&self.with_id).update(site, |posts| {
+                check_earlier(posts, *hash, now).map(|()| posts.insert(*hash, Arc::clone(&outcome), now))
+            })?,
+            PostKey::Content { sender, body }
+                if lock(&self.unanswered).update(site, |posts| !posts.is_empty()) =>
+            {
                 let hash = PostHash::of_body(sender, body);
-                let mut posts = lock(&self.unanswered);
-                // An unanswered post has one retry. The next equal post is a new one.
-                if let Some(earlier) = posts.take(hash, now, |earlier| earlier.counts.get() == Some(&true)) {
-                    return Err(Earlier::Counted(earlier.arrival));
-                }
-                // A post that has counted just now is left for the next retry.
-                check_earlier(&mut posts, hash, now).map_err(|_| Earlier::InProgress)?;
+                lock(&self.unanswered).update(site, |posts| {
+                    // An unanswered post has one retry. The next equal post is a new one.
+                    if let Some(earlier) =
+                        posts.take(hash, now, |earlier| earlier.counts.get() == Some(&true))
+                    {
+                        return Err(Earlier::Counted(earlier.arrival));
+                    }
+                    // A post that has counted just now is left for the next retry.
+                    check_earlier(posts, hash, now).map_err(|_| Earlier::InProgress)
+                })?;
             }
             PostKey::Content { .. } | PostKey::None => {}
         }
-        Ok((Attempt { retries: self, key, outcome: Arc::clone(&outcome) }, OutcomeSender(outcome)))
+        Ok((Attempt { retries: self, site, key, outcome: Arc::clone(&outcome) }, OutcomeSender(outcome)))
+    }
+
+    /// Returns the attempt for a retry of a post that counts. Its sender may miss this confirmation as well.
+    pub(crate) fn repeat<'a>(&'a self, site: &'a str, key: PostKey, arrival: Arrival) -> Attempt<'a> {
+        Attempt { retries: self, site, key, outcome: Arc::new(AttemptState { arrival, counts: true.into() }) }
     }
 }
 
@@ -133,7 +146,7 @@ fn check_earlier(posts: &mut RecentPosts<Outcome>, hash: PostHash, now: EventTim
     }
 }
 
-fn lock(posts: &Mutex<RecentPosts<Outcome>>) -> MutexGuard<'_, RecentPosts<Outcome>> {
+fn lock(posts: &Mutex<PostsBySite>) -> MutexGuard<'_, PostsBySite> {
     posts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -141,6 +154,7 @@ fn lock(posts: &Mutex<RecentPosts<Outcome>>) -> MutexGuard<'_, RecentPosts<Outco
 #[derive(Debug)]
 pub(crate) struct Attempt<'a> {
     retries: &'a Retries,
+    site: &'a str,
     key: PostKey,
     outcome: Outcome,
 }
@@ -158,7 +172,9 @@ impl Drop for Attempt<'_> {
             && self.outcome.counts.get() != Some(&false)
         {
             let hash = PostHash::of_body(sender, body);
-            lock(&self.retries.unanswered).insert(hash, Arc::clone(&self.outcome), self.outcome.arrival.now);
+            lock(&self.retries.unanswered).update(self.site, |posts| {
+                posts.insert(hash, Arc::clone(&self.outcome), self.outcome.arrival.now)
+            });
         }
     }
 }
@@ -179,13 +195,13 @@ mod tests {
 
     /// Returns the earlier attempt of a post. If there is none, the post does not count.
     fn earlier(retries: &Retries, key: PostKey) -> Option<Earlier> {
-        retries.begin(key, NOW).map(|(_attempt, outcome)| drop(outcome)).err()
+        retries.begin("a.example", key, NOW).map(|(_attempt, outcome)| drop(outcome)).err()
     }
 
     #[test]
     fn a_retry_with_an_id_is_known_if_the_first_attempt_counts_and_new_otherwise() {
         let retries = Retries::default();
-        let (attempt, outcome) = retries.begin(id("1"), NOW).unwrap();
+        let (attempt, outcome) = retries.begin("a.example", id("1"), NOW).unwrap();
         assert_eq!(earlier(&retries, id("1")), Some(Earlier::InProgress));
         outcome.counts();
         attempt.succeed();
@@ -199,7 +215,7 @@ mod tests {
     #[test]
     fn a_retry_takes_the_outcome_of_the_unanswered_post_and_the_next_equal_post_is_new() {
         let retries = Retries::default();
-        let (attempt, outcome) = retries.begin(content("a"), NOW).unwrap();
+        let (attempt, outcome) = retries.begin("a.example", content("a"), NOW).unwrap();
         assert_eq!(earlier(&retries, content("a")), None, "the first request is still open");
         drop(attempt);
         assert_eq!(earlier(&retries, content("a")), Some(Earlier::InProgress));
@@ -214,12 +230,24 @@ mod tests {
     #[test]
     fn a_post_that_did_not_count_or_was_answered_has_no_retry() {
         let retries = Retries::default();
-        let (lost, outcome) = retries.begin(content("a"), NOW).unwrap();
+        let (lost, outcome) = retries.begin("a.example", content("a"), NOW).unwrap();
         drop(lost);
         drop(outcome);
-        let (answered, outcome) = retries.begin(content("a"), NOW).unwrap();
+        let (answered, outcome) = retries.begin("a.example", content("a"), NOW).unwrap();
         outcome.counts();
         answered.succeed();
-        assert!(retries.begin(content("a"), NOW).is_ok());
+        assert!(retries.begin("a.example", content("a"), NOW).is_ok());
+    }
+
+    #[test]
+    fn a_flood_of_ids_evicts_only_those_of_its_site() {
+        let with_id = Mutex::new(FairTables::new(100, || RecentPosts::new(MAX_IDS, Duration::MAX)));
+        let retries = Retries { with_id, ..Retries::default() };
+        retries.begin("a.example", id("0"), NOW).unwrap().1.counts();
+        for number in 0..100 {
+            retries.begin("b.example", id(&number.to_string()), NOW).unwrap().1.counts();
+        }
+        assert_eq!(earlier(&retries, id("0")), Some(Earlier::Counted(NOW)));
+        assert!(retries.begin("b.example", id("0"), NOW).is_ok());
     }
 }

@@ -6,7 +6,9 @@ use super::fields::{
     add_dimension, add_engaged, add_properties, add_revenue, first, form, parse_json, text, with_campaign,
     wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, order_id};
+use super::{
+    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, order_id,
+};
 use crate::post::PostedEvent;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -30,13 +32,11 @@ fn parse_tag(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String> {
     let lines =
         request.body.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
     check_shared(lines.clone().count(), request.query.len())?;
-    let mut events: TrackedEvents = lines
-        .map(|line| {
-            let mut fields = shared.clone();
-            fields.append(&mut form(line));
-            event_of_tag(request, &fields)
-        })
-        .collect();
+    let mut events = collect_events(lines, |line| {
+        let mut fields = shared.clone();
+        fields.append(&mut form(line));
+        Some(event_of_tag(request, &fields))
+    })?;
     if events.is_empty() {
         events.push(event_of_tag(request, &shared));
     }
@@ -99,7 +99,7 @@ fn parse_protocol(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String>
         let id = add_parameters(&mut event, parameters, "");
         Ok(TrackedEvent { site, id, event, ..TrackedEvent::default() })
     };
-    Ok(events.iter().map(parse).collect())
+    collect_events(events.iter(), |one| Some(parse(one)))
 }
 
 fn time_ms(fields: &Value) -> Result<Option<i64>, String> {

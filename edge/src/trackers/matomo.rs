@@ -5,7 +5,9 @@
 use super::fields::{
     add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, time_ms, wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, order_id};
+use super::{
+    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, order_id,
+};
 use crate::api::http::pixel_reply;
 use crate::post::PostedEvent;
 use axum::Json;
@@ -36,7 +38,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
             Err(wrong("an element of requests", &other.to_string(), "a query string like ?idsite=1&rec=1"))
         }
     };
-    Ok(requests.iter().filter_map(|one| parse(one).transpose()).collect())
+    collect_events(requests.iter(), |one| parse(one).transpose())
 }
 
 fn is_bulk(request: &TrackerRequest<'_>) -> bool {

@@ -36,6 +36,7 @@ use tidemark_server::net::maybe_tls_stream::PeerInfo;
 use tidemark_server::request_body::RequestBody;
 use tidemark_server::routes::{Content, Route, Routes, Shape};
 use url::Url;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Header with the number of events of a request that do not count, if others do.
 const REJECTED: HeaderName = HeaderName::from_static("x-tidemark-rejected");
@@ -142,6 +143,20 @@ fn check_shared(elements: usize, shared_bytes: usize) -> Result<(), String> {
     Ok(())
 }
 
+/// Reads the elements of a request up to the limit, because an event can take a thousand times the memory of its element.
+fn collect_events<Element>(
+    mut elements: impl Iterator<Item = Element>,
+    parse: impl Fn(Element) -> Option<Result<TrackedEvent, String>>,
+) -> Result<TrackedEvents, String> {
+    let most = EdgeConfig::MAX_EVENTS;
+    let events: TrackedEvents = elements.by_ref().filter_map(parse).take(most + 1).collect();
+    if events.len() > most {
+        let count = events.len() + elements.count();
+        return Err(format!("the request has {count} events: send at most {most} at a time"));
+    }
+    Ok(events)
+}
+
 fn host_of(page: &str) -> Option<String> {
     Url::parse(page).ok()?.host_str().map(str::to_owned)
 }
@@ -214,7 +229,7 @@ async fn accept(
     body: RequestBody,
 ) -> Response {
     let client = app.client(peer.as_deref(), &headers);
-    let received = match app.receive(body).await {
+    let received = match app.receive(body, client).await {
         Ok(received) => received,
         Err(refusal) => return with_credentials(app.allowing(app.refuse(refusal), &headers)),
     };
@@ -233,11 +248,6 @@ async fn accept(
             app.copied(request.content(), &headers, refusal)
         };
         let events = (format.parse)(&request).map_err(malformed)?;
-        if events.len() > EdgeConfig::MAX_EVENTS {
-            let count = events.len();
-            let most = EdgeConfig::MAX_EVENTS;
-            return Err(malformed(format!("the request has {count} events: send at most {most} at a time")));
-        }
         let counts = take(app, events, client, &headers, &request).await?;
         let mut reply = name_ignored(&counts.ignored, (format.reply)(&request, &counts));
         if counts.rejected > 0 {
@@ -304,22 +314,28 @@ async fn take(
     }
     app.metrics.events_unreadable.add(counts.rejected as u64);
     let origin = headers.get(ORIGIN).map(|origin| origin.to_str().unwrap_or("null"));
+    let body_hash = xxh3_128(request.body);
     let taken = posts.into_iter().map(async |mut post| {
         let events = post.events.len();
         let taken = async {
             app.admit_origin(&mut post, origin)?;
-            // A request for two sites has two posts, whose contents differ.
+            // The posts of a request differ in their site or their time.
             let has_content = post.id.is_none() && !request.body.is_empty();
-            let content =
-                if has_content { [post.site.as_bytes(), b"\n", request.body].concat() } else { Vec::new() };
-            app.take(post, client, headers, content.into())?.stored().await
+            let content = if has_content {
+                format!("{body_hash:x} {:?} {}", post.sent_ms, post.site)
+            } else {
+                String::new()
+            };
+            app.take(post, client, headers, content.into())?.stored_unconfirmed().await
         };
         (events, taken.await)
     });
     let mut rejected = None;
+    let mut attempts = Vec::new();
     for (events, result) in join_all(taken).await {
         match result {
-            Ok(result) => {
+            Ok((result, attempt)) => {
+                attempts.extend(attempt);
                 counts.accepted += result.accepted;
                 counts.rejected += result.rejected.len();
                 rejected = rejected.or_else(|| result.refusal());
@@ -331,6 +347,9 @@ async fn take(
                 refused = refused.or(Some(refusal));
             }
         }
+    }
+    for attempt in attempts {
+        attempt.succeed();
     }
     // Rejected events are copied one by one.
     let refused = refused.map(|refusal| app.copied(request.content(), headers, refusal));

@@ -6,7 +6,9 @@
 use super::fields::{
     add_dimension, add_engaged, add_properties, add_revenue, first, parse_json, text, with_route, wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, text_reply};
+use super::{
+    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, text_reply,
+};
 use crate::post::PostedEvent;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -28,35 +30,32 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
         domains if domains.is_empty() => request.site_of("domain", &url)?,
         domains => domains,
     };
-    let event = || {
-        let kind = match name.as_str() {
-            "pageview" => "view",
-            "engagement" => "engage",
-            other => other,
-        };
-        let mut event = PostedEvent {
-            kind: kind.to_owned().into(),
-            url: url.clone().into(),
-            referrer: either("r", "referrer").into(),
-            ..PostedEvent::default()
-        };
-        add_engaged(&mut event, &text(&fields, "e"));
-        if let Some(Value::Object(properties)) = object(&fields, &["m", "meta", "p", "props"]) {
-            add_properties(&mut event, &properties);
-        }
-        if let Some(revenue) = object(&fields, &["$", "revenue"])
-            && !add_revenue(&mut event, &text(&revenue, "amount"), &text(&revenue, "currency"))
-        {
-            add_dimension(&mut event, "revenue", text(&revenue, "amount"));
-        }
-        event
+    let kind = match name.as_str() {
+        "pageview" => "view",
+        "engagement" => "engage",
+        other => other,
     };
+    let mut event = PostedEvent {
+        kind: kind.to_owned().into(),
+        url: url.clone().into(),
+        referrer: either("r", "referrer").into(),
+        ..PostedEvent::default()
+    };
+    add_engaged(&mut event, &text(&fields, "e"));
+    if let Some(Value::Object(properties)) = object(&fields, &["m", "meta", "p", "props"]) {
+        add_properties(&mut event, &properties);
+    }
+    if let Some(revenue) = object(&fields, &["$", "revenue"])
+        && !add_revenue(&mut event, &text(&revenue, "amount"), &text(&revenue, "currency"))
+    {
+        add_dimension(&mut event, "revenue", text(&revenue, "amount"));
+    }
     // A page can belong to several sites.
     let sites = domains.split(',').map(str::trim).filter(|site| !site.is_empty());
     check_shared(sites.clone().count(), request.body.len())?;
-    Ok(sites
-        .map(|site| Ok(TrackedEvent { site: site.to_owned(), event: event(), ..TrackedEvent::default() }))
-        .collect())
+    collect_events(sites, |site| {
+        Some(Ok(TrackedEvent { site: site.to_owned(), event: event.clone(), ..TrackedEvent::default() }))
+    })
 }
 
 /// Returns the first of these fields that exists. Older trackers send objects as texts in JSON.

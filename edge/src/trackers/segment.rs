@@ -3,7 +3,7 @@
 //! Facts from Segment's documentation, *HTTP Tracking API*, *Spec: Common Fields* and *Spec: V2 Ecommerce Events*.
 
 use super::fields::{add_properties, add_revenue, first, parse_json, text, time_ms, with_campaign, wrong};
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, order_id};
+use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, collect_events, order_id};
 use crate::post::PostedEvent;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -40,7 +40,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
         Some(Value::Array(all)) => (all.as_slice(), ""),
         _ => (std::slice::from_ref(&posted), call),
     };
-    let events = all.iter().filter_map(|one| {
+    collect_events(all.iter(), |one| {
         let kind = first([text(one, "type").trim().to_lowercase(), call.to_owned()]);
         match kind.as_str() {
             "track" | "t" => Some(event(request, one, false, sent_ms)),
@@ -49,8 +49,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
             "identify" | "i" | "group" | "g" | "alias" | "a" => None,
             other => Some(Err(wrong("type", other, "track, page, screen, identify, group or alias"))),
         }
-    });
-    Ok(events.collect())
+    })
 }
 
 fn event(

@@ -5,7 +5,10 @@
 use super::fields::{
     add_dimension, add_properties, add_revenue, add_value, first, flat, form, parse_json, text, wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, order_id, text_reply};
+use super::{
+    TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, check_shared, collect_events, order_id,
+    text_reply,
+};
 use crate::api::http::pixel_reply;
 use crate::post::PostedEvent;
 use axum::http::StatusCode;
@@ -30,7 +33,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
         Value::Object(fields) => event(request, &flat(fields)),
         other => Err(wrong("an element of data", &other.to_string(), r#"an event like {"e": "pv"}"#)),
     };
-    Ok(all.iter().filter_map(|one| parse(one).transpose()).collect())
+    collect_events(all.iter(), |one| parse(one).transpose())
 }
 
 /// Returns `None` for the items of a transaction, which is an event itself.

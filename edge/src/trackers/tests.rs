@@ -372,3 +372,15 @@ fn a_request_whose_events_share_long_texts_is_refused_before_they_are_copied() {
         }
     }
 }
+
+#[test]
+fn elements_past_the_limit_are_counted_and_not_read() {
+    let most = EdgeConfig::MAX_EVENTS;
+    let parse = |at: usize| {
+        assert!(at <= most);
+        Some(Ok(TrackedEvent::default()))
+    };
+    assert_eq!(collect_events(0..most, parse).unwrap().len(), most);
+    assert!(collect_events(0..most + 1, parse).is_err());
+    assert!(collect_events(0..5_000, parse).unwrap_err().contains("has 5000 events"));
+}

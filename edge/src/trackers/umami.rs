@@ -5,7 +5,7 @@
 use super::fields::{
     add_dimension, add_engaged, add_properties, add_revenue, parse_json, text, time_ms, with_route, wrong,
 };
-use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, order_id};
+use super::{TrackedCounts, TrackedEvent, TrackedEvents, TrackerRequest, collect_events, order_id};
 use crate::post::PostedEvent;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -18,7 +18,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
         Value::Array(all) => all,
         one => vec![one],
     };
-    let events = all.iter().filter_map(|one| {
+    collect_events(all.iter(), |one| {
         let kind = text(one, "type").trim().to_lowercase();
         match kind.as_str() {
             "" | "event" => Some(event(request, one, false)),
@@ -27,8 +27,7 @@ pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, Strin
             "identify" | "performance" | "error" => None,
             other => Some(Err(wrong("type", other, "event, engagement, identify, performance or error"))),
         }
-    });
-    Ok(events.collect())
+    })
 }
 
 fn event(request: &TrackerRequest<'_>, posted: &Value, is_engagement: bool) -> Result<TrackedEvent, String> {
