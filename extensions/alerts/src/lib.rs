@@ -29,6 +29,9 @@ mod tests;
 
 pub use config::{AlertConfig, AlertError, Destination, EmailDestination, Secret};
 pub use most_read::MostReadQuestion;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub use most_read::fuzz_feed;
 
 use delivery::DeliveryQueue;
 pub use metrics::AlertMetrics;

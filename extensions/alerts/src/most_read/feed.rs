@@ -15,7 +15,7 @@ use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 use reqwest::header::{LOCATION, USER_AGENT};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tidemark_model::data::canonical::{self, KeepParams};
 use tidemark_server::work;
 use url::Url;
@@ -23,6 +23,11 @@ use url::Url;
 const MAX_BYTES: usize = 8 << 20;
 /// Stories of one feed, as in a news sitemap. Feeds begin with the newest, and the rest is ignored.
 const MAX_STORIES: usize = 1_000;
+const MAX_DEPTH: usize = 256;
+/// A link with more parameters matches only a URL that has all of them.
+const MAX_PARAMETERS: usize = 32;
+/// Links that are compared with one URL. If more have its rarest parameter, the URL names no single story.
+const MAX_CANDIDATES: usize = 32;
 /// The word `bot` keeps the request out of the views that are counted from access logs.
 const AGENT: &str = concat!("tidemark-feed-bot/", env!("CARGO_PKG_VERSION"));
 
@@ -71,30 +76,65 @@ impl Stories {
 
     /// Returns the headlines of counted URLs.
     pub(super) fn headlines(&self, urls: Vec<String>) -> Headlines {
+        let index = LinkIndex::new(self);
         let mut by_url = HashMap::new();
         for url in urls {
-            if let Some(headline) = self.0.get(&url).or_else(|| self.with_more_parameters(&url)) {
-                by_url.insert(url, headline.clone());
+            if let Some(headline) = self.0.get(&url).or_else(|| index.with_more_parameters(&url)) {
+                let headline = headline.clone();
+                by_url.insert(url, headline);
             }
         }
         Headlines { by_url, is_complete: true }
     }
+}
+
+/// Queries and headlines of the links with parameters, by path and parameter. Each link is also under the empty parameter.
+struct LinkIndex<'a>(HashMap<[&'a str; 2], Vec<(&'a str, &'a String)>>);
+
+impl<'a> LinkIndex<'a> {
+    fn new(stories: &'a Stories) -> Self {
+        let mut index = Self(HashMap::new());
+        for (link, headline) in &stories.0 {
+            if let Some((path, query)) = link.split_once('?')
+                && query.split('&').count() <= MAX_PARAMETERS
+            {
+                for parameter in parameters(query) {
+                    index.0.entry([path, parameter]).or_default().push((query, headline));
+                }
+            }
+        }
+        index
+    }
 
     /// Finds the story whose link also has parameters that events lose, such as `?ref=rss`. Returns `None` if several stories do.
-    fn with_more_parameters(&self, url: &str) -> Option<&String> {
+    fn with_more_parameters(&self, url: &'a str) -> Option<&'a String> {
         let (path, query) = url.split_once('?').unwrap_or((url, ""));
-        let prefix = format!("{path}?");
+        let kept = parameters(query);
+        let lists: Option<Vec<_>> = kept.iter().map(|&parameter| self.0.get(&[path, parameter])).collect();
+        let rarest = lists?.into_iter().min_by_key(|links| links.len());
         let mut only = None;
-        for (link, headline) in self.0.range(prefix.clone()..) {
-            let Some(parameters) = link.strip_prefix(&prefix) else { break };
-            let has_all =
-                query.split_terminator('&').all(|kept| parameters.split('&').any(|other| other == kept));
+        for &(query, headline) in rarest.filter(|links| links.len() <= MAX_CANDIDATES)? {
+            let has_all = kept.is_subset(&parameters(query));
             if has_all && only.replace(headline).is_some_and(|other| other != headline) {
                 return None;
             }
         }
         only
     }
+}
+
+fn parameters(query: &str) -> BTreeSet<&str> {
+    query.split('&').chain([""]).collect()
+}
+
+/// Parses a feed of `a.example`, and returns its links with their headlines. Also looks up each link without its last parameter.
+#[cfg(any(test, feature = "fuzzing"))]
+pub fn fuzz_feed(body: &[u8]) -> BTreeMap<String, String> {
+    let stories = Stories::parse("a.example", body).unwrap_or_default();
+    let shorter = stories.0.keys().filter_map(|link| Some(link.rsplit_once(['?', '&'])?.0.to_owned()));
+    stories.headlines(shorter.collect());
+    assert!(stories.0.len() <= MAX_STORIES);
+    stories.0
 }
 
 async fn download(feed: &Url) -> Result<Vec<u8>, String> {
@@ -175,6 +215,9 @@ fn entries(xml: &str) -> Result<Vec<Entry>, Box<dyn std::error::Error>> {
     let mut open: Vec<Element> = Vec::new();
     while entries.len() < MAX_STORIES {
         let text = match reader.read_event()? {
+            Event::Start(_) if open.len() == MAX_DEPTH => {
+                return Err(format!("it has more than {MAX_DEPTH} levels").into());
+            }
             Event::Start(tag) => {
                 let element = open.last().unwrap_or(&Element::Outside).child(&tag);
                 open.push(element);
@@ -299,5 +342,28 @@ mod tests {
         let site = axum::Router::new().fallback(async || " ".repeat(MAX_BYTES + 1));
         tokio::spawn(axum::serve(listener, site).into_future());
         assert_eq!(download(&feed).await.err().unwrap(), "it has more than 8 MiB");
+    }
+
+    #[test]
+    fn a_feed_past_the_limit_on_depth_is_refused() {
+        // The title is on the fourth level of the feed.
+        for (levels, stories) in [(MAX_DEPTH - 4, 1), (MAX_DEPTH - 3, 0)] {
+            let feed = "<a>".repeat(levels) + &rss(&[("/a", "A")]) + &"</a>".repeat(levels);
+            assert_eq!(crate::fuzz_feed(feed.as_bytes()).len(), stories);
+        }
+    }
+
+    #[test]
+    fn a_url_is_compared_with_a_limited_number_of_links_and_parameters() {
+        for (links, parameters, url, found) in [
+            (MAX_STORIES, MAX_PARAMETERS, "/?p=7&x", 1),
+            (MAX_CANDIDATES, 2, "/", 1),
+            (MAX_CANDIDATES + 1, 2, "/", 0),
+            (1, MAX_PARAMETERS + 1, "/", 0),
+        ] {
+            let more = "&x".repeat(parameters - 1);
+            let stories = Stories((0..links).map(|at| (format!("/?p={at}{more}"), "A".to_owned())).collect());
+            assert_eq!(stories.headlines(vec![url.to_owned()]).by_url.len(), found);
+        }
     }
 }

@@ -10,6 +10,8 @@ mod feed;
 mod question;
 mod ranking;
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub use feed::fuzz_feed;
 pub use question::MostReadQuestion;
 
 use axum::extract::State;

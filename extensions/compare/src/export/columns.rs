@@ -4,6 +4,9 @@
 
 use csv::StringRecord;
 
+/// Columns whose names are read, as many as a spreadsheet has. A line of commas would take 24 times its size in memory.
+pub(super) const MAX_COLUMNS: usize = 16_384;
+
 /// Names of columns in the form of [`normal`]. The first name that a table has is used.
 // `time` is the name in Tidemark's own CSV.
 const DATE: &[&str] = &["date", "day", "datum", "tag", "jour", "time", "eventdate", "dayindex"];
@@ -114,7 +117,7 @@ impl Columns {
         if record.len() < 2 {
             return None;
         }
-        let names: Vec<String> = record.iter().map(normal).collect();
+        let names: Vec<String> = record.iter().take(MAX_COLUMNS).map(normal).collect();
         let find =
             |aliases: &[&str]| aliases.iter().find_map(|alias| names.iter().position(|name| name == alias));
         let page = find(PAGE)?;

@@ -143,3 +143,11 @@ proptest! {
         let _ = Export::read(&[b"date,page,views\n", bytes.as_slice()].concat());
     }
 }
+
+#[test]
+fn a_column_past_the_limit_is_not_found() {
+    for (commas, is_found) in [(columns::MAX_COLUMNS - 1, true), (columns::MAX_COLUMNS, false)] {
+        let gap = ",".repeat(commas);
+        assert_eq!(Export::read(format!("page{gap}views\n/a{gap}7\n").as_bytes()).is_ok(), is_found);
+    }
+}

@@ -20,6 +20,8 @@ const CONTROL_BIT: i16 = 1 << 5;
 const MAX_BATCH_BYTES: usize = 128 << 20;
 /// Decompressed size from which further batches are left to the next request.
 const ENOUGH_BYTES: usize = 16 << 20;
+/// Further messages are left to the next request, also within a batch. An empty one takes six times its size in memory.
+const MAX_MESSAGES: usize = 500_000;
 
 pub(super) struct Message {
     pub(super) offset: i64,
@@ -39,6 +41,7 @@ impl FetchedMessages {
     pub(super) fn decode(mut batches: &[u8], position: i64) -> io::Result<Self> {
         let mut fetched = Self { messages: Vec::new(), next: position, decompressed_bytes: 0 };
         while fetched.decompressed_bytes < ENOUGH_BYTES
+            && fetched.messages.len() < MAX_MESSAGES
             && let (Ok(base_offset), Ok(length)) = (batches.try_get_i64(), batches.try_get_u32())
             && let Some(batch) = batches.split_off(..length as usize)
         {
@@ -76,6 +79,10 @@ impl FetchedMessages {
             let mut records = records.as_slice();
             for _ in 0..count {
                 let message = take_message(&mut records, base_offset, base_ms).ok_or_else(damaged)?;
+                if self.messages.len() == MAX_MESSAGES {
+                    self.next = self.next.max(message.offset);
+                    return Ok(());
+                }
                 if message.offset >= self.next {
                     self.messages.push(message);
                 }
@@ -182,5 +189,24 @@ mod tests {
         let mut intact = batch;
         intact[17..21].copy_from_slice(&crc32c::crc32c(&batch[21..]).to_be_bytes());
         assert_eq!(FetchedMessages::decode(&[intact, batch].concat(), 0).unwrap().next, 1);
+    }
+
+    #[test]
+    fn messages_past_the_limit_are_left_to_the_next_request() {
+        let mut batch = vec![0; HEAD_BYTES];
+        batch[4] = 2;
+        batch[14] = 1; // last offset
+        batch[HEAD_BYTES - 1] = 2; // messages
+        batch.extend([12, 0, 0, 0, 1, 1, 0, 12, 0, 0, 2, 1, 1, 0]);
+        let checksum = crc32c::crc32c(&batch[9..]);
+        batch[5..9].copy_from_slice(&checksum.to_be_bytes());
+        let mut fetched = FetchedMessages::decode(&[], 70).unwrap();
+        fetched.messages.resize_with(MAX_MESSAGES - 1, || Message {
+            offset: 0,
+            time: EventTime::EPOCH,
+            value: Vec::new(),
+        });
+        fetched.add(70, &batch).unwrap();
+        assert_eq!((fetched.messages.len(), fetched.next), (MAX_MESSAGES, 71));
     }
 }

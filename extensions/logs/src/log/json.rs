@@ -13,6 +13,8 @@ use std::borrow::Cow;
 const WRAPPED: [&str; 3] = ["log", "message", "MESSAGE"];
 /// Nesting depth beyond which objects are ignored.
 const DEEPEST: usize = 4;
+/// An object with a longer path is ignored, because each of its keys would repeat the work on that path.
+const MAX_PATH_BYTES: usize = 128;
 
 pub(super) enum JsonLine {
     Hit(Hit<'static>),
@@ -84,7 +86,7 @@ impl Collector<'_> {
             path.push_str(key);
             let value = value.as_array().and_then(|values| values.first()).unwrap_or(value);
             match value {
-                Value::Object(inner) if depth > 0 => {
+                Value::Object(inner) if depth > 0 && path.len() <= MAX_PATH_BYTES => {
                     if path == "request.headers" && !inner.is_empty() {
                         // Caddy lists the headers that the client has sent.
                         self.fields.set(Field::Agent, Cow::default());
@@ -104,5 +106,23 @@ impl Collector<'_> {
         let Some(field) = field(name, self.client) else { return };
         let text = if self.is_cloudfront { sent_to_cloudfront(field, &text) } else { text };
         self.fields.set(field, Cow::Owned(text));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_past_the_limit_on_paths_is_not_entered() {
+        for (bytes, is_read) in [(MAX_PATH_BYTES, true), (MAX_PATH_BYTES + 1, false)] {
+            let key = "k".repeat(bytes);
+            let client = format!("{key}.ip");
+            let object = serde_json::json!({ key: {"ip": "203.0.113.7"} });
+            let mut collector =
+                Collector { fields: RequestFields::default(), client: Some(&client), is_cloudfront: false };
+            collector.collect(&mut String::new(), object.as_object().unwrap(), DEEPEST);
+            assert_eq!(format!("{:?}", collector.fields).contains("Some"), is_read);
+        }
     }
 }
