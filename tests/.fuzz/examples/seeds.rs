@@ -15,7 +15,7 @@ use tidemark_fuzz::counting::{NOW, shards, split_as_node};
 use tidemark_fuzz::frames::Frame;
 use tidemark_fuzz::pages::Page;
 use tidemark_history::format::EncodedSegment;
-use tidemark_history::format::cold::fuzzing::sample_tables;
+use tidemark_history::format::cold::fuzzing::{sample_summaries, sample_tables};
 use tidemark_history::format::parquet::fuzzing::{ColumnContent, UnpackedPage, pages, read_column};
 use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::Footer;
@@ -61,6 +61,22 @@ const QUERIES: [&str; 7] = [
     "?site=*&granularity=5m&filter=url^=/news/&filter=device!=tv&filter=campaign=&versus=300s",
     "?site=a%20b&order_by=views&to=1795000200000",
 ];
+const MARKUP: [&str; 3] = [
+    r#"{"meta":[["og:title","<em>Ferry</em> &amp; café | A News"],["og:site_name","A News"],["author","By Ann Lee and Bo Chen"],["article:published_time","March 12th, 2024 at 11:15 a.m. ET"],["keywords","a, b"],["html:heading","Ferry"]]}"#,
+    r#"{"linked":[{"@graph":[{"@type":"NewsArticle","headline":"Ferry","url":"/a","author":[{"@id":"p"},"{\"name\":[\"Bo Chen\"]}"],"datePublished":"20240312151500"},{"@id":"p","givenName":"Ann","familyName":"Lee"}]}]}"#,
+    r#"{"linked":["<![CDATA[{\"@type\":\"Recipe\",\"name\":\"Tea\",}]]>"],"items":[{"articleSection":"News,Local","datePublished":"12.03.2024, 16:15 +01:00"}],"meta":[["parsely-page","{\"tags\":[\"x\"]}"],["data-author","A\u001fB"]]}"#,
+];
+const FEEDS: [&str; 3] = [
+    r#"<?xml version="1.0" encoding="ISO-8859-1"?><rss><channel><item><title><![CDATA[A &amp; B]]></title><link>https://a.example/?p=1&amp;ref=rss</link></item></channel></rss>"#,
+    r#"<feed><entry><link rel="alternate" href="https://a.example/tür"/><title type="html">&lt;em>T&#252;r&lt;/em></title></entry></feed>"#,
+    r#"<!DOCTYPE u [<!ENTITY e "x">]><urlset><url><loc>/a</loc><n:news><n:title>&e;</n:title></n:news></url></urlset>"#,
+];
+const MEASURES: [&str; 4] = [
+    "views,load_ms.p95,bounce_rate",
+    "count(signup|purchase)/visitors, unique(visitor, share)",
+    "sum(revenue_cents, purchase),distribution(load_ms, view).mean",
+    "active",
+];
 const CLICK: &str = r#"{"a": "Mozilla\/5.0 (iPad; CPU OS 6_0 like Mac OS X) Safari\/8536.25", "c": "US", "nk": 1, "r": "http:\/\/T.co\/xyz", "u": "http:\/\/www.nasa.gov\/a?b=1&utm_source=x", "t": 1356999059, "cy": "San Angelo", "ll": [ 31.467600, -100.436699 ] }"#;
 const LINES: [&str; 3] = [
     r#"2001:db8::1 - frank [12/Mar/2024:10:00:01 -0730] "GET /say/\"hello\"?q=\" HTTP/1.1" 304 -"#,
@@ -76,6 +92,9 @@ fn main() -> io::Result<()> {
     segments(&blocks)?;
     raw(&blocks)?;
     tables(&blocks)?;
+    for (at, file) in sample_summaries().expect("tables").iter().enumerate() {
+        write("segment_summary", at, file)?;
+    }
     manifests()?;
     files(&blocks)?;
     gossip()
@@ -92,7 +111,14 @@ fn write(target: &str, name: impl ToString, seed: &[u8]) -> io::Result<()> {
 }
 
 fn texts() -> io::Result<()> {
-    for (target, texts) in [("events_json", &EVENTS[..]), ("edge_post", &POSTS), ("query_json", &QUERIES)] {
+    for (target, texts) in [
+        ("events_json", &EVENTS[..]),
+        ("edge_post", &POSTS),
+        ("query_json", &QUERIES),
+        ("markup", &MARKUP),
+        ("feed", &FEEDS),
+        ("query_measures", &MEASURES),
+    ] {
         for (at, text) in texts.iter().enumerate() {
             write(target, at, text.as_bytes())?;
         }

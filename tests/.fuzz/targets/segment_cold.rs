@@ -48,6 +48,6 @@ fuzz_target!(|input: &[u8]| {
         request.measures.truncate(usize::from(asked >> 5));
     }
     let Some(rows) = read(&footer, &file, request) else { return };
-    assert!(rows.rollups.iter().all(|rollup| spans.iter().any(|span| span.first == rollup.start())));
+    assert!(rows.frames.iter().all(|frame| spans.iter().any(|span| span.first == frame.start())));
     assert!(events.is_none_or(|events| rows.facts.rows_scanned <= events));
 });
