@@ -331,3 +331,36 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
         assert_eq!((receipt.facts.counted, receipt.facts.duplicate), (counted, duplicate));
     }
 }
+
+#[tokio::test]
+async fn flushes_of_two_writers_with_the_same_attempt_keep_their_own_events() {
+    let mut world = World::of_tables(4, 10_000).await;
+    // The second round merges into the tables of the first one.
+    for attempt in 0..2 {
+        for (seed, writer) in [(1, "one"), (2, "two")] {
+            let events = events(seed, 40, day(), &[3, 4]);
+            let blocks = world.blocks(&events);
+            world.events.extend(events);
+            for (bucket, flush) in world.flushes(&blocks) {
+                world.commit_flush_as(writer, attempt, bucket, flush).await;
+            }
+        }
+        world.compactor(1).compact(day()).await.unwrap().unwrap();
+        assert_compacted(&world).await;
+        assert_eq!(world.verify(day()).await.differences, []);
+    }
+    world.compactor(1).rebuild(None, bucket(day(), 0), after(day()), &world.schema).await.unwrap().unwrap();
+    assert_compacted(&world).await;
+    assert_eq!(world.verify(day()).await.differences, []);
+}
+
+#[tokio::test]
+async fn compactors_with_the_same_seed_do_not_overwrite_each_others_coverage() {
+    let mut world = World::of_tables(4, 10_000).await;
+    for writer in 1..=2 {
+        world.commit(&events(writer, 40, day(), &[3, 4])).await;
+        let compactor = world.compactor_with(CompactorSettings { seed: 1, ..world.settings(writer) });
+        compactor.compact(day()).await.unwrap().unwrap();
+    }
+    assert_eq!(world.store.list("coverage").await.unwrap().len(), 2);
+}

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tidemark_history::reader::{Reader, ReaderConfig};
 use tidemark_history::store::Store;
 use tidemark_history::store::known_store::KnownStoreFile;
-use tidemark_history::store::retry::{Backoff, RetryError, RetryPolicy};
+use tidemark_history::store::retry::{Backoff, RetryError, RetryPolicy, writer_seed};
 use tidemark_journal::{Damage, Journal, JournalConfig, Recovered};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::time::EventTime;
@@ -197,7 +197,7 @@ async fn open_history(
         journal: journal.clone(),
         shards: config.shards,
         reader,
-        seed,
+        seed: writer_seed(seed, &config.id),
         metrics: meter.clone(),
         shutdown: stop.clone(),
     }))

@@ -5,8 +5,10 @@
 
 use std::fmt;
 use std::time::Duration;
+use tidemark_model::cluster::member::NodeId;
 pub use tidemark_server::backoff::Backoff;
 use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Small random number generator (splitmix64, Steele et al., 2014): equal seeds give equal numbers.
 #[derive(Clone, Debug)]
@@ -31,6 +33,12 @@ impl SplitMix64 {
     pub fn next_share(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1_u64 << 53) as f64
     }
+}
+
+/// Returns the seed for the attempts of a writer. Flushes within a table and the coverage of a day are named by their attempt alone, so two
+/// writers must not draw the same numbers, even from the same seed.
+pub fn writer_seed(seed: u64, writer: &NodeId) -> u64 {
+    xxh3_64_with_seed(writer.to_string().as_bytes(), seed)
 }
 
 /// Error that knows whether a retry may help.

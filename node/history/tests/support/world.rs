@@ -335,8 +335,12 @@ impl World {
 
     pub async fn commit_flush(&mut self, bucket: BucketStart, flush: Flush) {
         self.seq += 1;
+        self.commit_flush_as("node", self.seq, bucket, flush).await;
+    }
+
+    pub async fn commit_flush_as(&self, writer: &str, attempt: u64, bucket: BucketStart, flush: Flush) {
         let number = self.catalog.current().next_number(bucket);
-        let name = BucketSegment { bucket, writer: NodeId::new("node").unwrap(), attempt: self.seq };
+        let name = BucketSegment { bucket, writer: NodeId::new(writer).unwrap(), attempt };
         let (rollup, raw) = match self.format {
             Format::RowsAndRaw => self.put_rows_and_raw(name, &flush).await,
             Format::Table => {
@@ -352,8 +356,8 @@ impl World {
         let message = v1::Commit {
             bucket_start_s: bucket.as_unix_seconds(),
             shard_count: self.shards.get(),
-            writer: "node".into(),
-            attempt: self.seq,
+            writer: writer.into(),
+            attempt,
             committed_at_ms: self.clock.now().as_unix_ms(),
             rollup: Some(rollup),
             raw: Some(raw),

@@ -8,6 +8,7 @@ use crate::day::DAY_SECONDS;
 use crate::format::parquet::chunk_location::{ChunkLocation, range_of};
 use crate::format::parquet::file::{check_tail, decode_metadata};
 use crate::format::rows::layout::{Column, ColumnKind, Layout};
+use crate::format::table::FlushId;
 use crate::format::table::columns::{self, TableColumn};
 use crate::format::table::index::TableIndex;
 use crate::format::{FormatError, SegmentError};
@@ -122,6 +123,11 @@ impl Footer {
             self.0.table().into_iter().flat_map(|table| &table.origins).flat_map(|origin| &origin.shards),
         );
         shards.into_iter()
+    }
+
+    /// Returns the flushes of a table. Rows have none.
+    pub(crate) fn flushes(&self) -> impl Iterator<Item = FlushId> {
+        self.0.table().into_iter().flat_map(|table| &table.origins).map(|origin| origin.flush)
     }
 
     /// Returns the spellings of a site that a [`Selection`](super::Selection) needs for all its rows.

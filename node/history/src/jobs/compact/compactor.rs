@@ -9,7 +9,7 @@ use crate::format::cold::OldEvents;
 use crate::jobs::files::inputs::InputLoader;
 use crate::jobs::files::segment_store::SegmentStore;
 use crate::store::Store;
-use crate::store::retry::SplitMix64;
+use crate::store::retry::{SplitMix64, writer_seed};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_model::cluster::member::NodeId;
@@ -83,7 +83,8 @@ impl Compactor {
         let limit = settings.dimension_values;
         let parallel = settings.parallel.max(1);
         // A member may start again with the same seed. The time keeps names unique.
-        let seed = settings.seed ^ xxh3_64(&clock.now().as_unix_ms().to_le_bytes());
+        let seed =
+            writer_seed(settings.seed, &settings.writer) ^ xxh3_64(&clock.now().as_unix_ms().to_le_bytes());
         let random = Mutex::new(SplitMix64::new(seed));
         Self { catalog, loader: InputLoader { segment_store, limit, parallel }, settings, clock, random }
     }

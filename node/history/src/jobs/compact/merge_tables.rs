@@ -3,18 +3,20 @@
 //! Owns: the tables that become one, and the record of where each flush went.
 //! Does not own: the format (`format::table`), cold tables (`cold_day`).
 //!
-//! Invariant: a flush keeps its name, its checksum and the order of its events, so destinations continue where they were.
+//! Invariants:
+//! * No two flushes of a table have the same identity. That lacks the writer, so a reader would take one of them for both.
+//! * A flush keeps its name, its checksum and the order of its events, so destinations continue where they were.
 
 use super::compactor::Compactor;
 use super::error::CompactError;
 use crate::catalog::DayRecord;
 use crate::day::DayStart;
-use crate::format::table::{TableWriter, read_table};
+use crate::format::table::{FlushId, TableWriter, read_table};
 use crate::jobs::files::ObjectError;
 use crate::jobs::files::inputs::SegmentInput;
 use crate::store::paths::{DaySegment, ObjectPath};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -38,22 +40,32 @@ pub(crate) fn moved_flush(raw: &v1::Segment, table: &v1::Segment) -> v1::Segment
     v1::Segment { flushed_as: flushed_as.clone(), ..table.clone() }
 }
 
-/// Divides tables into groups with one schema and at most `most_events` events, or a single table.
+/// Tables that become one.
+struct MergeGroup<'a> {
+    tables: Vec<&'a SegmentInput>,
+    events: u64,
+    flushes: BTreeSet<FlushId>,
+}
+
+/// Divides tables into groups with one schema, distinct flushes and at most `most_events` events, or a single table.
 fn groups(tables: Vec<&SegmentInput>, most_events: u64) -> Vec<Vec<&SegmentInput>> {
-    let mut groups: Vec<(u64, Vec<&SegmentInput>)> = Vec::new();
+    let mut groups: Vec<MergeGroup<'_>> = Vec::new();
     for table in tables {
-        let rows = table.segment.rows;
-        let same_schema =
-            groups.iter_mut().rfind(|(_, group)| group[0].footer.schema() == table.footer.schema());
-        match same_schema.filter(|(events, _)| events + rows <= most_events) {
-            Some((events, group)) => {
-                *events += rows;
-                group.push(table);
+        let events = table.segment.rows;
+        let flushes: BTreeSet<FlushId> = table.footer.flushes().collect();
+        let compatible = groups.iter_mut().rfind(|group| {
+            group.tables[0].footer.schema() == table.footer.schema() && group.flushes.is_disjoint(&flushes)
+        });
+        match compatible.filter(|group| group.events + events <= most_events) {
+            Some(group) => {
+                group.tables.push(table);
+                group.events += events;
+                group.flushes.extend(flushes);
             }
-            None => groups.push((rows, vec![table])),
+            None => groups.push(MergeGroup { tables: vec![table], events, flushes }),
         }
     }
-    groups.into_iter().map(|(_, group)| group).collect()
+    groups.into_iter().map(|group| group.tables).collect()
 }
 
 impl Compactor {
