@@ -4,7 +4,8 @@
 //! Does not own: applying them (`compact`, `retention`), the effects of a change (`losses`), the shard count (`probe`).
 //!
 //! Each node writes its object at its start, and again every [`RECORD_EVERY`]. So the age of an object shows whether its node was in use at the
-//! same time as the others.
+//! same time as the others. In a copy of a store all objects are new, which only keeps more. The order of the records decides the schema, so it
+//! follows the time in the record.
 //!
 //! Invariant: agreed rules delete nothing that the rules of any of their nodes keep.
 
@@ -20,6 +21,8 @@ use crate::jobs::compact::CompactorSettings;
 use crate::jobs::files::segment_store::SegmentStore;
 use crate::jobs::retention::Retention;
 use crate::store::{ObjectInfo, Store, StoreError};
+use bytes::Bytes;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +100,29 @@ struct RulesMessage {
     keep_raw_ms: u64,
     #[prost(uint64, tag = "8")]
     keep_days_ms: u64,
+    /// Not set by version 0.4.0, which ignores it.
+    #[prost(int64, optional, tag = "9")]
+    recorded_at_ms: Option<i64>,
+}
+
+struct RulesRecord {
+    rules: StoreRules,
+    recorded_at: Option<EventTime>,
+}
+
+impl RulesRecord {
+    async fn read(store: &Store, node: &NodeId) -> Result<Option<Self>, RulesError> {
+        let path = &format!("{PREFIX}{node}");
+        let bytes = match store.get(path).await {
+            Err(error) if error.is_not_found() => return Ok(None),
+            other => other?,
+        };
+        let message: RulesMessage =
+            record::decode(RecordKind::Rules, &bytes).map_err(|fault| fault.at(path))?;
+        let recorded_at = message.recorded_at_ms.map(EventTime::from_unix_ms);
+        let invalid = || RecordFault::Invalid("a setting is unknown to this version".to_owned()).at(path);
+        Ok(Some(Self { rules: StoreRules::from_message(message).ok_or_else(invalid)?, recorded_at }))
+    }
 }
 
 impl StoreRules {
@@ -138,8 +164,8 @@ impl StoreRules {
     ///
     /// # Errors
     /// See [`StoreError`]. Retries are idempotent.
-    pub async fn record(&self, store: &Store, node: &NodeId) -> Result<(), StoreError> {
-        store.put(&format!("{PREFIX}{node}"), record::encode(RecordKind::Rules, &self.to_message())).await
+    pub async fn record(&self, store: &Store, node: &NodeId, now: EventTime) -> Result<(), StoreError> {
+        store.put(&format!("{PREFIX}{node}"), record::encode(RecordKind::Rules, &self.to_message(now))).await
     }
 
     /// Deletes the rules of a name that no node has any more.
@@ -155,14 +181,7 @@ impl StoreRules {
     /// # Errors
     /// See [`RulesError`].
     pub async fn read_node(store: &Store, node: &NodeId) -> Result<Option<Self>, RulesError> {
-        let path = &format!("{PREFIX}{node}");
-        let bytes = match store.get(path).await {
-            Err(error) if error.is_not_found() => return Ok(None),
-            other => other?,
-        };
-        let message = record::decode(RecordKind::Rules, &bytes).map_err(|fault| fault.at(path))?;
-        let invalid = || RecordFault::Invalid("a setting is unknown to this version".to_owned()).at(path);
-        Ok(Some(Self::from_message(message).ok_or_else(invalid)?))
+        Ok(RulesRecord::read(store, node).await?.map(|record| record.rules))
     }
 
     /// Reads the agreed rules of the nodes that have used the store last; `None` if no node has recorded any. The schema and the time zones are
@@ -171,15 +190,16 @@ impl StoreRules {
     /// # Errors
     /// See [`RulesError`].
     pub async fn read_current(store: &Store) -> Result<Option<Self>, RulesError> {
-        let mut agreed: Option<Self> = None;
-        for node in current_nodes(store).await? {
-            let Some(rules) = Self::read_node(store, &node).await? else { continue };
-            agreed = Some(match agreed {
-                Some(newer) => newer.agreed_with(&rules),
-                None => rules,
-            });
+        let mut records = Vec::new();
+        for (modified, node) in current_records(store).await? {
+            let Some(mut record) = RulesRecord::read(store, &node).await? else { continue };
+            // The clock of the node may have been ahead.
+            record.recorded_at = record.recorded_at.map(|at| at.min(modified));
+            records.push(record);
         }
-        Ok(agreed)
+        // Records without a time are from before an upgrade. They come last, in the order of their objects.
+        records.sort_by_key(|record| Reverse(record.recorded_at));
+        Ok(records.into_iter().map(|record| record.rules).reduce(|newer, older| newer.agreed_with(&older)))
     }
 
     /// Returns these rules with the schema and the time zones of the newest stored day, for a store without recorded rules. Keeps what
@@ -194,7 +214,7 @@ impl StoreRules {
         self
     }
 
-    fn to_message(&self) -> RulesMessage {
+    fn to_message(&self, now: EventTime) -> RulesMessage {
         let timezones = self.calendars.timezones();
         RulesMessage {
             dimensions: self.schema.dimensions().to_vec(),
@@ -209,6 +229,7 @@ impl StoreRules {
             keep_five_minutes_ms: milliseconds(self.retention.five_minutes),
             keep_raw_ms: milliseconds(self.retention.raw),
             keep_days_ms: milliseconds(self.retention.days),
+            recorded_at_ms: Some(now.as_unix_ms()),
         }
     }
 
@@ -252,13 +273,25 @@ pub async fn renew_after_stop(store: &Store, starting: &NodeId, now: EventTime) 
     Ok(())
 }
 
+/// Returns the bytes that a copy of an object gets. Rules without a time get that of their object, which the copy loses.
+pub(crate) fn dated_copy(object: &ObjectInfo, bytes: Bytes) -> Bytes {
+    if object.path.starts_with(PREFIX)
+        && let Ok(mut message) = record::decode::<RulesMessage>(RecordKind::Rules, &bytes)
+        && message.recorded_at_ms.is_none()
+    {
+        message.recorded_at_ms = Some(object.modified.as_unix_ms());
+        return record::encode(RecordKind::Rules, &message);
+    }
+    bytes
+}
+
 async fn current_records(store: &Store) -> Result<Vec<(EventTime, NodeId)>, StoreError> {
     let mut nodes = Vec::new();
     for object in store.list(FOLDER).await? {
         let node = object.path.strip_prefix(PREFIX).and_then(|id| NodeId::new(id).ok());
         nodes.extend(node.map(|node| (object.modified, node)));
     }
-    nodes.sort_by_key(|(modified, _)| std::cmp::Reverse(*modified));
+    nodes.sort_by_key(|(modified, _)| Reverse(*modified));
     let Some(&(newest, _)) = nodes.first() else { return Ok(Vec::new()) };
     nodes.retain(|(modified, _)| newest.since(*modified) <= CURRENT_WITHIN);
     Ok(nodes)
@@ -303,8 +336,21 @@ pub(crate) fn outdated(listed: &[ObjectInfo]) -> Vec<&ObjectInfo> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalog::CatalogSettings;
+    use crate::jobs::transfer::RetryingStore;
+    use crate::jobs::transfer::backup::Backups;
+    use crate::jobs::transfer::relocation::move_store;
+    use crate::store::join::join;
     use object_store::memory::InMemory;
-    use tidemark_model::data::time::EventTime;
+    use tidemark_model::data::time::Clock;
+
+    struct FixedClock(EventTime);
+
+    impl Clock for FixedClock {
+        fn now(&self) -> EventTime {
+            self.0
+        }
+    }
 
     fn rules(days: u64, forms: &[(&str, OldEvents)]) -> StoreRules {
         StoreRules {
@@ -335,14 +381,51 @@ mod tests {
         let long = StoreRules { calendars: calendars.clone(), ..rules(900, &[("a", OldEvents::Returning)]) };
         let short = StoreRules { calendars, dimension_values: 5, ..rules(40, &[]) };
         let [a, b] = ["a", "b"].map(|id| NodeId::new(id).unwrap());
-        long.record(&store, &a).await.unwrap();
-        short.record(&store, &b).await.unwrap();
+        long.record(&store, &a, EventTime::EPOCH).await.unwrap();
+        short.record(&store, &b, EventTime::EPOCH).await.unwrap();
         assert_eq!(StoreRules::read_node(&store, &b).await.unwrap(), Some(short));
         assert_eq!(StoreRules::read_current(&store).await.unwrap(), Some(long));
 
         store.put("rules/node-a", "TMRK".into()).await.unwrap();
         let error = StoreRules::read_current(&store).await.unwrap_err().to_string();
         assert!(error.starts_with("rules/node-a cannot be read"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn the_schema_is_that_of_the_last_record_in_any_order_of_copying() {
+        let schema = Schema::new(vec!["paywall".to_owned()], Schema::default().measures().to_vec()).unwrap();
+        let last = StoreRules { schema: Arc::new(schema), ..StoreRules::default() };
+        let now = EventTime::EPOCH.plus(KEEP);
+        let dated = StoreRules::default().to_message(EventTime::EPOCH);
+        let undated = RulesMessage { recorded_at_ms: None, ..dated.clone() };
+        for earlier in [dated, undated] {
+            let store = Store::of(Arc::new(InMemory::new()));
+            last.record(&store, &NodeId::new("z").unwrap(), now).await.unwrap();
+            store.put("rules/node-a", record::encode(RecordKind::Rules, &earlier)).await.unwrap();
+            assert_eq!(StoreRules::read_current(&store).await.unwrap().as_ref(), Some(&last));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn backups_and_moves_keep_the_time_of_rules_that_have_none() {
+        let objects = Arc::new(InMemory::new());
+        let stores = [Arc::clone(&objects), Arc::default(), Arc::default(), Arc::default()]
+            .map(|objects: Arc<InMemory>| Store::of(objects));
+        let [source, location, restored, moved] =
+            stores.clone().map(|store| RetryingStore::new(store, CatalogSettings::new(1)));
+        join(&stores[0], ShardCount::DEFAULT, None, 1).await.unwrap();
+        let undated = RulesMessage { recorded_at_ms: None, ..rules(40, &[]).to_message(EventTime::EPOCH) };
+        stores[0].put("rules/node-a", record::encode(RecordKind::Rules, &undated)).await.unwrap();
+        let modified = stores[0].list(FOLDER).await.unwrap()[0].modified;
+
+        let backups = Backups::at(location);
+        let time = backups.take(&source, &FixedClock(modified)).await.unwrap().time;
+        backups.restore(time, &restored).await.unwrap();
+        move_store(&RetryingStore::new(Store::of(objects), CatalogSettings::new(1)), &moved).await.unwrap();
+        for copy in &stores[2..] {
+            let record = RulesRecord::read(copy, &NodeId::new("a").unwrap()).await.unwrap().unwrap();
+            assert_eq!((record.rules, record.recorded_at), (rules(40, &[]), Some(modified)));
+        }
     }
 
     #[test]

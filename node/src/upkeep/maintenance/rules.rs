@@ -73,7 +73,7 @@ impl RulesKeeper {
 
     async fn record(&self) -> Result<(), StoreError> {
         renew_after_stop(self.history.store(), &self.id, self.clock.now()).await?;
-        self.own.record(self.history.store(), &self.id).await
+        self.own.record(self.history.store(), &self.id, self.clock.now()).await
     }
 
     /// Withdraws the rules of this node's earlier name. If a member has that name, the data folder is a copy, and the rules are that member's.

@@ -139,7 +139,7 @@ impl Backups {
         // These come first, because they must not be newer than the snapshot by more than a moment.
         let others = others.iter().map(|other| {
             (other.size_bytes, async move {
-                let Some(bytes) = source.get_if_present(&other.path).await? else { return Ok(None) };
+                let Some(bytes) = source.get_for_copy(other).await? else { return Ok(None) };
                 copy(&other.path, bytes).await.map(Some)
             })
         });

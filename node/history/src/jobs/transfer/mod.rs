@@ -20,6 +20,7 @@ pub use manifest::reencode_manifest;
 
 use crate::catalog::{Catalog, CatalogError, CatalogSettings};
 use crate::export::MARKER;
+use crate::rules;
 use crate::store::paths::ObjectPath;
 use crate::store::probe::{ClusterError, ProbeError, probe};
 use crate::store::retry::{RetryError, RetryPolicy, Retryable as _, retry};
@@ -218,6 +219,11 @@ impl RetryingStore {
             Err(error) if error.is_not_found() => Ok(None),
             outcome => outcome.map(Some),
         }
+    }
+
+    /// Reads an object beside history for a copy; `None` if it no longer exists.
+    async fn get_for_copy(&self, object: &ObjectInfo) -> Result<Option<Bytes>, TransferError> {
+        Ok(self.get_if_present(&object.path).await?.map(|bytes| rules::dated_copy(object, bytes)))
     }
 
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), TransferError> {

@@ -106,7 +106,7 @@ impl Copier<'_> {
         sizes.extend(run_all(copies).await?);
         let copies = others.iter().map(|other| {
             (other.size_bytes, async move {
-                let Some(bytes) = self.source.get_if_present(&other.path).await? else { return Ok(None) };
+                let Some(bytes) = self.source.get_for_copy(other).await? else { return Ok(None) };
                 self.copy(&other.path, bytes, present.contains(&other.path)).await
             })
         });
