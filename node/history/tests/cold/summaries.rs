@@ -116,3 +116,43 @@ async fn a_ranking_admits_the_pages_that_have_no_names() {
     assert!(assert_ranking(&cold, 2_048).await > 50);
     assert!(assert_ranking(&cold, 2_049).await < 10);
 }
+
+#[tokio::test]
+async fn a_ranking_of_listed_pages_keeps_a_page_whose_day_is_in_several_slices() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Totals).await;
+    cold.commit_day(0, 1_200, |at, event| {
+        (event.site, event.kind) = (SITE.to_owned(), "view");
+        event.url = if at < 25 { "/second".to_owned() } else { format!("/other/{at}") };
+    })
+    .await;
+    // Each round appends slices of both days to the month.
+    for _ in 0..3 {
+        for (day, count) in [(0, 9), (1, 1)] {
+            cold.commit_day(day, count, |_, event| {
+                (event.site, event.kind, event.url) = (SITE.to_owned(), "view", "/first".to_owned());
+            })
+            .await;
+        }
+        cold.compact().await;
+        cold.expire_through(40).await;
+    }
+    let query = cold.question(v1::Query {
+        site: SITE.to_owned(),
+        granularity: "1d".to_owned(),
+        group_by: vec!["url".to_owned()],
+        filters: vec![parse_filter("url=/first,/second").unwrap()],
+        measures: vec!["views".to_owned()],
+        ..v1::Query::default()
+    });
+    let [(segment, days)] = &cold_tables(&cold.world)[..] else { panic!("a month is one table") };
+    let request =
+        ColdRequest { purpose: Purpose::Rank, first_pages: Some(1), ..ColdRequest::of_query(&query, days) };
+    let bytes = cold.world.store.get(&segment.path).await.unwrap();
+    let rows = read(&cold.world, segment, &bytes, request).unwrap();
+    let frames: Vec<_> = rows.frames.iter().map(Arc::as_ref).collect();
+    let answer = answer(scan_all(&frames, &query, &ScanContext::default()).partial, &query, EventTime::MAX);
+    assert_eq!(
+        super::questions::rows_of(&answer, &query),
+        plain_loop(&cold.world, &query, |_| String::new())
+    );
+}

@@ -125,8 +125,8 @@ impl<'a> SiteRows<'a> {
         unnamed_total: u64,
         mut leave_out: impl FnMut(BucketStart, u64),
     ) {
-        // Two small rows of a page could exceed the bound together.
-        if (self.starts.len() <= count || self.has_split_rows) && pages.are_all() {
+        // Two small rows of a page could exceed the bound together. Unknown pages have rows only in a single span, which splits none.
+        if self.has_split_rows || self.starts.len() <= count && pages.are_all() {
             return;
         }
         for (column, pending) in self.measures() {
