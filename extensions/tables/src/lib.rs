@@ -186,12 +186,19 @@ fn units(day: &DayHistory, table: DeltaTable) -> BTreeMap<String, Unit> {
     day_flushes(day).into_iter().map(|raw| raw_unit(raw.segment)).collect()
 }
 
+/// Returns the path of the file at a position of its unit. Another release or schema gives other bytes, which must not replace a file whose
+/// size is in a log.
+fn file_path(unit: &str, at: usize, bytes: &[u8]) -> String {
+    format!("{unit}/{at}-{:016x}.parquet", xxh3_64(bytes))
+}
+
 /// Returns the unit of a file, and its day.
 fn unit_of(table: DeltaTable, path: &str) -> (&str, &str) {
-    let unit = if table == DeltaTable::Raw {
-        path.trim_start_matches(CONVERTED).trim_end_matches(".parquet")
+    let unit = if table == DeltaTable::Raw && !path.starts_with(CONVERTED) {
+        path.trim_end_matches(".parquet")
     } else {
-        path.rsplit_once('/').map_or("", |(folder, _)| folder)
+        // Up to version 0.4.0, a converted file had no folder of its own. It matches no unit, and is replaced: its size may be wrong in the log.
+        path.trim_start_matches(CONVERTED).rsplit_once('/').map_or("", |(folder, _)| folder)
     };
     (unit, unit.split('/').next().unwrap_or_default())
 }
@@ -365,8 +372,8 @@ impl DeltaUpdate<'_> {
         let (path, size_bytes, events) = if is_table(segment) {
             (format!("{name}.parquet"), segment.size_bytes, Some(segment.rows))
         } else {
-            let path = format!("{CONVERTED}{name}.parquet");
             let bytes = self.files.converted(segment).await?;
+            let path = format!("{CONVERTED}{}", file_path(name, 0, &bytes));
             put(self.files, &format!("{}/{path}", DeltaTable::Raw.folder()), bytes.clone()).await?;
             (path, bytes.len() as u64, None)
         };
@@ -397,8 +404,7 @@ impl DeltaUpdate<'_> {
         at: usize,
         file: DeltaFile,
     ) -> Result<(String, DeltaEntry), DeltaError> {
-        // Another release writes other bytes for the same unit. They must not replace a file whose size is in a log.
-        let path = format!("{unit}/{at}-{:016x}.parquet", xxh3_64(&file.bytes));
+        let path = file_path(unit, at, &file.bytes);
         let stats = stats_of(Some(file.rows), file.times);
         let entry = DeltaEntry::new(file.bytes.len() as u64, &stats, self.files.now());
         put(self.files, &format!("{}/{path}", table.folder()), file.bytes).await?;

@@ -295,6 +295,21 @@ async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
 }
 
 #[tokio::test]
+async fn a_writer_with_other_bytes_overwrites_no_converted_file() {
+    let mut world = World::new(2, 10_000).await;
+    world.commit(&events(1, 10, day(), &[0])).await;
+    update(&world, 1, &[DeltaTable::Raw]).await.unwrap();
+    let first = world.store.list("raw/converted").await.unwrap().remove(0);
+    // The second writer has not seen the version of the first one.
+    world.store.delete("raw/_delta_log/00000000000000000000.json").await.unwrap();
+    let files = HistoryAccess::new(world.compactor(2), world::new_schema());
+    Tables([DeltaTable::Raw].into()).update(&files).await.unwrap();
+    let converted = world.store.list("raw/converted").await.unwrap();
+    assert!(converted.len() == 2 && converted.contains(&first), "{converted:?}");
+    assert_eq!(rows_of(&world, DeltaTable::Raw).await.len(), 10);
+}
+
+#[tokio::test]
 async fn a_hot_url_is_one_url_with_one_row_per_key() {
     let mut world = World::new(4, 10_000).await;
     let mut hot = events(1, 400, day(), &[3, 4]);
