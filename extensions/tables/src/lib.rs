@@ -175,12 +175,18 @@ fn units(day: &DayHistory, table: DeltaTable) -> BTreeMap<String, Unit> {
             .collect();
     }
     let raw_unit = |segment: v1::Segment| (name_of(&segment), Unit::Events(segment));
+    let later = day.commits().filter_map(|commit| commit.raw()).filter(|raw| raw.rows > 0);
     if let (DeltaTable::AllEvents, DayForm::Cold { cold }, Some(name)) =
         (table, day.form(), replacement_name(day))
     {
         // The cold tables have all replaced events, also those that still exist as raw events.
-        let later = day.commits().filter_map(|commit| commit.raw()).filter(|raw| raw.rows > 0);
         return later.cloned().map(raw_unit).chain([(name, Unit::ColdEvents(cold.clone()))]).collect();
+    }
+    if let DayForm::Compacted { tables, .. } = day.form()
+        && day.expired_buckets().next().is_some()
+    {
+        // An expired bucket lists no flushes, so only the tables that queries read have its later events.
+        return tables.iter().filter(|table| table.rows > 0).chain(later).cloned().map(raw_unit).collect();
     }
     // The flushes of a compacted day share tables.
     day_flushes(day).into_iter().map(|raw| raw_unit(raw.segment)).collect()

@@ -227,6 +227,15 @@ async fn the_table_all_events_outlives_raw_events() {
         compactor.expire(&retention).await.unwrap().unwrap();
         world.events.clear();
         check_old_events(&world).await;
+
+        // Later events of an expired bucket, and of one that had none.
+        for seed in 5..7 {
+            world.commit(&events(seed, 20, day(), &[100, 200])).await;
+            check_old_events(&world).await;
+            compactor.compact(day()).await.unwrap().unwrap();
+            check_old_events(&world).await;
+            check(&world, &["5m"]).await;
+        }
     }
 }
 
