@@ -11,10 +11,14 @@ use crate::format::FormatError;
 use crate::format::compressor::{Compressor, Content};
 use prost::encoding::{decode_varint, encode_varint};
 use std::io;
+use tidemark_model::data::canonical::MAX_URL_BYTES;
 use tidemark_model::data::rows::builder::PackedTexts;
 
 /// Largest size of a chunk before compression.
 const MAX_CHUNK_BYTES: u64 = 1 << 30;
+
+/// Room for a text with its length. URLs are the longest ones.
+const MAX_BYTES_PER_TEXT: u64 = 2 * MAX_URL_BYTES as u64;
 
 const MALFORMED: &str = "a chunk is malformed";
 
@@ -76,11 +80,14 @@ impl Decoder {
         Ok(Numbers::from_planes(self.at_most(chunk, 8 * len as u64)?, len).ok_or(MALFORMED)?)
     }
 
-    pub(super) fn texts(&mut self, chunk: &[u8]) -> Result<PackedTexts, FormatError> {
-        let mut bytes = self.bytes(chunk)?;
+    /// Decodes at most `most` texts.
+    pub(super) fn texts(&mut self, chunk: &[u8], most: usize) -> Result<PackedTexts, FormatError> {
+        let mut bytes = self.at_most(chunk, MAX_CHUNK_BYTES.min((most as u64 + 1) * MAX_BYTES_PER_TEXT))?;
         let mut rest = bytes.as_slice();
-        let count =
-            decode_varint(&mut rest).ok().filter(|&count| count <= rest.len() as u64).ok_or(MALFORMED)?;
+        let count = decode_varint(&mut rest)
+            .ok()
+            .filter(|&count| count <= rest.len().min(most) as u64)
+            .ok_or(MALFORMED)?;
         let mut ends = Vec::with_capacity(count as usize);
         let mut end = 0_usize;
         for _ in 0..count {
@@ -122,6 +129,17 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    #[test]
+    fn more_or_longer_texts_than_the_index_allows_are_refused() {
+        let mut encoder = Encoder::new().unwrap();
+        let mut decoder = Decoder::new().unwrap();
+        let longest = "x".repeat(MAX_URL_BYTES);
+        let three = encoder.texts(&[longest.as_str(); 3]).unwrap();
+        assert!(decoder.texts(&three, 3).is_ok());
+        assert!(decoder.texts(&three, 2).is_err());
+        assert!(decoder.texts(&encoder.texts(&[&longest.repeat(4)]).unwrap(), 1).is_err());
+    }
+
     proptest! {
         #[test]
         fn numbers_and_texts_come_back(numbers in prop::collection::vec(any::<u64>(), 0..200), shift in 0..64_u32, texts: Vec<String>) {
@@ -130,7 +148,7 @@ mod tests {
             let numbers: Vec<u64> = numbers.iter().map(|number| number >> shift).collect();
             prop_assert_eq!(&decoder.numbers(&encoder.numbers(&numbers).unwrap(), numbers.len()).unwrap().map(|number| number), &numbers);
             let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
-            let decoded = decoder.texts(&encoder.texts(&texts).unwrap()).unwrap();
+            let decoded = decoder.texts(&encoder.texts(&texts).unwrap(), texts.len()).unwrap();
             prop_assert_eq!(decoded.iter().collect::<Vec<_>>(), texts);
         }
 
@@ -138,7 +156,7 @@ mod tests {
         fn any_bytes_give_the_declared_number_of_values_or_an_error(bytes: Vec<u8>, len in 0..50_usize) {
             let mut decoder = Decoder::new().unwrap();
             prop_assert!(decoder.numbers(&bytes, len).ok().is_none_or(|numbers| numbers.to_wide().len() == len));
-            prop_assert!(decoder.texts(&bytes).ok().is_none_or(|texts| texts.iter().count() <= bytes.len()));
+            prop_assert!(decoder.texts(&bytes, len).ok().is_none_or(|texts| texts.iter().count() <= bytes.len().min(len)));
         }
     }
 }

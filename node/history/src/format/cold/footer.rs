@@ -7,7 +7,7 @@
 //! thousand sites, and any site takes one more request.
 
 use super::builder::LocalDay;
-use super::slice::{SliceHead, Visitors, after_buckets, field_count};
+use super::slice::{SliceHead, URL, Visitors, after_buckets, field_count};
 use crate::format::{FormatError, SegmentError};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
@@ -331,7 +331,9 @@ impl Lists {
 
     fn place_summary(&mut self, summary: &SummaryMessage, fields: usize) -> Option<SummaryPlace> {
         let pages = summary.pages as usize;
-        let is_valid = (1..=MAX_ENTRIES).contains(&pages) && [0, fields].contains(&summary.summed_keys.len());
+        let is_valid = (1..=MAX_ENTRIES).contains(&pages)
+            && summary.names <= summary.pages
+            && [0, fields].contains(&summary.summed_keys.len());
         is_valid.then(|| SummaryPlace {
             pages,
             names: self.append(Chunk::Field(0, FieldPart::NamedKeys), summary.names as usize),
@@ -378,9 +380,29 @@ impl SectionIndex {
                 start = end;
             }
             let is_bounded = lists.lengths.iter().all(|&len| len <= MAX_ENTRIES);
-            is_bounded.then_some(Self { summary, slices, lengths: lists.lengths, chunks })
+            is_bounded
+                .then_some(Self { summary, slices, lengths: lists.lengths, chunks })
+                .filter(Self::is_summary_bounded)
         };
         decode().ok_or_else(|| "the index of a site is malformed".into())
+    }
+
+    /// Returns true if the file has eight bytes for each page of the summary, and the slices a key for each of its sums. So a summary takes no
+    /// more work than the data that it stands for.
+    fn is_summary_bounded(&self) -> bool {
+        let Some(summary) = &self.summary else { return true };
+        let hashes = self.place(Chunk::Field(URL as u8, FieldPart::Hashes));
+        hashes.is_some_and(|(bytes, _)| bytes.end - bytes.start == (summary.pages * size_of::<u64>()) as u64)
+            && summary
+                .summed_keys
+                .iter()
+                .enumerate()
+                .all(|(field, keys)| keys.range.len() <= self.key_count(field))
+    }
+
+    /// Returns the number of a field's keys in all slices together.
+    pub(super) fn key_count(&self, field: usize) -> usize {
+        self.slices.last().map_or(0, |slice| slice.keys[field].range.end)
     }
 
     /// Returns the bytes of a chunk in the file, with their checksum; `None` if it has only zeros.

@@ -1,17 +1,26 @@
 //! Entry points for `tests/fuzz/`: cold tables without the checksums that protect them.
 //!
-//! Owns: sealing arbitrary bytes, reading all slices of a table, and tables that seed the fuzzer.
+//! Owns: sealing arbitrary bytes, reading all slices and summaries of a table, and tables that seed the fuzzer.
 //! Does not own: the format (`footer`, `section`, `write`).
 
 use super::footer::{FooterMessage, MAGIC};
-use super::{ColdFooter, ColdWriter, LocalDay, SectionReader, SliceBuilder, TextIds};
+use super::totals::Totals;
+use super::{
+    ColdFooter, ColdRequest, ColdWriter, LocalDay, Purpose, SectionReader, SliceBuilder, Span, TextIds,
+};
+use crate::day::DayStart;
 use crate::format::table::StoredTable;
+use crate::reader::ShardSet;
 use bytes::Bytes;
 use prost::Message as _;
 use std::sync::Arc;
 use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::event_table::EventTable;
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::query::Field;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -103,4 +112,141 @@ pub fn sample_tables(table: StoredTable, bucket: BucketStart, shards: ShardCount
         files.push(writer.finish().ok()?.0.bytes);
     }
     Some(files)
+}
+
+/// Returns the days of [`sample_summaries`].
+fn sample_days() -> impl Iterator<Item = DayStart> {
+    std::iter::successors(Some(DayStart::containing(EventTime::EPOCH)), |day| day.next()).take(3)
+}
+
+/// Returns small tables with summaries: of one day, of two days with a salted page, and with a third day that has no totals.
+pub fn sample_summaries() -> Option<Vec<Bytes>> {
+    let measures = vec!["views=count(view)".parse().ok()?, "visitors=unique(visitor)".parse().ok()?];
+    let schema = Arc::new(Schema::new(vec!["tag".to_owned()], measures).ok()?);
+    let mut files = Vec::new();
+    for days in 1..=3 {
+        let mut writer = ColdWriter::new(&schema, ShardCount::DEFAULT).ok()?;
+        writer.names_per_slice = 1;
+        for (number, day) in (0..days).zip(sample_days()) {
+            let events = EventTable {
+                texts: ["", "view", "storm", "/a", "/b", "/c", "/d", "/e"].map(str::to_owned).into(),
+                url: vec![3, 3, 4, 5 + number],
+                salt: vec![0, u64::from(number), 0, 0],
+                kind: vec![1; 4],
+                time_ms: vec![day.time().as_unix_ms(); 4],
+                visitor: vec![1, 2, 1, 0],
+                dimensions: vec![vec![0, 2, 2, 0]],
+                ..EventTable::default()
+            };
+            let day = LocalDay::of(BucketStart::containing(day.time()), &Calendar::default());
+            let mut builder = SliceBuilder::new(&schema, day);
+            builder.push_events(&events, &[0, 1, 2, 3], &mut TextIds::default());
+            let mut slice = builder.finish()?;
+            slice.number_visitors(7);
+            if number < 2 {
+                slice.totals = Totals::of(&slice, &schema);
+            }
+            writer.push("a.example", slice).ok()?;
+        }
+        files.push(writer.finish().ok()?.0.bytes);
+    }
+    Some(files)
+}
+
+/// Returns a request for each use of a summary.
+fn summary_requests(schema: &Schema) -> Vec<ColdRequest> {
+    let days: Vec<Span> =
+        sample_days().map(|day| Span::until(BucketStart::containing(day.time()), day.end())).collect();
+    let whole = vec![Span { first: days[0].first, last: days[days.len() - 1].last }];
+    let by_url = ColdRequest {
+        purpose: Purpose::Answer,
+        group_by: vec![Field::Url],
+        ..ColdRequest::of_export(schema, whole)
+    };
+    let mut ranking = ColdRequest { purpose: Purpose::Rank, first_pages: Some(1), ..by_url.clone() };
+    ranking.measures.truncate(1);
+    let pages = Some(vec!["/a".to_owned(), "/c".to_owned()]);
+    let mut shards = ShardSet::new();
+    for shard in ShardCount::DEFAULT.shards().step_by(2) {
+        shards.insert(shard);
+    }
+    vec![
+        ColdRequest {
+            group_by: vec![Field::Dimension("tag".to_owned())],
+            first_pages: None,
+            ..ranking.clone()
+        },
+        ColdRequest { shards: Some(shards), ..ranking.clone() },
+        ColdRequest { pages: pages.clone(), spans: days, ..ranking.clone() },
+        ColdRequest { pages, ..by_url.clone() },
+        ranking,
+        by_url,
+    ]
+}
+
+/// Checks the summaries of any bytes as `verify` does, and reads them as queries do, also if the check fails. Returns whether all of that
+/// succeeds; `None` if the bytes are no small table with a summary for each site.
+pub fn read_summaries(file: &[u8]) -> Option<bool> {
+    let (segment, file) = seal(file)?;
+    let tail = file.slice(file.len() - segment.footer_bytes as usize..);
+    let footer = ColdFooter::parse(&segment, &tail, ShardCount::DEFAULT)
+        .ok()
+        .filter(|footer| is_small(footer, &file))?;
+    let mut is_valid = true;
+    for (mut section, site) in sections(&footer, &file)?.into_iter().zip(footer.sites()) {
+        section.index.summary.as_ref()?;
+        is_valid &= matches!(section.summary_inconsistency(site), Ok(None));
+    }
+    for request in summary_requests(footer.schema()) {
+        let plan = footer.plan(Arc::new(request));
+        let ranges = plan.ranges().ok()?.into_iter();
+        let parts = ranges.map(|range| (range.start, file.slice(range.start as usize..range.end as usize)));
+        is_valid &= plan.read(parts).is_ok();
+    }
+    Some(is_valid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::footer::{IndexMessage, SectionIndex, SummaryMessage};
+    use super::*;
+
+    #[test]
+    fn no_changed_byte_of_a_table_with_a_summary_causes_a_panic() {
+        for file in sample_summaries().unwrap() {
+            assert_eq!(read_summaries(&file), Some(true));
+            let mut refused = 0;
+            for at in 0..file.len() {
+                for byte in [0, file[at] ^ 1, 0x7F] {
+                    let mut changed = file.to_vec();
+                    changed[at] = byte;
+                    refused += usize::from(read_summaries(&changed) == Some(false));
+                }
+            }
+            assert!(refused > 0, "no change has reached the summary");
+        }
+    }
+
+    #[test]
+    fn a_summary_that_claims_more_than_its_section_has_is_refused() {
+        let (segment, file) = seal(&sample_summaries().unwrap()[1]).unwrap();
+        let end = file.len() - segment.footer_bytes as usize;
+        let footer = ColdFooter::parse(&segment, &file.slice(end..), ShardCount::DEFAULT).unwrap();
+        let index = IndexMessage::decode(&file[end - footer.site(0).index_bytes as usize..end]).unwrap();
+        let summary = index.summary.clone().unwrap();
+        let keys: u32 = index.slices.iter().map(|slice| slice.keys[0]).sum();
+        for beyond in [0, 1] {
+            for claim in [
+                SummaryMessage { pages: summary.pages + beyond, ..summary.clone() },
+                SummaryMessage { names: summary.pages + beyond, ..summary.clone() },
+                SummaryMessage { summed_keys: vec![keys + beyond, 1, 1], ..summary.clone() },
+            ] {
+                let bytes = IndexMessage { summary: Some(claim), ..index.clone() }.encode_to_vec();
+                assert_eq!(
+                    SectionIndex::decode(&bytes, &footer.section(0), footer.schema()).is_ok(),
+                    beyond == 0
+                );
+            }
+        }
+    }
 }

@@ -18,7 +18,7 @@
 mod builder;
 mod codec;
 mod footer;
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod numbers;
 mod plan;

@@ -176,7 +176,10 @@ impl SectionReader {
         if bytes.is_empty() {
             texts.push("");
         } else {
-            texts = self.decoder.texts(&bytes).map_err(|error| error.unreadable(self.footer.path()))?;
+            texts = self
+                .decoder
+                .texts(&bytes, self.index.key_count(field) + 1)
+                .map_err(|error| error.unreadable(self.footer.path()))?;
         }
         if texts.iter().next() != Some("") {
             return Err(self.invalid("its first text is not empty"));
@@ -201,10 +204,13 @@ impl SectionReader {
         part: FieldPart,
         keys: &Entries,
     ) -> Result<Vec<u32>, SegmentError> {
+        let texts = self.text_count(field)?;
+        // Zeros take no bytes, so the size of the chunk does not limit its keys.
+        if keys.range.len() > texts {
+            return Err(self.invalid("it has more keys than texts"));
+        }
         let distances = self.numbers(Chunk::Field(field as u8, part), keys)?;
-        distances
-            .running_sums(self.text_count(field)? as u32 - 1)
-            .ok_or_else(|| self.invalid("a key has no text"))
+        distances.running_sums(texts as u32 - 1).ok_or_else(|| self.invalid("a key has no text"))
     }
 
     pub(super) fn text_count(&mut self, field: usize) -> Result<usize, SegmentError> {
@@ -234,7 +240,11 @@ impl SectionReader {
     ) -> Result<(Vec<u32>, PackedTexts), SegmentError> {
         let positions = self.positions(URL, FieldPart::NamedKeys, &summary.names)?;
         let bytes = self.bytes(Chunk::Field(URL as u8, FieldPart::Names))?;
-        let names = self.decoder.texts(&bytes).ok().filter(|names| names.text_count() == positions.len());
+        let names = self
+            .decoder
+            .texts(&bytes, positions.len())
+            .ok()
+            .filter(|names| names.text_count() == positions.len());
         Ok((positions, names.ok_or_else(|| self.invalid("the names of its pages are malformed"))?))
     }
 

@@ -18,7 +18,7 @@ use tidemark_model::data::rows::builder::TextList as _;
 use tidemark_model::data::sharding::page_hash;
 
 /// Largest pages of each measure that have names. A section with fewer pages has no summary.
-const NAMES_PER_SLICE: usize = 1_024;
+pub(super) const NAMES_PER_SLICE: usize = 1_024;
 const MAX_NAMES: usize = 8_192;
 
 /// Chunks of a summary before they are encoded.
@@ -44,15 +44,16 @@ impl<'a> Summary<'a> {
         pages: &[&'a str],
         slices: &[SliceMessage],
         chunks: &BTreeMap<Chunk, Vec<u64>>,
+        names_per_slice: usize,
     ) -> Option<Self> {
         let with_totals = slices.iter().filter(|slice| slice.has_totals).count();
-        if with_totals == 0 || pages.len() <= NAMES_PER_SLICE {
+        if with_totals == 0 || pages.len() <= names_per_slice {
             return None;
         }
         let fields = if with_totals > 1 { slices[0].keys.len() } else { URL + 1 };
         let sums: Vec<FieldSums> = (0..fields).map(|field| FieldSums::new(field, slices, chunks)).collect();
 
-        let names_per_measure = (with_totals * NAMES_PER_SLICE).min(MAX_NAMES);
+        let names_per_measure = (with_totals * names_per_slice).min(MAX_NAMES);
         let mut named: Vec<u64> =
             (0..).zip(pages).filter_map(|(at, page)| unsalted_url(page).map(|_| at)).collect();
         let has_salts = !named.is_empty();

@@ -10,7 +10,7 @@ use super::footer::{
 };
 use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED};
 use super::slice::{Events, KIND, Slice, URL, field_count};
-use super::summary::Summary;
+use super::summary::{NAMES_PER_SLICE, Summary};
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
 use crate::day::DayStart;
 use crate::format::{EncodedSegment, WriteError};
@@ -38,6 +38,8 @@ pub(crate) struct ColdWriter {
     sites: Vec<SiteMessage>,
     section: Option<SectionWriter>,
     days: BTreeSet<DayStart>,
+    /// Lower in the seeds of the fuzzer, whose tables must be small.
+    pub(super) names_per_slice: usize,
 }
 
 impl ColdWriter {
@@ -50,6 +52,7 @@ impl ColdWriter {
             sites: Vec::new(),
             section: None,
             days: BTreeSet::new(),
+            names_per_slice: NAMES_PER_SLICE,
         })
     }
 
@@ -104,7 +107,7 @@ impl ColdWriter {
 
     fn finish_section(&mut self) -> Result<(), WriteError> {
         if let Some(section) = self.section.take() {
-            self.sites.push(section.finish(&mut self.encoder, &mut self.file)?);
+            self.sites.push(section.finish(self.names_per_slice, &mut self.encoder, &mut self.file)?);
         }
         Ok(())
     }
@@ -296,10 +299,12 @@ impl SectionWriter {
     fn add_summary(
         &mut self,
         page_ids: &[u32],
+        names_per_slice: usize,
         encoder: &mut Encoder,
     ) -> Result<Option<SummaryMessage>, WriteError> {
         let pages: Vec<&str> = page_ids.iter().map(|&id| self.texts[URL].get(id)).collect();
-        let Some(summary) = Summary::new(&self.site.name, &pages, &self.slices, &self.open) else {
+        let Some(summary) = Summary::new(&self.site.name, &pages, &self.slices, &self.open, names_per_slice)
+        else {
             return Ok(None);
         };
         self.encoded.insert(Chunk::Field(URL as u8, FieldPart::Hashes), summary.hashes);
@@ -309,12 +314,17 @@ impl SectionWriter {
     }
 
     /// Appends the section to a file. Returns its entry for the footer.
-    fn finish(mut self, encoder: &mut Encoder, file: &mut Vec<u8>) -> Result<SiteMessage, WriteError> {
+    fn finish(
+        mut self,
+        names_per_slice: usize,
+        encoder: &mut Encoder,
+        file: &mut Vec<u8>,
+    ) -> Result<SiteMessage, WriteError> {
         let page_ids = self.close_texts(URL, encoder)?;
         for field in URL + 1..self.texts.len() {
             self.close_texts(field, encoder)?;
         }
-        let summary = self.add_summary(&page_ids, encoder)?;
+        let summary = self.add_summary(&page_ids, names_per_slice, encoder)?;
         self.close_chunks(encoder, |_| true)?;
         for (measure, column) in (0..).zip(&self.site_totals).filter(|_| self.site_total_rows > 0) {
             self.encoded

@@ -96,13 +96,13 @@ impl StoredTable {
         Ok(by_flush)
     }
 
-    #[cfg(feature = "fuzzing")]
+    #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) const fn schema(&self) -> &Arc<Schema> {
         &self.schema
     }
 
     /// Returns all events that count.
-    #[cfg(feature = "fuzzing")]
+    #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn into_events(self) -> EventTable {
         self.events
     }

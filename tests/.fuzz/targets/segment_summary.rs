@@ -1,0 +1,13 @@
+//! Summaries of cold tables: no check and no query panics, hangs or takes much memory.
+//!
+//! Does not own: the file format and the requests (`tidemark-history`).
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+// Links the limit on allocations.
+use tidemark_fuzz as _;
+use tidemark_history::format::cold::fuzzing::read_summaries;
+
+fuzz_target!(|file: &[u8]| {
+    read_summaries(file);
+});
