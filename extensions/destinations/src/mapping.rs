@@ -56,10 +56,10 @@ impl Mapping {
             return self.object(event);
         }
         let mut object = everything(event);
-        for inner in ["dimensions", "values"] {
-            if let Some(Value::Object(fields)) = object.remove(inner) {
-                object.extend(fields);
-            }
+        for inner in ["dimensions", "values"].map(|inner| object.remove(inner)) {
+            let Some(Value::Object(fields)) = inner else { continue };
+            // Senders choose these names. A dimension `site` must not move the event to another site.
+            object.extend(fields.into_iter().filter(|(name, _)| name != "site"));
         }
         object
     }
@@ -134,6 +134,13 @@ mod tests {
             (&object["device"], &object["engaged_ms"], &object["url"]),
             (&"mobile".into(), &7.into(), &"/a".into())
         );
+    }
+
+    #[test]
+    fn a_dimension_does_not_replace_the_site_of_a_flat_object() {
+        let event = event("/a", "view", &[("site", "other.example"), ("values", "x")]);
+        let object = mapping(&[]).unwrap().flat_object(&event);
+        assert_eq!((&object["site"], &object["engaged_ms"]), (&"example.com".into(), &7.into()));
     }
 
     #[test]
