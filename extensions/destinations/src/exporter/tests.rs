@@ -449,6 +449,22 @@ async fn mixpanel_gets_events_with_their_ids_and_may_refuse_some() {
 }
 
 #[tokio::test]
+async fn a_long_list_of_invalid_events_does_not_stop_the_export_to_mixpanel() {
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
+    archive.commit(2_000).await;
+    let judge = |request: &Request| {
+        let events: Vec<Value> = serde_json::from_slice(&request.body).unwrap();
+        let failed = vec!["x".repeat(500); events.len()];
+        (400, None, serde_json::json!({ "failed_records": failed, "num_records_imported": 0 }).to_string())
+    };
+    let server = Server::start(&[], Box::new(judge)).await;
+    let (mut exporter, counts) = begin(&archive, &service("mixpanel", &server, folder.path(), ""));
+    assert_eq!(archive.run(&mut exporter).await, []);
+    assert_eq!(counts.get(), (0, 2_000, 0));
+}
+
+#[tokio::test]
 async fn datadog_gets_counts_at_the_start_of_their_bucket_and_a_repetition_changes_nothing() {
     let mut archive = Archive::new().await;
     let folder = tempfile::tempdir().unwrap();

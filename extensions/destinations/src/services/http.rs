@@ -58,6 +58,11 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
+    /// Returns true if the body may lack its end.
+    pub(crate) const fn is_cut(&self) -> bool {
+        self.body.len() >= MAX_BODY_BYTES
+    }
+
     /// Returns the error for a status that no service gives a meaning of its own.
     pub(crate) fn into_error(self) -> SendError {
         match self.status {

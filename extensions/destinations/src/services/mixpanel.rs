@@ -89,6 +89,8 @@ impl Destination for Mixpanel {
                     tracing::error!(events = refused, first, "Mixpanel refuses events");
                     Ok(refused)
                 }
+                // The response lists each invalid event, so that of a smaller batch can be read.
+                Err(_) if reply.is_cut() && batch.records.len() > 1 => Err(SendError::TooLarge),
                 Err(_) => Err(reply.into_error()),
             },
             _ => Err(reply.into_error()),
