@@ -23,8 +23,32 @@ pub(crate) struct BatchLimits {
     pub(crate) bytes: usize,
 }
 
-/// Largest number of distinct records of a segment that are counted. It limits their memory.
-const MAX_COUNTS: usize = 100_000;
+/// Distinct records of a segment that each site may have, whatever other sites send.
+const OWN_COUNTS: usize = 1_000;
+/// Further distinct records, for all sites together.
+const SHARED_COUNTS: usize = 100_000;
+
+/// Limit on the distinct records of a segment, and so on their memory.
+#[derive(Default)]
+struct CountQuota {
+    own: BTreeMap<Vec<u8>, usize>,
+    shared: usize,
+}
+
+impl CountQuota {
+    /// Takes the room for a new record of a site. Returns false if there is none.
+    fn take(&mut self, site: &[u8]) -> bool {
+        let own = self.own.entry(site.to_vec()).or_default();
+        if *own < OWN_COUNTS {
+            *own += 1;
+        } else if self.shared < SHARED_COUNTS {
+            self.shared += 1;
+        } else {
+            return false;
+        }
+        true
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -92,13 +116,13 @@ impl Batch {
     ) -> Result<Self, BlockError> {
         let from = events.position();
         let mut uncounted = 0;
+        let mut quota = CountQuota::default();
         let mut counted: BTreeMap<Vec<u8>, Record> = BTreeMap::new();
         while let Some(event) = events.peek()? {
             if filter.passes(&event) {
-                let is_full = counted.len() >= MAX_COUNTS;
                 match counted.entry(destination.encode(&event)) {
                     Entry::Occupied(mut entry) => entry.get_mut().count += 1,
-                    Entry::Vacant(_) if is_full => uncounted += 1,
+                    Entry::Vacant(_) if !quota.take(&event.fields.site) => uncounted += 1,
                     Entry::Vacant(new) => {
                         let body = new.key().clone();
                         new.insert(Record { id: event.id, time: event.time(), body, count: 1 });
@@ -123,5 +147,19 @@ impl Batch {
     /// Returns the encoded events, separated by commas, for a JSON array.
     pub(crate) fn joined(&self) -> Vec<u8> {
         self.records.iter().map(|record| record.body.as_slice()).collect::<Vec<_>>().join(&b',')
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_site_with_too_many_distinct_records_leaves_room_for_others() {
+        let mut quota = CountQuota::default();
+        for (site, room) in [(b"a", OWN_COUNTS + SHARED_COUNTS), (b"b", OWN_COUNTS)] {
+            assert!((0..room).all(|_| quota.take(site)));
+            assert!(!quota.take(site));
+        }
     }
 }
