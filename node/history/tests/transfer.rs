@@ -9,15 +9,18 @@ use std::time::Duration;
 use tidemark_history::catalog::Catalog;
 use tidemark_history::catalog::usage::StoreUsage;
 use tidemark_history::export::{exported, mark, stored_flushes};
+use tidemark_history::format::record::{self, RecordKind};
 use tidemark_history::jobs::retention::Retention;
 use tidemark_history::jobs::transfer::RetryingStore;
 use tidemark_history::jobs::transfer::backup::Backups;
 use tidemark_history::jobs::transfer::relocation::move_store;
 use tidemark_history::jobs::verify::Verifier;
+use tidemark_history::rules::StoreRules;
 use tidemark_history::store::faults::{Action, Faults, FaultyStore};
 use tidemark_history::store::join::join;
 use tidemark_history::store::{Operation, Store, StoreIdentity};
 use tidemark_model::data::time::Clock as _;
+use xxhash_rust::xxh3::xxh3_64;
 
 const IDENTITY: StoreIdentity = StoreIdentity::new(9);
 
@@ -291,4 +294,38 @@ async fn usage_has_a_forecast_after_a_whole_day_and_levels_off() {
     assert_eq!(usage.days_left(10 * daily.bytes(), &retention), Some(10));
     assert!(usage.days_left(100 * daily.bytes(), &retention).unwrap() > 100, "raw events expire");
     assert_eq!(usage.days_left(final_bytes, &retention), None);
+}
+
+/// Rules without a time, as version 0.4.0 has recorded them.
+#[derive(prost::Message)]
+struct UndatedRules {
+    #[prost(string, tag = "1")]
+    dimension: String,
+    #[prost(string, tag = "2")]
+    measure: String,
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_of_rules_without_a_time_has_the_schema_of_the_last_writer() {
+    let world = world().await;
+    let (_, location) = empty();
+    let backups = Backups::at(retrying(&location));
+    let time = backups.take(&source(&world), &*world.clock).await.unwrap().time;
+    let mut supplement = format!("tidemark backup 1\n{IDENTITY}");
+    for node in ["node", "gone"] {
+        let rules = UndatedRules { dimension: node.to_owned(), measure: "views=count(view)".to_owned() };
+        let bytes = record::encode(RecordKind::Rules, &rules);
+        let checksum = xxh3_64(&bytes);
+        supplement = format!("{supplement}\n{checksum:016x} {} rules/node-{node}", bytes.len());
+        location.put(&format!("objects/rules/node-{node}.{checksum:016x}"), bytes).await.unwrap();
+    }
+    let path = format!("{}.more", location.list("backups").await.unwrap()[0].path);
+    location
+        .put(&path, format!("{supplement}\n{:016x}\n", xxh3_64(supplement.as_bytes())).into())
+        .await
+        .unwrap();
+
+    let (_, restored) = empty();
+    backups.restore(time, &retrying(&restored)).await.unwrap();
+    assert_eq!(StoreRules::read_current(&restored).await.unwrap().unwrap().schema.dimensions(), ["node"]);
 }

@@ -273,16 +273,41 @@ pub async fn renew_after_stop(store: &Store, starting: &NodeId, now: EventTime) 
     Ok(())
 }
 
-/// Returns the bytes that a copy of an object gets. Rules without a time get that of their object, which the copy loses.
-pub(crate) fn dated_copy(object: &ObjectInfo, bytes: Bytes) -> Bytes {
-    if object.path.starts_with(PREFIX)
-        && let Ok(mut message) = record::decode::<RulesMessage>(RecordKind::Rules, &bytes)
-        && message.recorded_at_ms.is_none()
-    {
-        message.recorded_at_ms = Some(object.modified.as_unix_ms());
-        return record::encode(RecordKind::Rules, &message);
+/// Rules of version 0.4.0. Only their object has their time, and a copy loses that.
+pub(crate) struct UndatedRules<'a> {
+    node: &'a str,
+    message: RulesMessage,
+}
+
+impl<'a> UndatedRules<'a> {
+    /// Returns `None` for any other object.
+    pub(crate) fn decode(path: &'a str, bytes: &[u8]) -> Option<Self> {
+        let node = path.strip_prefix(PREFIX)?;
+        let message: RulesMessage = record::decode(RecordKind::Rules, bytes).ok()?;
+        message.recorded_at_ms.is_none().then_some(Self { node, message })
     }
-    bytes
+
+    /// Returns the time of the node's last commit or replacement that is in effect.
+    pub(crate) fn last_write(&self, history: &History) -> Option<EventTime> {
+        let mut writes = Vec::new();
+        for day in history.all_days() {
+            writes.extend(
+                day.commits().map(|commit| (commit.message().committed_at_ms, &commit.message().writer)),
+            );
+            writes.extend(
+                day.replacement().map(|replacement| (replacement.committed_at_ms, &replacement.writer)),
+            );
+        }
+        writes.retain(|(_, writer)| *writer == self.node);
+        writes.into_iter().map(|(at_ms, _)| EventTime::from_unix_ms(at_ms)).max()
+    }
+
+    pub(crate) fn encode_with_time(self, time: EventTime) -> Bytes {
+        record::encode(
+            RecordKind::Rules,
+            &RulesMessage { recorded_at_ms: Some(time.as_unix_ms()), ..self.message },
+        )
+    }
 }
 
 async fn current_records(store: &Store) -> Result<Vec<(EventTime, NodeId)>, StoreError> {

@@ -16,7 +16,7 @@ use super::{
 use crate::catalog::Catalog;
 use crate::jobs::retention::GARBAGE_AFTER;
 use crate::regions::erasures;
-use crate::rules;
+use crate::rules::{self, UndatedRules};
 use crate::site_records::SiteRecord as _;
 use crate::store::paths::ObjectPath;
 use crate::store::probe::mark_restored;
@@ -268,9 +268,32 @@ impl Backups {
             })
         });
         run_all(copies).await?;
+        date_rules(target, &objects).await?;
         target.set_identity(&identity.to_string()).await?;
         Ok(Volume::of(objects.iter().map(|object| object.size_bytes)))
     }
+}
+
+/// Gives rules from a backup of version 0.4.0 the time of their node's last write, so that those of a node that is long gone do not come first.
+async fn date_rules(target: &RetryingStore, objects: &[StoredObject]) -> Result<(), TransferError> {
+    let mut undated = Vec::new();
+    for StoredObject { path, .. } in objects {
+        if is_in(rules::FOLDER, path)
+            && let Some(rules) = UndatedRules::decode(path, &target.get(path).await?)
+        {
+            undated.push((path, rules));
+        }
+    }
+    if undated.is_empty() {
+        return Ok(());
+    }
+    let history = target.catalog().await?.current();
+    for (path, rules) in undated {
+        if let Some(time) = rules.last_write(&history) {
+            target.put(path, rules.encode_with_time(time)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns false for the files of other programs, in a location that has a folder `objects` of its own.

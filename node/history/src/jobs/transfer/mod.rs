@@ -20,7 +20,7 @@ pub use manifest::reencode_manifest;
 
 use crate::catalog::{Catalog, CatalogError, CatalogSettings};
 use crate::export::MARKER;
-use crate::rules;
+use crate::rules::UndatedRules;
 use crate::store::paths::ObjectPath;
 use crate::store::probe::{ClusterError, ProbeError, probe};
 use crate::store::retry::{RetryError, RetryPolicy, Retryable as _, retry};
@@ -223,7 +223,9 @@ impl RetryingStore {
 
     /// Reads an object beside history for a copy; `None` if it no longer exists.
     async fn get_for_copy(&self, object: &ObjectInfo) -> Result<Option<Bytes>, TransferError> {
-        Ok(self.get_if_present(&object.path).await?.map(|bytes| rules::dated_copy(object, bytes)))
+        let Some(bytes) = self.get_if_present(&object.path).await? else { return Ok(None) };
+        let undated = UndatedRules::decode(&object.path, &bytes);
+        Ok(Some(undated.map_or(bytes, |rules| rules.encode_with_time(object.modified))))
     }
 
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), TransferError> {
