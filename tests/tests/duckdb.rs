@@ -13,6 +13,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 use tidemark_model::data::hot_keys::pages_of;
+use tidemark_model::data::list::ListDimension;
 use tidemark_model::data::measure::unique::{self, STANDARD_ERROR};
 use tidemark_model::data::time::EventTime;
 use tidemark_node::clock::SystemClock;
@@ -347,4 +348,47 @@ async fn assert_rows(world: &TestWorld, log: &Log, step: Step, found: &[Value]) 
     }
     let most = found.iter().map(|row| number(&row["visitors"])).max().unwrap();
     assert!(most > EXACT_MAX || log.site != BUSY, "one row has more visitors than are counted exactly");
+}
+
+#[test]
+#[ignore = "installs DuckDB: `tests/long` runs it"]
+fn the_macros_of_the_manual_divide_lists_as_queries_do() {
+    let folder = tempfile::tempdir().unwrap();
+    let duck = match Duck::install(Path::new(env!("CARGO_TARGET_TMPDIR")), folder.path()) {
+        Ok(duck) => duck,
+        Err(why) => {
+            let _ = writeln!(std::io::stderr().lock(), "SKIPPED: lists divided by DuckDB: {why}");
+            return;
+        }
+    };
+    let (_, section) = include_str!("../../docs/tables.md").split_once("## Authors and tags in SQL").unwrap();
+    let macros = section.split("```").nth(1).unwrap().trim_start_matches("sql");
+    let names = "|Lee|Ann Lee| Bo\u{a0}Chen\u{2003}|Ann B.|van der Berg|J. R. Öz|山田 太郎|A b c d E|A b c d e F|Ann & Bo|Al Jr. Li";
+    let mut texts: Vec<String> = names.split('|').map(str::to_owned).collect();
+    for first in names.split('|') {
+        for second in names.split('|') {
+            texts.extend(
+                [", ", ",", "\u{1f}", ", Cy Diaz\u{1f}"].map(|between| [first, second].join(between)),
+            );
+        }
+    }
+    // Each side has a list of words that are no names.
+    let sources = [macros, include_str!("../../common/model/src/data/list.rs")].concat();
+    let words: BTreeSet<&str> = sources.split(|letter: char| !letter.is_alphabetic()).collect();
+    texts.extend(words.iter().map(|word| format!("Ann Lee, Bo {word} Chen")));
+
+    let select = format!(
+        "SELECT text, list_sort(authors(text)) AS author, list_sort(tags(text)) AS tag FROM unnest(['{}']) AS texts(text)",
+        texts.join("', '")
+    );
+    let rows = duck.run(&format!("{macros}{select}")).remove(0);
+    assert_eq!(rows.len(), texts.len());
+    for row in rows {
+        for name in ["author", "tag"] {
+            let mut items =
+                ListDimension::from_name(name).unwrap().split(row["text"].as_str().unwrap()).to_vec();
+            items.sort_unstable();
+            assert_eq!(row[name], json!(items), "{row}");
+        }
+    }
 }
