@@ -22,7 +22,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::cardinality::LATENESS_FIELD;
 use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::rows::order_by;
@@ -265,9 +264,7 @@ fn with_all_values(source: &ColdSource, events: u64) -> InputGroup {
     let mut group = InputGroup::new(Arc::clone(&source.queried.schema));
     if source.queried.inputs.iter().all(|input| !input.footer.has_day_rows()) {
         group.inputs.clone_from(&source.queried.inputs);
-        for pick in group.inputs.iter_mut().flat_map(|input| &mut input.picks) {
-            pick.selection.dimensions.push(LATENESS_FIELD.to_owned());
-        }
+        group.select_lateness();
         return group;
     }
     group.raw_rows = events;

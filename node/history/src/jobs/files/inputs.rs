@@ -17,6 +17,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::block::BlockId;
+use tidemark_model::data::cardinality::LATENESS_FIELD;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::rows::{FactsRow, SegmentRows};
@@ -53,6 +54,13 @@ impl InputGroup {
             cold: Vec::new(),
             cold_values: Vec::new(),
             raw_rows: 0,
+        }
+    }
+
+    /// Adds the lateness of events to the frames of tables, so that their cutoffs prefer earlier values.
+    pub(crate) fn select_lateness(&mut self) {
+        for pick in self.inputs.iter_mut().flat_map(|input| &mut input.picks) {
+            pick.selection.dimensions.push(LATENESS_FIELD.to_owned());
         }
     }
 

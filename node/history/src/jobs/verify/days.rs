@@ -56,8 +56,29 @@ pub(super) async fn compare_days(
             "none of their schema",
         ));
     }
-    let (inputs, days): (Vec<InputGroup>, Vec<InputGroup>) = pairs.into_iter().unzip();
-    let mut batches = ShardBatches::new(loader, &inputs, rows_at_once);
+    let (mut inputs, days): (Vec<InputGroup>, Vec<InputGroup>) = pairs.into_iter().unzip();
+    // No record tells the order of values beyond the limit. Days of rows, and those of releases up to 0.4.0, go by hash alone.
+    let mut compared = compare_groups(loader, rows_at_once, day, &inputs, &days).await?;
+    if !compared.is_equal() && matches!(day.form(), DayForm::Compacted { .. }) {
+        for input in &mut inputs {
+            input.select_lateness();
+        }
+        compared = compare_groups(loader, rows_at_once, day, &inputs, &days).await?;
+    }
+    report.merge(compared);
+    Ok(())
+}
+
+/// Compares the rows that each group of inputs makes with the group of `days` at its position.
+async fn compare_groups(
+    loader: &InputLoader,
+    rows_at_once: u64,
+    day: &DayHistory,
+    inputs: &[InputGroup],
+    days: &[InputGroup],
+) -> Result<VerifyReport, CompactError> {
+    let mut report = VerifyReport::default();
+    let mut batches = ShardBatches::new(loader, inputs, rows_at_once);
     let cutoffs = Arc::new(batches.cutoffs().await?);
     // The facts of a cold table are in its first batch.
     let mut facts = (FactsBySite::new(), FactsBySite::new());
@@ -85,8 +106,9 @@ pub(super) async fn compare_days(
         report.merge(batch_report);
     }
     // Raw events do not contain the number of duplicates.
-    compare_facts(ComparedPart::Day(day.start()), &facts.0, &facts.1, !recounts, report);
-    Ok(())
+    let has_duplicates = !matches!(day.form(), DayForm::DayRows { .. });
+    compare_facts(ComparedPart::Day(day.start()), &facts.0, &facts.1, has_duplicates, &mut report);
+    Ok(report)
 }
 
 fn add_facts(rows: &SegmentRows, by_site: &mut FactsBySite) {
