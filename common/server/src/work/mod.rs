@@ -4,6 +4,7 @@
 //! Does not own: their number and their memory (its callers, with a [`budget`]).
 
 pub mod budget;
+pub mod lanes;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
