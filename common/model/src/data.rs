@@ -5,9 +5,10 @@
 //! * Blocks, the unit of sending, replication and storage: [`split`], [`hot_keys`], [`block`], [`slice`](mod@slice), [`time_filter`], [`site_events`],
 //!   [`coverage`], [`checksum`], [`sharding`].
 //! * Counts: [`shard`], [`frame`], [`rows`], [`measure`], [`schema`], [`fingerprint`], [`cardinality`], [`active`].
-//! * Shared parts: [`time`], [`calendar`], [`dictionary`], [`digits`], [`similar`], [`text`].
+//! * Shared parts: [`allowance`], [`time`], [`calendar`], [`dictionary`], [`digits`], [`similar`], [`text`].
 
 pub mod active;
+pub mod allowance;
 pub mod block;
 pub mod calendar;
 pub mod canonical;

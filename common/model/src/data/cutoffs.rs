@@ -100,6 +100,12 @@ impl DistinctCounts {
         })
     }
 
+    /// Returns the approximate size on the heap in bytes.
+    pub fn heap_bytes(&self) -> usize {
+        // The names are short.
+        self.0.len() * 3 * size_of::<DimensionOfBucket>()
+    }
+
     /// Returns true if nothing is counted.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -99,11 +99,15 @@ impl MeasureColumn {
                 (b, TargetRows::All(row)) => pending.merge_into_one(a, row, b),
             },
             (Self::Distributions(a), Self::Distributions(b)) => match (clip(b, range), to) {
-                (b, TargetRows::Each(rows)) => merge_each(a, b, rows, Distribution::merge),
+                (b, TargetRows::Each(rows)) => merge_each(a, b, rows, |a, b| {
+                    pending.memory().track(a, Distribution::heap_bytes, |all| all.merge(b));
+                }),
                 (_, TargetRows::All(NO_ROW)) => {}
                 (b, TargetRows::All(row)) => {
                     for other in b {
-                        a[row as usize].merge(other);
+                        pending
+                            .memory()
+                            .track(&mut a[row as usize], Distribution::heap_bytes, |all| all.merge(other));
                     }
                 }
             },
@@ -159,6 +163,15 @@ impl MeasureColumn {
             Self::Integers(values) => Self::Integers(pick(values, rows)),
             Self::Uniques(values) => Self::Uniques(pick(values, rows)),
             Self::Distributions(values) => Self::Distributions(pick(values, rows)),
+        }
+    }
+
+    /// Returns the size of a row in bytes, without the heap memory of its sketch.
+    pub fn cell_bytes(&self) -> usize {
+        match self {
+            Self::Integers(_) => size_of::<u64>(),
+            Self::Uniques(_) => size_of::<Unique>(),
+            Self::Distributions(_) => size_of::<Distribution>(),
         }
     }
 

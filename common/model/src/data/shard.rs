@@ -427,7 +427,7 @@ impl Shard {
         }
         ungrouped.insert(start);
         let empty = || Arc::new(Frame::new(start, Arc::clone(&rules.schema)));
-        // Copies the bucket only if a query outside of the actor reads it as a whole, which never happens to an open bucket.
+        // Copies the bucket only if a query still reads it.
         Arc::make_mut(buckets.entry(start).or_insert_with(empty))
     }
 

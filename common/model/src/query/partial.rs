@@ -6,9 +6,11 @@
 //! Invariant: merging is commutative and associative. The same parts give the same answer in any order.
 
 mod facts;
+mod memory;
 
 pub use facts::{MAX_GAPS, PartialFacts};
 
+use crate::data::allowance::{Allowance, MemoryMeter, Stopped};
 use crate::data::dictionary::{Dictionary, hash_text, mix};
 use crate::data::frame::MAX_MISSED_NAMES;
 use crate::data::hot_keys::pages_of;
@@ -19,6 +21,7 @@ use crate::query::statistic::{order_key, read};
 use crate::query::{Field, Query};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use memory::{VALUE_BYTES, row_bytes};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 
@@ -45,6 +48,8 @@ pub struct Partial {
     /// New rows are dropped instead of added.
     has_fixed_rows: bool,
     over_limit: bool,
+    memory: MemoryMeter,
+    row_bytes: usize,
     /// URLs that also have rows in other shards. Their rows are kept even if they are small here, and a second pass reads their salted pages.
     pub(crate) salted_urls: BTreeSet<String>,
     /// Facts about the rows.
@@ -68,6 +73,8 @@ impl Partial {
         Self {
             time: Vec::new(),
             groups: vec![GroupColumn::default(); query.group_by.len()],
+            memory: MemoryMeter::default(),
+            row_bytes: row_bytes(query.group_by.len(), &measures),
             measures,
             index: HashTable::new(),
             has_fixed_rows: false,
@@ -77,14 +84,28 @@ impl Partial {
         }
     }
 
-    /// Keeps the rows of `self`, with other, empty measures. No rows can be added later.
-    pub(crate) fn with_fixed_rows(mut self, mut measures: Vec<MeasureColumn>) -> Self {
-        for measure in &mut measures {
-            measure.resize(self.time.len());
-        }
-        self.measures = measures;
-        self.has_fixed_rows = true;
-        self
+    /// Returns the rows of `self`, with other, empty measures. No rows can be added later.
+    pub(crate) fn with_fixed_rows(
+        &self,
+        measures: Vec<MeasureColumn>,
+        allowance: &Allowance,
+    ) -> Result<Self, Stopped> {
+        let row_bytes = row_bytes(self.groups.len(), &measures);
+        let values_bytes: usize = self.groups.iter().map(|group| group.values.heap_bytes()).sum();
+        let mut fixed = Self {
+            memory: allowance.reserve(self.len() * row_bytes + values_bytes)?,
+            row_bytes,
+            time: self.time.clone(),
+            groups: self.groups.clone(),
+            measures,
+            index: self.index.clone(),
+            has_fixed_rows: true,
+            over_limit: self.is_over_limit(),
+            salted_urls: self.salted_urls.clone(),
+            facts: self.facts.clone(),
+        };
+        fixed.fit_measures();
+        Ok(fixed)
     }
 
     /// Number of rows.
@@ -112,9 +133,9 @@ impl Partial {
         counts.values().any(|&count| count >= rows)
     }
 
-    /// Returns whether rows were dropped because of the row limit.
+    /// Returns whether rows were dropped because of the row limit, or the [allowance](Self::within).
     pub fn is_over_limit(&self) -> bool {
-        self.over_limit
+        self.over_limit || self.memory.is_refused()
     }
 
     /// Returns the partial if it has all its rows.
@@ -195,11 +216,15 @@ impl Partial {
     /// Id of a group's value, or `None` if no row can have it.
     pub(crate) fn intern(&mut self, group: usize, value: &str, hash: u64) -> Option<u32> {
         let values = &mut self.groups[group].values;
-        if self.has_fixed_rows {
-            values.find_hashed(value, hash)
-        } else {
-            Some(values.intern_hashed(value, hash))
+        if self.has_fixed_rows || self.memory.is_refused() {
+            return values.find_hashed(value, hash);
         }
+        let known = values.len();
+        let id = values.intern_hashed(value, hash);
+        if values.len() > known {
+            self.memory.add(value.len() + VALUE_BYTES).ok()?;
+        }
+        Some(id)
     }
 
     /// Returns the row of this key, which is added if it is new, or [`NO_ROW`] if it cannot be added.
@@ -214,7 +239,11 @@ impl Partial {
         match self.index.entry(hash, same, |&row| hash_of_row(times, groups, row as usize)) {
             Entry::Occupied(entry) => *entry.get(),
             Entry::Vacant(_) if self.has_fixed_rows => NO_ROW,
-            Entry::Vacant(_) if times.len() >= MAX_PARTIAL_ROWS => {
+            Entry::Vacant(_)
+                if times.len() >= MAX_PARTIAL_ROWS
+                    || self.memory.is_refused()
+                    || self.memory.add(self.row_bytes).is_err() =>
+            {
                 self.over_limit = true;
                 NO_ROW
             }
@@ -246,26 +275,32 @@ impl Partial {
     /// Adds other parts of the answer to the same query. This costs less than adding them one by one, because large sets insert
     /// hashes in batches.
     pub fn merge_all<'a>(&mut self, others: impl IntoIterator<Item = &'a Self>) {
-        let mut waiting = Vec::new();
-        waiting.resize_with(self.measures.len(), PendingHashes::default);
+        let mut waiting = self.pending_hashes();
         for other in others {
-            self.merge_waiting(other, &mut waiting);
+            if self.merge_waiting(other, &mut waiting).is_err() {
+                break;
+            }
         }
-        for (column, waiting) in self.measures.iter_mut().zip(&mut waiting) {
-            column.finish(waiting);
-        }
+        self.finish(waiting);
     }
 
     /// Merges like [`merge`](Self::merge), but defers hashes of large sets to `waiting`, which has an entry for each measure.
-    fn merge_waiting(&mut self, other: &Self, waiting: &mut [PendingHashes]) {
+    fn merge_waiting(&mut self, other: &Self, waiting: &mut [PendingHashes]) -> Result<(), Stopped> {
         self.facts.merge(&other.facts);
-        self.over_limit |= other.over_limit;
+        self.over_limit |= other.is_over_limit();
         self.salted_urls.extend(other.salted_urls.iter().cloned());
         let mut ids_of: Vec<Vec<u32>> = Vec::with_capacity(self.groups.len());
         for (mine, theirs) in self.groups.iter_mut().zip(&other.groups) {
-            let values =
-                (0..theirs.values.len() as u32).map(|id| (theirs.values.get(id), theirs.values.hash_of(id)));
-            ids_of.push(values.map(|(value, hash)| mine.values.intern_hashed(value, hash)).collect());
+            let mut ids = Vec::with_capacity(theirs.values.len());
+            for id in 0..theirs.values.len() as u32 {
+                let value = theirs.values.get(id);
+                let known = mine.values.len();
+                ids.push(mine.values.intern_hashed(value, theirs.values.hash_of(id)));
+                if mine.values.len() > known {
+                    self.memory.add(value.len() + VALUE_BYTES)?;
+                }
+            }
+            ids_of.push(ids);
         }
         let mut key = vec![0; self.groups.len()];
         let mut rows = Vec::with_capacity(other.len());
@@ -277,8 +312,10 @@ impl Partial {
         }
         self.fit_measures();
         for ((mine, theirs), waiting) in self.measures.iter_mut().zip(&other.measures).zip(waiting) {
+            self.memory.allowance().check()?;
             mine.merge_rows_deferred(theirs, &rows, waiting);
         }
+        Ok(())
     }
 
     /// Keeps the first `query.limit` rows of each time step in the query's order, and all rows of salted URLs.
@@ -313,11 +350,14 @@ impl Partial {
             measures: self.measures.iter().map(|measure| measure.pick(&rows)).collect(),
             index: HashTable::new(),
             has_fixed_rows: self.has_fixed_rows,
-            over_limit: self.over_limit,
+            over_limit: self.is_over_limit(),
+            memory: MemoryMeter::default(),
+            row_bytes: self.row_bytes,
             salted_urls: self.salted_urls.clone(),
             facts: self.facts.clone(),
         };
         first.index_rows();
+        first.recount();
         first
     }
 
@@ -383,10 +423,11 @@ impl Partial {
             measure.select(rows);
         }
         self.index_rows();
+        self.recount();
     }
 
     fn index_rows(&mut self) {
-        self.index.clear();
+        self.index = HashTable::with_capacity(self.len());
         let times = &self.time;
         let groups = &self.groups;
         for row in 0..times.len() {

@@ -5,43 +5,38 @@
 //!
 //! One pass reads everything: [`scan_all`]. The first rows of many take two passes, if the caller has all rows of their groups. The first one finds these
 //! rows with the measure that orders them: [`UrlSums`] for pages, [`scan_order_untruncated`] and [`winners`] for all others.
-//! [`scan_winners`] reads the other measures.
+//! [`scan_winners`] reads the other measures. These functions have no limits. A node uses [`RowScan`], which can stop.
 
 mod changes;
 mod groups;
 mod lists;
 mod part;
 mod result;
+mod row_scan;
 mod rows;
 #[cfg(test)]
 mod test_frames;
 mod url_sums;
 mod urls;
 
-use crate::data::active::first_interval;
+use crate::data::allowance::Allowance;
 use crate::data::cardinality::BottomKSketch;
 pub use crate::data::cutoffs::{CardinalityCutoffs, DimensionOfBucket, DistinctCounts};
-use crate::data::frame::{Frame, SiteRows};
-use crate::data::hot_keys::salted_urls;
-use crate::data::measure::unique::PendingHashes;
-use crate::data::measure::{MeasureColumn, TargetRows};
+use crate::data::frame::Frame;
 use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::{Partial, PartialFacts};
-use crate::query::{Field, Query, QueryColumn};
+use crate::query::{Query, QueryColumn};
 #[allow(deprecated, reason = "its released path")]
 pub use crate::released::scan_order;
 #[allow(deprecated, reason = "its released path")]
 pub use changes::is_near_limit;
 pub use changes::scan_changes;
 pub use groups::Groups;
-use lists::ListTargets;
-use part::{Part, Period, SelectedRows, note_facts, parts_of};
 pub use result::{ScanContext, ScanResult};
-use rows::SiteScan;
+pub use row_scan::{RowScan, ScanKind};
 use std::sync::Arc;
 pub use url_sums::{OtherUrls, RankedUrls, TooManyUrls, UrlSums, ranks_urls_by_bounds, ranks_urls_by_sums};
-use urls::wanted_urls;
 
 /// Answers `query` from the frames of each shard, in any order. The caller has all shards.
 pub fn scan<'a>(
@@ -79,33 +74,24 @@ fn by_url_sums(frames: &[&Frame], query: &Query, context: &ScanContext) -> Optio
 
 /// Reads all rows and measures from some frames of a shard.
 pub fn scan_all(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(frames, query, context, |_| true)
+    scan_parts(frames, query, context, ScanKind::All)
 }
 
 /// Reads everything but `active`, which changes with time. The result can be cached.
 pub fn scan_without_active(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(frames, query, context, |period| period != Period::Active)
+    scan_parts(frames, query, context, ScanKind::WithoutActive)
 }
 
 /// Reads `active` alone.
 pub fn scan_active(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(frames, query, context, |period| period == Period::Active)
+    scan_parts(frames, query, context, ScanKind::Active)
 }
 
-fn scan_parts(
-    frames: &[&Frame],
-    query: &Query,
-    context: &ScanContext,
-    is_wanted: impl Fn(Period) -> bool,
-) -> ScanResult {
-    let mut scanned = ScanResult::new(query);
-    let mut waiting = Vec::new();
-    for part in parts_of(frames, query).into_iter().filter(|part| is_wanted(part.period)) {
-        scan_part(&part, query, &query_columns(query), context, &mut scanned.partial, &mut waiting);
-        note_facts(&part, query, context, &mut scanned);
-    }
-    finish(&mut scanned.partial, waiting);
-    scanned
+fn scan_parts(frames: &[&Frame], query: &Query, context: &ScanContext, kind: ScanKind<'_>) -> ScanResult {
+    let unlimited = Allowance::default();
+    let mut scan = RowScan::new(kind, query, context, &unlimited);
+    scan.add(frames);
+    scan.finish()
 }
 
 /// Reads all rows from some frames, with the measure that orders them. No row is dropped, because rows that are small here may be among the first in all
@@ -123,16 +109,7 @@ pub fn winners(mut order: ScanResult, query: &Query) -> (Partial, PartialFacts, 
 
 /// Reads all measures of the top rows from some frames of a shard. Of the facts it counts only the scanned rows.
 pub fn scan_winners(frames: &[&Frame], winners: &Partial, query: &Query, context: &ScanContext) -> Partial {
-    let mut partial = winners.clone().with_fixed_rows(query.empty_columns());
-    let mut waiting = Vec::new();
-    for part in parts_of(frames, query) {
-        scan_part(&part, query, &query_columns(query), context, &mut partial, &mut waiting);
-        if !part.has_noted_facts {
-            partial.facts.rows_scanned += part.sites(query).iter().map(|site| site.len() as u64).sum::<u64>();
-        }
-    }
-    finish(&mut partial, waiting);
-    partial
+    scan_parts(frames, query, context, ScanKind::Winners(winners)).partial
 }
 
 /// Returns the query with only the measures that order its rows, and with `active` if it has that: visitors who are active now add rows.
@@ -148,11 +125,6 @@ pub fn order_query(query: &Query) -> Query {
         std::iter::once(&query.columns[order]).chain(others.map(|(_, column)| column)).cloned().collect();
     measure.column = 0;
     Query { measures: vec![measure], columns, order_by: 0, ..query.clone() }
-}
-
-/// Measures to merge, each with its column in the partial.
-fn query_columns(query: &Query) -> Vec<(&QueryColumn, usize)> {
-    query.columns.iter().enumerate().map(|(column, definition)| (definition, column)).collect()
 }
 
 /// Time ranges that a query reads from memory and history: its own, and the one to compare with.
@@ -184,70 +156,4 @@ pub fn take_census(frames: &[Arc<Frame>], dimensions: &[DimensionOfBucket]) -> V
             all
         })
         .collect()
-}
-
-fn scan_part(
-    part: &Part<'_>,
-    query: &Query,
-    columns: &[(&QueryColumn, usize)],
-    context: &ScanContext,
-    out: &mut Partial,
-    waiting: &mut Vec<PendingHashes>,
-) {
-    waiting.resize_with(out.measures.len(), PendingHashes::default);
-    let offset = if part.period == Period::Then { query.columns.len() } else { 0 };
-    let mut merge = |site: &SiteRows<'_>, rows: TargetRows<'_>, out: &mut Partial| {
-        out.fit_measures();
-        for &(measure, column) in columns.iter().filter(|(measure, _)| part.feeds(measure)) {
-            let to = column + offset;
-            merge_column(part, site, measure, query, rows, (&mut out.measures[to], &mut waiting[to]));
-        }
-    };
-    for site in part.sites(query) {
-        if query.group_by.contains(&Field::Url) {
-            out.salted_urls.extend(salted_urls(site.urls()).map(str::to_owned));
-        }
-        let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, Some(out)), query);
-        if !site.has_rows() {
-            continue;
-        }
-        let scan = SiteScan::new(&site, query, context);
-        if mask.is_empty() && part.has_one_target(query) {
-            merge(&site, TargetRows::All(scan.out_row(part.step, 0, &[], out)), out);
-        } else if query.group_by.iter().any(|field| field.list().is_some()) {
-            for (rows, targets) in ListTargets::new(&scan, &mask, part.step, out).pairs() {
-                merge(&site.pick(&rows), TargetRows::Each(&targets), out);
-            }
-        } else {
-            let targets = scan.rows(&mask, |url, ids| scan.out_row(part.step, url, ids, out));
-            merge(&site, TargetRows::Each(&targets), out);
-        }
-    }
-}
-
-/// Adds the deferred hashes at the end of a scan.
-fn finish(partial: &mut Partial, mut waiting: Vec<PendingHashes>) {
-    for (column, waiting) in partial.measures.iter_mut().zip(&mut waiting) {
-        column.finish(waiting);
-    }
-}
-
-/// Merges a measure of a site's rows into a column of the answer.
-fn merge_column(
-    part: &Part<'_>,
-    site: &SiteRows<'_>,
-    measure: &QueryColumn,
-    query: &Query,
-    rows: TargetRows<'_>,
-    (out, waiting): (&mut MeasureColumn, &mut PendingHashes),
-) {
-    if part.period == Period::Active {
-        if let (TargetRows::Each(rows), MeasureColumn::Uniques(sets)) = (rows, out) {
-            site.merge_active(first_interval(part.frame.start(), query.as_of), rows, (sets, waiting));
-        }
-        return;
-    }
-    if let Some(definition) = query.definition(measure) {
-        site.merge_measure(definition, rows, (out, waiting));
-    }
 }

@@ -57,6 +57,13 @@ impl EarliestValues {
 }
 
 impl BottomKSketch {
+    /// Returns the approximate size on the heap in bytes.
+    pub fn heap_bytes(&self) -> usize {
+        let earliest = self.earliest.as_ref().map_or(0, |earliest| earliest.ordered.len());
+        // Trees are about half full.
+        2 * (self.hashes.len() + 4 * earliest) * size_of::<u64>()
+    }
+
     /// Largest size of a value in a [census](Self::to_census).
     pub const BYTES_PER_VALUE: u64 = 24;
 

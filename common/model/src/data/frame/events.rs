@@ -10,6 +10,7 @@ use super::more::MoreRecords;
 use crate::data::active::ACTIVE_INTERVAL;
 use crate::data::column::{Column, RowSet};
 use crate::data::dictionary::Dictionary;
+use crate::data::measure::distribution::Distribution;
 use crate::data::measure::unique::{PendingHashes, Unique};
 use crate::data::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::schema::{Aggregate, Measure, Schema};
@@ -178,7 +179,10 @@ impl Source<'_> {
             (MeasureColumn::Distributions(distributions), _) => {
                 let pairs = pairs.filter(|&(at, _)| values[at] != 0);
                 for (at, row) in pairs {
-                    distributions[row as usize].record(values[at] - 1);
+                    let target = &mut distributions[row as usize];
+                    pending
+                        .memory()
+                        .track(target, Distribution::heap_bytes, |all| all.record(values[at] - 1));
                 }
             }
         }
@@ -206,7 +210,9 @@ impl Source<'_> {
             }
             (MeasureColumn::Distributions(distributions), _) => {
                 let set = events.map(|at| values[at]).filter(|&value| value != 0);
-                distributions[row as usize].record_all(set.map(|value| value - 1).collect());
+                let set = set.map(|value| value - 1).collect();
+                let target = &mut distributions[row as usize];
+                pending.memory().track(target, Distribution::heap_bytes, |all| all.record_all(set));
             }
         }
     }

@@ -13,6 +13,7 @@ use crate::data::pages::SiteUrls;
 use crate::data::schema::{Aggregate, DimensionSource, MINUTE_FIELD, Measure};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// Rows of one site, by position from 0.
 #[derive(Clone, Debug)]
@@ -69,6 +70,18 @@ impl<'a> SiteRows<'a> {
     pub(crate) fn of_urls(&self, urls: &[u32]) -> Self {
         let rows = self.frame.columns.rows_of_urls(&self.rows, self.id, urls.iter().copied());
         Self { rows, ..*self }
+    }
+
+    /// Returns some consecutive rows.
+    pub(crate) fn slice(&self, rows: Range<usize>) -> Cow<'_, Self> {
+        if rows.len() == self.len() {
+            return Cow::Borrowed(self);
+        }
+        let RowSet { range, rest } = &self.rows;
+        let rest =
+            rest[rows.start.saturating_sub(range.len())..rows.end.saturating_sub(range.len())].to_vec();
+        let range = range.end.min(range.start + rows.start)..range.end.min(range.start + rows.end);
+        Cow::Owned(Self { rows: RowSet { range, rest }, ..*self })
     }
 
     /// Returns the rows at these positions, which may repeat.
@@ -200,8 +213,20 @@ impl<'a> SiteRows<'a> {
                 if self.rows.rest.is_empty() {
                     out.merge_range(&measures[at], self.rows.range.clone(), to, pending);
                 } else {
-                    let positions: Vec<u32> = self.rows.positions().collect();
-                    out.merge_range(&measures[at].pick(&positions), 0..positions.len(), to, pending);
+                    // One by one: positions repeat, and copies of their sketches would be large.
+                    for (row, position) in self.rows.positions().map(|position| position as usize).enumerate()
+                    {
+                        let target = match to {
+                            TargetRows::Each(targets) => targets[row],
+                            TargetRows::All(target) => target,
+                        };
+                        out.merge_range(
+                            &measures[at],
+                            position..position + 1,
+                            TargetRows::Each(&[target]),
+                            pending,
+                        );
+                    }
                 }
             }
         }

@@ -11,6 +11,10 @@
 //! Sources: Flajolet et al., "HyperLogLog" (2007), for the registers; Ertl, "New cardinality estimation algorithms
 //! for HyperLogLog sketches" (2017), algorithm 6, for the estimate, which needs no bias tables and no threshold.
 
+mod pending;
+
+pub use pending::PendingHashes;
+
 use crate::data::wire::{put_varint, take_varint};
 use smallvec::{SmallVec, smallvec};
 
@@ -344,94 +348,6 @@ fn has_many<'a>(hashes: impl Iterator<Item = &'a u64>) -> bool {
         hash != 0 && std::mem::replace(&mut slots[at], hash) == 0
     });
     distinct.take(EXACT_MAX + 1).count() > EXACT_MAX
-}
-
-/// Size of a set from which hashes are deferred. Inserting them one at a time into a larger set is slower.
-const DEFER_FROM: usize = 16;
-/// Largest number of deferred hashes per set. If they are all distinct, the set is too large to stay exact.
-const MAX_DEFERRED: usize = 2 * EXACT_MAX;
-/// For smaller sets, the deferred hashes are limited to this multiple of the set's size. So repeated hashes do not take memory for long.
-const MAX_DEFERRED_RATIO: usize = 4;
-
-/// Deferred hashes for the large sets of a column. A large set takes many hashes at once, because each single insertion would move half of its
-/// elements. The sets are complete only after `finish`.
-#[derive(Debug, Default)]
-pub struct PendingHashes {
-    /// By row: position in `by_slot` plus one, or 0 if no hash was ever deferred.
-    slots: Vec<u32>,
-    /// Rows, each with its deferred hashes.
-    by_slot: Vec<(u32, Vec<u64>)>,
-}
-
-impl PendingHashes {
-    /// Adds a hash to the set of this row, now or later.
-    pub fn insert(&mut self, sets: &mut [Unique], row: u32, hash: u64) {
-        match &mut sets[row as usize] {
-            Unique::Exact(hashes) if hashes.len() >= DEFER_FROM => self.defer(sets, row, &[hash]),
-            set => set.insert(hash),
-        }
-    }
-
-    /// Adds all hashes of `other` to the set of this row, now or later.
-    pub(crate) fn merge(&mut self, sets: &mut [Unique], row: u32, other: &Unique) {
-        match (&mut sets[row as usize], other) {
-            (_, Unique::One(hash)) => self.insert(sets, row, *hash),
-            (Unique::Exact(hashes), Unique::Exact(others)) if hashes.len() >= DEFER_FROM => {
-                self.defer(sets, row, others);
-            }
-            (set, other) => set.merge(other),
-        }
-    }
-
-    /// Adds all hashes of `others` to the set of this row, now or later.
-    pub(crate) fn merge_into_one(&mut self, sets: &mut [Unique], row: u32, others: &[Unique]) {
-        let mut hashes = Vec::new();
-        for other in others {
-            match other {
-                Unique::One(hash) => hashes.push(*hash),
-                other => self.merge(sets, row, other),
-            }
-            if hashes.len() == MAX_DEFERRED {
-                sets[row as usize].insert_all(&mut hashes);
-            }
-        }
-        self.insert_all(sets, row, hashes);
-    }
-
-    /// Adds hashes to the set of this row, now or later.
-    pub fn insert_all(&mut self, sets: &mut [Unique], row: u32, mut hashes: Vec<u64>) {
-        match &mut sets[row as usize] {
-            _ if hashes.is_empty() => {}
-            // Defers the hashes, because many small tables would otherwise each copy the whole set.
-            Unique::Exact(there) if there.len() >= DEFER_FROM => self.defer(sets, row, &hashes),
-            set => set.insert_all(&mut hashes),
-        }
-    }
-
-    fn defer(&mut self, sets: &mut [Unique], row: u32, hashes: &[u64]) {
-        if self.slots.len() < sets.len() {
-            self.slots.resize(sets.len(), 0);
-        }
-        let slot = &mut self.slots[row as usize];
-        if *slot == 0 {
-            self.by_slot.push((row, Vec::new()));
-            *slot = self.by_slot.len() as u32;
-        }
-        let (_, deferred) = &mut self.by_slot[*slot as usize - 1];
-        deferred.extend_from_slice(hashes);
-        let set = &mut sets[row as usize];
-        if deferred.len() >= MAX_DEFERRED.min(MAX_DEFERRED_RATIO * set.exact().len()) {
-            set.insert_all(deferred);
-        }
-    }
-
-    /// Adds all deferred hashes.
-    pub(crate) fn finish(&mut self, sets: &mut [Unique]) {
-        self.slots.clear();
-        for (row, mut deferred) in self.by_slot.drain(..) {
-            sets[row as usize].insert_all(&mut deferred);
-        }
-    }
 }
 
 const ENCODED_DENSE: u64 = EXACT_MAX as u64 + 1;

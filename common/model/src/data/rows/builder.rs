@@ -187,6 +187,11 @@ impl<'a> FrameBuilder<'a> {
         }
     }
 
+    /// Returns the approximate size of the frames so far in bytes. This reads all sketches.
+    pub fn heap_bytes(&self) -> usize {
+        self.buckets.values().map(|frame| frame.heap_bytes() + size_of::<Frame>()).sum()
+    }
+
     /// Returns the frames, ascending by bucket.
     pub fn finish(self) -> Vec<Frame> {
         let mut buckets: Vec<Frame> = self.buckets.into_values().collect();

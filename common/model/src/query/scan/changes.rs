@@ -3,7 +3,8 @@
 //! Invariant: the earlier result merged with this one equals a new scan of everything, including the numbers of distinct values.
 
 use super::part::{Period, parts_of, selected_sites};
-use super::{DimensionOfBucket, DistinctCounts, ScanContext, ScanResult, scan_without_active};
+use super::{DimensionOfBucket, DistinctCounts, RowScan, ScanContext, ScanKind, ScanResult};
+use crate::data::allowance::Allowance;
 use crate::data::cardinality::ValueSet;
 use crate::data::frame::{Frame, FramePosition, SiteRows};
 use crate::query::Query;
@@ -17,26 +18,43 @@ pub fn scan_changes(
     query: &Query,
     context: &ScanContext,
 ) -> Option<Vec<ScanResult>> {
-    let changes = frame.changes_since(position, query.site.only())?;
-    if changes.is_empty() {
-        return Some(Vec::new());
-    }
-    let mut scanned = scan_without_active(&[&changes], query, context);
-    for name in query.dimensions() {
-        let Some(dimension) = frame.schema.dimension_index(name) else { continue };
-        for part in parts_of(&[&changes], query).iter().filter(|part| part.period != Period::Active) {
-            for new in part.sites(query) {
-                if new.max_kept_hash(dimension).is_some() {
-                    return None;
-                }
-                if frame.dictionaries[dimension].len() > context.share as usize {
-                    let site = frame.rows_of(new.name)?;
-                    count_new_values(&site, new.len(), dimension, context.share, &mut scanned.distinct);
+    let unlimited = Allowance::default();
+    let mut scan = RowScan::new(ScanKind::WithoutActive, query, context, &unlimited);
+    let has_changes = scan.add_changes(frame, position)?;
+    Some(if has_changes { vec![scan.finish()] } else { Vec::new() })
+}
+
+impl RowScan<'_> {
+    /// Reads the events after a position. Returns whether there are any, or `None` as [`scan_changes`] does. The scan is useless then.
+    pub fn add_changes(&mut self, frame: &Frame, position: &FramePosition) -> Option<bool> {
+        let Self { query, context, .. } = *self;
+        let changes = frame.changes_since(position, query.site.only())?;
+        if changes.is_empty() {
+            return Some(false);
+        }
+        self.add(&[&changes]);
+        for name in query.dimensions() {
+            let Some(dimension) = frame.schema.dimension_index(name) else { continue };
+            for part in parts_of(&[&changes], query).iter().filter(|part| part.period != Period::Active) {
+                for new in part.sites(query) {
+                    if new.max_kept_hash(dimension).is_some() {
+                        return None;
+                    }
+                    if frame.dictionaries[dimension].len() > context.share as usize {
+                        let site = frame.rows_of(new.name)?;
+                        count_new_values(
+                            &site,
+                            new.len(),
+                            dimension,
+                            context.share,
+                            &mut self.scanned.distinct,
+                        );
+                    }
                 }
             }
         }
+        Some(true)
     }
-    Some(vec![scanned])
 }
 
 /// Adds the values that only the last `new_rows` of a site have. A shard reports none until it has more than its share.

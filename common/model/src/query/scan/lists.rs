@@ -6,39 +6,80 @@ use crate::data::measure::NO_ROW;
 use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
 use smallvec::{SmallVec, smallvec};
+use std::ops::Range;
 
-/// Rows of a site whose pairs are in memory together.
-const ROWS_AT_ONCE: usize = 2_048;
+/// Size from which a batch of pairs is full. One event can have 2,601 pairs.
+const PAIRS_AT_ONCE: usize = 8_192;
+/// Targets that are kept for later rows with the same lists. Those of further lists are looked up for each row.
+const MAX_KEPT_TARGETS: usize = 1 << 18;
 
 type Ids = SmallVec<[u32; 4]>;
 
 /// Rows of the answer for each row of a site.
-pub(super) struct ListTargets {
-    /// By row of the site: a position in `targets`, or [`NO_ROW`].
-    groups: Vec<u32>,
-    targets: Vec<Ids>,
+pub(super) struct ListTargets<'a> {
+    scan: &'a SiteScan<'a>,
+    step: u32,
+    /// By row of the site: a position in `groups`, or [`NO_ROW`].
+    group_by_row: Vec<u32>,
+    next_row: usize,
+    groups: Vec<ListGroup>,
+    kept_targets: Vec<u32>,
 }
 
-impl ListTargets {
-    /// Finds the rows of `out`, and adds those that it lacks.
-    pub(super) fn new(scan: &SiteScan<'_>, mask: &[bool], step: u32, out: &mut Partial) -> Self {
-        let mut targets = Vec::new();
-        let groups = scan.rows(mask, |url, ids| {
-            targets.push(keys(scan, url, ids, out).iter().map(|key| out.row(step, key)).collect());
-            targets.len() as u32 - 1
+/// Rows with the same URL and values.
+struct ListGroup {
+    url: u32,
+    ids: Ids,
+    /// Positions in `kept_targets`.
+    targets: Option<Range<u32>>,
+}
+
+/// Rows of the site, which may repeat, and the row of the answer for each.
+#[derive(Default)]
+pub(super) struct Pairs {
+    pub(super) rows: Vec<u32>,
+    pub(super) targets: Vec<u32>,
+}
+
+impl<'a> ListTargets<'a> {
+    pub(super) fn new(scan: &'a SiteScan<'a>, mask: &[bool], step: u32) -> Self {
+        let mut groups = Vec::new();
+        let group_by_row = scan.rows(mask, |url, ids| {
+            groups.push(ListGroup { url, ids: ids.into(), targets: None });
+            groups.len() as u32 - 1
         });
-        Self { groups, targets }
+        Self { scan, step, group_by_row, next_row: 0, groups, kept_targets: Vec::new() }
     }
 
-    /// Returns rows of the site, which may repeat, and the row of the answer for each.
-    pub(super) fn pairs(&self) -> impl Iterator<Item = (Vec<u32>, Vec<u32>)> {
-        self.groups.chunks(ROWS_AT_ONCE).zip((0..).step_by(ROWS_AT_ONCE)).map(|(groups, first)| {
-            let rows = (first..).zip(groups).filter(|&(_, &group)| group != NO_ROW);
-            rows.flat_map(|(row, &group)| {
-                self.targets[group as usize].iter().map(move |&target| (row, target))
-            })
-            .unzip()
-        })
+    /// Returns the pairs of the next rows. Adds the rows that `out` lacks.
+    pub(super) fn next_pairs(&mut self, out: &mut Partial) -> Option<Pairs> {
+        let rest = self.group_by_row.get(self.next_row..).filter(|rest| !rest.is_empty())?;
+        let mut pairs = Pairs::default();
+        for &group in rest.iter().take(PAIRS_AT_ONCE) {
+            let row = self.next_row as u32;
+            self.next_row += 1;
+            if group == NO_ROW {
+                continue;
+            }
+            let ListGroup { url, ids, targets } = &mut self.groups[group as usize];
+            if let Some(kept) = targets {
+                pairs.targets.extend(&self.kept_targets[kept.start as usize..kept.end as usize]);
+            } else {
+                pairs
+                    .targets
+                    .extend(keys(self.scan, *url, ids, out).iter().map(|key| out.row(self.step, key)));
+                let start = self.kept_targets.len();
+                if start < MAX_KEPT_TARGETS {
+                    self.kept_targets.extend(&pairs.targets[pairs.rows.len()..]);
+                    *targets = Some(start as u32..self.kept_targets.len() as u32);
+                }
+            }
+            pairs.rows.resize(pairs.targets.len(), row);
+            if pairs.rows.len() >= PAIRS_AT_ONCE {
+                break;
+            }
+        }
+        Some(pairs)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Context and result of scans.
 
+use crate::data::allowance::Allowance;
 use crate::data::cutoffs::{CardinalityCutoffs, DistinctCounts};
 use crate::query::Query;
 use crate::query::partial::Partial;
@@ -29,6 +30,17 @@ impl ScanResult {
     /// Empty result for `query`.
     pub fn new(query: &Query) -> Self {
         Self { partial: Partial::new(query), distinct: DistinctCounts::default() }
+    }
+
+    /// Empty result that reserves its memory, see [`Partial::within`].
+    pub fn within(query: &Query, allowance: &Allowance) -> Self {
+        Self { partial: Partial::within(query, allowance), distinct: DistinctCounts::default() }
+    }
+
+    /// Adds the result of another scan of the same kind and allowance, see [`Partial::absorb`].
+    pub fn absorb(&mut self, other: Self) {
+        self.partial.absorb(other.partial);
+        self.distinct.merge(&other.distinct);
     }
 
     /// Adds the result of another scan of the same kind.

@@ -7,6 +7,7 @@
 
 use super::groups::Groups;
 use super::result::ScanContext;
+use crate::data::allowance::Allowance;
 use crate::data::canonical::site_name;
 use crate::data::cardinality::{KeptValues, OTHER_ID, UNSET_ID};
 use crate::data::dictionary::{Dictionary, hash_text};
@@ -24,6 +25,7 @@ use std::borrow::Cow;
 pub(super) struct SiteScan<'a> {
     site: &'a SiteRows<'a>,
     pub(super) query: &'a Query,
+    allowance: &'a Allowance,
     /// By dimension of the frame. Set only for those that the query uses.
     cutoffs: Vec<Option<KeptValues>>,
     /// By group of the query. Set for the dimensions that the frame has.
@@ -31,7 +33,12 @@ pub(super) struct SiteScan<'a> {
 }
 
 impl<'a> SiteScan<'a> {
-    pub(super) fn new(site: &'a SiteRows<'a>, query: &'a Query, context: &ScanContext) -> Self {
+    pub(super) fn new(
+        site: &'a SiteRows<'a>,
+        query: &'a Query,
+        context: &ScanContext,
+        allowance: &'a Allowance,
+    ) -> Self {
         let frame = site.frame;
         let mut cutoffs = vec![None; frame.dictionaries.len()];
         for name in query.dimensions() {
@@ -42,7 +49,7 @@ impl<'a> SiteScan<'a> {
         }
         let group_texts =
             query.group_by.iter().map(|field| frame.texts(frame.schema.dimension_source(field.dimension()?)));
-        Self { site, query, cutoffs, group_texts: group_texts.collect() }
+        Self { site, query, allowance, cutoffs, group_texts: group_texts.collect() }
     }
 
     /// Returns the result of `resolve` for each row, or [`NO_ROW`] if a filter of dimensions or `mask` excludes it. An empty mask excludes none.
@@ -57,7 +64,9 @@ impl<'a> SiteScan<'a> {
             match self.site.frame.texts(source) {
                 Some(texts) => {
                     let ids = self.ids(source);
-                    let passes = |value: &str| filter.predicate.passes_on(self.site.name, value);
+                    let passes = |value: &str| {
+                        !self.allowance.is_stopped() && filter.predicate.passes_on(self.site.name, value)
+                    };
                     // The texts are those of all sites, so a few rows are cheaper to test.
                     if ids.len() < texts.len() {
                         groups.filter(&ids.iter().map(|&id| passes(texts.get(id))).collect::<Vec<_>>());

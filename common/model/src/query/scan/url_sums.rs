@@ -13,6 +13,7 @@ use super::part::{Part, Period, SelectedRows, note_facts, parts_of};
 use super::result::{ScanContext, ScanResult};
 use super::rows::SiteScan;
 use super::urls::wanted_urls;
+use crate::data::allowance::{Allowance, MemoryMeter};
 use crate::data::canonical::site_name;
 use crate::data::dictionary::id_index::IdIndex;
 use crate::data::dictionary::{Dictionary, mix};
@@ -35,6 +36,10 @@ const MAX_URL_SUMS: usize = 5_000_000;
 /// URLs that upper bounds select for each row of the answer. This is enough unless a visitor has several events of a page, or many pages are alike.
 const CANDIDATES_PER_ROW: usize = 8;
 const PARTS: usize = 64;
+/// Bytes of an entry beside its name.
+const ENTRY_BYTES: usize = size_of::<UrlSum>() + 8;
+/// Temporary bytes for each URL of a frame that is added.
+const SCRATCH_BYTES_PER_URL: usize = size_of::<PageSum>() + size_of::<UrlKey<'_>>() + 8;
 
 /// The query orders more URLs than a node may hold for it. Narrow the range or filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,6 +53,7 @@ pub struct UrlSums {
     /// Entries in all partitions.
     len: AtomicUsize,
     limit: usize,
+    allowance: Allowance,
     /// URLs that also have rows in other shards.
     salted: Mutex<BTreeSet<String>>,
     sites: Mutex<Dictionary>,
@@ -100,6 +106,7 @@ struct HashPart {
     urls: Vec<UrlSum>,
     /// All names, concatenated.
     names: String,
+    memory: MemoryMeter,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -122,17 +129,21 @@ struct PageSum {
 
 impl Default for UrlSums {
     fn default() -> Self {
-        Self::with_limit(MAX_URL_SUMS)
+        Self::within(&Allowance::default())
     }
 }
 
 impl UrlSums {
-    fn with_limit(limit: usize) -> Self {
-        let parts = (0..PARTS).map(|_| Mutex::default()).collect();
+    /// Returns empty sums that reserve their memory. Once the allowance has stopped them, they have no winners.
+    pub fn within(allowance: &Allowance) -> Self {
+        let parts = (0..PARTS)
+            .map(|_| Mutex::new(HashPart { memory: allowance.meter(), ..HashPart::default() }))
+            .collect();
         Self {
             parts,
             len: AtomicUsize::new(0),
-            limit,
+            limit: MAX_URL_SUMS,
+            allowance: allowance.clone(),
             salted: Mutex::default(),
             sites: Mutex::default(),
             left_out: Mutex::default(),
@@ -141,13 +152,16 @@ impl UrlSums {
 
     /// Adds some frames of a shard. Returns their facts.
     pub fn add(&self, frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
-        let mut scanned = ScanResult::new(query);
+        let mut scanned = ScanResult::within(query, &self.allowance);
         for part in parts_of(frames, query) {
             for site in part.sites(query) {
+                let Ok(_scratch) = self.allowance.reserve(site.urls().len() * SCRATCH_BYTES_PER_URL) else {
+                    return scanned;
+                };
                 if site.urls().may_have_salts() {
                     lock(&self.salted).extend(salted_urls(site.urls()).map(str::to_owned));
                 }
-                self.add_pages(part.step, site, page_sums(&part, site, query, context));
+                self.add_pages(part.step, site, page_sums(&part, site, query, context, &self.allowance));
             }
             note_facts(&part, query, context, &mut scanned);
         }
@@ -167,7 +181,7 @@ impl UrlSums {
             };
             self.insert(part_of(key.hash), [(key, sum)]);
         }
-        let mut scanned = ScanResult::new(query);
+        let mut scanned = ScanResult::within(query, &self.allowance);
         scanned.partial.facts = result.partial.facts.clone();
         scanned.distinct = result.distinct.clone();
         scanned
@@ -190,7 +204,11 @@ impl UrlSums {
     /// # Errors
     /// If there were more than the limit. Further URLs are ignored.
     pub fn check(&self) -> Result<(), TooManyUrls> {
-        if self.len.load(Ordering::Relaxed) > self.limit { Err(TooManyUrls) } else { Ok(()) }
+        if self.len.load(Ordering::Relaxed) > self.limit || self.allowance.is_stopped() {
+            Err(TooManyUrls)
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the top URLs of each time step, and all salted URLs.
@@ -207,14 +225,18 @@ impl UrlSums {
         let limit = if has_bounds { query.limit.saturating_mul(CANDIDATES_PER_ROW) } else { query.limit };
         // The top URLs of each partition, by time step.
         let mut steps: BTreeMap<u32, Vec<Candidate<'_>>> = BTreeMap::new();
+        let mut memory = self.allowance.meter();
         for part in &parts {
             for (step, urls) in part.by_step(&sites) {
                 let (first, kept) = first_and_salted(&urls, limit, &salted);
+                memory
+                    .add((first.len() + kept.len()) * size_of::<Candidate<'_>>())
+                    .map_err(|_| TooManyUrls)?;
                 steps.entry(step).or_default().extend(first.into_iter().chain(kept));
             }
         }
         let mut ranked = RankedUrls {
-            rows: Partial::new(&order_query(query)),
+            rows: Partial::within(&order_query(query), &self.allowance),
             others: OtherUrls(left_out.clone()),
             is_exact: !has_bounds,
         };
@@ -275,7 +297,7 @@ impl UrlSums {
                 continue;
             }
             new += 1;
-            if new <= room {
+            if new <= room && part.memory.add(ENTRY_BYTES + key.url.len()).is_ok() {
                 part.push(key, sum);
             }
         }
@@ -285,7 +307,7 @@ impl UrlSums {
 
 impl HashPart {
     fn find(&mut self, UrlKey { hash, step, site, url }: UrlKey<'_>) -> Option<&mut UrlSum> {
-        let Self { index, urls, names } = self;
+        let Self { index, urls, names, .. } = self;
         let is_it = |id: u32| {
             let candidate = urls[id as usize];
             (candidate.hash, candidate.step, candidate.site) == (hash, step, site)
@@ -295,7 +317,7 @@ impl HashPart {
     }
 
     fn push(&mut self, UrlKey { hash, step, site, url }: UrlKey<'_>, sum: u64) {
-        let Self { index, urls, names } = self;
+        let Self { index, urls, names, .. } = self;
         index.insert(urls.len() as u32, hash, |id| urls[id as usize].hash);
         names.push_str(url);
         urls.push(UrlSum { hash, sum, step, site, end: names.len() as u32 });
@@ -370,7 +392,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Returns the URLs of a site that have rows in the answer, each with the sum that orders it.
-fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, context: &ScanContext) -> Vec<PageSum> {
+fn page_sums(
+    part: &Part<'_>,
+    site: &SiteRows<'_>,
+    query: &Query,
+    context: &ScanContext,
+    allowance: &Allowance,
+) -> Vec<PageSum> {
     // Other periods do not affect the order, but their URLs count.
     let order = query.definition(&query.columns[query.order_column()]).filter(|_| part.period == Period::Now);
     let sums_of = |site: &SiteRows<'_>, urls: Option<&[u32]>| match order {
@@ -380,8 +408,8 @@ fn page_sums(part: &Part<'_>, site: &SiteRows<'_>, query: &Query, context: &Scan
     if query.filters.is_empty() && part.has_all_times() && site.has_all_urls() {
         return (0..).zip(sums_of(site, None)).map(|(page, sum)| PageSum { page, sum }).collect();
     }
-    let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, None), query);
-    let rows = SiteScan::new(&site, query, context).rows(&mask, |page, _| page);
+    let SelectedRows { site, mask } = part.select(site, wanted_urls(site, query, None, allowance), query);
+    let rows = SiteScan::new(&site, query, context, allowance).rows(&mask, |page, _| page);
     let mut is_there = vec![false; site.urls().len()];
     for &page in rows.iter().filter(|&&page| page != NO_ROW) {
         is_there[page as usize] = true;
@@ -432,7 +460,7 @@ mod tests {
 
     #[test]
     fn more_urls_than_the_limit_are_refused_and_as_many_are_not() {
-        let sums = UrlSums::with_limit(2);
+        let sums = UrlSums { limit: 2, ..UrlSums::default() };
         let add = |urls: &[(&str, u64, u64)]| {
             sums.add(&[&frame(urls)], &query(2), &ScanContext::default());
             sums.check()

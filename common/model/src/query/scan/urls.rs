@@ -5,6 +5,7 @@
 //!
 //! A few wanted names are looked up among those of the site. Other filters test each distinct URL once.
 
+use crate::data::allowance::Allowance;
 use crate::data::canonical::site_name;
 use crate::data::frame::SiteRows;
 use crate::data::hot_keys::{pages_of, url_of};
@@ -13,11 +14,18 @@ use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
 
 /// Returns the ids of the URLs that pass the filters and can have a row in `out`, ascending; `None` if every URL can.
-pub(super) fn wanted_urls(site: &SiteRows<'_>, query: &Query, out: Option<&Partial>) -> Option<Vec<u32>> {
+pub(super) fn wanted_urls(
+    site: &SiteRows<'_>,
+    query: &Query,
+    out: Option<&Partial>,
+    allowance: &Allowance,
+) -> Option<Vec<u32>> {
     let urls = site.urls();
     let filters = query.filters.iter().filter(|filter| filter.field == Field::Url);
     let predicates: Vec<&Predicate> = filters.map(|filter| &filter.predicate).collect();
-    let passes = |url: &str| predicates.iter().all(|predicate| predicate.passes_on(site.name, url));
+    let passes = |url: &str| {
+        !allowance.is_stopped() && predicates.iter().all(|predicate| predicate.passes_on(site.name, url))
+    };
     let winners = out.and_then(|out| out.only_urls(&site_name(site.name), query));
     if let Some(winners) = winners.filter(|winners| winners.len() < urls.len()) {
         // A URL may have won on another site, and fail the filters on this one.
