@@ -32,7 +32,7 @@ use tidemark_proto::v1::refused_events_server::RefusedEventsServer;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Access, Caller, Requirement};
 use tidemark_server::net::listener::RequestConnection;
-use tidemark_server::routes::{Call, GrpcServices};
+use tidemark_server::routes::{Call, GrpcServices, grpc_timeout};
 use tidemark_server::telemetry::standard_services::add_standard_services;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tonic::metadata::MetadataMap;
@@ -247,40 +247,13 @@ pub(crate) fn routes(
 
 /// Returns the caller's timeout minus the reserve, or `None` if the caller has not set one.
 fn caller_timeout(metadata: &MetadataMap) -> Option<Duration> {
-    let text = metadata.get("grpc-timeout")?.to_str().ok()?;
-    let timeout = parse_timeout(text)?;
+    let timeout = grpc_timeout(metadata)?;
     Some(timeout.saturating_sub(RESERVE.min(timeout / 4)))
-}
-
-/// Parses a timeout as gRPC encodes it: up to eight digits and a unit.
-fn parse_timeout(text: &str) -> Option<Duration> {
-    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let digits_only = (1..=8).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
-    let count: u64 = digits.parse().ok().filter(|_| digits_only)?;
-    match unit {
-        "H" => Some(Duration::from_secs(count * 3600)),
-        "M" => Some(Duration::from_secs(count * 60)),
-        "S" => Some(Duration::from_secs(count)),
-        "m" => Some(Duration::from_millis(count)),
-        "u" => Some(Duration::from_micros(count)),
-        "n" => Some(Duration::from_nanos(count)),
-        _ => None,
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn timeouts_are_parsed_as_grpc_encodes_them() {
-        assert_eq!(parse_timeout("2S"), Some(Duration::from_secs(2)));
-        assert_eq!(parse_timeout("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)));
-        assert_eq!(parse_timeout("250m"), Some(Duration::from_millis(250)));
-        for text in ["", "S", "2", "+2S", "-2S", "2s", "123456789S", "2é"] {
-            assert_eq!(parse_timeout(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn a_part_of_the_timeout_is_reserved() {

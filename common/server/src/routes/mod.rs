@@ -6,12 +6,14 @@
 //! Invariant: a handler enters a table only together with its permission. The router, the OpenAPI description and all lists of routes are made
 //! from the table.
 
+mod call_limits;
 mod grpc;
 mod openapi;
 mod route;
 mod shape;
 pub mod upload;
 
+pub use call_limits::{grpc_timeout, reserve_until_sent};
 pub use grpc::{Call, GrpcServices};
 pub use route::{Content, Route};
 pub use shape::{Field, Shape};
