@@ -79,6 +79,8 @@ tidemark_server::settings! {
         pub cache_disk_bytes: u64 = 4 << 30 => Flag::size().key("cache_disk").under("Storage"),
 
         /// Memory for cached parts of segments (LRU)
+        ///
+        /// The cache takes at most half of the memory budget, and shrinks if events need the room.
         pub cache_memory_bytes: u64 = 256 << 20 => Flag::size().key("cache_memory").under("Storage"),
 
         /// Time between the end of a day and its compaction
@@ -111,8 +113,8 @@ tidemark_server::settings! {
         /// Memory budget of the process for events and caches; near it senders have to wait
         ///
         /// From 4/5 of the budget on, the oldest buckets leave memory, and history answers for them. From 15/16 on, no events are accepted;
-        /// queries continue. A larger budget answers more queries from memory. Leave a quarter of the machine's memory for queries and
-        /// other uses.
+        /// queries continue. A larger budget answers more queries from memory. Queries get another quarter of the budget, so the machine
+        /// needs that much more.
         pub memory_budget_bytes: u64 = 4 << 30 => Flag::size().key("memory_budget").under("Limits"),
 
         /// Time limit for handing over uncommitted events when the node stops
@@ -132,7 +134,7 @@ tidemark_server::settings! {
 
         /// Queries at a time; further ones are refused until one ends
         ///
-        /// Each query may hold a million rows in memory. More queries use many cores better. Fewer are faster each.
+        /// One site gets three quarters of them. More queries use many cores better. Fewer are faster each.
         pub max_queries: NonZeroUsize = const { NonZeroUsize::new(64).unwrap() } => Flag::positive_count().under("Limits"),
 
         /// Quotas of each site.

@@ -4,6 +4,7 @@
 mod questions;
 mod summaries;
 
+use crate::reader::stopped::assert_stops_alone;
 use crate::world::{
     Format, TestEvent, World, after, assert_same, bucket, day, days, events, naive, new_schema,
 };
@@ -467,6 +468,20 @@ async fn a_day_keeps_its_rows_if_its_events_would_give_other_numbers() {
     cold.expire_through(0).await;
     assert_eq!(cold.folders(), [""; 0]);
     assert_same(&cold.world.day_rows(&cold.world.schema).await, &expected);
+}
+
+#[tokio::test]
+async fn a_stopped_read_of_a_cold_table_affects_no_other_caller() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Returning).await;
+    cold.commit_day(0, 200, |_, event| event.site = SITES[0].to_owned()).await;
+    cold.compact().await;
+    let (table, _) = cold_tables(&cold.world).remove(0);
+    let spans = vec![Span { first: bucket(day(), 0), last: bucket(day(), 100) }];
+    let request = ColdRequest::of_export(&cold.world.schema, spans);
+    let stops = assert_stops_alone(&cold.world.store, cold.world.shards, async |reader| {
+        Ok(reader.cold_rows(&table, request.clone()).await?.frames.clone())
+    });
+    stops.await;
 }
 
 #[tokio::test]

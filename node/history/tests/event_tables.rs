@@ -255,7 +255,8 @@ async fn the_totals_of_a_large_site_are_those_of_its_events() {
         ..Selection::everything(footer.schema())
     };
     let plan = footer.plan(&whole_site).with_totals(None);
-    let [bucket] = &plan.read_frames(fetch(&plan, &bytes), None, None).unwrap()[..] else {
+    let [bucket] = &plan.read_frames(fetch(&plan, &bytes), None, None, &Default::default()).unwrap()[..]
+    else {
         panic!("one bucket")
     };
     assert_eq!(bucket.row_count(), 1);

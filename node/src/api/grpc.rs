@@ -9,6 +9,7 @@ mod cluster;
 mod events;
 mod health;
 pub(crate) mod ingest;
+mod reads;
 mod schema_mismatch;
 
 use crate::api::grpc::ingest::earlier_releases::EarlierReleases;

@@ -22,7 +22,7 @@ use tidemark_server::access::{Access, Requirement};
 use tidemark_server::net::listener::{self, Limits};
 use tidemark_server::net::port::Port;
 use tidemark_server::net::tls::MemberTls;
-use tidemark_server::routes::{Call, GrpcServices};
+use tidemark_server::routes::{Call, GrpcServices, reserve_until_sent};
 use tidemark_server::telemetry::standard_services::add_standard_services;
 use tidemark_server::telemetry::{ServerKind, Telemetry};
 use tokio::net::TcpListener;
@@ -128,5 +128,6 @@ pub(crate) fn routes(
         .service_for_members(regions)
         .service_for_members(NoteStoreServer::new(services.notes()))
         .service_for_members(AcceptanceServer::new(services.clone()));
-    Ok(add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?.into_router())
+    let routes = add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?;
+    Ok(routes.into_router().layer(axum::middleware::map_response(reserve_until_sent)))
 }

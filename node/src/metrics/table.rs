@@ -48,6 +48,8 @@ tidemark_server::metrics! {
         memory_budget_bytes: Gauge,
         /// Used part of the budget. Near the limit the oldest buckets leave memory, then senders wait.
         memory_bytes: Gauge,
+        /// Memory that queries, their unsent replies and cached partials of live queries have reserved.
+        node_query_memory_bytes: Gauge,
         /// Memory of rollups.
         rollup_bytes: Gauge,
         /// Rows of rollups in memory.

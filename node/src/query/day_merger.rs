@@ -8,8 +8,8 @@ use crate::query::query_context::QueryContext;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
+use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::query::Query;
 use tidemark_model::query::partial::TooManyRows;
 use tidemark_model::query::scan::{DistinctCounts, ScanResult};
 
@@ -28,8 +28,8 @@ impl ScannedPiece {
     }
 
     /// Creates a piece for data that cannot be read, with the reason.
-    pub(super) fn gap(reason: String, query: &Query) -> Self {
-        let mut scanned = ScanResult::new(query);
+    pub(super) fn gap(reason: String, ctx: &QueryContext) -> Self {
+        let mut scanned = ctx.empty_result();
         scanned.partial.facts.note_unreadable(reason);
         Self::memory(scanned)
     }
@@ -44,30 +44,38 @@ pub(super) struct DayMerger {
     all: ScanResult,
     /// Distinct values in committed pieces. Several parts of one dimension are counted together.
     committed: DistinctCounts,
+    committed_memory: MemoryMeter,
 }
 
 impl DayMerger {
     pub(super) fn new(ctx: &Arc<QueryContext>, uncut_from: Option<DayStart>) -> Self {
-        let all = ScanResult::new(&ctx.query);
-        Self { ctx: Arc::clone(ctx), days: BTreeMap::new(), uncut_from, all, committed: Default::default() }
+        let all = ctx.empty_result();
+        Self {
+            ctx: Arc::clone(ctx),
+            days: BTreeMap::new(),
+            uncut_from,
+            all,
+            committed: Default::default(),
+            committed_memory: ctx.job.allowance.meter(),
+        }
     }
 
     /// Announces a piece for each of these days. All pieces must be announced before the first one is added.
     pub(super) fn expect_pieces(&mut self, days: &[DayStart]) {
         for &day in days {
-            self.days.entry(day).or_insert_with(|| (0, ScanResult::new(&self.ctx.query))).0 += 1;
+            self.days.entry(day).or_insert_with(|| (0, self.ctx.empty_result())).0 += 1;
         }
     }
 
-    pub(super) async fn add(mut self, pieces: Vec<(DayStart, ScannedPiece)>) -> Self {
-        // Merging can take long, so it runs outside of the threads that serve connections.
-        tidemark_server::work::run(move || {
+    pub(super) async fn add(mut self, pieces: Vec<(DayStart, ScannedPiece)>) -> Result<Self, QueryRefused> {
+        let ctx = Arc::clone(&self.ctx);
+        let merged = ctx.job.run(move || {
             for (day, piece) in pieces {
                 self.merge(day, piece);
             }
             self
-        })
-        .await
+        });
+        merged.await
     }
 
     /// Checks the row limit of a node. Reading further pieces cannot reduce the number of rows.
@@ -82,11 +90,13 @@ impl DayMerger {
     fn merge(&mut self, day: DayStart, mut piece: ScannedPiece) {
         if piece.is_committed {
             self.committed.merge(&std::mem::take(&mut piece.scanned.distinct));
+            // A refusal stops the job.
+            _ = self.committed_memory.set(self.committed.heap_bytes());
         }
         let Some((left, scanned)) = self.days.get_mut(&day) else { return };
-        scanned.merge(&piece.scanned);
+        scanned.absorb(piece.scanned);
         *left -= 1;
-        if *left > 0 {
+        if *left > 0 || self.ctx.job.allowance.is_stopped() {
             return;
         }
         let Some((_, mut complete)) = self.days.remove(&day) else { return };
@@ -95,7 +105,7 @@ impl DayMerger {
         if query.has_independent_days() && !goes_on {
             complete.partial.truncate_to_limit(query);
         }
-        self.all.merge(&complete);
+        self.all.absorb(complete);
         let unread = self.days.keys().next().into_iter().chain(&self.uncut_from).min();
         if !query.has_independent_days() && !goes_on {
             let unread = unread.map_or(EventTime::MAX, |day| day.time());

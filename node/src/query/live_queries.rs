@@ -8,11 +8,12 @@
 //! part. Otherwise everything is read and cached again. Visitors of the last five minutes
 //! change with time, so they are read each time. The top URLs of many large days are not cached here, but ranked for each update.
 
-use super::memory::ShardViews;
-use super::partial_cache::{CacheBasis, CacheEntry, CacheKey, CachedPartial, merge_active};
+use super::job::Job;
+use super::partial_cache::{CacheBasis, CacheEntry, CacheKey, CachedPartial};
+use super::pass::ReadPass;
 use super::read::{ReadResult, ReadScope};
 use super::{NodePartial, QueryExecutor, QueryRefused};
-use crate::query::plan::{ReadPass, ranks_each_update};
+use crate::query::plan::ranks_each_update;
 use crate::query::query_context::QueryContext;
 use crate::shard::ShardReader;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use std::sync::atomic::Ordering;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
-use tidemark_model::query::partial::{Partial, TooManyRows};
+use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{ScanContext, ScanResult, ranks_urls_by_sums};
 
 /// Partial for a caller that repeats a query.
@@ -46,30 +47,32 @@ impl QueryExecutor {
     /// Like `answer`.
     pub(crate) async fn answer_live(
         &self,
+        job: &Job,
         shards: Vec<ShardReader>,
         query: Query,
         scan_context: ScanContext,
         now: EventTime,
         known_version: u64,
     ) -> Result<LivePartial, QueryRefused> {
-        let _admitted = self.admitted.try_acquire().map_err(|_| QueryRefused::Busy(self.max_queries))?;
-        let entry = self.partial_cache.entry(CacheKey::of(&query, &shards));
-        if entry.rows.load(Ordering::Relaxed) == 0
+        let ctx = Arc::new(self.query_context(job, &query, &scan_context, now));
+        let entry = self.partial_cache.entry(CacheKey::of(&query, &shards), job.site());
+        if !entry.has_rows.load(Ordering::Relaxed)
             && ranks_urls_by_sums(&query)
             && !entry.is_too_large.load(Ordering::Relaxed)
         {
-            let snapshot = self.snapshot(&shards, &self.query_context(&query, &scan_context, now)).await;
+            let snapshot = self.snapshot(&shards, &ctx).await;
             entry.is_too_large.fetch_or(ranks_each_update(&query, &snapshot), Ordering::Relaxed);
         }
         if !entry.is_too_large.load(Ordering::Relaxed) {
-            match self.answer_from_cache(&entry, &shards, &query, &scan_context, now, known_version).await {
+            match self.answer_from_cache(&entry, &shards, &ctx, known_version).await {
                 Err(QueryRefused::TooManyRows(_)) if query.has_shard_local_groups() => {}
+                Err(QueryRefused::TooLarge { .. }) => {}
                 answered => return answered,
             }
-            // The query has too many rows without truncation, but not with it.
+            // The query is too large without truncation, but may fit with it.
             entry.is_too_large.store(true, Ordering::Relaxed);
         }
-        let ctx = Arc::new(self.query_context(&query, &scan_context, now));
+        let ctx = Arc::new(self.renewed(&ctx));
         let part = self.plan_and_run(&shards, &ctx).await?;
         self.metrics.partial_queries.inc();
         Ok(LivePartial { part, version: 0, is_unchanged: false })
@@ -78,30 +81,29 @@ impl QueryExecutor {
     /// Updates a cache entry and returns its partial.
     async fn answer_from_cache(
         &self,
-        entry: &CacheEntry,
+        entry: &Arc<CacheEntry>,
         shards: &[ShardReader],
-        query: &Query,
-        scan_context: &ScanContext,
-        now: EventTime,
+        ctx: &QueryContext,
         known_version: u64,
     ) -> Result<LivePartial, QueryRefused> {
         let mut cached = entry.partial.lock().await;
-        let ctx = Arc::new(self.query_context(query, scan_context, now));
+        let QueryContext { job, query, .. } = ctx;
+        let ctx = Arc::new(self.renewed(ctx));
         let updated = match cached.take() {
-            Some(cached) => self.update(shards, &ctx, cached).await,
+            Some(cached) => self.update(shards, &ctx, cached).await?,
             None => None,
         };
         let extent = if updated.is_some() { "since" } else { "everything" };
         let (next, active) = match updated {
             Some(updated) => updated,
-            None => match self.read_everything(shards, ctx).await? {
+            None => match self.read_everything(shards, Arc::clone(&ctx)).await? {
                 FullRead::Complete(next, active) => (*next, active),
                 FullRead::Incomplete(part) => {
                     return Ok(LivePartial { part, version: 0, is_unchanged: false });
                 }
             },
         };
-        entry.rows.store(next.result.partial.len() as u64, Ordering::Relaxed);
+        entry.has_rows.store(!next.result.partial.is_empty(), Ordering::Relaxed);
         let version = next.version;
         let is_unchanged = next.version == known_version && active.is_none();
         let answered = next.basis.shards.keys().copied().collect();
@@ -114,13 +116,14 @@ impl QueryExecutor {
             let part = NodePartial { partial: Partial::new(query), distinct: Default::default(), answered };
             return Ok(LivePartial { part, version, is_unchanged });
         }
-        let query = query.clone();
-        let truncated = self.compute(move || {
-            let part = truncate(&next, active, &query, answered);
-            part.map(|part| (next, part))
+        let cache = Arc::clone(&self.partial_cache);
+        let entry = Arc::clone(entry);
+        let truncated = job.run(move || {
+            let part = truncate(&next, active, &ctx, answered);
+            part.map(|part| (cache.admit(&entry, next), part))
         });
-        let (next, part) = truncated.await?;
-        *cached = Some(next);
+        let (next, part) = truncated.await??;
+        *cached = next;
         Ok(LivePartial { part, version, is_unchanged })
     }
 
@@ -130,38 +133,37 @@ impl QueryExecutor {
         shards: &[ShardReader],
         ctx: &Arc<QueryContext>,
         mut cached: CachedPartial,
-    ) -> Option<(CachedPartial, Option<ScanResult>)> {
+    ) -> Result<Option<(CachedPartial, Option<ScanResult>)>, QueryRefused> {
         let is_same = match (ctx.committed.history(), &cached.basis.committed) {
             (Some(now), Some(then)) => Arc::ptr_eq(now, then),
             _ => false,
         };
         // The days of the range may have left the history since.
         if (ctx.needs_history() || cached.result.partial.facts.rollups_from_history > 0) && !is_same {
-            return None;
+            return Ok(None);
         }
         let bases = cached.basis.shards.iter();
         let positions = bases.map(|(&shard, basis)| (shard, Arc::clone(&basis.positions))).collect();
-        let (answered, views) = self.views_of(shards, ctx, &ReadPass::Live(Arc::new(positions))).await;
-        if answered.len() != shards.len() || ctx.is_outdated.load(Ordering::Relaxed) {
-            return None;
+        let mut views = self.views_of(shards, ctx, &ReadPass::Live(Arc::new(positions))).await?;
+        if views.answered.len() != shards.len() || ctx.is_outdated.load(Ordering::Relaxed) {
+            return Ok(None);
         }
-        let views = ShardViews { answered, views };
         let filter = Arc::new(views.shard_filter(ctx));
-        let (changes, mut active) = cached.basis.advance(&views.answered, views.views)?;
-        merge_active(&mut active, self.active_in_tables(ctx, &filter).await);
-        if changes.is_empty() {
-            return Some((cached, active));
+        if cached.basis.advance(&views.answered, views.views).is_none() {
+            return Ok(None);
         }
-        let next = self.partial_cache.next_version();
-        let merged = self.compute(move || {
-            let has_facts = |new: &ScanResult| new.partial.facts != Default::default();
-            if changes.iter().any(|new| !new.partial.is_empty() || has_facts(new)) {
-                cached.result.merge_all(&changes);
-                cached.version = next;
-            }
-            cached
+        let active = self.active(views.active, ctx, &filter).await?;
+        views.open.retain(|new| !new.partial.is_empty() || new.partial.facts != Default::default());
+        if views.open.is_empty() {
+            return Ok(Some((cached, active)));
+        }
+        cached.version = self.partial_cache.next_version();
+        ctx.job.allowed(cached.result.partial.charge_to(&ctx.job.allowance))?;
+        let merged = ctx.job.run(move || {
+            cached.result.merge_all(&views.open);
+            Some((cached, active))
         });
-        Some((merged.await, active))
+        merged.await
     }
 
     async fn read_everything(
@@ -173,18 +175,24 @@ impl QueryExecutor {
             self.read(ReadScope::new(shards, &ctx), ReadPass::Live(Arc::default())).await?;
         // Other gaps follow from the commits, and last as long as these.
         if bases.len() != shards.len() || part.partial.facts.ask_another_owner {
-            if let Some(active) = active {
-                part.partial.merge(&active.partial);
-            }
-            if ctx.query.has_shard_local_groups() {
-                part.partial.truncate_to_limit(&ctx.query);
-            }
+            let job = ctx.job.clone();
+            let merged = job.run(move || {
+                if let Some(active) = active {
+                    part.partial.absorb(active.partial);
+                }
+                if ctx.query.has_shard_local_groups() {
+                    part.partial.truncate_to_limit(&ctx.query);
+                }
+                part
+            });
+            let mut part = merged.await?;
             part.partial = part.partial.checked()?;
             return Ok(FullRead::Incomplete(part));
         }
         let basis = CacheBasis { shards: bases.into_iter().collect(), committed };
         let result = ScanResult { partial: part.partial, distinct: part.distinct };
-        let cached = CachedPartial { version: self.partial_cache.next_version(), basis, result };
+        let cached =
+            CachedPartial { version: self.partial_cache.next_version(), basis, result, memory: None };
         Ok(FullRead::Complete(Box::new(cached), active))
     }
 }
@@ -193,16 +201,23 @@ impl QueryExecutor {
 fn truncate(
     cached: &CachedPartial,
     active: Option<ScanResult>,
-    query: &Query,
+    QueryContext { query, job, .. }: &QueryContext,
     answered: Vec<ShardId>,
-) -> Result<NodePartial, TooManyRows> {
+) -> Result<NodePartial, QueryRefused> {
     let mut distinct = cached.result.distinct.clone();
     let is_truncated = query.has_shard_local_groups();
     let partial = match active {
-        None if is_truncated => cached.result.partial.truncated(query),
-        None => cached.result.partial.clone(),
+        None if is_truncated => {
+            // The size of the first rows is known only afterwards.
+            let at_most = job.reserve(cached.result.partial.counted_bytes())?;
+            let mut first = cached.result.partial.truncated(query);
+            drop(at_most);
+            job.allowed(first.charge_to(&job.allowance))?;
+            first
+        }
+        None => job.allowed(cached.result.partial.copy_within(&job.allowance))?,
         Some(active) => {
-            let mut all = cached.result.partial.clone();
+            let mut all = job.allowed(cached.result.partial.copy_within(&job.allowance))?;
             all.merge(&active.partial);
             distinct.merge(&active.distinct);
             if is_truncated {

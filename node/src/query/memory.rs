@@ -3,23 +3,24 @@
 //! Owns: taking views of all shards that agree with one state of the commits.
 //! Does not own: the view of one shard (`crate::shard`), the order of sources and their merge (`read`).
 //!
-//! Open buckets are scanned within their shards, between two blocks. Closed and committed ones no longer change, so they are scanned afterwards.
+//! Open buckets keep changing, so each view is taken just before its open buckets are scanned. Closed and committed ones are scanned afterwards.
 
-use super::QueryExecutor;
-use super::plan::ReadPass;
+use super::job::Job;
+use super::pass::{OpenResults, OpenScan, ReadPass};
 use super::query_context::QueryContext;
+use super::{QueryExecutor, QueryRefused};
 use crate::shard::rebuild::{UncommittedBlocks, build_frame, uncommitted_blocks};
-use crate::shard::{ShardError, ShardReader, ShardView};
-use futures::future::join_all;
+use crate::shard::{ShardReader, ShardView};
+use futures::future::{join_all, try_join_all};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::ShardFilter;
 use tidemark_model::data::frame::Frame;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::{ScanResult, scan_active};
+use tidemark_model::query::scan::{ScanKind, ScanResult};
 use tidemark_server::telemetry::trace::{SPAN_TARGET, span_if_sampled};
 use tracing::{Instrument as _, debug_span};
 
@@ -27,9 +28,14 @@ use tracing::{Instrument as _, debug_span};
 const VIEWS: usize = 20;
 
 /// Views of the shards that responded.
+#[derive(Default)]
 pub(super) struct ShardViews {
     pub(super) answered: Vec<ShardId>,
     pub(super) views: Vec<ShardView>,
+    /// Scans of their open buckets.
+    pub(super) open: Vec<ScanResult>,
+    /// Scans of their active visitors, if the query is repeated.
+    pub(super) active: Vec<ScanResult>,
 }
 
 impl ShardViews {
@@ -56,22 +62,28 @@ impl QueryExecutor {
         &self,
         shards: &[ShardReader],
         ctx: &mut Arc<QueryContext>,
-        pass: &ReadPass,
-    ) -> ShardViews {
+        pass: &mut ReadPass,
+    ) -> Result<ShardViews, QueryRefused> {
         let mut unreadable_days = BTreeMap::new();
         for attempt in 0..VIEWS {
-            // The first attempt delays no commit. The others cannot be overtaken by one.
-            let pause = if attempt == 0 { None } else { Some(self.history.hand_over.pause().await) };
-            if pause.is_some() {
+            *pass = pass.without_results(&ctx.job.allowance);
+            let views = if attempt == 0 {
+                self.views_of(shards, ctx, pass).await?
+            } else {
+                // No commit can overtake these views. Commits wait only until they are taken, not for their scans.
+                let pause = self.history.hand_over.pause().await;
                 *ctx =
                     Arc::new(QueryContext { unreadable_days: unreadable_days.clone(), ..self.renewed(ctx) });
-            }
-            let (answered, views) = self.views_of(shards, ctx, pass).await;
-            drop(pause);
+                let taken = self.ask_actors(shards, ctx).await;
+                drop(pause);
+                let mut views = ShardViews::default();
+                self.scan_shards(taken, ctx, pass, &mut views).await?;
+                views
+            };
             let unknown: BTreeSet<DayStart> =
-                views.iter().flat_map(|view| view.unloaded_days.iter().copied()).collect();
+                views.views.iter().flat_map(|view| view.unloaded_days.iter().copied()).collect();
             if unknown.is_empty() && !ctx.is_outdated.load(Ordering::Relaxed) {
-                return ShardViews { answered, views };
+                return Ok(views);
             }
 
             for day in unknown {
@@ -87,69 +99,45 @@ impl QueryExecutor {
                 unreadable_days.insert(day, format!("events of {day} in memory: {error}"));
             }
         }
-        ShardViews { answered: Vec::new(), views: Vec::new() }
+        *pass = pass.without_results(&ctx.job.allowance);
+        Ok(ShardViews::default())
     }
 
-    /// Returns the shards that respond, with their views.
+    /// Scans the open buckets of the shards that respond. Asks only the actors that must do work first.
     pub(super) async fn views_of(
         &self,
         shards: &[ShardReader],
         ctx: &Arc<QueryContext>,
         pass: &ReadPass,
-    ) -> (Vec<ShardId>, Vec<ShardView>) {
+    ) -> Result<ShardViews, QueryRefused> {
         let span = span_if_sampled(|| debug_span!(target: SPAN_TARGET, "read shards", shards = shards.len()));
-        let views = async {
-            let shown = self.views_now(shards, ctx, pass).await;
-            let asked = shards.iter().zip(shown).map(|(shard, shown)| async {
-                match shown {
-                    Some(view) => Ok(view),
-                    None => shard.view(Arc::clone(ctx), pass.clone(), self.timeout).await,
-                }
-            });
-            join_all(asked).await
+        let read = async {
+            let mut views = ShardViews::default();
+            let unread = if self.count_backlogs(shards).await {
+                let direct = shards.iter().map(|shard| (shard.clone(), None)).collect();
+                self.scan_shards(direct, ctx, pass, &mut views).await?
+            } else {
+                shards.to_vec()
+            };
+            self.scan_shards(self.ask_actors(&unread, ctx).await, ctx, pass, &mut views).await?;
+            Ok(views)
         };
-        self.answers(shards, views.instrument(span).await)
+        read.instrument(span).await
     }
 
-    /// Reads the shards on all cores, without their actors; `None` for a shard whose actor must do work first.
-    async fn views_now(
-        &self,
-        shards: &[ShardReader],
-        ctx: &Arc<QueryContext>,
-        pass: &ReadPass,
-    ) -> Vec<Option<ShardView>> {
+    /// Waits until the shards have counted all acknowledged blocks. Returns false if that takes too long.
+    pub(super) async fn count_backlogs(&self, shards: &[ShardReader]) -> bool {
         let backlogs = join_all(shards.iter().filter_map(|shard| shard.count_backlog(&self.resources)));
-        if tokio::time::timeout(self.timeout, backlogs).await.is_err() {
-            return shards.iter().map(|_| None).collect();
-        }
-        let parts = shards.chunks(shards.len().div_ceil(self.cores).max(1)).map(|part| {
-            let part = part.to_vec();
-            let ctx = Arc::clone(ctx);
-            let pass = pass.clone();
-            self.compute(move || {
-                let mut views: Vec<Option<ShardView>> =
-                    part.iter().map(|shard| shard.try_view(&ctx, &pass)).collect();
-                merge_neighbours(&mut views);
-                views
-            })
-        });
-        join_all(parts).await.into_iter().flatten().collect()
+        tokio::time::timeout(self.timeout, backlogs).await.is_ok()
     }
 
-    /// Separates the results of shards from the errors.
-    fn answers<T>(
-        &self,
-        shards: &[ShardReader],
-        results: Vec<Result<T, ShardError>>,
-    ) -> (Vec<ShardId>, Vec<T>) {
-        let mut answered = Vec::new();
-        let mut parts = Vec::new();
-        for (shard, result) in shards.iter().zip(results) {
-            match result {
-                Ok(part) => {
-                    answered.push(shard.id());
-                    parts.push(part);
-                }
+    /// Returns the shards whose actors respond, with their views.
+    async fn ask_actors(&self, shards: &[ShardReader], ctx: &Arc<QueryContext>) -> Vec<ViewedShard> {
+        let replies = join_all(shards.iter().map(|shard| shard.view(Arc::clone(ctx), self.timeout))).await;
+        let mut viewed = Vec::new();
+        for (shard, reply) in shards.iter().zip(replies) {
+            match reply {
+                Ok(view) => viewed.push((shard.clone(), Some(view))),
                 Err(error) => {
                     if let Some(left_out) = self.log_throttles.silent_shard.due() {
                         tracing::warn!(shard = %shard.id(), %error, left_out, "a shard does not answer a query");
@@ -157,43 +145,68 @@ impl QueryExecutor {
                 }
             }
         }
-        (answered, parts)
+        viewed
     }
 
-    /// Returns a function that selects the events of these buckets from their tables. It may copy events, so it runs within a scan.
-    pub(super) fn tables(
+    /// Scans open buckets on all cores, and adds the shards to `views`. Returns those whose actors must do work first.
+    async fn scan_shards(
         &self,
-        starts: Vec<BucketStart>,
-        filter: &Arc<ShardFilter>,
-    ) -> impl FnOnce(&QueryContext) -> Vec<Arc<Frame>> + Send + use<> {
-        let filter = Arc::clone(filter);
-        let shards = self.resources.rules.shards;
-        move |ctx| {
-            let rows_of = |start: &BucketStart| {
-                Some(ctx.tables_of(*start)?.rows_of(
-                    filter.in_memory.get(start)?,
-                    ctx.query.site.only(),
-                    shards,
-                ))
-            };
-            starts.iter().filter_map(rows_of).flatten().collect()
+        mut shards: Vec<ViewedShard>,
+        ctx: &Arc<QueryContext>,
+        pass: &ReadPass,
+        views: &mut ShardViews,
+    ) -> Result<Vec<ShardReader>, QueryRefused> {
+        let job = &ctx.job;
+        let per_scan = shards.len().div_ceil(job.concurrency(self.budgets.cores));
+        let mut scans = Vec::new();
+        while !shards.is_empty() {
+            let mut part: Vec<ViewedShard> = shards.drain(..per_scan.min(shards.len())).collect();
+            let ctx = Arc::clone(ctx);
+            let pass = pass.clone();
+            scans.push(job.run(move || (scan_open(&mut part, &ctx, &pass), part)));
         }
+        let mut unread = Vec::new();
+        for (results, part) in try_join_all(scans).await? {
+            views.open.extend(results.open);
+            views.active.extend(results.active);
+            for (shard, view) in part {
+                if let Some(view) = view {
+                    let at = views.answered.partition_point(|&other| other < shard.id());
+                    views.answered.insert(at, shard.id());
+                    views.views.insert(at, view);
+                } else {
+                    unread.push(shard);
+                }
+            }
+        }
+        Ok(unread)
     }
 
-    /// Reads `active` from the tables, for a query that is repeated.
-    pub(super) async fn active_in_tables(
+    /// Returns `active` for a query that is repeated: that of the tables, with the scans of the shards.
+    pub(super) async fn active(
         &self,
+        of_shards: Vec<ScanResult>,
         ctx: &Arc<QueryContext>,
         filter: &Arc<ShardFilter>,
-    ) -> Option<ScanResult> {
-        let starts: Vec<BucketStart> =
-            filter.in_memory.range(ctx.query.active_from()?..).map(|(&start, _)| start).collect();
-        if starts.is_empty() {
-            return None;
-        }
-        let tables = self.tables(starts, filter);
+    ) -> Result<Option<ScanResult>, QueryRefused> {
+        let Some(from) = ctx.query.active_from().filter(|_| !of_shards.is_empty()) else { return Ok(None) };
+        let starts: Vec<BucketStart> = filter.in_memory.range(from..).map(|(&start, _)| start).collect();
+        let shards = self.resources.rules.shards;
+        let job = &ctx.job;
         let ctx = Arc::clone(ctx);
-        Some(self.compute(move || scan_active(&refs(&tables(&ctx)), &ctx.query, &ctx.scan_context)).await)
+        let filter = Arc::clone(filter);
+        let scan = job.run(move || {
+            let mut scan = ctx.scan(ScanKind::Active);
+            for frame in table_frames(&starts, &filter, shards, &ctx) {
+                scan.add(&[&frame]);
+            }
+            let mut active = scan.finish();
+            for scanned in of_shards {
+                active.absorb(scanned);
+            }
+            Some(active)
+        });
+        scan.await
     }
 
     /// Reads an evicted, uncommitted bucket from the journal. Returns `None` if it was committed meanwhile.
@@ -203,10 +216,11 @@ impl QueryExecutor {
         pass: ReadPass,
         shard: ShardId,
         bucket: BucketStart,
-    ) -> Option<ScanResult> {
+    ) -> Result<Option<ScanResult>, QueryRefused> {
+        let job = Job::clone(&ctx.job);
         let resources = Arc::clone(&self.resources);
         let history = Arc::clone(&self.history);
-        let scan = self.compute(move || {
+        let scan = job.run(move || {
             let covered = ctx.committed.coverage(bucket, shard).ok()?;
             let UncommittedBlocks { blocks, unreadable } =
                 uncommitted_blocks(&resources, shard, bucket, &covered);
@@ -215,7 +229,9 @@ impl QueryExecutor {
                 return None;
             }
             let frame = build_frame(&resources, shard, bucket, &blocks);
-            let mut scanned = pass.scan(&refs(frame.as_slice()), &ctx);
+            drop(blocks);
+            let _memory = ctx.job.reserve(frame.as_ref().map_or(0, |frame| frame.heap_bytes())).ok()?;
+            let mut scanned = pass.scan(frame, &ctx);
             if !unreadable.is_empty() {
                 let gap = format!("{} blocks of the journal cannot be read", unreadable.len());
                 scanned.partial.facts.note_unreadable(gap);
@@ -226,14 +242,37 @@ impl QueryExecutor {
     }
 }
 
-/// Merges the scans of some shards into one of their views, so that each core merges its own.
-fn merge_neighbours(views: &mut [Option<ShardView>]) {
-    let mut scans = views.iter_mut().flatten().map(|view| &mut view.open).filter(|open| open.is_some());
-    if let Some(Some(first)) = scans.next() {
-        first.merge_all(&scans.filter_map(Option::take).collect::<Vec<ScanResult>>());
+/// A shard, and its view once that is taken.
+type ViewedShard = (ShardReader, Option<ShardView>);
+
+/// Scans the open buckets of shards. Takes the missing views, if that is possible without the actors.
+fn scan_open(shards: &mut [ViewedShard], ctx: &QueryContext, pass: &ReadPass) -> OpenResults {
+    let mut scan = OpenScan::new(pass, ctx);
+    for (shard, view) in shards {
+        // The results would be dropped.
+        if ctx.job.allowance.is_stopped() || ctx.is_outdated.load(Ordering::Relaxed) {
+            *view = Some(ShardView::default());
+        } else if let Some(view) = view {
+            scan.add(shard.id(), view);
+        } else {
+            *view = shard.try_view(ctx, |mut view| {
+                scan.add(shard.id(), &mut view);
+                view
+            });
+        }
     }
+    scan.finish()
 }
 
-pub(super) fn refs(frames: &[Arc<Frame>]) -> Vec<&Frame> {
-    frames.iter().map(Arc::as_ref).collect()
+/// Selects the events of these buckets from their tables. That may copy events, so it is lazy and belongs within a scan.
+pub(super) fn table_frames(
+    starts: &[BucketStart],
+    filter: &ShardFilter,
+    shards: ShardCount,
+    ctx: &QueryContext,
+) -> impl Iterator<Item = Arc<Frame>> {
+    let frames = starts.iter().filter_map(move |start| {
+        Some(ctx.tables_of(*start)?.rows_of(filter.in_memory.get(start)?, ctx.query.site.only(), shards))
+    });
+    frames.flatten()
 }

@@ -1,7 +1,7 @@
 //! Answers this node's part of a query.
 //!
-//! Owns: admitting a query, and running its plan.
-//! Does not own: the meaning of a query (`tidemark_model`), other nodes (`tidemark-coordinator`), decoding files (`tidemark-history`).
+//! Owns: running the plan of a query.
+//! Does not own: its budgets (`job`), the meaning of a query (`tidemark_model`), other nodes (`tidemark-coordinator`), decoding files (`tidemark-history`).
 //!
 //! ```text
 //! answer --> snapshot --> plan --> run: each attempt until one succeeds --> one or two passes over the sources
@@ -10,13 +10,16 @@
 
 pub(crate) mod change_notifier;
 mod day_merger;
+pub(crate) mod job;
 pub(crate) mod live_queries;
 mod memory;
 mod partial_cache;
+mod pass;
 pub(crate) mod plan;
 pub(crate) mod query_context;
 mod read;
 mod receipts;
+mod refusal;
 pub(crate) mod segment_selection;
 pub(crate) mod stored_events;
 mod value_counts;
@@ -25,33 +28,31 @@ use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::shard::{ShardReader, ShardResources};
 use futures::future::{BoxFuture, join_all};
+use job::{Job, QueryBudgets, SiteTurns};
 use partial_cache::PartialCache;
-use plan::{
-    Attempt, LARGE_SEGMENT_ROWS, MANY_ROWS, Ranking, ReadPass, ShardScope, Snapshot, Strategy, can_rank, plan,
-};
+use pass::ReadPass;
+use plan::{Attempt, LARGE_SEGMENT_ROWS, MANY_ROWS, Ranking, ShardScope, Snapshot, Strategy, can_rank, plan};
 use query_context::QueryContext;
 use read::{ReadResult, ReadScope};
+pub(crate) use refusal::QueryRefused;
 use segment_selection::{SelectedSegments, select_segments, whole_days};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::DayForm;
-use tidemark_history::reader::ShardFilter;
+use tidemark_history::reader::{Reader, ShardFilter};
 use tidemark_model::data::schema::Measure;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Partial, TooManyRows};
-use tidemark_model::query::scan::{
-    DistinctCounts, OtherUrls, RankedUrls, ScanContext, TooManyUrls, order_query,
-};
+use tidemark_model::query::scan::{DistinctCounts, OtherUrls, RankedUrls, ScanContext, order_query};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
-use tokio::sync::Semaphore;
 
 /// Tries of a pass. Each change of the commits during a read requires another one.
 const TRIES: usize = 5;
-/// Weight of a large ranking of all URLs, which may use hundreds of megabytes and therefore excludes a second one. That of first pages weighs 1.
+/// Weight of a large ranking of all URLs, which may use hundreds of megabytes and therefore excludes a second one of its site. That of first pages weighs 1.
 const FULL_RANKING_PERMITS: u32 = 3;
 
 /// This node's part of an answer.
@@ -62,17 +63,21 @@ pub(crate) struct NodePartial {
     pub(crate) answered: Vec<ShardId>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum QueryRefused {
-    /// Retry later.
-    #[error("{0} queries are running already; ask again later")]
-    Busy(usize),
-    /// Narrow the query.
-    #[error(transparent)]
-    TooManyRows(#[from] TooManyRows),
-    /// Narrow the query.
-    #[error(transparent)]
-    TooManyUrls(#[from] TooManyUrls),
+impl NodePartial {
+    /// Changes the rows, outside of the threads that serve connections if they are many.
+    async fn change<T: Send + 'static>(
+        mut self,
+        ctx: &Arc<QueryContext>,
+        change: impl FnOnce(&mut Partial, &Query) -> T + Send + 'static,
+    ) -> Result<(Self, T), QueryRefused> {
+        let job = &ctx.job;
+        let ctx = Arc::clone(ctx);
+        let changed = job.run_sized(self.partial.counted_bytes(), move || {
+            let result = change(&mut self.partial, &ctx.query);
+            (self, result)
+        });
+        changed.await
+    }
 }
 
 /// Reason to continue with the next attempt of a plan.
@@ -83,24 +88,20 @@ enum AttemptFailed {
     #[error("a shard does not respond")]
     SilentShard,
     #[error(transparent)]
-    OverLimit(#[from] QueryRefused),
+    Refused(#[from] QueryRefused),
 }
 
 impl From<TooManyRows> for AttemptFailed {
     fn from(error: TooManyRows) -> Self {
-        Self::OverLimit(error.into())
+        Self::Refused(error.into())
     }
 }
 
 /// Answers queries from the shards and the history of this node.
 pub(crate) struct QueryExecutor {
-    admitted: Semaphore,
-    max_queries: usize,
-    /// Limits concurrent scans to one per core.
-    scanning: Semaphore,
-    cores: usize,
+    pub(crate) budgets: Arc<QueryBudgets>,
     /// Queries that rank the URLs of a long range.
-    ordering: Semaphore,
+    ordering: SiteTurns,
     timeout: Duration,
     metrics: NodeMeter,
     history: Arc<NodeHistory>,
@@ -115,30 +116,25 @@ struct QueryLogThrottles {
     silent_shard: LogThrottle,
     unloaded_day: LogThrottle,
     missing_history: LogThrottle,
-    busy: LogThrottle,
 }
 
 impl QueryExecutor {
     pub(crate) fn new(
-        max_queries: usize,
+        budgets: Arc<QueryBudgets>,
         timeout: Duration,
         metrics: NodeMeter,
         history: Arc<NodeHistory>,
         resources: Arc<ShardResources>,
         now: EventTime,
     ) -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            admitted: Semaphore::new(max_queries),
-            max_queries,
-            scanning: Semaphore::new(cores),
-            cores,
-            ordering: Semaphore::new(FULL_RANKING_PERMITS as usize + 1),
+            ordering: SiteTurns::new(FULL_RANKING_PERMITS as usize + 1),
             timeout,
             metrics,
             history,
             resources,
-            partial_cache: PartialCache::new(now),
+            partial_cache: PartialCache::new(now, budgets.cached.clone()),
+            budgets,
             log_throttles: QueryLogThrottles::default(),
         }
     }
@@ -149,13 +145,13 @@ impl QueryExecutor {
     /// If the node cannot answer the query at all.
     pub(crate) async fn answer(
         &self,
+        job: &Job,
         shards: Vec<ShardReader>,
         query: Query,
         scan_context: ScanContext,
         now: EventTime,
     ) -> Result<NodePartial, QueryRefused> {
-        let _admitted = self.admitted.try_acquire().map_err(|_| self.busy())?;
-        let ctx = Arc::new(self.query_context(&query, &scan_context, now));
+        let ctx = Arc::new(self.query_context(job, &query, &scan_context, now));
         let part = self.plan_and_run(&shards, &ctx).await?;
         self.metrics.partial_queries.inc();
         Ok(part)
@@ -240,8 +236,8 @@ impl QueryExecutor {
             Strategy::OnePass => self.read_all_groups(scope).await?,
             Strategy::Ranked { by, is_large } => {
                 let permits = if matches!(by, Ranking::FirstPages(_)) { 1 } else { FULL_RANKING_PERMITS };
-                // The semaphore is never closed.
-                let _turn = if is_large { self.ordering.acquire_many(permits).await.ok() } else { None };
+                let _turn =
+                    if is_large { self.ordering.acquire(&scope.ctx.job, permits).await } else { None };
                 self.rank_and_read(by, ReadScope { narrows_segments: is_large, ..scope }).await?
             }
             Strategy::Halves => self.answer_in_halves(scope).await?,
@@ -250,12 +246,11 @@ impl QueryExecutor {
     }
 
     async fn read_all_groups(&self, scope: ReadScope<'_>) -> Result<NodePartial, QueryRefused> {
-        let mut part =
-            Step::new("pass: all measures").run(self.read(scope, ReadPass::Everything)).await?.part;
-        if scope.ctx.query.has_shard_local_groups() {
-            part.partial.truncate_to_limit(&scope.ctx.query);
+        let part = Step::new("pass: all measures").run(self.read(scope, ReadPass::Everything)).await?.part;
+        if !scope.ctx.query.has_shard_local_groups() {
+            return Ok(part);
         }
-        Ok(part)
+        Ok(part.change(scope.ctx, Partial::truncate_to_limit).await?.0)
     }
 
     async fn rank_and_read(
@@ -282,10 +277,13 @@ impl QueryExecutor {
         let mut part = step.run(self.read(ReadScope { shards: &shards, planned, ..scope }, pass)).await?.part;
         check_shards(&part, scope)?;
         if let Some(dropped) = dropped {
-            if !dropped.are_below(&part.partial, query) {
-                return Err(AttemptFailed::BoundTooWide);
-            }
-            part.partial.truncate_to_limit(query);
+            let truncated = part.change(scope.ctx, move |partial, query| {
+                let is_proven = dropped.are_below(partial, query);
+                partial.truncate_to_limit(query);
+                is_proven
+            });
+            let (truncated, true) = truncated.await? else { return Err(AttemptFailed::BoundTooWide) };
+            part = truncated;
         }
 
         let last_facts = std::mem::replace(&mut part.partial.facts, facts);
@@ -320,7 +318,7 @@ impl QueryExecutor {
         };
         let ctx = Arc::clone(scope.ctx);
         let RankedUrls { mut rows, others, is_exact } =
-            self.compute(move || sums.winners(&ctx.query)).await?;
+            scope.ctx.job.run(move || sums.winners(&ctx.query)).await??;
         rows.facts = part.partial.facts;
         Ok((NodePartial { partial: rows.checked()?, ..part }, (!is_exact).then_some(others)))
     }
@@ -331,8 +329,8 @@ impl QueryExecutor {
         // The planned files would be read with all measures.
         let part =
             self.read(ReadScope { ctx: &ctx, planned: None, ..scope }, ReadPass::Everything).await?.part;
-        let all = part.partial.checked()?;
-        Ok(NodePartial { partial: self.compute(move || all.truncated(&ctx.query)).await, ..part })
+        let all = NodePartial { partial: part.partial.checked()?, ..part };
+        Ok(all.change(&ctx, Partial::truncate_to_limit).await?.0)
     }
 
     /// The future is boxed, because each half has a plan of its own.
@@ -344,20 +342,31 @@ impl QueryExecutor {
             let (first, second) = shards.split_at(shards.len() / 2);
             let mut all = Step::new("first half").run(self.plan_and_run(first, ctx)).await?;
             let second = Step::new("second half").run(self.plan_and_run(second, ctx)).await?;
-            let first_digest = all.partial.facts.history_digest;
-            all.partial.merge(&second.partial);
-            // Both halves have read the same history. Other nodes report its digest once.
-            if second.partial.facts.history_digest == first_digest {
-                all.partial.facts.history_digest = first_digest;
-            }
-            all.partial.truncate_to_limit(&ctx.query);
-            all.distinct.merge(&second.distinct);
-            all.answered.extend(second.answered);
-            Ok(all)
+            let job = &ctx.job;
+            let ctx = Arc::clone(ctx);
+            let merged = job.run(move || {
+                let first_digest = all.partial.facts.history_digest;
+                all.partial.merge(&second.partial);
+                // Both halves have read the same history. Other nodes report its digest once.
+                if second.partial.facts.history_digest == first_digest {
+                    all.partial.facts.history_digest = first_digest;
+                }
+                all.partial.truncate_to_limit(&ctx.query);
+                all.distinct.merge(&second.distinct);
+                all.answered.extend(second.answered);
+                all
+            });
+            merged.await
         })
     }
 
-    fn query_context(&self, query: &Query, scan_context: &ScanContext, now: EventTime) -> QueryContext {
+    fn query_context(
+        &self,
+        job: &Job,
+        query: &Query,
+        scan_context: &ScanContext,
+        now: EventTime,
+    ) -> QueryContext {
         let committed = self.history.committed();
         let days = committed.history().map(|history| whole_days(query, history)).unwrap_or_default();
         QueryContext {
@@ -368,30 +377,18 @@ impl QueryExecutor {
             days,
             unreadable_days: BTreeMap::new(),
             is_outdated: Arc::default(),
+            job: job.clone(),
         }
     }
 
     /// Returns the context with the current commits.
     fn renewed(&self, ctx: &QueryContext) -> QueryContext {
-        self.query_context(&ctx.query, &ctx.scan_context, ctx.now)
+        self.query_context(&ctx.job, &ctx.query, &ctx.scan_context, ctx.now)
     }
 
-    /// Runs long computations outside of the threads that serve connections.
-    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        // The semaphore is never closed.
-        let _scanning = self.scanning.acquire().await;
-        tidemark_server::work::run(work).await
-    }
-
-    fn busy(&self) -> QueryRefused {
-        if let Some(left_out) = self.log_throttles.busy.due() {
-            tracing::warn!(
-                max_queries = self.max_queries,
-                left_out,
-                "refusing a query: too many are running"
-            );
-        }
-        QueryRefused::Busy(self.max_queries)
+    /// Returns a reader of files. The rows that it decodes stay reserved until it is dropped.
+    fn reader(&self, job: &Job) -> Reader {
+        self.history.reader.within(&job.reads)
     }
 }
 
@@ -415,8 +412,10 @@ where
         };
         step.note(format_args!("failed: {failure}"));
         match failure {
-            AttemptFailed::OverLimit(refused) if attempt.is_leanest => return Err(refused),
-            AttemptFailed::OverLimit(refused) => refusal = refused,
+            AttemptFailed::Refused(refused) if attempt.is_leanest || !refused.is_over_limit() => {
+                return Err(refused);
+            }
+            AttemptFailed::Refused(refused) => refusal = refused,
             AttemptFailed::BoundTooWide | AttemptFailed::SilentShard => {}
         }
     }

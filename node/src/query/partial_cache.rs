@@ -3,29 +3,30 @@
 //! Owns: the cached partials with the data that they were made from, their versions, and eviction.
 //! Does not own: filling and updating the cache (`live_queries`).
 //!
-//! Eviction is LRU, limited by queries and rows. Queries that are not repeated are dropped after [`IDLE`].
+//! The cache is limited by queries and bytes. A site evicts its own entries, the least recently used first.
+//! Queries that are not repeated are dropped after [`IDLE`].
 
 use crate::query::query_context::OpenPositions;
-use crate::shard::{LiveView, ShardReader, ShardView};
+use crate::shard::{ShardReader, ShardView};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tidemark_history::catalog::History;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::scan::ScanResult;
+use tidemark_server::work::budget::{Budget, OverBudget, Owner, Reservation};
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Cached queries. The dashboard of one site has about twenty.
 const MAX_QUERIES: usize = 4_096;
-/// Lookups after which the rows of all entries are added up again, because entries grow.
-const CHECK_EVERY: u64 = 64;
-/// Cached rows of all queries together.
-const MAX_ROWS: u64 = 2_000_000;
+/// Approximate size of the basis of one shard.
+const SHARD_BASIS_BYTES: usize = 512;
 /// Time after which an unused entry is dropped.
 const IDLE: Duration = Duration::from_secs(90);
 
@@ -53,13 +54,14 @@ pub(super) struct PartialCache {
     entries: Mutex<HashMap<CacheKey, Arc<CacheEntry>>>,
     /// Next version. Versions are unique, even across restarts of this node.
     versions: AtomicU64,
-    lookups: AtomicU64,
+    budget: Budget,
 }
 
 pub(super) struct CacheEntry {
     /// Locked during an update, so that equal queries wait for it.
     pub(super) partial: tokio::sync::Mutex<Option<CachedPartial>>,
-    pub(super) rows: AtomicU64,
+    site: String,
+    pub(super) has_rows: AtomicBool,
     /// Set if the query has too many rows to cache. It is then answered from scratch each time.
     pub(super) is_too_large: AtomicBool,
     used: Mutex<Instant>,
@@ -70,6 +72,8 @@ pub(super) struct CachedPartial {
     pub(super) version: u64,
     pub(super) basis: CacheBasis,
     pub(super) result: ScanResult,
+    /// Not set until the cache has admitted the partial.
+    pub(super) memory: Option<Reservation>,
 }
 
 /// Data that a partial was made from. The partial is valid as long as the data is unchanged.
@@ -80,26 +84,16 @@ pub(super) struct CacheBasis {
 }
 
 impl CacheBasis {
-    /// Moves the positions to those of new views. Returns scans of the events since the previous positions, and the active visitors, or `None` if
-    /// anything else has changed.
-    pub(super) fn advance(
-        &mut self,
-        answered: &[ShardId],
-        views: Vec<ShardView>,
-    ) -> Option<(Vec<ScanResult>, Option<ScanResult>)> {
-        let mut changes = Vec::new();
-        let mut active = None;
-        for (shard, mut view) in answered.iter().zip(views) {
+    /// Moves the positions to those of new views. Returns `None` if anything else has changed.
+    pub(super) fn advance(&mut self, answered: &[ShardId], views: Vec<ShardView>) -> Option<()> {
+        for (shard, view) in answered.iter().zip(views) {
             let basis = self.shards.get_mut(shard)?;
-            let live = view.live.take().filter(|_| view.unloaded_days.is_empty())?;
-            if !basis.is_basis_of(&view) {
+            if !view.unloaded_days.is_empty() || !basis.is_basis_of(&view) {
                 return None;
             }
-            changes.extend(live.since?);
-            basis.positions = live.positions;
-            merge_active(&mut active, view.active);
+            basis.positions = view.positions?;
         }
-        Some((changes, active))
+        Some(())
     }
 }
 
@@ -113,13 +107,13 @@ pub(super) struct ShardBasis {
 }
 
 impl ShardBasis {
-    pub(super) fn of(view: &ShardView, live: &LiveView) -> Self {
-        Self {
+    pub(super) fn for_view(view: &ShardView) -> Option<Self> {
+        Some(Self {
+            positions: view.positions.clone()?,
             closed: view.closed.iter().map(Arc::downgrade).collect(),
             complete: view.complete.clone(),
             journal_only: view.journal_only.clone(),
-            positions: Arc::clone(&live.positions),
-        }
+        })
     }
 
     fn is_basis_of(&self, view: &ShardView) -> bool {
@@ -131,14 +125,10 @@ impl ShardBasis {
 }
 
 impl PartialCache {
-    pub(super) fn new(now: EventTime) -> Arc<Self> {
+    pub(super) fn new(now: EventTime, budget: Budget) -> Arc<Self> {
         // Milliseconds since the epoch, with a million versions in each.
         let first = (now.as_unix_ms().max(1) as u64) << 20;
-        Arc::new(Self {
-            entries: Mutex::default(),
-            versions: AtomicU64::new(first),
-            lookups: AtomicU64::new(0),
-        })
+        Arc::new(Self { entries: Mutex::default(), versions: AtomicU64::new(first), budget })
     }
 
     pub(super) fn next_version(&self) -> u64 {
@@ -146,42 +136,73 @@ impl PartialCache {
     }
 
     /// Returns the entry of a query. Creates it if needed.
-    pub(super) fn entry(self: &Arc<Self>, key: CacheKey) -> Arc<CacheEntry> {
+    pub(super) fn entry(self: &Arc<Self>, key: CacheKey, site: &str) -> Arc<CacheEntry> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         if entries.is_empty() {
             tokio::spawn(drop_idle(Arc::downgrade(self)));
         }
         let now = Instant::now();
-        let is_new = !entries.contains_key(&key);
         let entry = Arc::clone(entries.entry(key).or_insert_with(|| {
             Arc::new(CacheEntry {
                 partial: Default::default(),
-                rows: AtomicU64::new(0),
+                site: site.to_owned(),
+                has_rows: AtomicBool::new(false),
                 is_too_large: AtomicBool::new(false),
                 used: Mutex::new(now),
             })
         }));
         *entry.used.lock().unwrap_or_else(PoisonError::into_inner) = now;
-        if is_new || self.lookups.fetch_add(1, Ordering::Relaxed).is_multiple_of(CHECK_EVERY) {
-            evict(&mut entries);
+        if entries.len() > MAX_QUERIES {
+            let site = site_with_most(&entries);
+            evict_oldest(&mut entries, &site, &entry);
         }
         entry
     }
+
+    /// Moves the memory of a partial from its query to the cache. Returns `None` if there is no room for it.
+    pub(super) fn admit(&self, entry: &CacheEntry, mut cached: CachedPartial) -> Option<CachedPartial> {
+        let ScanResult { partial, distinct } = &mut cached.result;
+        let bytes =
+            partial.counted_bytes() + distinct.heap_bytes() + cached.basis.shards.len() * SHARD_BASIS_BYTES;
+        let memory = cached.memory.get_or_insert_with(|| self.budget.empty(&Owner::site(&entry.site)));
+        while let Err(over) = memory.resize(bytes as u64) {
+            if over != OverBudget::Busy {
+                entry.is_too_large.store(true, Ordering::Relaxed);
+                return None;
+            }
+            let evicted = evict_oldest(
+                &mut self.entries.lock().unwrap_or_else(PoisonError::into_inner),
+                &entry.site,
+                entry,
+            )?;
+            // Large values are freed after the lock is released.
+            drop(evicted);
+        }
+        partial.charge_to(&Allowance::default()).ok()?;
+        Some(cached)
+    }
 }
 
-/// Drops the least recently used entries until the limits hold.
-fn evict(entries: &mut HashMap<CacheKey, Arc<CacheEntry>>) {
-    let rows = |entries: &HashMap<CacheKey, Arc<CacheEntry>>| -> u64 {
-        entries.values().map(|entry| entry.rows.load(Ordering::Relaxed)).sum()
-    };
-    while entries.len() > 1 && (entries.len() > MAX_QUERIES || rows(entries) > MAX_ROWS) {
-        let used = |entry: &CacheEntry| *entry.used.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(oldest) = entries.iter().min_by_key(|(_, entry)| used(entry)).map(|(key, _)| key.clone())
-        else {
-            return;
-        };
-        entries.remove(&oldest);
+fn site_with_most(entries: &HashMap<CacheKey, Arc<CacheEntry>>) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for entry in entries.values() {
+        *counts.entry(&entry.site).or_default() += 1;
     }
+    counts.into_iter().max_by_key(|&(_, count)| count).unwrap_or_default().0.to_owned()
+}
+
+/// Removes the least recently used entry of a site, but not `current`.
+fn evict_oldest(
+    entries: &mut HashMap<CacheKey, Arc<CacheEntry>>,
+    site: &str,
+    current: &CacheEntry,
+) -> Option<Arc<CacheEntry>> {
+    let others =
+        entries.iter().filter(|(_, entry)| entry.site == site && !std::ptr::eq(Arc::as_ptr(entry), current));
+    let (oldest, _) = others
+        .min_by_key(|(key, entry)| (*entry.used.lock().unwrap_or_else(PoisonError::into_inner), key.query))?;
+    let oldest = oldest.clone();
+    entries.remove(&oldest)
 }
 
 /// Drops idle entries until the cache is empty.
@@ -197,14 +218,6 @@ async fn drop_idle(cache: Weak<PartialCache>) {
     }
 }
 
-pub(super) fn merge_active(all: &mut Option<ScanResult>, more: Option<ScanResult>) {
-    match (all, more) {
-        (Some(all), Some(more)) => all.merge(&more),
-        (all @ None, more) => *all = more,
-        (Some(_), None) => {}
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -213,21 +226,47 @@ mod tests {
         CacheKey { query: query as u128, shards: Vec::new() }
     }
 
+    fn has(cache: &PartialCache, query: usize) -> bool {
+        cache.entries.lock().unwrap().contains_key(&key(query))
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn one_query_or_row_past_a_limit_evicts_the_oldest_entry() {
-        for (queries, rows) in [(MAX_QUERIES + 1, 0), (2, MAX_ROWS + 1)] {
-            let cache = PartialCache::new(EventTime::EPOCH);
-            let oldest = cache.entry(key(0));
-            tokio::time::advance(Duration::from_secs(1)).await;
-            for query in 1..queries {
-                cache.entry(key(query));
-            }
-            oldest.rows.store(rows, Ordering::Relaxed);
-            for _ in 0..CHECK_EVERY {
-                cache.entry(key(1));
-            }
-            let entries = cache.entries.lock().unwrap();
-            assert_eq!((entries.len(), entries.contains_key(&key(0))), (queries - 1, false));
+    async fn one_query_past_the_limit_evicts_the_oldest_entry_of_the_site_with_the_most() {
+        let cache = PartialCache::new(EventTime::EPOCH, Budget::new(0));
+        for query in 0..=MAX_QUERIES {
+            cache.entry(key(query), if query == 0 { "modest" } else { "greedy" });
+            tokio::time::advance(Duration::from_millis(1)).await;
         }
+        assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);
+    }
+
+    /// Caches a partial that has the size of this many shards.
+    fn store(cache: &Arc<PartialCache>, query: usize, site: &str, shards: usize) -> bool {
+        let wire = tidemark_proto::v1::Query { site: site.to_owned(), ..Default::default() };
+        let parsed = Query::parse(&wire, &Default::default(), EventTime::from_unix_ms(1 << 40)).unwrap();
+        let view = ShardView { positions: Some(Arc::default()), ..ShardView::default() };
+        let ids = tidemark_model::data::sharding::ShardCount::new(8).unwrap().shards().take(shards);
+        let basis = CacheBasis {
+            shards: ids.map(|id| (id, ShardBasis::for_view(&view).unwrap())).collect(),
+            committed: None,
+        };
+        let entry = cache.entry(key(query), site);
+        let mut slot = entry.partial.try_lock().unwrap();
+        *slot = cache.admit(
+            &entry,
+            CachedPartial { version: 1, basis, result: ScanResult::new(&parsed), memory: None },
+        );
+        slot.is_some()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_site_past_its_share_of_the_bytes_evicts_only_its_own_entries() {
+        let cache = PartialCache::new(EventTime::EPOCH, Budget::new(8 * SHARD_BASIS_BYTES as u64));
+        assert!(
+            store(&cache, 0, "modest", 1) && store(&cache, 1, "greedy", 3) && store(&cache, 2, "greedy", 3)
+        );
+        assert!(!store(&cache, 3, "greedy", 7));
+        assert!(cache.entry(key(3), "greedy").is_too_large.load(Ordering::Relaxed));
+        assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);
     }
 }

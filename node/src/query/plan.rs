@@ -1,7 +1,7 @@
 //! Plan of a query on one node: its sources, its passes, and the fallbacks. Pure.
 //!
-//! Owns: the choice and the order of strategies, and the scan that each pass stands for.
-//! Does not own: selecting files (`segment_selection`), running a plan (`query`), scanning (`tidemark_model::query::scan`).
+//! Owns: the choice and the order of strategies.
+//! Does not own: selecting files (`segment_selection`), running a plan (`query`), scanning (`pass`).
 //!
 //! All strategies give the same answer. The cheap ones drop rows early, and fail if they cannot prove that no dropped row is among the first.
 //! So a plan lists several, and the first one that succeeds answers.
@@ -9,18 +9,9 @@
 #[cfg(test)]
 mod tests;
 
-use super::query_context::{OpenPositions, QueryContext};
 use super::segment_selection::SelectedSegments;
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::sharding::ShardId;
-use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{
-    DistinctCounts, ScanResult, TooManyUrls, UrlSums, ranks_urls_by_bounds, ranks_urls_by_sums, scan_all,
-    scan_order_untruncated, scan_winners, scan_without_active,
-};
+use tidemark_model::query::scan::{ranks_urls_by_bounds, ranks_urls_by_sums};
 use tidemark_model::query::{Field, Predicate, Query};
 
 /// Stored rows from which a pass loads only the columns and URLs that it needs. With fewer, both passes share what the first one has loaded.
@@ -119,7 +110,7 @@ pub(super) fn plan(query: &Query, Snapshot { shards, files, stored_rows }: Snaps
         strategies.push(Strategy::Ranked { by: Ranking::Rows, is_large });
     }
     strategies.push(Strategy::OnePass);
-    // One pass fails only if it has too many rows.
+    // One pass fails only if its rows are too many or too large.
     if has_exact_sums {
         strategies.push(Strategy::Ranked { by: Ranking::UrlSums, is_large: true });
     } else if query.has_shard_local_groups() && shards.asked > 1 {
@@ -192,89 +183,6 @@ impl fmt::Display for Ranking {
             Self::FirstPages(pages) => write!(f, "{pages} URLs per cold table"),
             Self::UrlSums => f.write_str("all URLs"),
             Self::Rows => f.write_str("all groups"),
-        }
-    }
-}
-
-/// Pass over memory, journal and history.
-#[derive(Clone, Debug)]
-pub(crate) enum ReadPass {
-    /// All rows with all measures.
-    Everything,
-    /// Sums that rank URLs.
-    UrlSums(Arc<UrlSums>),
-    /// All measures of these rows.
-    Winners(Arc<Partial>),
-    /// Everything but `active`, for a query that is repeated while open buckets grow. Shards with a position return only the events of open buckets
-    /// after it, and the visitors of the last five minutes apart.
-    Live(Arc<BTreeMap<ShardId, Arc<OpenPositions>>>),
-}
-
-impl ReadPass {
-    pub(crate) fn without_results(&self) -> Self {
-        match self {
-            Self::UrlSums(_) => Self::UrlSums(Arc::default()),
-            Self::Everything | Self::Live(_) | Self::Winners(_) => self.clone(),
-        }
-    }
-
-    /// Returns whether the query is repeated while open buckets grow.
-    pub(crate) fn goes_on(&self) -> bool {
-        matches!(self, Self::Live(_))
-    }
-
-    /// Scans frames that no longer change.
-    pub(crate) fn scan(&self, frames: &[&Frame], ctx: &QueryContext) -> ScanResult {
-        match self {
-            Self::UrlSums(sums) => sums.add(frames, &ctx.query, &ctx.scan_context),
-            Self::Everything | Self::Winners(_) | Self::Live(_) => self.scan_open(frames, ctx),
-        }
-    }
-
-    /// Scans open buckets. The view of a shard may be repeated, so the result contains everything that was found.
-    pub(crate) fn scan_open(
-        &self,
-        frames: &[&Frame],
-        QueryContext { query, scan_context, .. }: &QueryContext,
-    ) -> ScanResult {
-        match self {
-            Self::Everything => scan_all(frames, query, scan_context),
-            Self::UrlSums(_) => scan_order_untruncated(frames, query, scan_context),
-            Self::Winners(winners) => ScanResult {
-                partial: scan_winners(frames, winners, query, scan_context),
-                distinct: DistinctCounts::default(),
-            },
-            // Repeated queries read active visitors apart.
-            Self::Live(_) => scan_without_active(frames, query, scan_context),
-        }
-    }
-
-    /// Merges the scans of open buckets.
-    pub(crate) fn merge_open(
-        &self,
-        open: &[ScanResult],
-        QueryContext { query, .. }: &QueryContext,
-    ) -> ScanResult {
-        let mut all = ScanResult::new(query);
-        match self {
-            Self::UrlSums(sums) => {
-                for scanned in open {
-                    all.merge(&sums.add_scanned(scanned, query));
-                }
-            }
-            Self::Everything | Self::Live(_) | Self::Winners(_) => all.merge_all(open),
-        }
-        all
-    }
-
-    /// Checks whether the read can still succeed.
-    ///
-    /// # Errors
-    /// If the rows already exceed the limit of a node.
-    pub(crate) fn check(&self) -> Result<(), TooManyUrls> {
-        match self {
-            Self::UrlSums(sums) => sums.check(),
-            Self::Everything | Self::Live(_) | Self::Winners(_) => Ok(()),
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Owns: the query with the commits and days that its answer is based on.
 //! Does not own: the passes (`plan`), scanning and merging (`read`).
 
+use super::job::Job;
 use crate::committed::closed_tables::BucketTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use tidemark_model::data::frame::FramePosition;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
-use tidemark_model::query::scan::{ScanContext, needs_bucket, ranges_of};
+use tidemark_model::query::scan::{RowScan, ScanContext, ScanKind, ScanResult, needs_bucket, ranges_of};
 
 /// A query, and the state that all shards answer it against.
 #[derive(Clone, Debug)]
@@ -33,9 +34,19 @@ pub(crate) struct QueryContext {
     pub unreadable_days: BTreeMap<DayStart, String>,
     /// Set by a shard that has changed under newer commits than `committed`: the node must repeat the query.
     pub is_outdated: Arc<AtomicBool>,
+    /// Memory and threads of the query.
+    pub job: Job,
 }
 
 impl QueryContext {
+    pub(super) fn scan<'a>(&'a self, kind: ScanKind<'a>) -> RowScan<'a> {
+        RowScan::new(kind, &self.query, &self.scan_context, &self.job.allowance)
+    }
+
+    pub(super) fn empty_result(&self) -> ScanResult {
+        ScanResult::within(&self.query, &self.job.allowance)
+    }
+
     /// Returns whether commits may cover a part of the range. Commits that are not loaded yet may.
     pub(crate) fn needs_history(&self) -> bool {
         let Some(history) = self.committed.history() else { return true };

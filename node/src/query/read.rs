@@ -5,12 +5,13 @@
 //! (`tidemark-history`), merging (`day_merger`).
 
 use super::day_merger::{DayMerger, ScannedPiece};
-use super::memory::{ShardViews, refs};
-use super::partial_cache::{ShardBasis, merge_active};
-use super::plan::{ReadPass, first_pages_for_days};
+use super::memory::{ShardViews, table_frames};
+use super::partial_cache::ShardBasis;
+use super::pass::ReadPass;
+use super::plan::first_pages_for_days;
 use super::query_context::QueryContext;
 use super::segment_selection::{SelectedCold, SelectedSegment, SelectedSegments};
-use super::value_counts::late_buckets;
+use super::value_counts::{late_buckets, with_cut_buckets};
 use super::{NodePartial, QueryExecutor, QueryRefused, TRIES};
 use crate::committed::history::HistoryError;
 use crate::shard::ShardReader;
@@ -22,6 +23,7 @@ use tidemark_history::catalog::History;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, ColdRows, Purpose};
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
+use tidemark_model::data::allowance::Stopped;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -69,8 +71,8 @@ pub(super) struct ReadResult {
 
 /// Events that one scan reads.
 enum Source<'a> {
-    /// Open buckets, which their shards have scanned already.
-    Open(Vec<ScanResult>),
+    /// Open buckets, which are scanned already.
+    Open(Box<ScanResult>),
     /// Closed buckets that wait for their commit.
     Uncommitted(Vec<Arc<Frame>>),
     /// An uncommitted bucket that was evicted from memory.
@@ -100,8 +102,14 @@ enum ReadStopped {
     Refused(QueryRefused),
 }
 
+impl From<QueryRefused> for ReadStopped {
+    fn from(refused: QueryRefused) -> Self {
+        Self::Refused(refused)
+    }
+}
+
 impl QueryExecutor {
-    /// Runs a pass.
+    /// Runs a pass. If that needs too much memory, runs it again with one source at a time.
     ///
     /// # Errors
     /// If the result exceeds the limit of a node.
@@ -110,13 +118,30 @@ impl QueryExecutor {
         scope: ReadScope<'_>,
         pass: ReadPass,
     ) -> Result<ReadResult, QueryRefused> {
+        let job = &scope.ctx.job;
+        loop {
+            job.resume().await?;
+            match self.read_with_current_commits(scope, &pass).await.map_err(|refused| job.stop(refused)) {
+                Err(QueryRefused::TooLarge { .. }) if job.make_sequential() => {
+                    Step::new("start again with one source at a time").note("too much memory");
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn read_with_current_commits(
+        &self,
+        scope: ReadScope<'_>,
+        pass: &ReadPass,
+    ) -> Result<ReadResult, QueryRefused> {
         let mut ctx = Arc::clone(scope.ctx);
         let mut tries = 0;
         loop {
             tries += 1;
-            let pass = pass.without_results();
+            let mut pass = pass.clone();
             let open_step = Step::new(OPEN_BUCKETS);
-            let views = open_step.run(self.views(scope.shards, &mut ctx, &pass)).await;
+            let views = open_step.run(self.views(scope.shards, &mut ctx, &mut pass)).await?;
             let reading = Reading {
                 executor: self,
                 scope,
@@ -159,14 +184,10 @@ struct Reading<'a> {
 impl Reading<'_> {
     async fn run(self, mut views: ShardViews) -> Result<ReadResult, ReadStopped> {
         let mut bases = Vec::new();
-        let mut active = None;
-        for (&shard, view) in views.answered.iter().zip(&mut views.views) {
-            bases.extend(view.live.as_ref().map(|live| (shard, ShardBasis::of(view, live))));
-            merge_active(&mut active, view.active.take());
+        for (&shard, view) in views.answered.iter().zip(&views.views) {
+            bases.extend(ShardBasis::for_view(view).map(|basis| (shard, basis)));
         }
-        if self.pass.goes_on() {
-            merge_active(&mut active, self.executor.active_in_tables(self.ctx, &self.filter).await);
-        }
+        let active = self.executor.active(std::mem::take(&mut views.active), self.ctx, &self.filter).await?;
 
         let files = self.files(&views).await;
         let ScanResult { mut partial, distinct } = self.merge(self.sources(&mut views, &files)).await?;
@@ -203,11 +224,7 @@ impl Reading<'_> {
 
     /// Lists the sources by kind. Buckets in memory are divided so that each core has some of each day.
     fn sources<'f>(&self, views: &mut ShardViews, files: &'f SelectedSegments) -> Vec<Source<'f>> {
-        let mut sources = Vec::new();
-        let open: Vec<ScanResult> = views.views.iter_mut().filter_map(|view| view.open.take()).collect();
-        if !open.is_empty() {
-            sources.push(Source::Open(open));
-        }
+        let mut sources: Vec<_> = views.open.drain(..).map(Box::new).map(Source::Open).collect();
         let closed = views.views.iter_mut().flat_map(|view| view.closed.drain(..));
         sources.extend(self.divide(closed, |frame| frame.start()).into_iter().map(Source::Uncommitted));
         for (&shard, view) in views.answered.iter().zip(&views.views) {
@@ -231,7 +248,10 @@ impl Reading<'_> {
         }
         let mut scans = Vec::new();
         for buckets in by_day.values() {
-            let per_scan = buckets.len().div_ceil(self.executor.cores).min(MAX_BUCKETS_PER_SCAN);
+            let per_scan = buckets
+                .len()
+                .div_ceil(self.ctx.job.concurrency(self.executor.budgets.cores))
+                .min(MAX_BUCKETS_PER_SCAN);
             scans.extend(buckets.chunks(per_scan).map(<[T]>::to_vec));
         }
         scans
@@ -283,10 +303,11 @@ impl Reading<'_> {
         let scans: Vec<_> = scans.into_iter().map(|(_, scan)| scan).collect();
 
         let merging = Step::new("merge");
-        let mut results = futures::stream::iter(scans).buffer_unordered(CONCURRENT_SOURCES);
+        let mut results =
+            futures::stream::iter(scans).buffer_unordered(self.ctx.job.concurrency(CONCURRENT_SOURCES));
         while let Some(pieces) = results.next().await {
-            merger = merging.run(merger.add(pieces?)).await;
-            merger.check().map_err(ReadStopped::Refused)?;
+            merger = merging.run(merger.add(pieces?)).await?;
+            merger.check()?;
             self.pass.check().map_err(|refused| ReadStopped::Refused(refused.into()))?;
         }
         Ok(merger.finish())
@@ -300,14 +321,18 @@ impl Reading<'_> {
     ) -> Result<Vec<(DayStart, ScannedPiece)>, ReadStopped> {
         // Reads of files are boxed: their futures are large, and a query may have thousands of sources that wait.
         let mut pieces = match source {
-            Source::Open(scans) => {
-                vec![ScannedPiece::memory(self.scan(move |ctx, pass| pass.merge_open(&scans, ctx)).await)]
+            Source::Open(scanned) => vec![ScannedPiece::memory(count_rows(*scanned))],
+            Source::Uncommitted(frames) => {
+                vec![ScannedPiece::memory(self.scan(|ctx, pass| pass.scan(frames, ctx)).await?)]
             }
-            Source::Uncommitted(frames) => vec![ScannedPiece::memory(self.scan_frames(|_| frames).await)],
             Source::Journal(shard, bucket) => vec![self.read_journal(shard, bucket).await?],
-            Source::ClosedTables(buckets) => vec![ScannedPiece::committed(
-                self.scan_frames(self.executor.tables(buckets, &self.filter)).await,
-            )],
+            Source::ClosedTables(buckets) => {
+                let filter = Arc::clone(&self.filter);
+                let shards = self.executor.resources.rules.shards;
+                let scan =
+                    self.scan(move |ctx, pass| pass.scan(table_frames(&buckets, &filter, shards, ctx), ctx));
+                vec![ScannedPiece::committed(scan.await?)]
+            }
             Source::Segment(file) => {
                 self.or_gap(Box::pin(self.read_segment(file)).instrument(note_file(&file.segment)).await)?
             }
@@ -315,45 +340,44 @@ impl Reading<'_> {
                 self.or_gap(Box::pin(self.read_cold(file, &days)).instrument(note_file(&file.segment)).await)?
             }
         };
-        pieces.resize_with(days.len(), || ScannedPiece::committed(ScanResult::new(&self.ctx.query)));
+        pieces.resize_with(days.len(), || ScannedPiece::committed(self.ctx.empty_result()));
         Ok(days.into_iter().zip(pieces).collect())
-    }
-
-    async fn scan_frames(
-        &self,
-        frames: impl FnOnce(&QueryContext) -> Vec<Arc<Frame>> + Send + 'static,
-    ) -> ScanResult {
-        self.scan(move |ctx, pass| pass.scan(&refs(&frames(ctx)), ctx)).await
     }
 
     async fn scan(
         &self,
         scan: impl FnOnce(&QueryContext, &ReadPass) -> ScanResult + Send + 'static,
-    ) -> ScanResult {
+    ) -> Result<ScanResult, QueryRefused> {
         let ctx = Arc::clone(self.ctx);
         let pass = self.pass.clone();
-        count_rows(self.executor.compute(move || scan(&ctx, &pass)).await)
+        self.ctx.job.run(move || scan(&ctx, &pass)).await.map(count_rows)
     }
 
     async fn read_journal(&self, shard: ShardId, bucket: BucketStart) -> Result<ScannedPiece, ReadStopped> {
-        match self.executor.scan_journal(Arc::clone(self.ctx), self.pass.clone(), shard, bucket).await {
+        match self.executor.scan_journal(Arc::clone(self.ctx), self.pass.clone(), shard, bucket).await? {
             Some(scanned) => Ok(ScannedPiece::memory(count_rows(scanned))),
             None if self.is_last_try => {
                 let gap = format!("{} was committed while it was read; ask again", bucket.time());
-                Ok(ScannedPiece::gap(gap, &self.ctx.query))
+                Ok(ScannedPiece::gap(gap, self.ctx))
             }
             None => Err(ReadStopped::Outdated),
         }
     }
 
     async fn read_segment(&self, file: &SelectedSegment) -> Result<Vec<ScannedPiece>, ReadError> {
-        let frames = file
-            .place(self.executor.history.reader.frames(&file.segment, &file.request, &self.filter).await?);
+        let reader = self.executor.reader(&self.ctx.job);
+        let frames = reader.frames(&file.segment, &file.request, &self.filter).await?;
         // Only the first pass of the first round reports numbers of values.
         let reports_counts =
             !matches!(self.pass, ReadPass::Winners(_)) && self.ctx.scan_context.cutoffs.is_empty();
-        let counts = if reports_counts { self.executor.count_values_beside_urls(file).await? } else { None };
-        let ScanResult { partial, distinct } = self.scan_frames(|_| frames).await;
+        let counts = if reports_counts {
+            self.executor.count_values_beside_urls(file, &self.ctx.job).await?
+        } else {
+            None
+        };
+        let file = file.clone();
+        let scan = self.scan(move |ctx, pass| pass.scan(file.place(frames), ctx));
+        let ScanResult { partial, distinct } = scan.await.map_err(|_| Stopped)?;
         Ok(vec![ScannedPiece::committed(ScanResult { partial, distinct: counts.unwrap_or(distinct) })])
     }
 
@@ -379,9 +403,10 @@ impl Reading<'_> {
         let mut request = self.cold_request(file);
         let late = late_buckets(self.ctx, &file.days, &self.uncommitted, &request);
         let cut_request = executor.split_off_cut_buckets(&mut request, self.ctx);
-        let mut rows = executor.history.reader.cold_rows(&file.segment, request).await?;
+        let reader = executor.reader(&self.ctx.job);
+        let mut rows = reader.cold_rows(&file.segment, request).await?;
         if let Some(request) = cut_request {
-            rows = executor.with_cut_buckets(&rows, &file.segment, request).await?;
+            rows = with_cut_buckets(&rows, &*reader.cold_rows(&file.segment, request).await?);
         }
         let counts = executor.count_cold_values(&file.segment, self.ctx, &late).await?;
         if let ReadPass::UrlSums(sums) = &self.pass {
@@ -394,14 +419,15 @@ impl Reading<'_> {
         let ctx = Arc::clone(self.ctx);
         let pass = self.pass.clone();
         let days = days.to_vec();
-        let (scans, rows) = executor.compute(move || (scan_by_day(&rows, &days, &ctx, &pass), rows)).await;
+        let scan = self.ctx.job.run(move || (scan_by_day(&rows, &days, &ctx, &pass), rows.facts.clone()));
+        let (scans, facts) = scan.await.map_err(|_| Stopped)?;
         let mut scans: Vec<ScanResult> = scans.into_iter().map(count_rows).collect();
         if let Some(last) = scans.last_mut() {
-            last.partial.facts.merge(&rows.facts);
+            last.partial.facts.merge(&facts);
             last.distinct.merge(&counts);
         }
         let step = Step::current();
-        for section in rows.facts.from_tables.iter().filter(|_| step.is_recorded()) {
+        for section in facts.from_tables.iter().filter(|_| step.is_recorded()) {
             step.count(&format!("from {section}"), 1);
         }
         Ok(scans.into_iter().map(ScannedPiece::committed).collect())
@@ -431,6 +457,7 @@ impl Reading<'_> {
 
     /// Turns an unreadable file into a gap, unless newer commits may name another file.
     fn or_gap(&self, read: Result<Vec<ScannedPiece>, ReadError>) -> Result<Vec<ScannedPiece>, ReadStopped> {
+        self.ctx.job.check()?;
         let error = match read {
             Ok(pieces) => return Ok(pieces),
             Err(ReadError::Gone { .. }) if !self.is_last_try => return Err(ReadStopped::Outdated),
@@ -441,7 +468,7 @@ impl Reading<'_> {
         if let Some(left_out) = self.executor.log_throttles.missing_history.due() {
             tracing::error!(%error, left_out, "an answer lacks a part of history");
         }
-        Ok(vec![ScannedPiece::gap(error.to_string(), &self.ctx.query)])
+        Ok(vec![ScannedPiece::gap(error.to_string(), self.ctx)])
     }
 }
 
@@ -453,7 +480,7 @@ fn scan_by_day(rows: &ColdRows, days: &[DayStart], ctx: &QueryContext, pass: &Re
         let count = rest.partition_point(|frame| next.is_none_or(|&next| DayStart::of(frame.start()) < next));
         let (frames, later) = rest.split_at(count);
         rest = later;
-        let mut scanned = pass.scan(&refs(frames), ctx);
+        let mut scanned = pass.scan(frames.iter().cloned(), ctx);
         scanned.partial.note_salted_urls(&rows.salted_urls, &ctx.query);
         scans.push(scanned);
     }

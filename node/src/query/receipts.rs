@@ -1,18 +1,21 @@
 //! Other reads of history: receipts, censuses and sites.
 
-use super::{QueryExecutor, TRIES};
+use super::job::Job;
+use super::{QueryExecutor, QueryRefused, TRIES};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::committed::history::HistoryError;
 use crate::query::segment_selection::{SelectedCold, select_segments};
 use crate::shard::{ShardError, ShardReader};
 use futures::StreamExt as _;
 use futures::future::join_all;
+use futures::stream::BoxStream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::DayForm;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::ColdRequest;
-use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
+use tidemark_history::reader::{ReadError, Reader, ScanRequest, ShardFilter};
+use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::canonical::{is_same_site, site_name};
 use tidemark_model::data::cardinality::{BottomKSketch, LATENESS_FIELD};
 use tidemark_model::data::frame::{Frame, SiteFacts};
@@ -28,21 +31,29 @@ const READS: usize = 16;
 /// Buckets, and names of dimensions.
 type Wanted<'a> = (BTreeSet<BucketStart>, BTreeSet<&'a str>);
 
+/// Approximate size of a receipt, in a map and in the reply.
+const RECEIPT_BYTES: usize = 256;
+
 type Receipts = BTreeMap<(BucketStart, String), SiteFacts>;
+
+/// Frames, and the reader that keeps them reserved.
+type ReadFrames = (Result<Vec<Arc<Frame>>, ReadError>, Reader);
 
 impl QueryExecutor {
     /// Returns the receipts of these shards, from `from` up to but not including `to`.
     pub(crate) async fn receipts(
         &self,
+        job: &Job,
         shards: &[ShardReader],
         site: Option<&str>,
         from: BucketStart,
         to: BucketStart,
         schema: &Schema,
-    ) -> Result<v1::ReceiptsReply, ShardError> {
+    ) -> Result<v1::ReceiptsReply, QueryRefused> {
         let mut receipts = Receipts::new();
+        let mut memory = job.allowance.meter();
         let mut gaps = BTreeSet::new();
-        let (committed, of_shards) = self.receipts_of_shards(shards, from, to).await?;
+        let (committed, of_shards) = self.receipts_of_shards(job, shards, from, to).await?;
         for (start, name, facts) in of_shards {
             receipts.entry((start, site_name(&name).into_owned())).or_default().merge(&facts);
         }
@@ -59,36 +70,34 @@ impl QueryExecutor {
                     let keep = all_of(shards);
                     let selected = select_segments(&query, history, &BTreeSet::new(), &keep);
                     gaps.extend(selected.gaps);
-                    for SelectedCold { segment, days } in &selected.cold {
+                    let mut cold_reads = Vec::new();
+                    for SelectedCold { segment, days } in selected.cold {
                         let buckets = days
                             .iter()
                             .flat_map(|day| day.buckets())
                             .filter(|bucket| (from..to).contains(bucket));
-                        let request = ColdRequest {
-                            shards: Some(keep.shards.clone()),
-                            ..ColdRequest::of_facts(site, buckets)
-                        };
-                        match self.history.reader.cold_rows(segment, request).await {
-                            Ok(rows) => {
-                                for frame in &rows.frames {
-                                    add(&mut receipts, frame, from, to);
-                                }
-                            }
-                            Err(error) => _ = gaps.insert(error.to_string()),
-                        }
+                        let shards = Some(keep.shards.clone());
+                        cold_reads
+                            .push((segment, ColdRequest { shards, ..ColdRequest::of_facts(site, buckets) }));
                     }
-                    let reads = selected.segments.into_iter().map(|source| {
+                    let mut reads = Vec::new();
+                    for source in selected.segments {
                         let want = ScanRequest { rows: false, facts: true, ..(*source.request).clone() };
-                        let keep = &keep;
-                        async move { self.history.reader.frames(&source.segment, &want, keep).await }
-                    });
-                    let mut reads = futures::stream::iter(reads).buffer_unordered(READS);
-                    while let Some(outcome) = reads.next().await {
+                        reads.push((source.segment, Arc::new(want)));
+                    }
+                    let mut reads = self.read_files(job, reads, cold_reads, &keep);
+                    while let Some((outcome, _reader)) = reads.next().await {
+                        job.check()?;
                         match outcome {
                             Ok(frames) => {
-                                for frame in &frames {
-                                    add(&mut receipts, frame, from, to);
-                                }
+                                let added = job.run(move || {
+                                    for frame in &frames {
+                                        add(&mut receipts, frame, from, to);
+                                    }
+                                    receipts
+                                });
+                                receipts = added.await?;
+                                job.allowed(memory.set(receipts.len() * RECEIPT_BYTES))?;
                             }
                             Err(error) => _ = gaps.insert(error.to_string()),
                         }
@@ -109,44 +118,85 @@ impl QueryExecutor {
     /// Returns the receipts of uncommitted blocks, with the commits that they are relative to.
     async fn receipts_of_shards(
         &self,
+        job: &Job,
         shards: &[ShardReader],
         from: BucketStart,
         to: BucketStart,
-    ) -> Result<(Arc<CommitSnapshot>, Vec<(BucketStart, String, SiteFacts)>), ShardError> {
+    ) -> Result<(Arc<CommitSnapshot>, Vec<(BucketStart, String, SiteFacts)>), QueryRefused> {
         for _ in 0..TRIES {
             let pause = self.history.hand_over.pause().await;
             let committed = self.history.committed();
             let asked =
                 shards.iter().map(|shard| shard.receipts(from, to, Arc::clone(&committed), self.timeout));
             let receipts: Vec<_> = join_all(asked).await.into_iter().collect::<Result<_, _>>()?;
-            drop(pause);
             let unknown: BTreeSet<DayStart> =
                 receipts.iter().filter_map(|receipts| receipts.as_ref().err()).flatten().copied().collect();
             if unknown.is_empty() {
-                return Ok((committed, receipts.into_iter().flatten().flatten().collect()));
+                // Still within the pause: a commit would take blocks out of the journal.
+                let mut all = Vec::new();
+                for of_shard in receipts.into_iter().flatten() {
+                    let resources = Arc::clone(&self.resources);
+                    all.extend(if of_shard.needs_journal() {
+                        job.run(move || of_shard.complete(&resources)).await??
+                    } else {
+                        of_shard.complete(&resources)?
+                    });
+                }
+                return Ok((committed, all));
             }
+            drop(pause);
             for day in unknown {
                 if let Err(error) = self.history.load_day(day).await {
                     if let Some(left_out) = self.log_throttles.unloaded_day.due() {
                         tracing::warn!(%error, %day, left_out, "cannot load the coverage of a day");
                     }
-                    return Err(ShardError::NoReply { waited: self.timeout });
+                    return Err(ShardError::NoReply { waited: self.timeout }.into());
                 }
             }
         }
-        Err(ShardError::Outdated)
+        Err(ShardError::Outdated.into())
     }
 
-    /// Returns the distinct values of dimensions in committed segments of these shards.
-    pub(crate) async fn census_of_history(
+    /// Returns the distinct values of dimensions in these shards.
+    pub(crate) async fn census(
         &self,
+        job: &Job,
         shards: &[ShardReader],
         keys: &Arc<Vec<DimensionOfBucket>>,
-    ) -> Result<Vec<BottomKSketch>, ReadError> {
-        let committed = self.history.committed_after_hand_over().await;
-        let Some(history) = committed.history() else {
-            return Ok(vec![BottomKSketch::default(); keys.len()]);
+    ) -> Result<Vec<BottomKSketch>, QueryRefused> {
+        if !self.count_backlogs(shards).await {
+            return Err(ShardError::NoReply { waited: self.timeout }.into());
+        }
+        let mut census = Census {
+            keys: Arc::clone(keys),
+            sketches: vec![BottomKSketch::default(); keys.len()],
+            limit: self.resources.rules.dimension_values,
+            memory: job.allowance.meter(),
         };
+        let starts: Arc<BTreeSet<BucketStart>> = Arc::new(keys.iter().map(|key| key.bucket).collect());
+        let wanted = Arc::clone(&starts);
+        let mut unread = shards.to_vec();
+        let direct = job.run(move || {
+            unread.retain(|shard| shard.try_buckets(&wanted, |frames| census.add(&frames)).is_none());
+            (census, unread)
+        });
+        let (mut census, unread) = direct.await?;
+        for shard in unread {
+            census = census.with(shard.buckets(Arc::clone(&starts), self.timeout).await?, job).await?;
+        }
+        // In this order, a bucket that leaves its shard meanwhile is in history.
+        Ok(self.add_history(job, shards, census).await?.sketches)
+    }
+
+    async fn add_history(
+        &self,
+        job: &Job,
+        shards: &[ShardReader],
+        mut census: Census,
+    ) -> Result<Census, QueryRefused> {
+        let committed = self.history.committed_after_hand_over().await;
+        let Some(history) = committed.history() else { return Ok(census) };
+        let keys = Arc::clone(&census.keys);
         let keep = all_of(shards);
         let mut wants: BTreeMap<(DayStart, &str), Wanted<'_>> = BTreeMap::new();
         for key in keys.iter() {
@@ -180,24 +230,62 @@ impl QueryExecutor {
             let flushed = commits.filter_map(|commit| commit.queried());
             reads.extend(compacted.chain(flushed).map(|segment| (segment.clone(), Arc::clone(&want))));
         }
-        let keep = &keep;
-        let reads = futures::stream::iter(reads)
-            .map(|(segment, want)| async move { self.history.reader.frames(&segment, &want, keep).await })
-            .buffer_unordered(READS);
-        let cold_reads = futures::stream::iter(cold_reads).then(|(segment, request)| async move {
-            Ok(self.history.reader.cold_rows(&segment, request).await?.frames.clone())
+        let mut reads = self.read_files(job, reads, cold_reads, &keep);
+        while let Some((frames, _reader)) = reads.next().await {
+            job.check()?;
+            census = census
+                .with(frames.map_err(|error| QueryRefused::Unavailable(error.to_string()))?, job)
+                .await?;
+        }
+        Ok(census)
+    }
+
+    fn read_files<'a>(
+        &'a self,
+        job: &'a Job,
+        segments: Vec<(v1::Segment, Arc<ScanRequest>)>,
+        cold: Vec<(v1::Segment, ColdRequest)>,
+        keep: &'a ShardFilter,
+    ) -> BoxStream<'a, ReadFrames> {
+        let segments = futures::stream::iter(segments).map(move |(segment, request)| async move {
+            let reader = self.reader(job);
+            (reader.frames(&segment, &request, keep).await, reader)
         });
-        let mut reads = std::pin::pin!(reads.chain(cold_reads));
-        let mut all = vec![BottomKSketch::default(); keys.len()];
-        while let Some(frames) = reads.next().await {
-            let frames = frames?;
-            let keys = Arc::clone(keys);
-            let censuses = self.compute(move || take_census(&frames, &keys)).await;
-            for (mine, theirs) in all.iter_mut().zip(&censuses) {
-                mine.merge(theirs, self.resources.rules.dimension_values);
+        let cold = futures::stream::iter(cold).then(move |(segment, request)| async move {
+            let reader = self.reader(job);
+            (reader.cold_rows(&segment, request).await.map(|rows| rows.frames.clone()), reader)
+        });
+        segments.buffer_unordered(READS).chain(cold).boxed()
+    }
+}
+
+/// Distinct values so far.
+struct Census {
+    keys: Arc<Vec<DimensionOfBucket>>,
+    /// By key.
+    sketches: Vec<BottomKSketch>,
+    limit: u32,
+    memory: MemoryMeter,
+}
+
+impl Census {
+    fn add(&mut self, frames: &[Arc<Frame>]) {
+        for (key, all) in self.keys.iter().zip(&mut self.sketches) {
+            if self.memory.allowance().is_stopped() {
+                return;
+            }
+            for sketch in take_census(frames, std::slice::from_ref(key)) {
+                self.memory.track(all, BottomKSketch::heap_bytes, |all| all.merge(&sketch, self.limit));
             }
         }
-        Ok(all)
+    }
+
+    async fn with(mut self, frames: Vec<Arc<Frame>>, job: &Job) -> Result<Self, QueryRefused> {
+        let added = job.run(move || {
+            self.add(&frames);
+            self
+        });
+        added.await
     }
 }
 

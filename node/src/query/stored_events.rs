@@ -11,6 +11,8 @@ mod arrivals;
 mod exported;
 mod sources;
 
+use super::QueryRefused;
+use super::job::{Job, SiteTurns};
 use crate::committed::history::NodeHistory;
 use crate::shard::ShardResources;
 use futures::StreamExt as _;
@@ -27,10 +29,9 @@ use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::event_search::{EventSearch, NewestEvents};
 use tidemark_proto::v1;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// Concurrent searches. Others wait. Each holds up to [`PARALLEL`] segments in memory, of some hundred megabytes at most.
+/// Concurrent searches of a site. Others wait. Each holds up to [`PARALLEL`] segments in memory, of some hundred megabytes at most.
 const MAX_SEARCHES: usize = 2;
 /// Concurrent reads of a search.
 const PARALLEL: usize = 2;
@@ -53,10 +54,11 @@ pub(crate) struct EventFinder {
     history: Arc<NodeHistory>,
     resources: Arc<ShardResources>,
     destinations: Vec<Arc<dyn Destination>>,
-    searches: Semaphore,
+    searches: SiteTurns,
 }
 
 struct SearchJob {
+    work: Job,
     search: EventSearch,
     /// By shard: whether it is searched.
     wanted_shards: Vec<bool>,
@@ -88,26 +90,31 @@ impl EventFinder {
         resources: Arc<ShardResources>,
         destinations: Vec<Arc<dyn Destination>>,
     ) -> Self {
-        Self { history, resources, destinations, searches: Semaphore::new(MAX_SEARCHES) }
+        Self { history, resources, destinations, searches: SiteTurns::new(MAX_SEARCHES) }
     }
 
     /// Finds the newest events of these shards. Returns the result so far when `allowed` is over.
     pub(crate) async fn find(
         &self,
+        work: &Job,
         shards: &[ShardId],
         search: EventSearch,
         committed_since_ms: i64,
         allowed: Duration,
-    ) -> LocalEvents {
-        // The semaphore is never closed.
-        let _permit = self.searches.acquire().await;
+    ) -> Result<LocalEvents, QueryRefused> {
+        let _turn = self.searches.acquire(work, 1).await;
         let until = Instant::now() + allowed;
-        let job =
-            Arc::new(SearchJob { search, wanted_shards: self.by_shard(shards), committed_since_ms, until });
+        let job = Arc::new(SearchJob {
+            work: work.clone(),
+            search,
+            wanted_shards: self.by_shard(shards),
+            committed_since_ms,
+            until,
+        });
         let mut tries = 1;
         loop {
             let sources = EventSources::list(&self.resources.journal, &self.history, &job);
-            let (mut result, is_outdated) = self.search(sources, &job).await;
+            let (mut result, is_outdated) = self.search(sources, &job).await?;
             if is_outdated && tries < TRIES {
                 tries += 1;
                 continue;
@@ -117,7 +124,7 @@ impl EventFinder {
                 result.ask_another_owner = true;
             }
             self.add_destinations(&mut result.events).await;
-            return result;
+            return Ok(result);
         }
     }
 
@@ -130,7 +137,11 @@ impl EventFinder {
     }
 
     /// Searches the sources in their order. Returns true if blocks have left the journal meanwhile.
-    async fn search(&self, sources: EventSources, job: &Arc<SearchJob>) -> (LocalEvents, bool) {
+    async fn search(
+        &self,
+        sources: EventSources,
+        job: &Arc<SearchJob>,
+    ) -> Result<(LocalEvents, bool), QueryRefused> {
         let EventSources { sources, mut gaps, has_history, expired_until } = sources;
         let mut ask_another_owner = !has_history;
         let mut newest = NewestEvents::new(job.search.limit);
@@ -139,7 +150,7 @@ impl EventFinder {
         let mut last: Option<BucketStart> = None;
         let searches = sources.into_iter().map(|source| self.search_source(source, Arc::clone(job)));
         let mut searches = futures::stream::iter(searches).buffered(PARALLEL);
-        while let Some(source_events) = searches.next().await {
+        while let Some(source_events) = searches.next().await.transpose()? {
             let is_next_bucket = last.is_some_and(|last| last != source_events.bucket);
             if is_next_bucket
                 && (!newest.admits(source_events.bucket.end().as_unix_ms() - 1)
@@ -163,35 +174,49 @@ impl EventFinder {
         }
         newest.remove_before(searched_from.as_unix_ms());
         let events = newest.into_events().map(|(_, event)| event).collect();
-        (LocalEvents { events, searched_from, gaps, ask_another_owner }, is_outdated)
+        Ok((LocalEvents { events, searched_from, gaps, ask_another_owner }, is_outdated))
     }
 
-    async fn search_source(&self, source: EventSource, job: Arc<SearchJob>) -> SourceEvents {
+    async fn search_source(
+        &self,
+        source: EventSource,
+        job: Arc<SearchJob>,
+    ) -> Result<SourceEvents, QueryRefused> {
         match source {
             EventSource::Journal { bucket, entries } => {
                 let resources = Arc::clone(&self.resources);
-                tidemark_server::work::run(move || search_journal(&resources, bucket, &entries, &job)).await
+                let work = job.work.clone();
+                work.run(move || search_journal(&resources, bucket, &entries, &job)).await
             }
             EventSource::Segment(segment) => self.search_segment(segment, job).await,
         }
     }
 
-    async fn search_segment(&self, segment: CommittedSegment, job: Arc<SearchJob>) -> SourceEvents {
+    async fn search_segment(
+        &self,
+        segment: CommittedSegment,
+        job: Arc<SearchJob>,
+    ) -> Result<SourceEvents, QueryRefused> {
         let mut events = SourceEvents::new(segment.bucket, &job);
+        // No narrower search reads less of a segment. So a segment that exceeds a small budget is read all the same.
+        let size_bytes = segment.segment.size_bytes.min(job.work.limit_bytes() / PARALLEL as u64);
+        let _memory = job.work.reserve(size_bytes as usize)?;
         let bytes = match self.history.store().get(&segment.segment.path).await {
             Ok(bytes) => bytes,
             Err(error) => {
                 events.gap = Some(error.to_string());
-                return events;
+                return Ok(events);
             }
         };
         let shards = self.resources.rules.shards;
-        tidemark_server::work::run(move || {
+        let work = job.work.clone();
+        work.run(move || {
             let search = RawSearch {
                 search: &job.search,
                 flushes: &segment.flushes,
                 shards,
                 wanted_shards: &job.wanted_shards,
+                allowance: &job.work.allowance,
             };
             let searched = search_raw(&segment.segment, &bytes, search, &mut events.newest);
             events.gap = searched.err().map(|error| error.to_string());
@@ -214,7 +239,7 @@ fn search_journal(
     let mut result = SourceEvents::new(bucket, job);
     let mut decoded = DecodedBlock::default();
     for entry in entries.iter().rev() {
-        if Instant::now() >= job.until {
+        if Instant::now() >= job.until || job.work.allowance.is_stopped() {
             result.is_cut = true;
             break;
         }

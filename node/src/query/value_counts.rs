@@ -10,6 +10,7 @@
 //! their buckets. If the coordinator then agrees on a cutoff, these buckets are read one by one, and the cutoff applies to them.
 
 use super::QueryExecutor;
+use super::job::Job;
 use crate::query::query_context::QueryContext;
 use crate::query::segment_selection::SelectedSegment;
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, ColdRows};
 use tidemark_history::reader::{ReadError, ScanRequest, ShardFilter};
+use tidemark_model::data::allowance::Stopped;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::schema::is_ad_hoc;
 use tidemark_model::data::time::BucketStart;
@@ -35,27 +37,11 @@ impl QueryExecutor {
         request.split_off(&cut, self.resources.rules.dimension_values)
     }
 
-    /// Reads the buckets that have a cutoff. Returns them with the other rows.
-    pub(super) async fn with_cut_buckets(
-        &self,
-        rows: &ColdRows,
-        segment: &v1::Segment,
-        cut_request: ColdRequest,
-    ) -> Result<Arc<ColdRows>, ReadError> {
-        let cut = self.history.reader.cold_rows(segment, cut_request).await?;
-        let mut frames = [rows.frames.as_slice(), &cut.frames].concat();
-        frames.sort_by_key(|frame| frame.start());
-        let mut facts = rows.facts.clone();
-        facts.merge(&cut.facts);
-        let salted_urls = &rows.salted_urls | &cut.salted_urls;
-        Ok(Arc::new(ColdRows { frames, facts, left_out: rows.left_out.clone(), salted_urls }))
-    }
-
     /// Counts the values of the query's dimensions in these buckets of a cold table.
     pub(super) async fn count_cold_values(
         &self,
         segment: &v1::Segment,
-        QueryContext { query, .. }: &QueryContext,
+        QueryContext { query, job, .. }: &QueryContext,
         buckets: &BTreeSet<BucketStart>,
     ) -> Result<DistinctCounts, ReadError> {
         let mut counts = DistinctCounts::default();
@@ -67,11 +53,9 @@ impl QueryExecutor {
             let dimensions = std::iter::once(dimension);
             let request =
                 ColdRequest::for_values(query.site.only(), dimensions, buckets.iter().copied(), limit);
-            add_counts(
-                &mut counts,
-                &self.history.reader.cold_rows(segment, request).await?.frames,
-                dimension,
-            );
+            let reader = self.reader(job);
+            let rows = reader.cold_rows(segment, request).await?;
+            counts = add_counts(counts, rows.frames.clone(), dimension, job).await?;
         }
         Ok(counts)
     }
@@ -80,6 +64,7 @@ impl QueryExecutor {
     pub(super) async fn count_values_beside_urls(
         &self,
         source: &SelectedSegment,
+        job: &Job,
     ) -> Result<Option<DistinctCounts>, ReadError> {
         let request = &*source.request;
         // Rows of days have the limit applied already.
@@ -95,14 +80,22 @@ impl QueryExecutor {
                 vec![dimension.clone()],
                 request.from..request.to,
             );
-            add_counts(
-                &mut counts,
-                &self.history.reader.frames(&source.segment, &values, &all).await?,
-                dimension,
-            );
+            let reader = self.reader(job);
+            let frames = reader.frames(&source.segment, &values, &all).await?;
+            counts = add_counts(counts, frames, dimension, job).await?;
         }
         Ok(Some(counts))
     }
+}
+
+/// Returns the rows of a cold table together with those of its buckets that have a cutoff.
+pub(super) fn with_cut_buckets(rows: &ColdRows, cut: &ColdRows) -> Arc<ColdRows> {
+    let mut frames = [rows.frames.as_slice(), &cut.frames].concat();
+    frames.sort_by_key(|frame| frame.start());
+    let mut facts = rows.facts.clone();
+    facts.merge(&cut.facts);
+    let salted_urls = &rows.salted_urls | &cut.salted_urls;
+    Arc::new(ColdRows { frames, facts, left_out: rows.left_out.clone(), salted_urls })
 }
 
 /// Returns the requested buckets of these days that have events beside their cold tables.
@@ -120,15 +113,26 @@ pub(super) fn late_buckets(
         .collect()
 }
 
-fn add_counts(counts: &mut DistinctCounts, frames: &[Arc<Frame>], dimension: &str) {
-    for frame in frames {
-        for site in frame.sites() {
-            let key = DimensionOfBucket {
-                site: site.to_owned(),
-                bucket: frame.start(),
-                dimension: dimension.to_owned(),
-            };
-            counts.add(key, frame.value_count(site, dimension), false);
+async fn add_counts(
+    mut counts: DistinctCounts,
+    frames: Vec<Arc<Frame>>,
+    dimension: &str,
+    job: &Job,
+) -> Result<DistinctCounts, Stopped> {
+    let dimension = dimension.to_owned();
+    let bytes = frames.iter().map(|frame| frame.row_count() * size_of::<u32>()).sum();
+    let counted = job.run_sized(bytes, move || {
+        for frame in frames {
+            for site in frame.sites() {
+                let key = DimensionOfBucket {
+                    site: site.to_owned(),
+                    bucket: frame.start(),
+                    dimension: dimension.clone(),
+                };
+                counts.add(key, frame.value_count(site, &dimension), false);
+            }
         }
-    }
+        counts
+    });
+    counted.await.map_err(|_| Stopped)
 }

@@ -3,19 +3,18 @@
 //! Owns: the order in which messages change the shard.
 //! Does not own: what a message does (`state`), counting (`tidemark_model::data::shard`), storing blocks (`tidemark-journal`).
 //!
-//! The actor never waits. If it needs the disk, another task reads the journal and sends [`ShardMsg::ReadFinished`]. Until then the actor
+//! The actor never scans, and waits only briefly for queries (`lock`).
+//! If it needs the disk, another task reads the journal and sends [`ShardMsg::ReadFinished`]. Until then the actor
 //! defers its messages, with two exceptions. The commits of the whole node wait for a hand-over. And all blocks that are dropped meanwhile
 //! need only one rebuild.
 
 use super::error::ShardError;
-use super::journal_read::{JournalRead, ReadOutcome, RebuildCause, complete_receipts};
+use super::journal_read::{JournalRead, ReadOutcome, RebuildCause};
 use super::lock::StateWriter;
-use super::message::{Receipts, ShardMsg, ShardView};
+use super::message::{ShardMsg, ShardView};
 use super::resources::ShardResources;
 use super::state::ShardState;
 use super::state::view::ViewError;
-use crate::committed::commit_snapshot::CommitSnapshot;
-use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
 use futures::FutureExt as _;
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
@@ -23,7 +22,6 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::time::BucketStart;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(super) struct ShardActor;
@@ -51,7 +49,7 @@ impl Actor for ShardActor {
     ) -> Result<RunningShard, ActorProcessingErr> {
         let (id, resources) = state.read(ShardState::resources);
         let mut shard = RunningShard { id, me, state, resources, reading: None, deferred: VecDeque::new() };
-        shard.rebuild(RebuildCause::Empty);
+        shard.rebuild(RebuildCause::Empty).await;
         Ok(shard)
     }
 
@@ -61,15 +59,15 @@ impl Actor for ShardActor {
         message: ShardMsg,
         shard: &mut RunningShard,
     ) -> Result<(), ActorProcessingErr> {
-        shard.close_backlog();
+        shard.close_backlog().await;
         match message {
             ShardMsg::HandOver { .. } | ShardMsg::BlockDropped | ShardMsg::ReadFinished(_) => {
-                shard.handle(message)
+                shard.handle(message).await
             }
             _ => shard.deferred.push_back(message),
         }
-        while let Some(message) = shard.next_message() {
-            shard.handle(message);
+        while let Some(message) = shard.next_message().await {
+            shard.handle(message).await;
             // Many messages may have gathered, and other tasks need this thread, too.
             tokio::task::coop::consume_budget().await;
         }
@@ -88,65 +86,68 @@ impl Actor for ShardActor {
         _: ActorRef<ShardMsg>,
         shard: &mut RunningShard,
     ) -> Result<(), ActorProcessingErr> {
-        shard.close_backlog();
+        shard.close_backlog().await;
         Ok(())
     }
 }
 
 impl RunningShard {
     // A reply that cannot be sent means that the caller has stopped waiting.
-    fn handle(&mut self, message: ShardMsg) {
+    async fn handle(&mut self, message: ShardMsg) {
         let state = &mut self.state;
         match message {
-            ShardMsg::Apply(incoming) => state.write(|state| state.apply(incoming)),
+            ShardMsg::Apply(incoming) => state.write(|state| state.apply(incoming)).await,
             ShardMsg::CountBacklog => {}
             ShardMsg::BeginFlush { bucket, reply } => {
-                _ = reply.send(state.write(|state| state.begin_flush(bucket)));
+                _ = reply.send(state.write(|state| state.begin_flush(bucket)).await);
             }
             ShardMsg::ReturnDuplicates { bucket, by_site } => {
-                state.write(|state| state.return_duplicates(bucket, by_site));
+                state.write(|state| state.return_duplicates(bucket, by_site)).await;
             }
-            ShardMsg::BlockDropped => state.write(ShardState::note_dropped_block),
+            ShardMsg::BlockDropped => state.write(ShardState::note_dropped_block).await,
             ShardMsg::HandOver { change, reply } => {
-                _ = reply.send(state.write(|state| state.hand_over(&change)));
+                _ = reply.send(state.write(|state| state.hand_over(&change)).await);
             }
             ShardMsg::Evict { eviction, reply } => {
-                state.write(|state| state.evict(eviction));
+                state.write(|state| state.evict(eviction)).await;
                 _ = reply.send(());
             }
-            ShardMsg::Release => state.write(ShardState::release),
-            ShardMsg::Restore => self.restore(),
+            ShardMsg::Release => state.write(ShardState::release).await,
+            ShardMsg::Restore => self.restore().await,
             ShardMsg::JournaledBlocks { asker, reply } => {
                 state.read(|state| state.journaled_blocks(asker, reply));
             }
             ShardMsg::UnknownBlocks { blocks, reply } => {
                 _ = reply.send(state.read(|state| state.unknown_blocks(&blocks)));
             }
-            ShardMsg::View { ctx, pass, reply } => self.view(ctx, pass, reply),
-            ShardMsg::Receipts { from, to, committed, reply } => self.receipts(from, to, &committed, reply),
-            ShardMsg::Census { dimensions, reply } => {
-                _ = reply.send(state.read(|state| state.take_census(&dimensions)));
+            ShardMsg::View { ctx, reply } => self.view(ctx, reply).await,
+            ShardMsg::Receipts { from, to, committed, reply } => {
+                state.write(ShardState::catch_up).await;
+                _ = reply.send(state.read(|state| state.receipts(from, to, &committed)));
+            }
+            ShardMsg::Buckets { starts, reply } => {
+                _ = reply.send(state.read(|state| state.buckets(&starts)));
             }
             ShardMsg::Sites { reply } => _ = reply.send(state.read(ShardState::sites)),
             ShardMsg::Usage { by_site_from, reply } => {
-                _ = reply.send(state.write(|state| state.usage(by_site_from)));
+                _ = reply.send(state.write(|state| state.usage(by_site_from)).await);
             }
-            ShardMsg::ReadFinished(Ok(outcome)) => self.finish_read(outcome),
+            ShardMsg::ReadFinished(Ok(outcome)) => self.finish_read(outcome).await,
             // The actor fails as well, and its successor quarantines the block.
             ShardMsg::ReadFinished(Err(panic)) => resume_unwind(panic),
             #[cfg(test)]
-            ShardMsg::Panic => state.write(|_| panic!("asked to")),
+            ShardMsg::Panic => state.write(|_| panic!("asked to")).await,
         }
     }
 
-    fn close_backlog(&mut self) {
+    async fn close_backlog(&mut self) {
         if self.resources.backlog(self.id).close() {
-            self.state.write(ShardState::count_backlog);
+            self.state.write(ShardState::count_backlog).await;
         }
     }
 
     /// Returns the oldest deferred message, unless the shard needs the journal first.
-    fn next_message(&mut self) -> Option<ShardMsg> {
+    async fn next_message(&mut self) -> Option<ShardMsg> {
         if self.reading.is_some() || self.deferred.is_empty() {
             return None;
         }
@@ -154,61 +155,36 @@ impl RunningShard {
             if let Some(left_out) = self.resources.rebuild_log.due() {
                 tracing::warn!(shard = %self.id, left_out, "rebuilding the shard without lost journal blocks");
             }
-            self.rebuild(RebuildCause::LostBlocks);
+            self.rebuild(RebuildCause::LostBlocks).await;
             return None;
         }
         self.deferred.pop_front()
     }
 
-    fn restore(&mut self) {
-        if self.state.write(ShardState::reclaim) {
-            self.rebuild(RebuildCause::Empty);
+    async fn restore(&mut self) {
+        if self.state.write(ShardState::reclaim).await {
+            self.rebuild(RebuildCause::Empty).await;
         }
     }
 
-    fn view(
-        &mut self,
-        ctx: Arc<QueryContext>,
-        pass: ReadPass,
-        reply: RpcReplyPort<Result<ShardView, ShardError>>,
-    ) {
+    async fn view(&mut self, ctx: Arc<QueryContext>, reply: RpcReplyPort<Result<ShardView, ShardError>>) {
         if reply.is_closed() {
             return;
         }
-        self.state.write(ShardState::catch_up);
-        match self.state.read(|state| state.view(&ctx, &pass)) {
+        self.state.write(ShardState::catch_up).await;
+        match self.state.read(|state| state.view(&ctx)) {
             Ok(view) => _ = reply.send(Ok(view)),
             Err(ViewError::NotOwned) => _ = reply.send(Err(ShardError::NotOwned)),
             Err(ViewError::PartlyCommitted(start)) => {
                 let covered = self.state.read(|state| state.committed_blocks_of(start));
                 self.start_read(JournalRead::Bucket { start, covered });
-                self.deferred.push_front(ShardMsg::View { ctx, pass, reply });
+                self.deferred.push_front(ShardMsg::View { ctx, reply });
             }
         }
     }
 
-    fn receipts(
-        &mut self,
-        from: BucketStart,
-        to: BucketStart,
-        committed: &CommitSnapshot,
-        reply: RpcReplyPort<Result<Receipts, ShardError>>,
-    ) {
-        if reply.is_closed() {
-            return;
-        }
-        self.state.write(ShardState::catch_up);
-        match self.state.read(|state| state.receipts(from, to, committed)) {
-            Ok(in_memory) if in_memory.journal_only.is_empty() => {
-                _ = reply.send(complete_receipts(in_memory, self.id, &self.resources));
-            }
-            Ok(in_memory) => self.start_read(JournalRead::Receipts { in_memory, reply }),
-            Err(unloaded_days) => _ = reply.send(Ok(Err(unloaded_days))),
-        }
-    }
-
-    fn rebuild(&mut self, cause: RebuildCause) {
-        self.state.write(ShardState::begin_rebuild);
+    async fn rebuild(&mut self, cause: RebuildCause) {
+        self.state.write(ShardState::begin_rebuild).await;
         self.start_read(JournalRead::Shard(cause));
     }
 
@@ -220,9 +196,9 @@ impl RunningShard {
         self.reading = Some(AbortOnDropHandle::new(task));
     }
 
-    fn finish_read(&mut self, outcome: ReadOutcome) {
+    async fn finish_read(&mut self, outcome: ReadOutcome) {
         self.reading = None;
-        self.state.write(|state| match outcome {
+        let change = self.state.write(|state| match outcome {
             // Memory still has the blocks that the journal cannot read.
             ReadOutcome::Shard { rebuilt, cause: RebuildCause::LostBlocks }
                 if !rebuilt.unreadable.is_empty() =>
@@ -231,7 +207,7 @@ impl RunningShard {
             }
             ReadOutcome::Shard { rebuilt, .. } => state.finish_rebuild(*rebuilt),
             ReadOutcome::Bucket { start, uncommitted } => state.drop_committed(start, &uncommitted),
-            ReadOutcome::Replied => {}
         });
+        change.await;
     }
 }

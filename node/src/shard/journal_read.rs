@@ -3,15 +3,10 @@
 //! Owns: waiting for the journal and for a thread, and the result that the actor receives.
 //! Does not own: selecting and counting the blocks (`rebuild`), applying the result (`actor`).
 
-use super::error::ShardError;
-use super::message::Receipts;
 use super::rebuild::{RebuiltShard, UncommittedBlocks, rebuild_shard, uncommitted_blocks, wait_for_journal};
 use super::resources::ShardResources;
-use super::state::receipts::ReceiptsInMemory;
-use ractor::RpcReplyPort;
 use std::sync::Arc;
 use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_server::work;
@@ -33,18 +28,12 @@ pub(super) enum JournalRead {
         start: BucketStart,
         covered: Coverage,
     },
-    /// The receipts that memory lacks. The task replies itself.
-    Receipts {
-        in_memory: ReceiptsInMemory,
-        reply: RpcReplyPort<Result<Receipts, ShardError>>,
-    },
 }
 
 /// Result of a [`JournalRead`].
 pub(super) enum ReadOutcome {
     Shard { rebuilt: Box<RebuiltShard>, cause: RebuildCause },
     Bucket { start: BucketStart, uncommitted: UncommittedBlocks },
-    Replied,
 }
 
 impl JournalRead {
@@ -64,27 +53,6 @@ impl JournalRead {
                     work::run(move || uncommitted_blocks(&resources, id, start, &covered)).await;
                 ReadOutcome::Bucket { start, uncommitted }
             }
-            Self::Receipts { in_memory, reply } => {
-                _ = reply.send(work::run(move || complete_receipts(in_memory, id, &resources)).await);
-                ReadOutcome::Replied
-            }
         }
     }
-}
-
-/// Adds the receipts of the buckets that only the journal has. Blocks the thread if there are any.
-pub(super) fn complete_receipts(
-    in_memory: ReceiptsInMemory,
-    id: ShardId,
-    resources: &ShardResources,
-) -> Result<Receipts, ShardError> {
-    let mut from_journal = Vec::new();
-    for (start, covered) in &in_memory.journal_only {
-        let uncommitted = uncommitted_blocks(resources, id, *start, covered);
-        if !uncommitted.unreadable.is_empty() {
-            return Err(ShardError::Unreadable);
-        }
-        from_journal.push(uncommitted);
-    }
-    Ok(in_memory.with(&from_journal, Shard::new(id, resources.rules.clone())))
 }

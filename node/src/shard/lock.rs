@@ -3,45 +3,55 @@
 //! Owns: the two ends of the lock. The actor has the only [`StateWriter`], which cannot be cloned.
 //! Does not own: the changes and reads (`state`), the order of changes (`actor`).
 //!
-//! A query reads the state on its own thread, so it waits for at most one block that is being counted. A message to the actor would wait
-//! for all earlier messages, and then for a core, in each shard.
+//! A query holds the lock only to take a snapshot: references to buckets. It scans them without the lock. If the actor changes such a bucket
+//! meanwhile, it changes a copy. Most scans end sooner than a large bucket is copied, so the actor first gives them [`SCAN_GRACE`].
 //!
 //! Invariants:
-//! * The lock is held for short work only: never across an `await`, and never during disk access.
+//! * The actor waits as a task, and never blocks a thread of the runtime.
 //! * A panic during a change poisons the state. Nothing reads it any more, and the supervisor starts another actor.
 
-mod read_preferring;
-
-use super::message::ShardView;
 use super::state::ShardState;
-use crate::query::plan::ReadPass;
-use crate::query::query_context::QueryContext;
-use read_preferring::ReadPreferringLock;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{RwLock, watch};
+
+/// Longest time for which a scan delays its shard.
+const SCAN_GRACE: Duration = Duration::from_millis(2);
 
 struct GuardedState {
     state: ShardState,
     /// Set during a change. It stays set if the change panics.
     is_poisoned: bool,
+    /// Each scan that has begun since the last change holds a receiver.
+    scans: watch::Sender<()>,
 }
 
 /// The actor's end of the lock.
-pub(super) struct StateWriter(Arc<ReadPreferringLock<GuardedState>>);
+pub(super) struct StateWriter(Arc<RwLock<GuardedState>>);
 
 /// A query's end of the lock.
 #[derive(Clone)]
-pub(super) struct StateReader(Arc<ReadPreferringLock<GuardedState>>);
+pub(super) struct StateReader(Arc<RwLock<GuardedState>>);
 
 /// Puts a state behind a lock, and returns its two ends.
 pub(super) fn share(state: ShardState) -> (StateWriter, StateReader) {
-    let lock = Arc::new(ReadPreferringLock::new(GuardedState { state, is_poisoned: false }));
+    let lock =
+        Arc::new(RwLock::new(GuardedState { state, is_poisoned: false, scans: watch::Sender::new(()) }));
     (StateWriter(Arc::clone(&lock)), StateReader(lock))
 }
 
 impl StateWriter {
-    /// Changes the state, after all current reads.
-    pub(super) fn write<T>(&mut self, change: impl FnOnce(&mut ShardState) -> T) -> T {
-        let mut guarded = self.0.write();
+    /// Changes the state.
+    pub(super) async fn write<T>(&mut self, change: impl FnOnce(&mut ShardState) -> T) -> T {
+        let mut guarded = match self.0.try_write() {
+            Ok(guarded) => guarded,
+            Err(_) => self.0.write().await,
+        };
+        if !guarded.scans.is_closed() {
+            let scans = std::mem::replace(&mut guarded.scans, watch::Sender::new(()));
+            // Boxed, because it is rare and would enlarge the future of each message.
+            _ = Box::pin(tokio::time::timeout(SCAN_GRACE, scans.closed())).await;
+        }
         guarded.is_poisoned = true;
         let result = change(&mut guarded.state);
         guarded.is_poisoned = false;
@@ -50,15 +60,27 @@ impl StateWriter {
 
     /// Reads the state beside the queries, without waiting for them.
     pub(super) fn read<T>(&self, read: impl FnOnce(&ShardState) -> T) -> T {
-        read(&self.0.read().state)
+        let Ok(guarded) = self.0.try_read() else { unreachable!("there is no other writer") };
+        read(&guarded.state)
     }
 }
 
 impl StateReader {
-    /// Returns the shard as a query sees it; `None` if its actor must do work first.
-    pub(super) fn try_view(&self, ctx: &QueryContext, pass: &ReadPass) -> Option<ShardView> {
-        let guarded = self.0.read();
-        if guarded.is_poisoned { None } else { guarded.state.try_view(ctx, pass) }
+    /// Takes a snapshot under the lock, and scans it without. Blocks the thread during a change.
+    pub(super) fn scan<S, T>(
+        &self,
+        snapshot: impl FnOnce(&ShardState) -> Option<S>,
+        scan: impl FnOnce(S) -> T,
+    ) -> Option<T> {
+        // A runtime with one thread scans in its tasks, where blocking is forbidden. There the lock is always free.
+        let guarded = self.0.try_read().unwrap_or_else(|_| self.0.blocking_read());
+        if guarded.is_poisoned {
+            return None;
+        }
+        let snapshot = snapshot(&guarded.state)?;
+        let _scanning = guarded.scans.subscribe();
+        drop(guarded);
+        Some(scan(snapshot))
     }
 }
 

@@ -4,20 +4,18 @@ use super::error::ShardError;
 use super::incoming::IncomingBlock;
 use super::journal_read::ReadOutcome;
 use super::state::commits::CommitChange;
+use super::state::receipts::ReceiptsInMemory;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::ingest::quotas::SiteUsage;
-use crate::query::plan::ReadPass;
 use crate::query::query_context::{OpenPositions, QueryContext};
 use ractor::RpcReplyPort;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::frame::{Frame, SiteFacts};
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::scan::{DimensionOfBucket, ScanResult};
 
 pub(super) enum ShardMsg {
     // The life of a bucket.
@@ -51,16 +49,16 @@ pub(super) enum ShardMsg {
 
     // Reads.
     /// Returns the shard as a query sees it, for a query that could not read it directly.
-    View { ctx: Arc<QueryContext>, pass: ReadPass, reply: RpcReplyPort<Result<ShardView, ShardError>> },
-    /// Returns the receipts of uncommitted blocks.
+    View { ctx: Arc<QueryContext>, reply: RpcReplyPort<Result<ShardView, ShardError>> },
+    /// Returns the receipts of the uncommitted blocks in memory.
     Receipts {
         from: BucketStart,
         to: BucketStart,
         committed: Arc<CommitSnapshot>,
-        reply: RpcReplyPort<Result<Receipts, ShardError>>,
+        reply: RpcReplyPort<Receipts>,
     },
-    /// Returns the distinct values of these dimensions.
-    Census { dimensions: Arc<Vec<DimensionOfBucket>>, reply: RpcReplyPort<Vec<BottomKSketch>> },
+    /// Returns these buckets, for a census that could not read them directly.
+    Buckets { starts: Arc<BTreeSet<BucketStart>>, reply: RpcReplyPort<Vec<Arc<Frame>>> },
     /// Returns the sites that have events.
     Sites { reply: RpcReplyPort<Vec<String>> },
     /// Returns the memory use of the shard, and that of each site in buckets from `by_site_from` on.
@@ -76,31 +74,22 @@ pub(super) enum ShardMsg {
 /// A shard as a query sees it.
 #[derive(Debug, Default)]
 pub struct ShardView {
-    /// Result of the scan; `None` if the query needs none of the scanned buckets, or if a neighbour's view has the result.
-    pub open: Option<ScanResult>,
+    /// Open buckets of the query, until they are scanned. While the view has one, the shard must copy it for a change.
+    pub open: Vec<Arc<Frame>>,
     /// Earliest open bucket of the query.
     pub first_open: Option<BucketStart>,
-    /// Closed buckets of the query that were not scanned, oldest first. They are immutable.
+    /// Closed buckets of the query, oldest first. They rarely change.
     pub closed: Vec<Arc<Frame>>,
     /// Partly committed buckets that the shard and the tables together have completely: the query does not read their commits.
     pub complete: Vec<BucketStart>,
     /// Evicted buckets with uncommitted blocks: only the journal has these blocks.
     pub journal_only: Vec<BucketStart>,
-    /// Continuation for a repeated query. If it has the changes since the last scan, `open` is `None`.
-    pub live: Option<LiveView>,
-    /// Visitors of the last five minutes, if the query requests them apart.
-    pub active: Option<ScanResult>,
+    /// Position up to which a repeated query has scanned each open bucket. Not set if it could not continue from its last positions.
+    pub positions: Option<Arc<OpenPositions>>,
+    /// Reason why the shard lacks some visitors of the last five minutes.
+    pub active_gap: Option<String>,
     /// Days whose coverage must be loaded first. The rest of the view is empty in this case.
     pub unloaded_days: Vec<DayStart>,
-}
-
-/// Continuation of a view for a repeated query.
-#[derive(Debug)]
-pub struct LiveView {
-    /// Position up to which each open bucket of the query was read.
-    pub positions: Arc<OpenPositions>,
-    /// Scan of the events since the requested positions, if open buckets differ in nothing else. Empty if there are no such events.
-    pub since: Option<Vec<ScanResult>>,
 }
 
 /// Memory use of a shard.
@@ -139,4 +128,4 @@ pub struct Eviction {
 }
 
 /// Receipts by bucket and site, or the days whose coverage must be loaded first.
-pub type Receipts = Result<Vec<(BucketStart, String, SiteFacts)>, Vec<DayStart>>;
+pub(crate) type Receipts = Result<ReceiptsInMemory, Vec<DayStart>>;

@@ -3,7 +3,7 @@
 //! * `message` is the protocol. `handle` sends its messages.
 //! * `actor` receives them, and is the only writer. `state` does the work, and `journal_read` the part of it that needs the disk.
 //! * `backlog` gathers small blocks, so that the actor counts many in one turn.
-//! * `reader` is all that queries get. They read the state on their own threads, under `lock`.
+//! * `reader` is all that queries get. They take snapshots under `lock`, and scan them on their own threads.
 //! * `supervisor` starts the actors, and restarts them after a failure.
 //! * `resources` has what all shards of a node use.
 
@@ -30,7 +30,7 @@ pub(crate) use ack_collector::AckCollector;
 pub use error::{ApplyError, ShardError};
 pub use handle::ShardHandle;
 pub(crate) use incoming::IncomingBlock;
-pub use message::{BucketToFlush, Eviction, LiveView, Receipts, ShardUsage, ShardView};
+pub use message::{BucketToFlush, Eviction, ShardUsage, ShardView};
 pub(crate) use reader::ShardReader;
 pub use resources::ShardResources;
 pub(crate) use state::commits::CommitChange;

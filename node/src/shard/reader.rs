@@ -5,14 +5,13 @@ use super::mailbox::Mailbox;
 use super::message::{Receipts, ShardMsg, ShardView};
 use super::resources::ShardResources;
 use crate::committed::commit_snapshot::CommitSnapshot;
-use crate::query::plan::ReadPass;
 use crate::query::query_context::QueryContext;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::cardinality::BottomKSketch;
+use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::DimensionOfBucket;
 use tokio::sync::oneshot;
 
 /// Read access to a shard. Cheap to clone. Its `async` methods fail if the actor does not answer.
@@ -34,20 +33,19 @@ impl ShardReader {
         Some(counted)
     }
 
-    /// Reads the shard on this thread: all blocks that were acknowledged before [`count_backlog`](Self::count_backlog), and maybe later ones.
+    /// Scans a view on this thread: all blocks that were acknowledged before [`count_backlog`](Self::count_backlog), and maybe later ones.
     /// Returns `None` if the actor must do work first.
-    pub(crate) fn try_view(&self, ctx: &QueryContext, pass: &ReadPass) -> Option<ShardView> {
-        self.mailbox.state()?.try_view(ctx, pass)
+    pub(crate) fn try_view<T>(&self, ctx: &QueryContext, scan: impl FnOnce(ShardView) -> T) -> Option<T> {
+        self.mailbox.state()?.scan(|state| state.try_view(ctx), scan)
     }
 
     /// Asks the actor for the view that [`try_view`](Self::try_view) could not give.
     pub(crate) async fn view(
         &self,
         ctx: Arc<QueryContext>,
-        pass: ReadPass,
         timeout: Duration,
     ) -> Result<ShardView, ShardError> {
-        self.mailbox.call(timeout, |reply| ShardMsg::View { ctx, pass, reply }).await?
+        self.mailbox.call(timeout, |reply| ShardMsg::View { ctx, reply }).await?
     }
 
     /// Returns the receipts of blocks that these commits do not cover, by bucket and site.
@@ -58,16 +56,25 @@ impl ShardReader {
         committed: Arc<CommitSnapshot>,
         timeout: Duration,
     ) -> Result<Receipts, ShardError> {
-        self.mailbox.call(timeout, |reply| ShardMsg::Receipts { from, to, committed, reply }).await?
+        self.mailbox.call(timeout, |reply| ShardMsg::Receipts { from, to, committed, reply }).await
     }
 
-    /// Returns the distinct values of these dimensions.
-    pub(crate) async fn take_census(
+    /// Like [`try_view`](Self::try_view), for these buckets, whether they are committed or not.
+    pub(crate) fn try_buckets<T>(
         &self,
-        dimensions: Arc<Vec<DimensionOfBucket>>,
+        starts: &BTreeSet<BucketStart>,
+        scan: impl FnOnce(Vec<Arc<Frame>>) -> T,
+    ) -> Option<T> {
+        self.mailbox.state()?.scan(|state| state.is_readable().then(|| state.buckets(starts)), scan)
+    }
+
+    /// Asks the actor for the buckets that [`try_buckets`](Self::try_buckets) could not give.
+    pub(crate) async fn buckets(
+        &self,
+        starts: Arc<BTreeSet<BucketStart>>,
         timeout: Duration,
-    ) -> Result<Vec<BottomKSketch>, ShardError> {
-        self.mailbox.call(timeout, |reply| ShardMsg::Census { dimensions, reply }).await
+    ) -> Result<Vec<Arc<Frame>>, ShardError> {
+        self.mailbox.call(timeout, |reply| ShardMsg::Buckets { starts, reply }).await
     }
 
     /// Returns the sites that have events.

@@ -32,13 +32,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::block::BlockId;
-use tidemark_model::data::cardinality::BottomKSketch;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::shard::{ApplyOutcome, BlockOrigin, Shard};
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::query::scan::{DimensionOfBucket, take_census};
 use tidemark_proto::v1;
 use tokio::time::Instant;
 
@@ -308,13 +306,6 @@ impl ShardState {
         if self.is_released {
             self.release();
         }
-    }
-
-    pub(super) fn take_census(&self, dimensions: &[DimensionOfBucket]) -> Vec<BottomKSketch> {
-        let asked: BTreeSet<BucketStart> = dimensions.iter().map(|dimension| dimension.bucket).collect();
-        let buckets: Vec<Arc<Frame>> =
-            asked.iter().filter_map(|&start| self.shard.bucket(start).cloned()).collect();
-        take_census(&buckets, dimensions)
     }
 
     pub(super) fn sites(&self) -> Vec<String> {

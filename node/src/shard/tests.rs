@@ -2,6 +2,7 @@
 
 mod active;
 mod backlog;
+mod budgets;
 mod hand_over;
 mod owners;
 mod passes;

@@ -12,6 +12,7 @@ use crate::config::NodeConfig;
 use crate::ingest::admission::Admission;
 use crate::ingest::quotas::QuotaTracker;
 use crate::query::QueryExecutor;
+use crate::query::job::QueryBudgets;
 use crate::query::stored_events::EventFinder;
 use crate::regions::{Exchange, ExchangeParts};
 use crate::replication::anti_entropy::{AntiEntropy, AntiEntropyParts};
@@ -119,6 +120,7 @@ impl RunningParts {
             peers: Arc::clone(&router.peers),
             acceptance: Arc::clone(&storage.acceptance),
             admission,
+            query_budgets: Arc::new(QueryBudgets::new(config.max_queries.get(), config.memory_budget_bytes)),
             compactors,
             regions: Arc::new(Exchange::new(exchange, &connect)),
             quotas: Arc::new(QuotaTracker::new(config.site_quotas.clone())),
@@ -156,7 +158,7 @@ impl RunningParts {
             admission: Arc::clone(&self.context.admission),
             quotas: Arc::clone(&self.context.quotas),
             queries: QueryExecutor::new(
-                config.max_queries.get(),
+                Arc::clone(&self.context.query_budgets),
                 config.query_timeout,
                 meter.clone(),
                 Arc::clone(history),

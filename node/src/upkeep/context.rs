@@ -7,6 +7,7 @@ use crate::ingest::acceptance::Acceptance;
 use crate::ingest::admission::Admission;
 use crate::ingest::quotas::QuotaTracker;
 use crate::metrics::NodeMeter;
+use crate::query::job::QueryBudgets;
 use crate::regions::Exchange;
 use crate::replication::anti_entropy::AntiEntropy;
 use crate::replication::peers::Peers;
@@ -31,6 +32,7 @@ pub(crate) struct TaskContext {
     pub(crate) compactors: Compactors,
     pub(crate) regions: Arc<Exchange>,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) query_budgets: Arc<QueryBudgets>,
     pub(crate) quotas: Arc<QuotaTracker>,
     pub(crate) resident_bytes: Option<fn() -> Option<u64>>,
     pub(crate) meter: NodeMeter,

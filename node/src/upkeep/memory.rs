@@ -5,10 +5,12 @@ use crate::committed::history::NodeHistory;
 use crate::ingest::admission::Admission;
 use crate::ingest::quotas::{QuotaTracker, SiteUsage};
 use crate::metrics::NodeMeter;
+use crate::query::job::QueryBudgets;
 use crate::replication::anti_entropy::AntiEntropy;
 use crate::shard::{Eviction, ShardHandle, ShardResources, ShardUsage};
 use futures::future::join_all;
-use std::collections::BTreeMap;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -28,6 +30,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const AMPLE_BYTES: u64 = 2 << 30;
 /// Memory of the process beyond frames, batches and caches: code, stacks, connections, and free memory of the allocator.
 const BESIDE_BYTES: u64 = 64 << 20;
+/// Time for which the allocator may keep the memory of a query that has ended.
+const QUERY_MEMORY_LINGERS: Duration = Duration::from_secs(2);
+/// Size to which the cache of segments shrinks at most. Queries need their footers.
+const MIN_CACHE_BYTES: u64 = 4 << 20;
 
 /// Enforces the memory budget, and updates the gauges.
 pub(super) struct MemoryMonitor {
@@ -39,6 +45,10 @@ pub(super) struct MemoryMonitor {
     quotas: Arc<QuotaTracker>,
     clock: Arc<dyn Clock>,
     budget_bytes: u64,
+    cache_limit_bytes: u64,
+    query_budgets: Arc<QueryBudgets>,
+    /// Recent peaks of the memory of queries, the oldest first.
+    query_peaks: Mutex<VecDeque<(Instant, u64)>>,
     keep: Duration,
     meter: NodeMeter,
     resident_bytes: Option<fn() -> Option<u64>>,
@@ -57,6 +67,9 @@ impl MemoryMonitor {
             quotas: Arc::clone(&context.quotas),
             clock: Arc::clone(&context.clock),
             budget_bytes: context.config.memory_budget_bytes,
+            cache_limit_bytes: context.config.cache_memory_bytes,
+            query_budgets: Arc::clone(&context.query_budgets),
+            query_peaks: Mutex::default(),
             keep: context.config.keep,
             meter: context.meter.clone(),
             resident_bytes: context.resident_bytes,
@@ -108,11 +121,23 @@ impl MemoryMonitor {
     fn update_used(&self, frame_bytes: u64) -> u64 {
         self.frame_bytes.store(frame_bytes, Ordering::Relaxed);
         let resident_bytes = self.resident_bytes.and_then(|resident_bytes| resident_bytes());
-        let others_bytes =
-            2 * self.admission.in_flight_bytes() as u64 + self.history.reader.usage().memory_bytes;
+        // Queries have a budget of their own, and must not make the node refuse events.
+        let resident_bytes = resident_bytes.map(|bytes| bytes.saturating_sub(self.recent_query_bytes()));
+        let cache_bytes = self.history.reader.usage().memory_bytes;
+        let others_bytes = 2 * self.admission.in_flight_bytes() as u64 + cache_bytes;
         let used_bytes = used(frame_bytes, others_bytes, resident_bytes);
         self.admission.set_memory_used(used_bytes);
+        let room_bytes = cache_room(used_bytes.saturating_sub(cache_bytes), self.budget_bytes);
+        self.history.reader.limit_memory_cache(room_bytes.min(self.cache_limit_bytes));
         used_bytes
+    }
+
+    /// Returns the part of the resident memory that queries may account for.
+    fn recent_query_bytes(&self) -> u64 {
+        let mut peaks = self.query_peaks.lock();
+        peaks.retain(|(at, _)| at.elapsed() <= QUERY_MEMORY_LINGERS);
+        peaks.push_back((Instant::now(), self.query_budgets.take_peak_bytes()));
+        peaks.iter().map(|&(_, bytes)| bytes).max().unwrap_or(0)
     }
 
     async fn measure(&self) -> Vec<ShardUsage> {
@@ -139,6 +164,7 @@ impl MemoryMonitor {
         let up = self.shards.iter().filter(|shard| shard.is_up()).count();
         let meter = &self.meter;
         meter.memory_bytes.set(used_bytes);
+        meter.node_query_memory_bytes.set(self.query_budgets.used_bytes());
         meter.memory_budget_bytes.set(self.budget_bytes);
         meter.in_flight_bytes.set(self.admission.in_flight_bytes());
         meter.in_flight_limit_bytes.set(self.admission.in_flight_limit_bytes());
@@ -172,6 +198,11 @@ impl MemoryMonitor {
 fn used(frame_bytes: u64, others_bytes: u64, resident_bytes: Option<u64>) -> u64 {
     let explained_bytes = 2 * frame_bytes + others_bytes + BESIDE_BYTES;
     resident_bytes.map_or(0, |resident| resident.min(explained_bytes)).max(frame_bytes)
+}
+
+/// Returns the room for the cache of segments, which queries fill. It gives way before uncommitted buckets are evicted or events are refused.
+fn cache_room(used_without_cache_bytes: u64, budget_bytes: u64) -> u64 {
+    (budget_bytes / 6 * 5).saturating_sub(used_without_cache_bytes).min(budget_bytes / 2).max(MIN_CACHE_BYTES)
 }
 
 /// Selects the buckets to evict: those that were kept long enough; above four fifths of the budget the oldest ones; and above nine tenths
@@ -221,6 +252,12 @@ mod tests {
             mib(10 + 10 + 20 + 64),
             "the rest is the allocator's"
         );
+    }
+
+    #[test]
+    fn the_cache_of_segments_gives_way_to_events() {
+        let room = [0, 400, 600].map(|used_mib| cache_room(used_mib << 20, 600 << 20));
+        assert_eq!(room, [300 << 20, 100 << 20, MIN_CACHE_BYTES]);
     }
 
     const HOUR: Duration = Duration::from_secs(3600);

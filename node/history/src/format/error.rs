@@ -59,15 +59,22 @@ pub enum SegmentError {
         /// Missing part.
         what: String,
     },
+    /// The query that reads the segment was stopped. Nothing is wrong with the segment.
+    #[error("the read of segment {path} was stopped")]
+    Stopped {
+        /// The segment.
+        path: String,
+    },
 }
 
 impl SegmentError {
     /// Returns the path of the segment.
     pub fn path(&self) -> &str {
         match self {
-            Self::Damaged { path, .. } | Self::Unreadable { path, .. } | Self::WrongRanges { path, .. } => {
-                path
-            }
+            Self::Damaged { path, .. }
+            | Self::Unreadable { path, .. }
+            | Self::WrongRanges { path, .. }
+            | Self::Stopped { path } => path,
         }
     }
 }

@@ -6,7 +6,7 @@
 use super::error::ReadError;
 use super::fetch::ByteSource;
 use super::memory_cache::{ColdKey, SegmentKey};
-use super::{Inner, Reader, unreadable};
+use super::{Inner, ReadBudget, Reader, unreadable};
 use crate::format::cold::{ColdFooter, ColdRequest, ColdRows};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,12 +32,13 @@ impl Reader {
         inner.misses.fetch_add(1, Ordering::Relaxed);
         let load = async {
             let footer = self.cold_footer(segment).await?;
-            let rows =
-                with_second_try(|source| inner.scan_cold(segment, &footer, &key.request, source)).await?;
-            inner.memory.insert_cold_rows(&key, &rows);
+            let (rows, bytes) =
+                with_second_try(|source| inner.scan_cold(segment, &footer, &key.request, source, &self.1))
+                    .await?;
+            inner.memory.insert_cold_rows(&key, &rows, bytes);
             Ok(rows)
         };
-        inner.cold_loads.join(key.clone(), load).await
+        inner.cold_loads.join_stoppable(key.clone(), load).await
     }
 
     /// Returns the footer of a cold table.
@@ -72,7 +73,8 @@ impl Inner {
         let body = segment.size_bytes.checked_sub(segment.footer_bytes);
         let range =
             body.ok_or_else(|| unreadable(segment, "its footer exceeds its size"))?..segment.size_bytes;
-        let mut fetched = self.fetcher.fetch(segment, std::slice::from_ref(&range), source).await?;
+        let mut fetched =
+            self.fetcher.fetch(segment, std::slice::from_ref(&range), source, &self.common).await?;
         let tail = fetched.parts.pop().unwrap_or_default();
         let table = segment.clone();
         let shards = self.shards;
@@ -90,16 +92,17 @@ impl Inner {
         footer: &ColdFooter,
         request: &Arc<ColdRequest>,
         source: ByteSource,
-    ) -> Result<Arc<ColdRows>, ReadError> {
-        let plan = footer.plan(Arc::clone(request));
+        budget: &ReadBudget,
+    ) -> Result<(Arc<ColdRows>, usize), ReadError> {
+        let plan = footer.plan(Arc::clone(request)).within(budget.allowance.clone());
         // Not among the scans: fetches would wait for them.
         let (ranges, plan) = tidemark_server::work::run(move || (plan.ranges(), plan)).await;
         let ranges = ranges?;
-        let mut fetched = self.fetcher.fetch(segment, &ranges, source).await?;
+        let mut fetched = self.fetcher.fetch(segment, &ranges, source, budget).await?;
         let parts = ranges.into_iter().map(|range| range.start).zip(std::mem::take(&mut fetched.parts));
-        let rows = self.work(move || plan.read(parts)).await?;
+        let (rows, bytes) = budget.decode(ColdRows::heap_bytes, move || plan.read(parts)).await?;
         self.fetcher.cache(&mut fetched);
         Step::current().count("events decoded", rows.facts.rows_scanned);
-        Ok(Arc::new(rows))
+        Ok((Arc::new(rows), bytes))
     }
 }

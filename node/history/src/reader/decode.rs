@@ -13,6 +13,7 @@ use crate::store::paths::ObjectPath;
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime};
@@ -120,6 +121,7 @@ pub(super) struct FrameDecoder {
     pub(super) filter: Option<RowShardFilter>,
     /// Limit on distinct values per site, dimension and bucket with which the five-minute rows were made.
     pub(super) limit: u32,
+    pub(super) allowance: Allowance,
 }
 
 impl FrameDecoder {
@@ -128,10 +130,13 @@ impl FrameDecoder {
         // Rows of days have their cutoffs applied already.
         let limit = (!self.opened.footer.has_day_rows()).then_some(self.limit);
         let buckets = match &self.filter {
-            None => self.plan.read_frames(parts, limit, None)?,
-            Some(filter) => {
-                self.plan.read_frames(parts, limit, Some(&|bucket, shard| filter.includes(bucket, shard)))?
-            }
+            None => self.plan.read_frames(parts, limit, None, &self.allowance)?,
+            Some(filter) => self.plan.read_frames(
+                parts,
+                limit,
+                Some(&|bucket, shard| filter.includes(bucket, shard)),
+                &self.allowance,
+            )?,
         };
         Ok(buckets.into_iter().map(Arc::new).collect())
     }
@@ -149,6 +154,10 @@ impl FrameDecoder {
             what: "a column lies outside of the fetched bytes".to_owned(),
         })?)
     }
+}
+
+pub(super) fn frames_bytes(frames: &LoadedFrames) -> usize {
+    frames.iter().map(|frame| frame.heap_bytes() + size_of::<Frame>() + 32).sum()
 }
 
 pub(super) fn check_whole(segment: &v1::Segment, bytes: &[u8]) -> Result<(), SegmentError> {

@@ -6,6 +6,7 @@ use crate::format::SegmentError;
 use crate::store::StoreError;
 use crate::store::retry::RetryError;
 use std::sync::Arc;
+use tidemark_model::data::allowance::Stopped;
 
 /// Failure to read rows of a segment. Cheap to clone: all callers that wait for the same rows get it.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -19,10 +20,19 @@ pub enum ReadError {
     /// The bytes differ from the committed ones, even after a second fetch, or cannot be decoded. Restore the segment, or
     /// rebuild its day.
     #[error(transparent)]
-    Damaged(#[from] SegmentError),
+    Damaged(SegmentError),
     /// The store did not respond in time, or refused. Try again later.
     #[error("{0}")]
     Store(Arc<RetryError<StoreError>>),
+    /// The [budget](super::ReadBudget) of the query has stopped the read. Other callers do not get this error.
+    #[error(transparent)]
+    Stopped(#[from] Stopped),
+}
+
+impl From<SegmentError> for ReadError {
+    fn from(error: SegmentError) -> Self {
+        if matches!(error, SegmentError::Stopped { .. }) { Stopped.into() } else { Self::Damaged(error) }
+    }
 }
 
 impl ReadError {

@@ -1,8 +1,9 @@
 //! Fetches bytes of segments from the disk cache or from the store.
 //!
-//! Owns: the choice of the source, retries, and the limit on bytes in flight.
-//! Does not own: choosing the bytes (`decode`), verifying them.
+//! Owns: the choice of the source, and retries.
+//! Does not own: choosing the bytes (`decode`), verifying them, the limit on bytes in flight (`budget`).
 
+use super::budget::{FetchRoom, ReadBudget};
 use super::disk_cache::DiskCache;
 use super::error::ReadError;
 use super::piece::{Piece, object_of};
@@ -14,20 +15,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-/// Minimum of the limit on bytes in flight, in KiB.
-const MIN_ROOM_KIB: u64 = 32 << 10;
 
 #[derive(Debug)]
 pub(super) struct Fetcher {
     store: Store,
     retry: RetryPolicy,
     disk: Option<Arc<DiskCache>>,
-    /// Budget for bytes in flight, in KiB: requested, or held and not decoded yet.
-    room: Arc<Semaphore>,
-    room_kib: u32,
     fetches: AtomicU64,
     fetched_bytes: AtomicU64,
 }
@@ -47,20 +41,15 @@ pub(super) struct FetchedBytes {
     pub(super) parts: Vec<Bytes>,
     /// Ranges that the disk cache did not have.
     fresh: Vec<(Piece, Bytes)>,
-    _room: Option<OwnedSemaphorePermit>,
+    _room: FetchRoom,
 }
 
 impl Fetcher {
-    /// Creates a fetcher that has at most `room_bytes` in flight, or one larger fetch.
-    pub(super) fn new(store: Store, retry: RetryPolicy, disk: Option<DiskCache>, room_bytes: u64) -> Self {
-        let most = (Semaphore::MAX_PERMITS as u64).min(u64::from(u32::MAX));
-        let room_kib = (room_bytes / 1024).max(MIN_ROOM_KIB).min(most) as u32;
+    pub(super) fn new(store: Store, retry: RetryPolicy, disk: Option<DiskCache>) -> Self {
         Self {
             store,
             retry,
             disk: disk.map(Arc::new),
-            room: Arc::new(Semaphore::new(room_kib as usize)),
-            room_kib,
             fetches: AtomicU64::new(0),
             fetched_bytes: AtomicU64::new(0),
         }
@@ -81,8 +70,9 @@ impl Fetcher {
         segment: &v1::Segment,
         ranges: &[Range<u64>],
         source: ByteSource,
+        budget: &ReadBudget,
     ) -> Result<FetchedBytes, ReadError> {
-        let room = self.room_for(ranges).await;
+        let room = budget.room_for(super::total(ranges)).await?;
         let object = object_of(segment);
         let mut parts = match (&self.disk, source) {
             (Some(disk), ByteSource::Nearest) => read_disk(disk, object, ranges).await,
@@ -120,13 +110,6 @@ impl Fetcher {
         for (piece, bytes) in fetched.fresh.drain(..) {
             disk.save(piece, bytes);
         }
-    }
-
-    async fn room_for(&self, ranges: &[Range<u64>]) -> Option<OwnedSemaphorePermit> {
-        let bytes: u64 = ranges.iter().map(|range| range.end.saturating_sub(range.start)).sum();
-        let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).clamp(1, self.room_kib);
-        // The semaphore is never closed.
-        Arc::clone(&self.room).acquire_many_owned(kib).await.ok()
     }
 
     async fn ask_store(&self, path: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, ReadError> {

@@ -25,6 +25,12 @@ impl<K: Eq + Hash, V> Lru<K, V> {
         self.bytes
     }
 
+    /// Changes the limit. Returns the evicted entries.
+    pub(super) fn set_limit(&mut self, limit: u64) -> Vec<(K, V)> {
+        self.limit = limit;
+        self.make_room(0)
+    }
+
     /// Returns whether an entry of this size is accepted. One entry must not evict most others.
     pub(super) fn admits(&self, bytes: u64) -> bool {
         bytes <= self.limit / 4

@@ -111,6 +111,11 @@ impl MemoryCache {
         self.held().bytes()
     }
 
+    pub(super) fn set_limit(&self, limit: u64) {
+        let evicted = self.held().set_limit(limit);
+        drop(evicted);
+    }
+
     pub(super) fn opened(&self, segment: &v1::Segment) -> Option<Arc<OpenSegment>> {
         match self.held().get(&self.hash_of(segment))? {
             CacheEntry::Segment(key, opened) if key.is(segment) => Some(Arc::clone(opened)),
@@ -131,10 +136,14 @@ impl MemoryCache {
         }
     }
 
-    pub(super) fn insert_frames(&self, lookup: &FramesKeyRef<'_>, frames: &LoadedFrames) {
+    pub(super) fn insert_frames(
+        &self,
+        lookup: &FramesKeyRef<'_>,
+        frames: &LoadedFrames,
+        frames_bytes: usize,
+    ) {
         let key = lookup.to_key();
-        let buckets = frames.iter().map(|bucket| bucket.heap_bytes() + size_of_val(bucket.as_ref()) + 32);
-        let bytes = buckets.sum::<usize>() + key.heap_bytes() + ENTRY_BYTES;
+        let bytes = frames_bytes + key.heap_bytes() + ENTRY_BYTES;
         self.hold(self.hasher.hash_one(lookup), CacheEntry::Frames(key, LoadedFrames::clone(frames)), bytes);
     }
 
@@ -158,8 +167,8 @@ impl MemoryCache {
         }
     }
 
-    pub(super) fn insert_cold_rows(&self, key: &ColdKey, rows: &Arc<ColdRows>) {
-        let bytes = rows.heap_bytes() + key.request.heap_bytes() + ENTRY_BYTES;
+    pub(super) fn insert_cold_rows(&self, key: &ColdKey, rows: &Arc<ColdRows>, rows_bytes: usize) {
+        let bytes = rows_bytes + key.request.heap_bytes() + ENTRY_BYTES;
         self.hold(self.hasher.hash_one(key), CacheEntry::ColdRows(key.clone(), Arc::clone(rows)), bytes);
     }
 

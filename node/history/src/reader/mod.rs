@@ -22,6 +22,7 @@
 //! that shares a segment with other nodes reads the same rows of it repeatedly.
 
 pub mod archive;
+mod budget;
 mod cold;
 mod decode;
 mod disk_cache;
@@ -35,6 +36,7 @@ mod shard_filter;
 mod shard_set;
 mod single_flight;
 
+pub use budget::ReadBudget;
 pub use error::ReadError;
 pub use scan_request::ScanRequest;
 pub use shard_filter::ShardFilter;
@@ -46,7 +48,7 @@ use crate::format::scan::ReadPlan;
 use crate::store::Store;
 use crate::store::retry::RetryPolicy;
 use bytes::Bytes;
-use decode::{FrameDecoder, LoadedFrames, OpenSegment, check_whole};
+use decode::{FrameDecoder, LoadedFrames, OpenSegment, check_whole, frames_bytes};
 use disk_cache::DiskCache;
 use fetch::{ByteSource, Fetcher};
 use memory_cache::{ColdKey, FramesKey, FramesKeyRef, MemoryCache, SegmentKey};
@@ -56,17 +58,20 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
-use tokio::sync::Semaphore;
+use tidemark_server::work::lanes::FairPool;
 
 /// Maximum size of a segment that is fetched whole. Transferring this many bytes takes as long as a request to an object
 /// store.
 const SMALL_BYTES: u64 = 256 << 10;
 /// Minimum number of bytes that a bloom filter may save to be worth reading.
 const MIN_BLOOM_SAVING_BYTES: u64 = 512 << 10;
+/// Minimum of the limit on bytes in flight.
+const MIN_ROOM_BYTES: u64 = 32 << 20;
 
 /// Settings of a [`Reader`].
 #[derive(Clone, Debug)]
@@ -107,7 +112,7 @@ pub struct ReaderUsage {
 
 /// Reader of segments. Cheap to clone; clones share everything.
 #[derive(Clone)]
-pub struct Reader(Arc<Inner>);
+pub struct Reader(Arc<Inner>, ReadBudget);
 
 /// Segment with a parsed footer. If a small segment was fetched for its footer, also all of its bytes.
 type WithBytes = (Arc<OpenSegment>, Option<Bytes>);
@@ -119,7 +124,8 @@ struct Inner {
     frame_loads: SingleFlight<FramesKey, Result<LoadedFrames, ReadError>>,
     cold_footer_loads: SingleFlight<SegmentKey, Result<ColdFooter, ReadError>>,
     cold_loads: SingleFlight<ColdKey, Result<Arc<ColdRows>, ReadError>>,
-    processors: Arc<Semaphore>,
+    /// Budget for footers, which the queries of all sites share.
+    common: ReadBudget,
     limit: u32,
     shards: ShardCount,
     hits: AtomicU64,
@@ -137,19 +143,33 @@ impl Reader {
             None => None,
         };
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        Self(Arc::new(Inner {
-            fetcher: Fetcher::new(store, config.retry, disk, config.memory_bytes / 4),
+        let room_bytes = MIN_ROOM_BYTES.max(config.memory_bytes / 4);
+        let common = ReadBudget::new(FairPool::new(processors).lane(""), Allowance::default(), room_bytes);
+        let inner = Inner {
+            fetcher: Fetcher::new(store, config.retry, disk),
             memory: MemoryCache::new(config.memory_bytes),
             footer_loads: SingleFlight::new(),
             frame_loads: SingleFlight::new(),
             cold_footer_loads: SingleFlight::new(),
             cold_loads: SingleFlight::new(),
-            processors: Arc::new(Semaphore::new(processors)),
+            common: common.clone(),
             limit: config.limit,
             shards: config.shards,
             hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),
-        }))
+        };
+        Self(Arc::new(inner), common)
+    }
+
+    /// Returns a reader with the same caches that works within a query's budget. The rows that it decodes stay reserved until it is dropped.
+    #[must_use]
+    pub fn within(&self, budget: &ReadBudget) -> Self {
+        Self(Arc::clone(&self.0), budget.for_new_rows())
+    }
+
+    /// Changes the size limit of the memory cache, and evicts what exceeds it.
+    pub fn limit_memory_cache(&self, bytes: u64) {
+        self.0.memory.set_limit(bytes);
     }
 
     /// Reads the rows of a segment that match `request` and `shard_filter`. Returns a frame per bucket, or per day,
@@ -170,7 +190,7 @@ impl Reader {
         let Some(times) = opened.times(request) else { return Ok(Vec::new()) };
         let Some(segment_filter) = opened.segment_filter(shard_filter, times) else { return Ok(Vec::new()) };
         let lookup = FramesKeyRef { segment, request, times, filter: segment_filter.filter.as_ref() };
-        let frames = self.0.frames(&opened, &lookup, bytes).await?;
+        let frames = self.0.frames(&opened, &lookup, bytes, &self.1).await?;
         Ok(frames.iter().filter(|bucket| !segment_filter.excludes(bucket.start())).cloned().collect())
     }
 
@@ -251,12 +271,13 @@ impl Inner {
         let body = segment.size_bytes.checked_sub(segment.footer_bytes);
         let body = body.ok_or_else(|| unreadable(segment, "its footer exceeds its size"))?;
         let range = if is_small(segment) { 0..segment.size_bytes } else { body..segment.size_bytes };
-        let mut fetched = self.fetcher.fetch(segment, std::slice::from_ref(&range), source).await?;
+        let mut fetched =
+            self.fetcher.fetch(segment, std::slice::from_ref(&range), source, &self.common).await?;
         let bytes = fetched.parts.pop().unwrap_or_default();
         let wanted = segment.clone();
         let shards = self.shards;
         let footer_bytes = bytes.clone();
-        let opened = self.work(move || OpenSegment::read(&wanted, &footer_bytes, shards)).await?;
+        let opened = self.common.work(move || OpenSegment::read(&wanted, &footer_bytes, shards)).await?;
         self.fetcher.cache(&mut fetched);
         Ok((Arc::new(opened), is_small(segment).then_some(bytes)))
     }
@@ -267,13 +288,14 @@ impl Inner {
         opened: &Arc<OpenSegment>,
         lookup: &FramesKeyRef<'_>,
         bytes: Option<Bytes>,
+        budget: &ReadBudget,
     ) -> Result<LoadedFrames, ReadError> {
         if let Some(frames) = self.memory.frames(lookup) {
             self.count_hit();
             return Ok(frames);
         }
         self.misses.fetch_add(1, Ordering::Relaxed);
-        self.frame_loads.join(lookup.to_key(), self.load(opened, lookup, bytes)).await
+        self.frame_loads.join_stoppable(lookup.to_key(), self.load(opened, lookup, bytes, budget)).await
     }
 
     async fn load(
@@ -281,46 +303,35 @@ impl Inner {
         opened: &Arc<OpenSegment>,
         lookup: &FramesKeyRef<'_>,
         bytes: Option<Bytes>,
+        budget: &ReadBudget,
     ) -> Result<LoadedFrames, ReadError> {
         if let Some(frames) = self.memory.frames(lookup) {
             return Ok(frames);
         }
-        let load = FrameLoad { inner: self, segment: lookup.segment, opened, lookup };
+        let load = FrameLoad { inner: self, budget, segment: lookup.segment, opened, lookup };
         let loaded = match (is_small(lookup.segment), bytes) {
             (true, Some(bytes)) => load.whole(bytes).await,
             (true, None) => load.small(ByteSource::Nearest).await,
             (false, _) => load.large(ByteSource::Nearest).await,
         };
-        let frames = match loaded {
+        let (frames, bytes) = match loaded {
             Err(error) if error.is_damage() && is_small(lookup.segment) => {
                 load.small(ByteSource::Store).await?
             }
             Err(error) if error.is_damage() => load.large(ByteSource::Store).await?,
             other => other?,
         };
-        self.memory.insert_frames(lookup, &frames);
+        self.memory.insert_frames(lookup, &frames, bytes);
         Ok(frames)
-    }
-
-    /// Runs CPU work on the blocking pool. Limits its concurrency to the number of processors.
-    async fn work<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, SegmentError> + Send + 'static,
-    ) -> Result<T, ReadError> {
-        // The semaphore is never closed.
-        let permit = Arc::clone(&self.processors).acquire_owned().await.ok();
-        let done = tidemark_server::work::run(move || {
-            let done = work();
-            // The permit is released here and not when the caller is cancelled: the processor is busy until now.
-            drop(permit);
-            done
-        });
-        Ok(done.await?)
     }
 }
 
+/// Decoded frames, and their size in bytes.
+type SizedFrames = (LoadedFrames, usize);
+
 struct FrameLoad<'a> {
     inner: &'a Inner,
+    budget: &'a ReadBudget,
     segment: &'a v1::Segment,
     opened: &'a Arc<OpenSegment>,
     lookup: &'a FramesKeyRef<'a>,
@@ -328,38 +339,39 @@ struct FrameLoad<'a> {
 
 impl FrameLoad<'_> {
     /// Decodes a small segment from its verified bytes.
-    async fn whole(&self, bytes: Bytes) -> Result<LoadedFrames, ReadError> {
+    async fn whole(&self, bytes: Bytes) -> Result<SizedFrames, ReadError> {
         let decoder = self.decoder(self.plan());
-        self.inner.work(move || decoder.read_whole(&bytes)).await
+        self.budget.decode(frames_bytes, move || decoder.read_whole(&bytes)).await
     }
 
     /// Fetches and decodes a small segment.
-    async fn small(&self, source: ByteSource) -> Result<LoadedFrames, ReadError> {
+    async fn small(&self, source: ByteSource) -> Result<SizedFrames, ReadError> {
         let plan = self.plan();
         if plan.is_empty() {
-            return Ok(LoadedFrames::default());
+            return Ok(SizedFrames::default());
         }
         let decoder = self.decoder(plan);
         let segment = self.segment.clone();
         let whole = 0..segment.size_bytes;
-        let mut fetched = self.inner.fetcher.fetch(&segment, std::slice::from_ref(&whole), source).await?;
+        let mut fetched =
+            self.inner.fetcher.fetch(&segment, std::slice::from_ref(&whole), source, self.budget).await?;
         let bytes = fetched.parts.pop().unwrap_or_default();
         let decode = move || check_whole(&segment, &bytes).and_then(|()| decoder.read_whole(&bytes));
-        let frames = self.inner.work(decode).await?;
+        let frames = self.budget.decode(frames_bytes, decode).await?;
         self.inner.fetcher.cache(&mut fetched);
         Ok(frames)
     }
 
     /// Fetches and decodes the needed parts of a large segment.
-    async fn large(&self, source: ByteSource) -> Result<LoadedFrames, ReadError> {
+    async fn large(&self, source: ByteSource) -> Result<SizedFrames, ReadError> {
         let plan = self.large_plan(source).await?;
         if plan.is_empty() {
-            return Ok(LoadedFrames::default());
+            return Ok(SizedFrames::default());
         }
-        let mut fetched = self.inner.fetcher.fetch(self.segment, &plan.ranges(), source).await?;
+        let mut fetched = self.inner.fetcher.fetch(self.segment, &plan.ranges(), source, self.budget).await?;
         let decoder = self.decoder(plan);
         let parts = std::mem::take(&mut fetched.parts);
-        let frames = self.inner.work(move || decoder.read(parts)).await?;
+        let frames = self.budget.decode(frames_bytes, move || decoder.read(parts)).await?;
         self.inner.fetcher.cache(&mut fetched);
         Ok(frames)
     }
@@ -373,23 +385,29 @@ impl FrameLoad<'_> {
         let opened = Arc::clone(self.opened);
         let request = self.lookup.request.at(self.lookup.times);
         let filter = self.lookup.filter.cloned();
-        let plan = self.inner.work(move || Ok(opened.plan(&request, filter.as_ref()))).await?;
+        let plan = self.budget.work(move || Ok(opened.plan(&request, filter.as_ref()))).await?;
         let blooms = plan.bloom_ranges();
         let data = total(&plan.ranges());
         let of_blooms = total(&blooms);
         if blooms.is_empty() || data < MIN_BLOOM_SAVING_BYTES.max(2 * of_blooms) {
             return Ok(plan);
         }
-        let mut fetched = self.inner.fetcher.fetch(self.segment, &blooms, source).await?;
+        let mut fetched = self.inner.fetcher.fetch(self.segment, &blooms, source, self.budget).await?;
         let parts = std::mem::take(&mut fetched.parts);
-        let plan = self.inner.work(move || plan.apply_blooms(parts)).await?;
+        let plan = self.budget.work(move || plan.apply_blooms(parts)).await?;
         self.inner.fetcher.cache(&mut fetched);
         Ok(plan)
     }
 
     fn decoder(&self, plan: ReadPlan) -> FrameDecoder {
         let filter = self.lookup.filter.cloned();
-        FrameDecoder { opened: Arc::clone(self.opened), plan, filter, limit: self.inner.limit }
+        FrameDecoder {
+            opened: Arc::clone(self.opened),
+            plan,
+            filter,
+            limit: self.inner.limit,
+            allowance: self.budget.allowance.clone(),
+        }
     }
 }
 

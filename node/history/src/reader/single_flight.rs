@@ -4,9 +4,10 @@
 //! Does not own: caching the result afterwards (`memory_cache`).
 //!
 //! Invariants:
-//! * Of all concurrent callers with one key, one works. If it is cancelled, the next one takes over.
+//! * Of all concurrent callers with one key, one works. If it is cancelled or stopped, the next one takes over.
 //! * After the last caller has left, nothing remains.
 
+use super::error::ReadError;
 use std::collections::HashMap;
 use std::fmt;
 use std::hash::Hash;
@@ -44,6 +45,25 @@ impl<K: Clone + Eq + Hash, V: Clone> SingleFlight<K, V> {
             cell
         });
         FlightGuard { flights: self, key, cell: Some(cell) }
+    }
+}
+
+impl<K: Clone + Eq + Hash, T: Clone> SingleFlight<K, Result<T, ReadError>> {
+    /// Like [`join`](Self::join), for work that the budget of its caller can stop.
+    pub(super) async fn join_stoppable(
+        &self,
+        key: K,
+        work: impl Future<Output = Result<T, ReadError>>,
+    ) -> Result<T, ReadError> {
+        let seat = self.board(key);
+        let Some(cell) = &seat.cell else { return work.await };
+        let shared = cell.get_or_try_init(|| async {
+            match work.await {
+                Err(ReadError::Stopped(stopped)) => Err(stopped),
+                result => Ok(result),
+            }
+        });
+        shared.await?.clone()
     }
 }
 

@@ -8,4 +8,5 @@ mod disk;
 mod exact;
 mod memory;
 mod segments;
+pub(crate) mod stopped;
 mod store;

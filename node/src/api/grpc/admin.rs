@@ -4,6 +4,7 @@
 //! Does not own: membership, placement and receipts.
 
 use super::cluster::forgotten_node;
+use super::reads::{in_time, reserved};
 use super::{Inner, Services};
 use crate::replication::routing::ShardRouting;
 use futures::StreamExt as _;
@@ -108,7 +109,7 @@ impl Inner {
         &self,
         request: v1::ReceiptsRequest,
         caller: &Caller,
-    ) -> Result<v1::ReceiptsReply, Status> {
+    ) -> Result<Response<v1::ReceiptsReply>, Status> {
         let bucket = |seconds: u32, field: &str| {
             BucketStart::from_unix_seconds(seconds)
                 .ok_or_else(|| Status::invalid_argument(format!("{field}: is not the start of a bucket")))
@@ -144,13 +145,13 @@ impl Inner {
         if !ids.iter().all(|&shard| routing.is_ready(shard, &view)) {
             gaps.push(format!("{} is not ready to answer for all requested shards", self.id));
         }
-        let receipts = self.queries.receipts(&shards, site, from, to, &self.rules.schema).await;
-        let mut reply = receipts.map_err(|error| Status::unavailable(error.to_string()))?;
+        let job = self.queries.budgets.admit(site)?;
+        let mut reply = self.queries.receipts(&job, &shards, site, from, to, &self.rules.schema).await?;
         reply.gaps.extend(gaps);
         if request.without_bound_sites {
             reply.receipts.retain(|receipt| !self.regions.bindings().is_bound(&receipt.site));
         }
-        Ok(reply)
+        reserved(reply, &job)
     }
 }
 
@@ -168,7 +169,7 @@ impl v1::admin_server::Admin for Services {
         request: Request<v1::ReceiptsRequest>,
     ) -> Result<Response<v1::ReceiptsReply>, Status> {
         let caller = Caller::of(request.extensions());
-        self.0.receipts(request.into_inner(), &caller).await.map(Response::new)
+        in_time(request, |request| self.0.receipts(request, &caller)).await
     }
 
     async fn placement(

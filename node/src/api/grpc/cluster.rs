@@ -3,9 +3,9 @@
 //! Owns: the messages of this service.
 //! Does not own: counting blocks (`router`), answering queries (`query`), comparing blocks (`anti_entropy`).
 
+use super::reads::{in_time, reserved};
 use super::{Inner, Services, schema_mismatch};
 use crate::ingest::admission::main_site;
-use crate::query::QueryRefused;
 use crate::query::live_queries::LivePartial;
 use crate::replication::anti_entropy::serve::BlockBatchStream;
 use crate::replication::router::LocalBlock;
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::cardinality::{BottomKSketch, KeptValues};
+use tidemark_model::data::cardinality::KeptValues;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
@@ -26,11 +26,12 @@ use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::explain::Step;
-use tidemark_server::work;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Dimensions in one census: more than any query needs whose answer is small enough.
 const MAX_CENSUS: usize = 100_000;
+/// Copies of a query while it runs. Its filters can have megabytes.
+const QUERY_COPIES: usize = 4;
 
 impl Inner {
     fn check_count(&self, shard_count: u32) -> Result<(), Status> {
@@ -86,7 +87,7 @@ impl Inner {
         Ok((ready, not_ready))
     }
 
-    async fn query_partial(&self, request: v1::PartialRequest) -> Result<v1::PartialReply, Status> {
+    async fn query_partial(&self, request: v1::PartialRequest) -> Result<Response<v1::PartialReply>, Status> {
         // Taken before anything is read: the answer need not include later blocks.
         let routing = Arc::clone(&self.router.routing.borrow());
         let (shards, not_ready) =
@@ -107,19 +108,15 @@ impl Inner {
         let has_derived_order = query.derived_order.is_some();
         query.stored_urls = StoredUrls::from_wire(request.stored_urls);
         let keep_params = self.keep_params.clone();
-        let matching = work::run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
-        let (removes_parameters, query) = matching.await;
+        let job = self.queries.budgets.admit(query.site.only())?;
+        let _filters = job.reserve(QUERY_COPIES * wire.encoded_len())?;
+        let matching = job.run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
+        let (removes_parameters, query) = matching.await?;
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
         // Half of the limit for the shards' memory, half for the node's history.
         let share = self.rules.dimension_values / (2 * self.rules.shards.get());
         let context =
             ScanContext { cutoffs: read_folds(request.folds)?, share, shares_totals: request.shares_totals };
-        let refused = |refused| match refused {
-            QueryRefused::Busy(_) => Status::resource_exhausted(refused.to_string()),
-            QueryRefused::TooManyRows(_) | QueryRefused::TooManyUrls(_) => {
-                Status::invalid_argument(refused.to_string())
-            }
-        };
         // Coordinators agree on cutoffs for each query, so results with cutoffs are not cached.
         let lacks_blocks = self.resources.unreadable.has_any();
         let is_kept = request.live && context.cutoffs.is_empty() && gaps.is_empty() && !lacks_blocks;
@@ -127,25 +124,29 @@ impl Inner {
         let steps = if request.explain { Step::root() } else { Step::default() };
         let (mut part, version, unchanged) = if is_kept {
             let known_version = request.known_version;
-            let live = self.queries.answer_live(shards, query, context, now, known_version);
-            let LivePartial { part, version, is_unchanged } = live.await.map_err(refused)?;
+            let live = self.queries.answer_live(&job, shards, query, context, now, known_version);
+            let LivePartial { part, version, is_unchanged } = live.await?;
             (part, version, is_unchanged)
         } else {
-            (steps.run(self.queries.answer(shards, query, context, now)).await.map_err(refused)?, 0, false)
+            (steps.run(self.queries.answer(&job, shards, query, context, now)).await?, 0, false)
         };
         let unreadable = self.resources.unreadable.gap(&part.answered, &ranges, &self.history.committed());
         for gap in gaps.into_iter().chain(unreadable) {
             part.partial.facts.note_unreadable(gap);
         }
         let bounds = part.distinct.bounds(part.answered.len() as u32, share);
-        Ok(v1::PartialReply {
+        let rows_bytes = part.partial.counted_bytes();
+        let encoding = job.reserve(rows_bytes)?;
+        let partial = job.run_sized(rows_bytes, move || (!unchanged).then(|| part.partial.to_wire())).await?;
+        drop(encoding);
+        let reply = v1::PartialReply {
             distinct_values: bounds
                 .map(|(dimension, at_most)| v1::DistinctValues {
                     of: Some(write_dimension(dimension)),
                     at_most,
                 })
                 .collect(),
-            partial: (!unchanged).then(|| part.partial.to_wire()),
+            partial,
             answered: part.answered.iter().map(|shard| shard.get()).collect(),
             not_ready,
             version,
@@ -156,14 +157,15 @@ impl Inner {
             replaced_days: before
                 .map(|before| v1::ReplacedDays { before, after: self.newest_replacement(&ranges) }),
             ..v1::PartialReply::default()
-        })
+        };
+        reserved(reply, &job)
     }
 
     fn newest_replacement(&self, ranges: &[(EventTime, EventTime)]) -> u64 {
         self.history.committed().history().map_or(0, |history| history.newest_replacement(ranges))
     }
 
-    async fn take_census(&self, request: v1::CensusRequest) -> Result<v1::CensusReply, Status> {
+    async fn take_census(&self, request: v1::CensusRequest) -> Result<Response<v1::CensusReply>, Status> {
         if request.of.len() > MAX_CENSUS {
             return Err(Status::invalid_argument(format!(
                 "of: has {} entries; at most {MAX_CENSUS}",
@@ -179,23 +181,14 @@ impl Inner {
             request.of.into_iter().map(read_dimension).collect::<Result<_, _>>()?;
         schema_mismatch::check_dimensions(&dimensions, &self.rules.schema, &self.id)?;
         let dimensions = Arc::new(dimensions);
-        let mut merged = vec![BottomKSketch::default(); dimensions.len()];
-        let asked = shards.iter().map(|shard| shard.take_census(Arc::clone(&dimensions), self.timeout));
-        // In this order, a bucket that leaves its shard meanwhile is in history.
-        let of_shards = join_all(asked).await;
-        let of_history = self.queries.census_of_history(&shards, &dimensions).await;
-        let of_history = of_history.map_err(|error| Status::unavailable(error.to_string()))?;
-        for taken in of_shards.into_iter().chain([Ok(of_history)]) {
-            let taken = taken.map_err(|error| Status::unavailable(error.to_string()))?;
-            for (mine, theirs) in merged.iter_mut().zip(&taken) {
-                mine.merge(theirs, self.rules.dimension_values);
-            }
-        }
-        let censuses = dimensions
-            .iter()
-            .zip(&merged)
-            .map(|(dimension, census)| census.to_census(write_dimension(dimension)));
-        Ok(v1::CensusReply { censuses: censuses.collect() })
+        let site = dimensions.first().map(|first| site_name(&first.site));
+        let job = self.queries.budgets.start(site.as_deref());
+        let sketches = self.queries.census(&job, &shards, &dimensions).await?;
+        let censuses = job.run(move || {
+            let pairs = dimensions.iter().zip(sketches);
+            pairs.map(|(dimension, sketch)| sketch.to_census(write_dimension(dimension))).collect()
+        });
+        reserved(v1::CensusReply { censuses: censuses.await? }, &job)
     }
 
     async fn sites(&self) -> Result<v1::SitesReply, Status> {
@@ -261,7 +254,7 @@ impl v1::cluster_server::Cluster for Services {
         &self,
         request: Request<v1::PartialRequest>,
     ) -> Result<Response<v1::PartialReply>, Status> {
-        self.0.query_partial(request.into_inner()).await.map(Response::new)
+        in_time(request, |request| self.0.query_partial(request)).await
     }
 
     type WatchChangesStream = futures::stream::BoxStream<'static, Result<v1::ChangesReply, Status>>;
@@ -277,7 +270,7 @@ impl v1::cluster_server::Cluster for Services {
         &self,
         request: Request<v1::CensusRequest>,
     ) -> Result<Response<v1::CensusReply>, Status> {
-        self.0.take_census(request.into_inner()).await.map(Response::new)
+        in_time(request, |request| self.0.take_census(request)).await
     }
 
     async fn local_sites(&self, _: Request<v1::SitesRequest>) -> Result<Response<v1::SitesReply>, Status> {
@@ -288,14 +281,14 @@ impl v1::cluster_server::Cluster for Services {
         &self,
         request: Request<v1::LocalEventsRequest>,
     ) -> Result<Response<v1::LocalEventsReply>, Status> {
-        self.0.find_local_events(request.into_inner()).await.map(Response::new)
+        in_time(request, |request| self.0.find_local_events(request)).await.map(Response::new)
     }
 
     async fn find_arrivals(
         &self,
         request: Request<v1::ArrivalsRequest>,
     ) -> Result<Response<v1::ArrivalsReply>, Status> {
-        self.0.find_arrivals(request.into_inner()).await.map(Response::new)
+        in_time(request, |request| self.0.find_arrivals(request)).await.map(Response::new)
     }
 
     async fn compare_coverage(

@@ -47,7 +47,8 @@ impl Inner {
         let range = [(search.from, search.to)];
         let allowed = Duration::from_millis(request.time_ms.into()).min(self.timeout);
         let gaps = self.gaps(&routing, search.site.only(), &shards, &range);
-        let mut local = self.events.find(&shards, search, request.committed_since_ms, allowed).await;
+        let job = self.queries.budgets.start(search.site.only());
+        let mut local = self.events.find(&job, &shards, search, request.committed_since_ms, allowed).await?;
         local.ask_another_owner |= !gaps.is_empty();
         local.gaps.extend(gaps);
         local.gaps.extend(self.resources.unreadable.gap(&shards, &range, &self.history.committed()));
@@ -75,7 +76,8 @@ impl Inner {
         let after = request.after.filter(|after| after.incarnation == incarnation);
         let after = after.map(|after| (after.file, after.offset));
         let shards = shards.iter().map(ShardReader::id).collect();
-        let arrivals = self.events.arrivals(shards, search, after, request.committed_since_ms).await;
+        let job = self.queries.budgets.start(search.site.only());
+        let arrivals = self.events.arrivals(&job, shards, search, after, request.committed_since_ms).await?;
         let (file, offset) = arrivals.place;
         Ok(v1::ArrivalsReply {
             events: arrivals.events,

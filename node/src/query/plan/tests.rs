@@ -4,6 +4,7 @@ use super::*;
 use crate::query::segment_selection::{SelectedCold, SelectedSegment};
 use crate::query::{AttemptFailed, QueryRefused, run};
 use std::cell::RefCell;
+use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::ScanRequest;
 use tidemark_model::data::schema::Schema;

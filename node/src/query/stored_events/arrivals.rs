@@ -5,6 +5,8 @@
 
 use super::sources::has_commits_since;
 use super::{EventFinder, read_block};
+use crate::query::QueryRefused;
+use crate::query::job::Job;
 use std::sync::Arc;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::sharding::ShardId;
@@ -28,14 +30,16 @@ impl EventFinder {
     /// Returns the events that arrived after a place in the journal; none if no place is given.
     pub(crate) async fn arrivals(
         &self,
+        job: &Job,
         shards: Vec<ShardId>,
         search: EventSearch,
         after: Option<(u32, u64)>,
         committed_since_ms: i64,
-    ) -> Arrivals {
+    ) -> Result<Arrivals, QueryRefused> {
         let resources = Arc::clone(&self.resources);
         let history = Arc::clone(&self.history);
-        tidemark_server::work::run(move || {
+        let allowance = job.allowance.clone();
+        job.run(move || {
             // Read first: the next call returns later blocks.
             let last = resources
                 .journal
@@ -49,7 +53,9 @@ impl EventFinder {
             let mut decoded = DecodedBlock::default();
             let after = after.unwrap_or(place);
             let entries = shards.into_iter().flat_map(|shard| resources.journal.blocks_after(shard, after));
-            for entry in entries.filter(|entry| entry.place() <= place) {
+            for entry in
+                entries.filter(|entry| entry.place() <= place).take_while(|_| !allowance.is_stopped())
+            {
                 // The buckets come first: commits may cover the block at any time.
                 let buckets = resources.journal.buckets_of(&entry);
                 // Blocks that cannot be read are reported by searches.

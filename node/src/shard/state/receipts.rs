@@ -1,28 +1,30 @@
 //! Receipts of a shard's uncommitted blocks.
 //!
 //! Owns: collecting receipts from memory, and from the journal for partly committed buckets.
-//! Does not own: receipts of commits (`crate::query`), reading the journal without the shard's lock (`journal_read`).
+//! Does not own: receipts of commits (`crate::query`).
 
 use super::ShardState;
 use crate::committed::commit_snapshot::{CommitSnapshot, UnloadedDay};
-use crate::shard::message::Receipts;
-use crate::shard::rebuild::UncommittedBlocks;
+use crate::shard::rebuild::uncommitted_blocks;
+use crate::shard::{ShardError, ShardResources};
 use std::collections::BTreeMap;
 use tidemark_history::day::DayStart;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::shard::Shard;
+use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 type BySite = BTreeMap<(BucketStart, String), SiteFacts>;
 
 /// Receipts that memory can give.
-pub(in crate::shard) struct ReceiptsInMemory {
+pub(crate) struct ReceiptsInMemory {
+    shard: ShardId,
     receipts: BySite,
     duplicates: Vec<(BucketStart, String, u64)>,
     range: (BucketStart, BucketStart),
     /// Buckets whose receipts have to be read from the journal, with the coverage of their commits.
-    pub(in crate::shard) journal_only: Vec<(BucketStart, Coverage)>,
+    journal_only: Vec<(BucketStart, Coverage)>,
 }
 
 impl ShardState {
@@ -66,22 +68,35 @@ impl ShardState {
         let duplicates = self.shard.duplicates(from, to);
         let duplicates = duplicates.map(|(start, site, events)| (start, site.to_owned(), events));
         let duplicates = duplicates.collect();
-        Ok(ReceiptsInMemory { receipts, duplicates, range: (from, to), journal_only })
+        Ok(ReceiptsInMemory { shard: self.shard.id(), receipts, duplicates, range: (from, to), journal_only })
     }
 }
 
 impl ReceiptsInMemory {
-    /// Adds the journal's blocks of the `journal_only` buckets, in the same order. `scratch` is an empty shard to count in.
-    pub(in crate::shard) fn with(self, of_journal: &[UncommittedBlocks], mut parted: Shard) -> Receipts {
-        let Self { mut receipts, duplicates, range: (from, to), journal_only } = self;
-        for ((start, _), uncovered) in journal_only.iter().zip(of_journal) {
-            for block in &uncovered.blocks {
-                // An unreadable block is reported where it is first read.
-                let _ = parted.restore(block, &|bucket_start| bucket_start == *start);
+    /// Returns true if [`complete`](Self::complete) reads the disk.
+    pub(crate) fn needs_journal(&self) -> bool {
+        !self.journal_only.is_empty()
+    }
+
+    /// Adds the receipts of the buckets that only the journal has. Returns all by bucket and site.
+    pub(crate) fn complete(
+        self,
+        resources: &ShardResources,
+    ) -> Result<Vec<(BucketStart, String, SiteFacts)>, ShardError> {
+        let Self { shard, mut receipts, duplicates, range: (from, to), journal_only } = self;
+        for (start, covered) in journal_only {
+            let uncommitted = uncommitted_blocks(resources, shard, start, &covered);
+            if !uncommitted.unreadable.is_empty() {
+                return Err(ShardError::Unreadable);
             }
-        }
-        for (start, site, facts) in parted.receipts(from, to) {
-            receipts.insert((start, site), facts);
+            let mut counted = Shard::new(shard, resources.rules.clone());
+            for block in &uncommitted.blocks {
+                // An unreadable block is reported where it is first read.
+                let _ = counted.restore(block, &|bucket_start| bucket_start == start);
+            }
+            for (start, site, facts) in counted.receipts(from, to) {
+                receipts.insert((start, site), facts);
+            }
         }
         for (start, site, events) in duplicates {
             receipts.entry((start, site)).or_default().duplicate += events;

@@ -2,7 +2,7 @@
 
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
 use crate::committed::commit_snapshot::CommitSnapshot;
-use crate::query::plan::ReadPass;
+use crate::query::job::QueryBudgets;
 use crate::query::query_context::QueryContext;
 use crate::shard::{AckCollector, IncomingBlock, ShardHandle};
 use futures::FutureExt as _;
@@ -17,7 +17,7 @@ use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
-use tidemark_model::query::scan::ScanContext;
+use tidemark_model::query::scan::{ScanContext, scan};
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
 
@@ -36,10 +36,10 @@ pub(super) fn block(seq: u64) -> v1::Block {
     v1::Block { seq, ..block }
 }
 
-async fn views(shard: &ShardHandle) -> u64 {
-    let shard = shard.reader();
+fn context(version: u64) -> QueryContext {
+    let job = QueryBudgets::new(1, 0).start(None);
     let wire = v1::Query { site: "example.com".into(), from: "-2h".into(), ..v1::Query::default() };
-    let context = |version: u64| QueryContext {
+    QueryContext {
         query: Query::parse(&wire, &Schema::default(), now()).unwrap(),
         scan_context: ScanContext::default(),
         now: now(),
@@ -47,15 +47,19 @@ async fn views(shard: &ShardHandle) -> u64 {
         days: BTreeSet::new(),
         unreadable_days: BTreeMap::new(),
         is_outdated: Arc::default(),
-    };
+        job: job.clone(),
+    }
+}
+
+async fn views(shard: &ShardHandle) -> u64 {
+    let shard = shard.reader();
     let query = context(0).query;
     // There are no commits. A shard answers at once for the newest version of them that it knows.
-    let view =
-        match (0..10).rev().find_map(|version| shard.try_view(&context(version), &ReadPass::Everything)) {
-            Some(view) => view,
-            None => shard.view(Arc::new(context(10)), ReadPass::Everything, PATIENCE).await.unwrap(),
-        };
-    let Some(open) = view.open else { return 0 };
+    let view = match (0..10).rev().find_map(|version| shard.try_view(&context(version), |view| view)) {
+        Some(view) => view,
+        None => shard.view(Arc::new(context(10)), PATIENCE).await.unwrap(),
+    };
+    let open = scan([view.open.as_slice()], &query, &ScanContext::default());
     let answer = answer(open.partial, &query, now());
     answer.rows.first().map_or(0, |row| match row.values[0].kind {
         Some(Kind::Integer(views)) => views,
@@ -101,6 +105,28 @@ async fn a_query_passes_queued_blocks() {
         assert!(tokio::time::Instant::now() < deadline, "blocks are not counted");
         tokio::task::yield_now().await;
     }
+}
+
+#[tokio::test]
+async fn a_block_counts_during_a_scan_and_leaves_its_snapshot_alone() {
+    let (cluster, shard) = shard_with_queued_blocks(0).await;
+    assert!(send_to_actor(&cluster, &shard, 1).wait(PATIENCE).await.remove(0).is_ok());
+    let ctx = QueryContext { committed: cluster.nodes[0].context.history.committed(), ..context(0) };
+    let reader = shard.reader();
+    let (begin, begun) = tokio::sync::oneshot::channel();
+    let (end, ended) = std::sync::mpsc::channel();
+    let scan = std::thread::spawn(move || {
+        reader.try_view(&ctx, |view| {
+            begin.send(()).unwrap();
+            ended.recv_timeout(PATIENCE).unwrap();
+            view.open[0].row_count()
+        })
+    });
+    begun.await.unwrap();
+    assert!(send_to_actor(&cluster, &shard, 2).wait(PATIENCE).await.remove(0).is_ok());
+    assert_eq!(views(&shard).await, 2);
+    end.send(()).unwrap();
+    assert_eq!(scan.join().unwrap(), Some(1));
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ use crate::format::{SegmentError, merge_ranges};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::{Aggregate, DimensionSource, Measure, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
@@ -77,6 +78,7 @@ pub struct ColdPlan {
     pub(super) fields: Vec<NamedField>,
     /// The table has the input of each.
     pub(super) measures: Vec<PlannedMeasure>,
+    pub(super) allowance: Allowance,
 }
 
 #[derive(Clone, Debug)]
@@ -115,7 +117,7 @@ impl ColdFooter {
                 totals: schema.equivalent_measure(measure),
             })
             .collect();
-        ColdPlan { footer: self.clone(), fields, measures, request }
+        ColdPlan { footer: self.clone(), fields, measures, request, allowance: Allowance::default() }
     }
 }
 

@@ -19,6 +19,7 @@ use rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use texts::KnownTexts;
+use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::frame::{Frame, SiteFacts};
 use tidemark_model::data::hot_keys::unsalted_url;
@@ -50,6 +51,21 @@ impl ColdRows {
 }
 
 impl ColdPlan {
+    /// Returns a plan whose read reserves its memory, and can be stopped.
+    #[must_use]
+    pub fn within(self, allowance: Allowance) -> Self {
+        Self { allowance, ..self }
+    }
+
+    /// Names the table in the error of an allowance.
+    fn allowed<T>(&self, result: Result<T, Stopped>) -> Result<T, SegmentError> {
+        result.map_err(|Stopped| SegmentError::Stopped { path: self.footer.path().to_owned() })
+    }
+
+    fn check(&self) -> Result<(), SegmentError> {
+        self.allowed(self.allowance.check())
+    }
+
     /// Reads the requested rows from the bytes of [`ranges`](Self::ranges), each with its start.
     ///
     /// # Errors
@@ -59,7 +75,9 @@ impl ColdPlan {
         let mut builder =
             FrameBuilder::new(Arc::new(self.schema()), self.footer.shards(), self.request.value_limit, None);
         let mut rows = ColdRows::default();
+        let mut frames_memory = self.allowance.meter();
         for position in self.sites() {
+            self.check()?;
             let section = SectionReader::open(&self.footer, position, parts.clone())?;
             let scan = SiteScan {
                 plan: self,
@@ -72,8 +90,9 @@ impl ColdPlan {
                 passes: HashMap::new(),
                 salted_pages: None,
             };
-            scan.run(&mut builder, &mut rows)?;
+            scan.run(&mut builder, &mut frames_memory, &mut rows)?;
         }
+        self.check()?;
         if !rows.facts.from_tables.is_empty() {
             self.note_lacking_names(&mut rows.facts);
         }
@@ -127,7 +146,12 @@ struct SiteScan<'a> {
 }
 
 impl SiteScan<'_> {
-    fn run(mut self, builder: &mut FrameBuilder<'_>, result: &mut ColdRows) -> Result<(), SegmentError> {
+    fn run(
+        mut self,
+        builder: &mut FrameBuilder<'_>,
+        frames_memory: &mut MemoryMeter,
+        result: &mut ColdRows,
+    ) -> Result<(), SegmentError> {
         let plan = self.plan;
         let facts = &mut result.facts;
         let index = Arc::clone(&self.section.index);
@@ -135,6 +159,7 @@ impl SiteScan<'_> {
         let slices = index.slices.iter().filter(|slice| !plan.spans_of(slice).is_empty());
         self.add_sums()?;
         for slice in slices.clone() {
+            plan.check()?;
             if plan.has_first_shard() {
                 self.add_facts(slice, &mut site_facts)?;
             }
@@ -166,6 +191,7 @@ impl SiteScan<'_> {
         if slices.clone().any(|slice| plan.source(slice) == Some(Source::Events)) {
             self.note_salted_urls(&mut result.salted_urls)?;
         }
+        plan.allowed(frames_memory.add(self.rows.bytes_in_frames()))?;
         self.finish(builder)
     }
 
@@ -296,9 +322,9 @@ impl SiteScan<'_> {
     fn add_site_totals(&mut self, slice: &IndexedSlice, place: &TotalsPlace) -> Result<(), SegmentError> {
         let Some(span) = self.plan.span_of(slice.head.first) else { return Ok(()) };
         let row = self.rows.row(span, &[]);
-        for ((column, _), measure) in self.rows.measures().zip(&self.plan.measures) {
+        for ((column, pending), measure) in self.rows.measures().zip(&self.plan.measures) {
             let Some(measure) = measure.totals else { continue };
-            column.merge_rows(&self.section.site_totals(measure, &place.site)?, &[row]);
+            column.merge_rows_deferred(&self.section.site_totals(measure, &place.site)?, &[row], pending);
         }
         Ok(())
     }
@@ -350,6 +376,7 @@ impl SiteScan<'_> {
             return Ok(());
         }
         let rows = self.rows.rows_by_first_field(span, &keys);
+        plan.allowed(self.rows.reserve())?;
         let with_events = slice.filter(|slice| plan.source(slice) == Some(Source::Events));
         let exported = slice.filter(|_| self.plan.request.purpose == Purpose::Export);
         for ((column, _), measure) in self.rows.measures().zip(&self.plan.measures) {

@@ -13,6 +13,7 @@ use crate::legacy::rows::facts::{self, GroupFacts};
 use crate::legacy::rows::read::RowsReader;
 use bytes::Bytes;
 use std::sync::Arc;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::measure::MeasureColumn;
@@ -21,6 +22,10 @@ use tidemark_model::data::rows::builder::{
 };
 use tidemark_model::data::rows::{FactsRow, MeasuredEvents, SegmentRows};
 use tidemark_model::data::time::BucketStart;
+
+/// Estimated bytes of a row while it is decoded and added to a frame: at least, and for each dimension and measure.
+const ROW_BYTES: usize = 48;
+const COLUMN_BYTES: usize = 24;
 
 impl ReadPlan {
     /// Reads the selected rows and facts from the bytes of [`ranges`](Self::ranges).
@@ -43,17 +48,18 @@ impl ReadPlan {
     /// Reads the same as frames, ascending by bucket. `limit` and `keep` are those of [`FrameBuilder::new`].
     ///
     /// # Errors
-    /// As [`read`](Self::read).
+    /// As [`read`](Self::read), and if the allowance stops the read.
     pub fn read_frames(
         &self,
         fetched: Vec<Bytes>,
         limit: Option<u32>,
         keep: Option<RowFilter<'_>>,
+        allowance: &Allowance,
     ) -> Result<Vec<Frame>, SegmentError> {
         let fetched = FetchedRanges::new(&self.segment.path, &self.ranges(), fetched)?;
         let schema = Arc::clone(&self.projection.schema);
         let builder = FrameBuilder::new(schema, self.segment.head.shards, limit, keep);
-        read_frames(self, &fetched, builder)
+        read_frames(self, &fetched, builder, allowance)
     }
 }
 
@@ -76,14 +82,29 @@ fn read_frames(
     plan: &ReadPlan,
     fetched: &FetchedRanges,
     mut builder: FrameBuilder<'_>,
+    allowance: &Allowance,
 ) -> Result<Vec<Frame>, SegmentError> {
+    let stopped = |_| SegmentError::Stopped { path: plan.segment.path.to_string() };
+    let schema = &plan.projection.schema;
+    let row_bytes = ROW_BYTES + COLUMN_BYTES * (schema.dimensions().len() + schema.measures().len());
+    let mut memory = allowance.meter();
+    let mut measured_bytes = 0;
     let mut collector = RowCollector::new(plan, fetched)?;
     for group in &plan.groups {
+        allowance.check().map_err(stopped)?;
         collector.read_facts(group)?;
-        if !group.rows.is_empty() {
-            let rows = collector.read_rows(group)?;
-            builder.add(&rows.columns(plan, group.group));
+        if group.rows.is_empty() {
+            continue;
         }
+        // Measuring reads all rows, so it corrects the estimates only when these have grown by half.
+        if memory.bytes() > measured_bytes + measured_bytes / 2 {
+            measured_bytes = builder.heap_bytes();
+            memory.set(measured_bytes).map_err(stopped)?;
+        }
+        let count: usize = group.rows.iter().map(|span| span.rows.len()).sum();
+        memory.add(count * row_bytes).map_err(stopped)?;
+        let rows = collector.read_rows(group)?;
+        builder.add(&rows.columns(plan, group.group));
     }
     collector.read_table_facts()?;
     collector.add_totals(&mut builder)?;

@@ -26,6 +26,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::canonical::{is_same_site, site_name, site_spellings};
 use tidemark_model::data::dictionary::Dictionary;
@@ -49,6 +50,8 @@ pub struct RawSearch<'a> {
     pub shards: ShardCount,
     /// By shard: whether its events are searched.
     pub wanted_shards: &'a [bool],
+    /// Stops the search between two row groups.
+    pub allowance: &'a Allowance,
 }
 
 /// Adds the matching events of a segment to the newest ones, which must not have events of others yet.
@@ -67,6 +70,7 @@ pub fn search_raw(
     } else {
         read_blocks(&metadata, &body).and_then(|blocks| search.search_blocks(&blocks, newest))
     };
+    search.allowance.check().map_err(|_| SegmentError::Stopped { path: segment.path.clone() })?;
     searched.map_err(|error| error.unreadable(&segment.path))
 }
 
@@ -123,6 +127,9 @@ impl RawSearch<'_> {
         };
         let mut places = NewestEvents::new(self.search.limit);
         for (at, group) in metadata.row_groups().iter().enumerate() {
+            if self.allowance.is_stopped() {
+                return Ok(());
+            }
             let group = GroupSearch {
                 of: *self,
                 group,
@@ -502,7 +509,7 @@ mod tests {
             let bucket = BucketStart::containing(EventTime::from_unix_ms(START_MS));
             let wanted_shards = [true, true, false, true];
             let flushes = BTreeMap::from([((bucket, 7), 1)]);
-            let raw_search = RawSearch { search: &search, flushes: &flushes, shards, wanted_shards: &wanted_shards };
+            let raw_search = RawSearch { search: &search, flushes: &flushes, shards, wanted_shards: &wanted_shards, allowance: &Allowance::default() };
             let mut expected = NewestEvents::new(search.limit);
             let mut actual = NewestEvents::new(search.limit);
             raw_search.search_blocks(&blocks, &mut expected).unwrap();

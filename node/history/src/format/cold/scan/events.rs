@@ -7,6 +7,7 @@ use crate::format::cold::numbers::passing_positions;
 use crate::format::cold::plan::{PageNames, PlannedMeasure};
 use crate::format::cold::slice::{KIND, URL};
 use std::borrow::Cow;
+use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::{PendingHashes, Unique};
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
@@ -17,6 +18,9 @@ use tidemark_model::query::scan::Groups;
 const MANY_EVENTS_PER_ROW: usize = 16;
 /// Adjacent events of one row from which their values are recorded together.
 const LONG_RUN: usize = 1_024;
+/// Temporary bytes for each selected event: at least, and for each field of the request.
+const SCRATCH_BYTES: usize = 16;
+const SCRATCH_BYTES_PER_FIELD: usize = 4;
 
 impl SiteScan<'_> {
     pub(super) fn add_events(
@@ -28,8 +32,11 @@ impl SiteScan<'_> {
         if events.is_empty() {
             return Ok(());
         }
-        let rows = self.rows_of(slice, place, &events)?;
         let plan = self.plan;
+        let event_bytes = SCRATCH_BYTES + SCRATCH_BYTES_PER_FIELD * plan.fields.len();
+        let _scratch = plan.allowed(plan.allowance.reserve(events.len() * event_bytes))?;
+        let rows = self.rows_of(slice, place, &events)?;
+        plan.allowed(self.rows.reserve())?;
         let kind_texts = self.section.texts(KIND)?;
         let kind_keys = self.section.keys(slice, KIND)?;
         let section_plan = self.section_plan;
@@ -40,6 +47,7 @@ impl SiteScan<'_> {
         let columns =
             self.rows.measures().zip(&plan.measures).filter(|(_, measure)| totals_field(measure).is_none());
         for ((column, pending), PlannedMeasure { definition: measure, .. }) in columns {
+            plan.check()?;
             let counts: Vec<bool> =
                 kind_keys.iter().map(|&kind| measure.counts(kind_texts.text(kind))).collect();
             if !counts.contains(&true) {
@@ -65,7 +73,7 @@ impl SiteScan<'_> {
                     add_amounts(&rows, values.iter().map(|plus_one| plus_one.saturating_sub(1)), sums);
                 }
                 (MeasureColumn::Distributions(distributions), values) => {
-                    record_values(&rows, values.unwrap_or_default(), distributions);
+                    record_values(&rows, values.unwrap_or_default(), distributions, pending.memory());
                 }
                 (MeasureColumn::Uniques(sets), _) => {
                     let visitors = gather(&self.section.visitors(slice, place)?, &events);
@@ -252,20 +260,26 @@ fn add_amounts(rows: &[u32], amounts: impl Iterator<Item = u64>, sums: &mut [u64
     }
 }
 
-fn record_values(rows: &[u32], plus_one: &[u64], distributions: &mut [Distribution]) {
+fn record_values(
+    rows: &[u32],
+    plus_one: &[u64],
+    distributions: &mut [Distribution],
+    memory: &mut MemoryMeter,
+) {
     let mut start = 0;
     for run in rows.chunk_by(|a, b| a == b) {
         let values = plus_one[start..][..run.len()].iter().filter_map(|plus_one| plus_one.checked_sub(1));
         start += run.len();
-        match distributions.get_mut(run[0] as usize) {
-            Some(distribution) if run.len() >= LONG_RUN => distribution.record_all(values.collect()),
-            Some(distribution) => {
+        let Some(distribution) = distributions.get_mut(run[0] as usize) else { continue };
+        memory.track(distribution, Distribution::heap_bytes, |distribution| {
+            if run.len() >= LONG_RUN {
+                distribution.record_all(values.collect());
+            } else {
                 for value in values {
                     distribution.record(value);
                 }
             }
-            None => {}
-        }
+        });
     }
 }
 

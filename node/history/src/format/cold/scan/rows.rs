@@ -8,11 +8,15 @@ use crate::format::cold::plan::ColdPlan;
 use foldhash::fast::RandomState;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
+use tidemark_model::data::allowance::{MemoryMeter, Stopped};
 use tidemark_model::data::hot_keys::unsalted_url;
 use tidemark_model::data::measure::unique::PendingHashes;
 use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::rows::builder::{FrameBuilder, RowColumns, RowMeasures, TextColumn, TextList as _};
 use tidemark_model::data::time::BucketStart;
+
+/// Estimated bytes of a key in a map, or with its texts in a frame.
+const KEY_BYTES: usize = 64;
 
 /// Rows of a site. A key has the position of a text for each field that the request groups by.
 pub(super) struct SiteRows<'a> {
@@ -23,6 +27,8 @@ pub(super) struct SiteRows<'a> {
     keys: Vec<Vec<u32>>,
     measures: Vec<MeasureColumn>,
     pending: Vec<PendingHashes>,
+    /// The rows, without the contents of their sketches.
+    memory: MemoryMeter,
     /// By the first text of a key: its first row in its newest span. Slices ascend by time, so an older row is rarely needed again.
     newest: Vec<u32>,
     /// Further rows of the span `indexed_span`. Most pages have none: they have one title and one author.
@@ -39,7 +45,8 @@ impl<'a> SiteRows<'a> {
             starts: Vec::new(),
             keys: plan.fields.iter().filter(|named| named.is_grouped).map(|_| Vec::new()).collect(),
             measures: plan.definitions().map(|measure| MeasureColumn::new(&measure.aggregate)).collect(),
-            pending: plan.definitions().map(|_| PendingHashes::default()).collect(),
+            pending: plan.definitions().map(|_| PendingHashes::within(&plan.allowance)).collect(),
+            memory: plan.allowance.meter(),
             newest: Vec::new(),
             by_key: HashMap::default(),
             indexed_span: 0,
@@ -106,6 +113,22 @@ impl<'a> SiteRows<'a> {
             *row
         });
         rows.collect()
+    }
+
+    /// Reserves the memory of the rows so far, before [`measures`](Self::measures) allocates most of it.
+    pub(super) fn reserve(&mut self) -> Result<(), Stopped> {
+        self.memory.set(self.starts.len() * self.row_bytes() + self.by_key.len() * KEY_BYTES)
+    }
+
+    /// Estimates the size of the copy that [`finish`](Self::finish) makes.
+    pub(super) fn bytes_in_frames(&self) -> usize {
+        let sketches: usize = self.measures.iter().map(MeasureColumn::sketch_bytes).sum();
+        sketches + self.starts.len() * (self.row_bytes() + KEY_BYTES)
+    }
+
+    fn row_bytes(&self) -> usize {
+        let cells: usize = self.measures.iter().map(MeasureColumn::cell_bytes).sum();
+        cells + (1 + self.keys.len()) * size_of::<u32>()
     }
 
     /// Returns the measures of the plan, with an entry for each row.

@@ -149,6 +149,7 @@ impl SiteScan<'_> {
                 _ => Box::new(texts.iter()),
             };
         for (at, text) in candidates {
+            plan.check()?;
             let value = if field == URL { url_of(text) } else { text };
             passes[at as usize] = pages
                 .is_none_or(|pages| pages.binary_search_by(|page| page.as_str().cmp(text)).is_ok())
