@@ -6,6 +6,7 @@ mod dashboard;
 mod edge;
 mod many_urls;
 mod memory;
+mod neighbours;
 mod networks;
 mod quotas;
 mod slow;

@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 
 const BUDGET_MIB: u64 = 256;
 
-fn peak_bytes(process: u32) -> u64 {
+pub(crate) fn peak_bytes(process: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the process runs");
     line.trim().strip_suffix(" kB").unwrap().parse::<u64>().unwrap() * 1024
 }
 
