@@ -68,9 +68,9 @@ pub struct ResentBatch {
     pub events: Vec<v1::Event>,
 }
 
-/// Makes batches of events. The same events always make the same batches.
+/// Makes batches of one site each, because a batch shares its limits on names and its quotas. The same events always make the same batches.
 pub fn batches(mut events: Vec<ResentEvent>) -> Vec<ResentBatch> {
-    events.sort_by(|a, b| (a.sealed_at, &a.id).cmp(&(b.sealed_at, &b.id)));
+    events.sort_by(|a, b| (a.sealed_at, &a.event.site, &a.id).cmp(&(b.sealed_at, &b.event.site, &b.id)));
     let mut batches: Vec<ResentBatch> = Vec::new();
     let mut bytes: usize = 0;
     for ResentEvent { id, sealed_at, mut event } in events {
@@ -80,7 +80,10 @@ pub fn batches(mut events: Vec<ResentEvent>) -> Vec<ResentBatch> {
         }
         bytes += event.encoded_len();
         let fits = |batch: &&mut ResentBatch| {
-            batch.sealed_at == sealed_at && batch.events.len() < MAX_EVENTS && bytes <= MAX_BYTES
+            batch.sealed_at == sealed_at
+                && batch.events[0].site == event.site
+                && batch.events.len() < MAX_EVENTS
+                && bytes <= MAX_BYTES
         };
         match batches.last_mut().filter(fits) {
             Some(batch) => {
@@ -195,6 +198,14 @@ mod tests {
         let all: Vec<ResentEvent> = (0..250).map(|id| event(id, i64::from(id % 3), "")).collect();
         let reversed = all.iter().rev().cloned().collect();
         assert_eq!(batches(all), batches(reversed));
+    }
+
+    #[test]
+    fn sites_do_not_share_a_batch() {
+        let mut events = vec![event(1, 1, ""), event(2, 1, ""), event(3, 1, "")];
+        events[1].event.site = "b.example".into();
+        let sizes: Vec<usize> = batches(events).iter().map(|batch| batch.events.len()).collect();
+        assert_eq!(sizes, [2, 1]);
     }
 
     #[test]
