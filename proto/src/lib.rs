@@ -39,5 +39,9 @@ pub const SEALED_ON_RECEIPT_METADATA: &str = "tidemark-sealed-on-receipt";
 /// Metadata of a call of `SendRows` with the milliseconds that a coordinator has added to the times of a sender's clock.
 pub const CLOCK_OFFSET_METADATA: &str = "tidemark-clock-offset-ms";
 
+/// Metadata of a call of `SendRows` whose post may have been sent with another token before. It has a line for each site whose events a
+/// coordinator has removed, because the token does not permit them.
+pub const WITHHELD_SITES_METADATA: &str = "tidemark-withheld-sites-bin";
+
 /// Size limit of a gRPC message between members. Partials of large groups need it.
 pub const MAX_MEMBER_MESSAGE_BYTES: usize = 256 << 20;

@@ -4,11 +4,13 @@
 
 pub mod acceptance;
 pub mod binding_log;
+pub mod identity_scope;
 pub mod member;
 pub mod ownership;
 pub mod placement;
 pub mod quota;
 pub mod rates;
 pub mod region;
+pub mod scope_history;
 pub mod sign_outs;
 pub mod site_mask;

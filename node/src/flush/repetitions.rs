@@ -13,6 +13,7 @@ use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::time_filter::is_timed_by_receiver;
 use tidemark_server::work;
 
 impl Flusher {
@@ -20,13 +21,14 @@ impl Flusher {
     pub(super) async fn drop_repetitions(&self, bucket: BucketStart, shard: ShardId) {
         let mut entries = self.resources.journal.blocks_of(shard, bucket);
         entries.retain(|entry| {
-            entry.id.producer.has_derived_ids() && self.resources.committed_blocks.contains(entry.id)
+            entry.id.producer.has_blocks_of_rows() && self.resources.committed_blocks.contains(entry.id)
         });
         if entries.is_empty() {
             return;
         }
         let committed = self.history.committed_after_hand_over().await;
-        entries.retain(|entry| committed.covers(bucket, entry.id) == Ok(false));
+        let Ok(covered) = committed.coverage(bucket, shard) else { return };
+        entries.retain(|entry| !covered.contains(entry.id.producer, entry.id.seq));
         for entry in entries {
             let Some(buckets) = self.buckets_of_repetition(entry).await else { continue };
             for bucket in buckets {
@@ -42,9 +44,10 @@ impl Flusher {
         let resources = Arc::clone(&self.resources);
         let read = move || {
             // The flush reports a block that cannot be read.
+            let block = resources.journal.read(&entry).ok().filter(is_timed_by_receiver)?;
             let mut decoded = DecodedBlock::default();
-            decoded.read(&resources.journal.read(&entry).ok()?, resources.rules.shards).ok()?;
-            decoded.is_timed_by_receiver().then(|| decoded.buckets())
+            decoded.read(&block, resources.rules.shards).ok()?;
+            Some(decoded.buckets())
         };
         let buckets = work::run(read).await?;
         let _pause = self.history.hand_over.pause().await;

@@ -1,20 +1,22 @@
 //! Rules of acceptance that this node knows: its own, those of its peers, and earlier ones.
 //!
-//! Owns: the file `acceptance-rules`, and the exchange of rules with the other nodes.
+//! Owns: the file `acceptance-rules`, and the exchange of rules and scopes with the other nodes.
 //! Does not own: their consequences (`tidemark_model::cluster::acceptance`), applying them (`grpc::ingest`).
 
 use crate::config::NodeConfig;
 use crate::replication::peers::Peers;
 use futures::future::join_all;
 use prost::Message as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::acceptance::{AcceptanceRules, RuleHistory};
+use tidemark_model::cluster::identity_scope::SiteSet;
 use tidemark_model::cluster::member::{Incarnation, Member, NodeId, View};
+use tidemark_model::cluster::scope_history::{POSTPONE_BY, ScopeHistory};
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -33,11 +35,24 @@ pub(crate) struct Acceptance {
     pub(crate) former_id: Option<NodeId>,
     data: PathBuf,
     history: watch::Sender<Arc<RuleHistory>>,
+    scopes: watch::Sender<Arc<ScopeHistory>>,
+    keep_rollback: Duration,
+    /// True once this run has tried an exchange with other nodes.
+    has_met_peers: watch::Sender<bool>,
+}
+
+/// Outcome of an exchange with another node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Exchanged {
+    Failed,
+    WithScopes,
+    /// The node runs a release up to 0.4.0.
+    WithoutScopes,
 }
 
 impl Acceptance {
-    /// Reads the rules that the node knew when it stopped, and records the present ones. Blocks.
-    pub(crate) fn open(config: &NodeConfig, now: EventTime) -> Self {
+    /// Reads the rules that the node knew when it stopped, and records the present ones. `was_used`: a node has run in the folder. Blocks.
+    pub(crate) fn open(config: &NodeConfig, was_used: bool, now: EventTime) -> Self {
         let own = AcceptanceRules { times: config.times, keep_params: config.keep_params.lines() };
         let stored = read(&config.data).unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
@@ -47,7 +62,22 @@ impl Acceptance {
         });
         let history = watch::Sender::new(Arc::new(RuleHistory::new(own, &stored.rules, now)));
         let former_id = NodeId::new(stored.node).ok().filter(|id| *id != config.id);
-        let acceptance = Self { id: config.id.clone(), former_id, data: config.data.clone(), history };
+        let mut scopes = ScopeHistory::default();
+        if let Some(stored) = &stored.scopes {
+            scopes.merge(stored);
+        } else if was_used {
+            // A release up to 0.4.0 has used the folder last.
+            scopes.postpone(now.plus(config.keep_rollback));
+        }
+        let acceptance = Self {
+            id: config.id.clone(),
+            former_id,
+            data: config.data.clone(),
+            history,
+            scopes: watch::Sender::new(Arc::new(scopes)),
+            keep_rollback: config.keep_rollback,
+            has_met_peers: watch::Sender::new(false),
+        };
         acceptance.save();
         acceptance
     }
@@ -61,8 +91,25 @@ impl Acceptance {
         Arc::clone(&self.history.borrow())
     }
 
+    pub(crate) fn scopes(&self) -> Arc<ScopeHistory> {
+        Arc::clone(&self.scopes.borrow())
+    }
+
+    /// Waits for the first exchange with other nodes. Before it, this node may choose other identities than they do.
+    pub(crate) async fn until_peers_are_met(&self, views: &watch::Receiver<Arc<View>>) {
+        if *self.has_met_peers.borrow() || views.borrow().nodes().all(|node| node.id == self.id) {
+            return;
+        }
+        let mut has_met_peers = self.has_met_peers.subscribe();
+        _ = timeout(EXCHANGE_WITHIN, has_met_peers.wait_for(|has_met| *has_met)).await;
+    }
+
     pub(crate) fn to_wire(&self) -> v1::NodeRules {
-        v1::NodeRules { node: self.id.to_string(), rules: self.rules().to_wire() }
+        v1::NodeRules {
+            node: self.id.to_string(),
+            rules: self.rules().to_wire(),
+            scopes: Some(self.scopes().to_wire()),
+        }
     }
 
     /// Adds the rules of another node.
@@ -70,6 +117,32 @@ impl Acceptance {
         if let Ok(peer) = NodeId::new(&*theirs.node) {
             self.change(|history| history.add_peer(peer, &theirs.rules, now));
         }
+        match &theirs.scopes {
+            Some(theirs) => self.change_scopes(|scopes| scopes.merge(theirs)),
+            None => self.note_earlier_release(now),
+        }
+        self.has_met_peers.send_replace(true);
+    }
+
+    /// Adds the moment from which another region scopes identities. A retry may go there.
+    pub(crate) fn add_region(&self, scoped_from_ms: Option<i64>, now: EventTime) {
+        match scoped_from_ms {
+            Some(ms) => self.change_scopes(|scopes| scopes.postpone(EventTime::from_unix_ms(ms))),
+            None => self.note_earlier_release(now),
+        }
+    }
+
+    /// Notes that a token for these sites sends blocks.
+    pub(crate) fn note_sender(&self, sites: &SiteSet, now: EventTime) {
+        self.change_scopes(|scopes| scopes.note_sender(sites, now));
+    }
+
+    fn note_earlier_release(&self, now: EventTime) {
+        self.change_scopes(|scopes| scopes.note_earlier_release(now.plus(self.keep_rollback)));
+    }
+
+    fn change_scopes(&self, change: impl FnOnce(&mut ScopeHistory) -> bool) {
+        self.scopes.send_if_modified(|scopes| change(Arc::make_mut(scopes)));
     }
 
     fn change(&self, change: impl FnOnce(&mut RuleHistory)) {
@@ -87,7 +160,7 @@ impl Acceptance {
         }
     }
 
-    /// Exchanges rules with each node that appears or restarts, and saves every change, until the task is aborted.
+    /// Exchanges rules with each node that appears or restarts, and with all when scopes change. Saves every change, until the task is aborted.
     pub(crate) async fn run(
         self: Arc<Self>,
         peers: Arc<Peers>,
@@ -96,6 +169,12 @@ impl Acceptance {
     ) {
         let mut changes = self.history.subscribe();
         let mut exchanged: BTreeMap<NodeId, Incarnation> = BTreeMap::new();
+        let mut scope_changes = self.scopes.subscribe();
+        if *self.scopes() != ScopeHistory::default() {
+            // Calls may have changed them before this task began.
+            scope_changes.mark_changed();
+        }
+        let mut without_scopes: BTreeSet<NodeId> = BTreeSet::new();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             self.change(|history| history.retain_peers(|peer| view.member(peer).is_some(), clock.now()));
@@ -106,8 +185,20 @@ impl Acceptance {
                 view.nodes().filter(|node| node.id != self.id && !exchanged.contains_key(&node.id)).collect();
             let outcomes =
                 join_all(due.iter().map(|node| self.exchange_with(node, &peers, clock.as_ref()))).await;
-            for (node, _) in due.iter().zip(&outcomes).filter(|(_, is_done)| **is_done) {
+            for (node, outcome) in due.iter().zip(&outcomes) {
+                match outcome {
+                    Exchanged::Failed => continue,
+                    Exchanged::WithScopes => without_scopes.remove(&node.id),
+                    Exchanged::WithoutScopes => without_scopes.insert(node.id.clone()),
+                };
                 exchanged.insert(node.id.clone(), node.incarnation);
+            }
+            without_scopes.retain(|id| view.member(id).is_some());
+            if !without_scopes.is_empty() {
+                self.note_earlier_release(clock.now());
+            }
+            if !due.is_empty() {
+                self.has_met_peers.send_replace(true);
             }
             tokio::select! {
                 biased;
@@ -115,23 +206,32 @@ impl Acceptance {
                     let acceptance = Arc::clone(&self);
                     work::run(move || acceptance.save()).await;
                 }
+                Ok(()) = scope_changes.changed() => {
+                    exchanged.clear();
+                    let acceptance = Arc::clone(&self);
+                    work::run(move || acceptance.save()).await;
+                }
                 Ok(()) = views.changed() => {}
-                () = sleep(EXCHANGE_WITHIN), if outcomes.contains(&false) => {}
+                () = sleep(EXCHANGE_WITHIN), if outcomes.contains(&Exchanged::Failed) => {}
+                () = sleep(POSTPONE_BY / 4), if !without_scopes.is_empty() => {}
             }
         }
     }
 
-    /// Returns false if the exchange must be repeated.
-    async fn exchange_with(&self, node: &Member, peers: &Peers, clock: &dyn Clock) -> bool {
-        let Ok(mut client) = peers.acceptance_client(node) else { return false };
+    async fn exchange_with(&self, node: &Member, peers: &Peers, clock: &dyn Clock) -> Exchanged {
+        let Ok(mut client) = peers.acceptance_client(node) else { return Exchanged::Failed };
         match timeout(EXCHANGE_WITHIN, client.exchange_rules(self.to_wire())).await {
             Ok(Ok(theirs)) => {
                 self.add_peer(theirs.get_ref(), clock.now());
-                true
+                if theirs.get_ref().scopes.is_some() {
+                    Exchanged::WithScopes
+                } else {
+                    Exchanged::WithoutScopes
+                }
             }
             // Releases up to 0.3.0 do not have the call.
-            Ok(Err(status)) => status.code() == Code::Unimplemented,
-            Err(_) => false,
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Exchanged::WithoutScopes,
+            Ok(Err(_)) | Err(_) => Exchanged::Failed,
         }
     }
 }

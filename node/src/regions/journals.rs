@@ -139,6 +139,7 @@ impl Exchange {
             nodes: region.watcher.view().borrow().settled_nodes(),
         };
         let listed = within(LIST_WITHIN, client.list_journal(request)).await?.into_inner();
+        self.node.acceptance.add_region(listed.scoped_from_ms, self.node.clock.now());
         let mut missing =
             self.unknown(read_coverage(&listed.holds, self.node.resources.rules.shards)?).await?;
         if !source.is_first {

@@ -169,6 +169,7 @@ impl Exchange {
         Ok(v1::ListJournalReply {
             holds: write_coverage(&holds),
             until: until.or(request.after),
+            scoped_from_ms: Some(self.node.acceptance.scopes().scoped_from_ms()),
             has_more,
             complete,
             commits_tag: commits_tag.digest(),

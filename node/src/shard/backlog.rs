@@ -127,5 +127,9 @@ fn predict(
         return None;
     }
     decoded.read(block, resources.rules.shards).ok()?;
+    // Only commits could tell that such a block is new.
+    if decoded.is_timed_by_receiver() && !resources.committed.borrow().is_loaded() {
+        return None;
+    }
     Some((id, ApplyOutcome::predict(decoded, &resources.rules.schema)?))
 }

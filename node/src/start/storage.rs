@@ -67,7 +67,7 @@ impl Storage {
             }
         };
         log_recovery(&config.id, &recovered, &meter);
-        let acceptance = open_acceptance(config, parts.clock.now()).await;
+        let acceptance = open_acceptance(config, was_used, parts.clock.now()).await;
         let completeness =
             open_completeness(config, &journal, recovered.damaged, &acceptance, parts.clock.now()).await;
         let is_new = known_store.expected().is_none();
@@ -118,9 +118,9 @@ impl Storage {
     }
 }
 
-async fn open_acceptance(config: &NodeConfig, now: EventTime) -> Arc<Acceptance> {
+async fn open_acceptance(config: &NodeConfig, was_used: bool, now: EventTime) -> Arc<Acceptance> {
     let config = config.clone();
-    Arc::new(tidemark_server::work::run(move || Acceptance::open(&config, now)).await)
+    Arc::new(tidemark_server::work::run(move || Acceptance::open(&config, was_used, now)).await)
 }
 
 async fn open_completeness(

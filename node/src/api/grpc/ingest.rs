@@ -1,12 +1,17 @@
 //! `Ingest`: receives events.
 //!
 //! Owns: the streams, and accepting batches of rows.
-//! Does not own: accepting blocks (`blocks`), splitting batches into blocks (`tidemark_model::data::split`), replicating blocks (`router`).
+//! Does not own: accepting blocks (`blocks`), splitting batches into blocks (`rows`), replicating blocks (`router`).
 
+mod block_scope;
 mod blocks;
 pub(crate) mod earlier_releases;
+mod future_events;
+mod identities;
 mod permitted_events;
 mod repetitions;
+mod rows;
+mod site_parts;
 
 use super::{Inner, Services};
 use crate::ingest::admission::Permit;
@@ -17,12 +22,14 @@ use futures::stream::{self, BoxStream, Stream, TryReadyChunksError};
 use futures::{StreamExt as _, TryStreamExt as _};
 use permitted_events::{PermittedEvents, RefusedRows};
 use prost::Message as _;
+use rows::RowBlocks;
+use site_parts::site_name;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::canonical;
+use tidemark_model::cluster::identity_scope::SiteSet;
 use tidemark_model::data::event_ref::{EventRef, site_of};
 use tidemark_model::data::rejection::{self, MAX_EXPLAINED};
 use tidemark_model::data::sender_clock::ReceiverClock;
@@ -31,7 +38,9 @@ use tidemark_model::data::time::EventTime;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::{IgnoredWhy, Reason, RefusalReason};
-use tidemark_proto::{CLOCK_OFFSET_METADATA, MAX_BATCH_BYTES, SEALED_ON_RECEIPT_METADATA};
+use tidemark_proto::{
+    CLOCK_OFFSET_METADATA, MAX_BATCH_BYTES, SEALED_ON_RECEIPT_METADATA, WITHHELD_SITES_METADATA,
+};
 use tidemark_server::access::Caller;
 use tidemark_server::telemetry::trace::TraceContext;
 use tonic::metadata::MetadataMap;
@@ -53,6 +62,7 @@ impl Inner {
         &self,
         mut batch: EncodedBatch,
         clock: ReceiverClock,
+        withheld: Option<SiteSet>,
         caller: &Caller,
     ) -> v1::BatchAck {
         let ack =
@@ -103,19 +113,20 @@ impl Inner {
         };
         let clock = ReceiverClock { is_seal_time: clock.is_seal_time || batch.sealed_at_ms == 0, ..clock };
         let received = ReceivedBatch { batch: &batch, clock, now: self.clock.now() };
-        let split = match received.split(&rules) {
-            Ok(split) => split,
-            Err(error) => return refuse_for(refusal_reason(&error), error.to_string()),
-        };
-        let SplitBatch { blocks, mut rejected, ignored } =
-            match self.split_as_before(received, &rules, sealed_at, split).await {
-                Ok(split) => split,
+        let withheld =
+            if matches!(caller, Caller::Token(_)) { Some(permitted.withheld_sites()) } else { withheld };
+        let RowBlocks { records, split: SplitBatch { blocks, mut rejected, ignored } } =
+            match self.make_blocks(received, &rules, withheld).await {
+                Ok(blocks) => blocks,
                 Err(refusal) => return refuse_batch(refusal),
             };
         explain(&mut rejected, &batch);
         let refused_rows = permitted.with_rejected(&batch, &rejected);
         drop(batch);
         if let Err(refusal) = self.router.check_room(&blocks) {
+            return refuse_batch(refusal);
+        }
+        if let Err(refusal) = self.replicate_all(records, &permit).await {
             return refuse_batch(refusal);
         }
         let acks = match self.replicate_all(blocks, &permit).await {
@@ -224,8 +235,7 @@ fn events_by_site(batch: &EncodedBatch) -> BTreeMap<Cow<'_, str>, u32> {
     let mut by_site = BTreeMap::new();
     // Batches mostly have runs of events of the same site.
     for events in sites.chunk_by(|a, b| a == b) {
-        let site = std::str::from_utf8(events[0]).ok().and_then(|site| canonical::site(site).ok());
-        if let Some(site) = site {
+        if let Some(site) = site_name(events[0]) {
             *by_site.entry(site).or_default() += events.len() as u32;
         }
     }
@@ -239,6 +249,12 @@ fn receiver_clock(metadata: &MetadataMap) -> ReceiverClock {
         is_seal_time: metadata.contains_key(SEALED_ON_RECEIPT_METADATA),
         offset_ms: offset.and_then(|offset| offset.parse().ok()),
     }
+}
+
+/// Reads the sites whose events a coordinator has removed from the batch of a call.
+fn withheld_sites(metadata: &MetadataMap) -> Option<SiteSet> {
+    let lines = metadata.get_bin(WITHHELD_SITES_METADATA)?.to_bytes().ok()?;
+    Some(lines.split(|&byte| byte == b'\n').filter_map(site_name).map(Cow::into_owned).collect())
 }
 
 fn refusal_reason(error: &BatchError) -> RefusalReason {
@@ -283,16 +299,19 @@ impl v1::ingest_server::Ingest for Services {
         // On shutdown, accepted batches are acknowledged and the stream ends. The sender opens another one elsewhere.
         let trace = TraceContext::current();
         let clock = receiver_clock(request.metadata());
+        let withheld = withheld_sites(request.metadata());
         let batches = request.into_inner().take_until(self.0.shutdown.clone().cancelled_owned());
         let batches = caller.while_allowed(until_idle(batches));
         let acks = batches.map(move |batch| {
             let inner = Arc::clone(&inner);
             let caller = caller.clone();
             let trace = trace.clone();
+            let withheld = withheld.clone();
             async move {
                 let batch = batch?;
                 let events = batch.events.len();
-                let ack = trace.attach(inner.accept_batch(batch, clock, &caller)).await;
+                inner.acceptance.until_peers_are_met(&inner.view).await;
+                let ack = trace.attach(inner.accept_batch(batch, clock, withheld, &caller)).await;
                 inner.metrics.flow().batch(events, &ack);
                 Ok(ack)
             }

@@ -25,11 +25,10 @@ pub(super) enum Repetition {
 }
 
 impl ShardState {
-    /// Returns true if only the commits could tell that a key or id is repeated, and they are not loaded. Repetitions with the same times can
+    /// Returns true if only the commits could tell that a block is repeated, and they are not loaded. Repetitions with the same times can
     /// wait for that: a flush leaves them out.
     pub(super) fn may_repeat_unknown_commit(&self, id: BlockId, block: &v1::Block) -> bool {
-        id.producer.has_derived_ids()
-            && !self.resources.committed.borrow().is_loaded()
+        !self.resources.committed.borrow().is_loaded()
             && !self.shard.known_blocks().contains(id)
             && is_timed_by_receiver(block)
     }

@@ -1,20 +1,23 @@
 //! Accepts the blocks of producers.
 //!
 //! Owns: the checks of a block at the node that receives it, and completing its acknowledgement.
-//! Does not own: the streams (`super`), replicating blocks (`router`).
+//! Does not own: the streams (`super`), identities (`block_scope`), replicating blocks (`router`).
 
 use super::Inner;
+use super::block_scope::{BlockScope, ScopesBySites};
+use super::identities::{Candidates, Lookup};
 use crate::ingest::admission::Permit;
 use crate::ingest::refusal::{refusal, refuse};
 use crate::replication::router::{AdmittedBlock, SenderPace, SettledBlock};
 use crate::shard::ApplyError;
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::ready;
 use futures::stream::{self, Stream};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockId, DecodedBlock};
+use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::canonical;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::site_events::SiteEvents;
@@ -37,7 +40,8 @@ pub(super) fn accept_groups(
     groups: impl Stream<Item = Result<Vec<v1::Block>, Status>>,
 ) -> impl Stream<Item = Result<Vec<v1::BlockAck>, Status>> {
     let (acks, acknowledged) = mpsc::unbounded_channel();
-    let sender = BlockSender { inner, caller, pace: SenderPace::default(), acks };
+    let scope = BlockScope::open(&inner, &caller);
+    let sender = BlockSender { inner, caller, scope, pace: SenderPace::default(), acks };
     let failure = stream::once(sender.accept_all(groups)).filter_map(|ended| ready(ended.err().map(Err)));
     stream::select(UnboundedReceiverStream::new(acknowledged).map(|group| Ok(group.acks)), failure)
 }
@@ -46,6 +50,7 @@ pub(super) fn accept_groups(
 struct BlockSender {
     inner: Arc<Inner>,
     caller: Caller,
+    scope: BlockScope,
     pace: SenderPace,
     /// Sending fails if the stream has closed.
     acks: mpsc::UnboundedSender<GroupAcks>,
@@ -58,8 +63,27 @@ struct GroupAcks {
     _slot: Arc<OwnedSemaphorePermit>,
 }
 
+/// Admitted blocks of a group. Both lists have the same order.
+struct AdmittedGroup {
+    blocks: Vec<AdmittedBlock>,
+    received: Vec<ReceivedBlock>,
+    times: TimeRules,
+    stream: mpsc::UnboundedSender<GroupAcks>,
+    slot: Arc<OwnedSemaphorePermit>,
+}
+
+/// Block that is too old to count.
+struct OutdatedBlock {
+    block: v1::Block,
+    /// Identities under which it may have counted.
+    ids: Vec<BlockId>,
+    refusal: v1::Refusal,
+}
+
 /// Block as it arrived.
 struct ReceivedBlock {
+    /// Its producer, if it is stored under another one.
+    producer: Option<Bytes>,
     event_count: u32,
     /// The block and its events with unacceptable times, if it had to be filtered.
     unfiltered: Option<Box<(v1::Block, BTreeMap<Reason, u32>)>>,
@@ -72,6 +96,10 @@ impl BlockSender {
     ) -> Result<(), Status> {
         let mut groups = std::pin::pin!(groups);
         let slots = Arc::new(Semaphore::new(GROUPS_PER_STREAM));
+        // Only the identities of such a sender depend on the releases of the other nodes.
+        if self.caller.only_sites().is_some() {
+            self.inner.acceptance.until_peers_are_met(&self.inner.view).await;
+        }
         while let Ok(slot) = Arc::clone(&slots).acquire_owned().await
             && let Some(blocks) = groups.next().await
         {
@@ -90,16 +118,30 @@ impl BlockSender {
         let mut early_acks = Vec::new();
         let mut admitted = Vec::with_capacity(blocks.len());
         let mut received = Vec::with_capacity(blocks.len());
+        let mut identities = Vec::with_capacity(blocks.len());
+        let mut lookup = Lookup::Commits;
+        let mut scopes = ScopesBySites::new();
         for block in blocks {
             let event_count = block.event_count;
             let ack = match (inner.admit(&block, times, now, &self.caller), full_owners.refusal(&block)) {
                 (Err(refusal), _) if refusal.reason() == RefusalReason::BadSealTime => {
-                    outdated.push((block, refusal));
+                    let mut ids = Vec::new();
+                    if let Ok(given) = BlockId::of(&block, inner.rules.shards) {
+                        let (candidates, _) = self.scope.candidates(&inner, given, &block, now, &mut scopes);
+                        ids = candidates.others;
+                        ids.push(candidates.own);
+                    }
+                    outdated.push(OutdatedBlock { block, ids, refusal });
                     continue;
                 }
                 (Err(refusal), _) => refuse(&block, refusal),
                 (Ok(_), Some(refusal)) => refuse(&block, refusal.clone()),
-                (Ok(permit), None) => {
+                (Ok((given, permit)), None) => {
+                    let (candidates, needed) = self.scope.candidates(&inner, given, &block, now, &mut scopes);
+                    if !candidates.others.is_empty() {
+                        lookup = lookup.max(needed);
+                    }
+                    identities.push(candidates);
                     let (block, unfiltered) = match filter_by_time(&block, times, inner.rules.shards) {
                         None => (block, None),
                         Some(FilteredBlock { block: filtered, rejected }) => {
@@ -107,7 +149,7 @@ impl BlockSender {
                         }
                     };
                     admitted.push(AdmittedBlock { block, permit });
-                    received.push(ReceivedBlock { event_count, unfiltered });
+                    received.push(ReceivedBlock { producer: None, event_count, unfiltered });
                     continue;
                 }
             };
@@ -123,23 +165,22 @@ impl BlockSender {
         if admitted.is_empty() {
             return;
         }
-        let stream = self.acks.clone();
-        let on_settled = Box::new(move |settled: Vec<SettledBlock>| {
-            let acks = settled
-                .into_iter()
-                .map(|settled| received[settled.position].complete(settled.ack, &inner, times));
-            _ = stream.send(GroupAcks { acks: acks.collect(), _slot: Arc::clone(&slot) });
-        });
-        self.inner.router.join_round(&mut self.pace, admitted, on_settled);
+        let group = AdmittedGroup { blocks: admitted, received, times, stream: self.acks.clone(), slot };
+        if lookup == Lookup::Commits {
+            group.replicate(&inner, identities.iter().map(|candidates| candidates.own), &mut self.pace);
+        } else {
+            // The stream must not wait for one slow owner.
+            tokio::spawn(group.look_up_and_replicate(inner, identities, lookup));
+        }
     }
 
     /// Answers for blocks that are too old to count. Their commits may have to be loaded, and the stream must not wait for the store.
-    fn answer_outdated(&self, blocks: Vec<(v1::Block, v1::Refusal)>, slot: Arc<OwnedSemaphorePermit>) {
+    fn answer_outdated(&self, blocks: Vec<OutdatedBlock>, slot: Arc<OwnedSemaphorePermit>) {
         let inner = Arc::clone(&self.inner);
         let stream = self.acks.clone();
         tokio::spawn(async move {
-            for (block, refusal) in blocks {
-                let ack = inner.acknowledge_if_committed(&block, refusal).await;
+            for OutdatedBlock { block, ids, refusal } in blocks {
+                let ack = inner.acknowledge_if_committed(&block, &ids, refusal).await;
                 inner.count_ack(block.event_count, &ack);
                 if stream.send(GroupAcks { acks: vec![ack], _slot: Arc::clone(&slot) }).is_err() {
                     return;
@@ -149,10 +190,50 @@ impl BlockSender {
     }
 }
 
+impl AdmittedGroup {
+    async fn look_up_and_replicate(self, inner: Arc<Inner>, identities: Vec<Candidates>, lookup: Lookup) {
+        match inner.choose_identities(&identities, lookup).await {
+            Ok(ids) => self.replicate(&inner, ids, &mut SenderPace::default()),
+            Err(refusal) => {
+                let mut acks = Vec::with_capacity(self.blocks.len());
+                for (admitted, received) in self.blocks.iter().zip(&self.received) {
+                    acks.push(received.complete(
+                        refuse(&admitted.block, refusal.clone()),
+                        &inner,
+                        self.times,
+                    ));
+                }
+                _ = self.stream.send(GroupAcks { acks, _slot: self.slot });
+            }
+        }
+    }
+
+    /// Sends the blocks to their owners under these identities.
+    fn replicate(self, inner: &Arc<Inner>, ids: impl IntoIterator<Item = BlockId>, pace: &mut SenderPace) {
+        let Self { mut blocks, mut received, times, stream, slot } = self;
+        for ((AdmittedBlock { block, .. }, received), id) in blocks.iter_mut().zip(&mut received).zip(ids) {
+            if ProducerId::from_wire(&block.producer) != Some(id.producer) {
+                received.producer = Some(std::mem::replace(&mut block.producer, id.producer.to_wire()));
+            }
+        }
+        let node = Arc::clone(inner);
+        let on_settled = Box::new(move |settled: Vec<SettledBlock>| {
+            let acks = settled
+                .into_iter()
+                .map(|settled| received[settled.position].complete(settled.ack, &node, times));
+            _ = stream.send(GroupAcks { acks: acks.collect(), _slot: Arc::clone(&slot) });
+        });
+        inner.router.join_round(pace, blocks, on_settled);
+    }
+}
+
 impl ReceivedBlock {
     /// Adds the events that were removed from the block to its acknowledgement, and keeps copies of them.
     fn complete(&self, mut ack: v1::BlockAck, inner: &Inner, times: TimeRules) -> v1::BlockAck {
-        let Self { event_count, unfiltered } = self;
+        let Self { producer, event_count, unfiltered } = self;
+        if let Some(producer) = producer {
+            ack.producer = producer.clone();
+        }
         if let Some((block, rejected)) = unfiltered.as_deref().filter(|_| ack.refused.is_none()) {
             if let Some(refused) = &inner.refused {
                 refused.add_block(block, times, inner.rules.shards);
@@ -175,7 +256,7 @@ impl Inner {
         times: TimeRules,
         now: EventTime,
         caller: &Caller,
-    ) -> Result<Permit, v1::Refusal> {
+    ) -> Result<(BlockId, Permit), v1::Refusal> {
         let size_bytes = block.encoded_len();
         if size_bytes > MAX_BATCH_BYTES {
             let message = format!("the block has {size_bytes} bytes; at most {MAX_BATCH_BYTES} are possible");
@@ -185,7 +266,8 @@ impl Inner {
         if let Err(wrong) = times.check_seal_time(sealed_at, now) {
             return Err(refusal(RefusalReason::BadSealTime, wrong.to_owned()));
         }
-        BlockId::of(block, self.rules.shards).map_err(|error| v1::Refusal::from(&ApplyError::from(error)))?;
+        let id = BlockId::of(block, self.rules.shards)
+            .map_err(|error| v1::Refusal::from(&ApplyError::from(error)))?;
         self.check_sites(block, caller)?;
         // Blocks are forwarded without being read. An owner refuses a block that cannot be read.
         if self.quotas.are_set()
@@ -200,7 +282,7 @@ impl Inner {
                 v1::Refusal::from(over)
             })?;
         }
-        self.admission.admit(size_bytes).map_err(|refused| {
+        self.admission.admit(size_bytes).map(|permit| (id, permit)).map_err(|refused| {
             self.log_refusal(&refused);
             refused.into()
         })

@@ -3,7 +3,9 @@
 //! Owns: removing the others, and the positions of refused events in the original batch.
 //! Does not own: the permissions (`tidemark_server::access`), the other reasons for refusals (`tidemark_model::data::split`).
 
+use super::site_parts::sites_in;
 use bytes::Bytes;
+use tidemark_model::cluster::identity_scope::SiteSet;
 use tidemark_model::data::event_ref::{EventRef, site_of};
 use tidemark_model::data::rejection::explain;
 use tidemark_proto::encoded::EncodedBatch;
@@ -46,6 +48,11 @@ impl PermittedEvents {
             may
         });
         Self { left, refused, events }
+    }
+
+    /// Returns the sites of the removed events.
+    pub(super) fn withheld_sites(&self) -> SiteSet {
+        sites_in(&self.events)
     }
 
     /// Returns the removed events with their original positions.

@@ -7,14 +7,16 @@
 //! Owners are asked only if the splits differ.
 
 use super::Inner;
+use super::rows::block_ids;
 use crate::api::grpc::acceptance::{read_blocks, write_blocks};
 use crate::ingest::refusal::{empty_ack, refusal, refuse};
 use futures::StreamExt as _;
 use futures::future::try_join_all;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_history::regions::parts::CoverageByShard;
+use tidemark_model::cluster::identity_scope::IdentityScope;
 use tidemark_model::cluster::member::Member;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::canonical::KeepParams;
@@ -29,7 +31,7 @@ use tidemark_proto::v1::{Reason, RefusalReason};
 use tonic::{Code, Status};
 
 impl Inner {
-    /// Returns the split of the first attempt of a batch if the cluster has some of its blocks, and otherwise `current`.
+    /// Returns the split of the first attempt of a batch if the cluster has some of its blocks in one of `scopes`, and otherwise `current`.
     ///
     /// # Errors
     /// If an owner or the store does not answer. Nothing was counted.
@@ -39,6 +41,7 @@ impl Inner {
         rules: &SplitRules<'_>,
         sealed_at: EventTime,
         current: SplitBatch,
+        scopes: &[IdentityScope],
     ) -> Result<SplitBatch, v1::Refusal> {
         // Posts with keys and events with ids are repeated with new seal times, for as long as nodes accept their events.
         let has_new_seal_times = received.clock.is_seal_time || current.blocks.iter().any(has_derived_id);
@@ -58,7 +61,8 @@ impl Inner {
         }
         let other_rules = earlier.len();
         let mut splits: Vec<SplitBatch> = [current].into_iter().chain(earlier).chain(younger).collect();
-        let known = tokio::time::timeout(self.router.timeout, self.find_known(&splits, sealed_at)).await;
+        let known =
+            tokio::time::timeout(self.router.timeout, self.find_known(&splits, sealed_at, scopes)).await;
         let known = known.unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
         let known = known.map_err(|status| {
             let message =
@@ -73,14 +77,15 @@ impl Inner {
         Ok(choose_split(splits.swap_remove(0), earlier, &known.sizes, rules.shards))
     }
 
-    /// Replies to a block whose seal time is not accepted. If commits cover it, it is a duplicate: a spool that is opened after days has
-    /// blocks that were delivered long ago.
+    /// Replies to a block whose seal time is not accepted. If commits cover it under one of `ids`, it is a duplicate: a spool that is
+    /// opened after days has blocks that were delivered long ago.
     pub(super) async fn acknowledge_if_committed(
         &self,
         block: &v1::Block,
+        ids: &[BlockId],
         refused: v1::Refusal,
     ) -> v1::BlockAck {
-        match tokio::time::timeout(self.router.timeout, self.is_committed(block)).await {
+        match tokio::time::timeout(self.router.timeout, self.is_committed(block, ids)).await {
             Ok(true) => {
                 v1::BlockAck { accepted: block.event_count, duplicate: block.event_count, ..empty_ack(block) }
             }
@@ -89,14 +94,17 @@ impl Inner {
     }
 
     /// Returns true if commits are known to cover a block in all its buckets.
-    async fn is_committed(&self, block: &v1::Block) -> bool {
+    async fn is_committed(&self, block: &v1::Block, ids: &[BlockId]) -> bool {
         let mut decoded = DecodedBlock::default();
-        let id = BlockId::of(block, self.rules.shards);
-        let (Ok(id), Ok(())) = (id, decoded.read(block, self.rules.shards)) else { return false };
+        if decoded.read(block, self.rules.shards).is_err() {
+            return false;
+        }
         let buckets = decoded.buckets();
         for &bucket in &buckets {
             let committed = self.history.load_day(DayStart::of(bucket)).await;
-            if !committed.is_ok_and(|committed| committed.covers(bucket, id) == Ok(true)) {
+            if !committed
+                .is_ok_and(|committed| ids.iter().any(|&id| committed.covers(bucket, id) == Ok(true)))
+            {
                 return false;
             }
         }
@@ -138,11 +146,20 @@ impl Inner {
         splits
     }
 
-    /// Returns the blocks of these splits that owners have in their journals, or that commits cover.
-    async fn find_known(&self, splits: &[SplitBatch], sealed_at: EventTime) -> Result<KnownParts, Status> {
+    /// Returns the blocks of these splits that owners have in their journals, or that commits cover, by the identities of their sender.
+    async fn find_known(
+        &self,
+        splits: &[SplitBatch],
+        sealed_at: EventTime,
+        scopes: &[IdentityScope],
+    ) -> Result<KnownParts, Status> {
         let shards = self.rules.shards;
-        let ids: HashSet<BlockId> =
-            splits.iter().flat_map(|split| split.block_sizes(shards).into_keys()).collect();
+        let given: Vec<BlockId> = splits.iter().flat_map(|split| block_ids(split, shards)).collect();
+        let mut given_by_stored = HashMap::new();
+        for scope in scopes {
+            given_by_stored.extend(scope.row_blocks(&given).into_iter().zip(given.iter().copied()));
+        }
+        let ids: HashSet<BlockId> = given_by_stored.keys().copied().collect();
         let mut wanted = CoverageByShard::new();
         for id in &ids {
             wanted.entry(id.shard).or_default().insert(id.producer, id.seq);
@@ -152,7 +169,8 @@ impl Inner {
         let owners: BTreeMap<&str, &Member> = writers.map(|writer| (writer.id.as_str(), writer)).collect();
         let by_owner = try_join_all(owners.values().map(|owner| self.known_to(owner, &ids, &wanted))).await?;
         let mut known = KnownParts::default();
-        for (id, size) in by_owner.into_iter().flatten() {
+        for (stored, size) in by_owner.into_iter().flatten() {
+            let Some(&id) = given_by_stored.get(&stored) else { continue };
             let known_size = known.sizes.entry(id).or_default();
             *known_size = known_size.or(size);
         }
@@ -168,7 +186,8 @@ impl Inner {
         for (id, bucket) in unsized_parts {
             let committed = self.history.load_day(DayStart::of(bucket)).await;
             let committed = committed.map_err(|error| Status::unavailable(error.to_string()))?;
-            if committed.covers(bucket, id) == Ok(true) {
+            let mut stored = scopes.iter().flat_map(|scope| scope.row_blocks(&[id]));
+            if stored.any(|stored| committed.covers(bucket, stored) == Ok(true)) {
                 known.committed.insert((id, bucket));
             }
         }
