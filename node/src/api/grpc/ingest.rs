@@ -14,7 +14,7 @@ mod rows;
 mod site_parts;
 
 use super::{Inner, Services};
-use crate::ingest::admission::Permit;
+use crate::ingest::admission::{Permit, main_site};
 use crate::ingest::refusal::refusal;
 use crate::replication::router::AdmittedBlock;
 use blocks::accept_groups;
@@ -98,7 +98,7 @@ impl Inner {
             self.log_refusal(&over);
             return refuse_batch(over.into());
         }
-        let permit = match self.admission.admit(size_bytes) {
+        let mut permit = match self.admission.admit_from(size_bytes, caller, || first_site(&batch)) {
             Ok(permit) => permit,
             Err(refused) => {
                 self.log_refusal(&refused);
@@ -123,6 +123,15 @@ impl Inner {
         explain(&mut rejected, &batch);
         let refused_rows = permitted.with_rejected(&batch, &rejected);
         drop(batch);
+        // Columns have a cell for each event and name, so they can be many times as large as the rows.
+        let block_bytes: usize = blocks.iter().map(|block| block.columns.len()).sum();
+        if block_bytes > 2 * size_bytes {
+            drop(permit);
+            permit = match self.admission.admit_from(block_bytes, caller, || main_site(&blocks)) {
+                Ok(permit) => permit,
+                Err(refused) => return refuse_batch(refused.into()),
+            };
+        }
         if let Err(refusal) = self.router.check_room(&blocks) {
             return refuse_batch(refusal);
         }
@@ -227,6 +236,10 @@ impl Inner {
             tracing::info!(node = %self.id, ?names, left_out, remedy, "events have names that the schema lacks");
         }
     }
+}
+
+fn first_site(batch: &EncodedBatch) -> Option<String> {
+    String::from_utf8(site_of(batch.events.first()?)?.to_vec()).ok()
 }
 
 /// Counts the events by site. Events of invalid sites are rejected later, and are left out.

@@ -6,7 +6,7 @@
 use super::Inner;
 use super::block_scope::{BlockScope, ScopesBySites};
 use super::identities::{Candidates, Lookup};
-use crate::ingest::admission::Permit;
+use crate::ingest::admission::{Permit, main_site};
 use crate::ingest::refusal::{refusal, refuse};
 use crate::replication::router::{AdmittedBlock, SenderPace, SettledBlock};
 use crate::shard::ApplyError;
@@ -282,10 +282,13 @@ impl Inner {
                 v1::Refusal::from(over)
             })?;
         }
-        self.admission.admit(size_bytes).map(|permit| (id, permit)).map_err(|refused| {
-            self.log_refusal(&refused);
-            refused.into()
-        })
+        self.admission
+            .admit_from(size_bytes, caller, || main_site(std::slice::from_ref(block)))
+            .map(|permit| (id, permit))
+            .map_err(|refused| {
+                self.log_refusal(&refused);
+                refused.into()
+            })
     }
 
     /// Checks that the sender may write all sites of a block, and that this region may have them. Reads the block only if a token has a
@@ -298,10 +301,10 @@ impl Inner {
         if let Err(error) = decoded.read(block, self.rules.shards) {
             return Err(refusal(RefusalReason::Malformed, error.to_string()));
         }
-        if caller
-            .only_sites()
-            .is_some_and(|sites| !decoded.sites().all(|site| sites.contains(&*canonical::site_name(site))))
-        {
+        // The receipt of an event without a valid site belongs to no token.
+        if caller.only_sites().is_some_and(|sites| {
+            !decoded.sites().all(|site| site.is_empty() || sites.contains(&*canonical::site_name(site)))
+        }) {
             let message = "the block has events of a site that the token is not for".to_owned();
             return Err(refusal(RefusalReason::SiteNotAllowed, message));
         }
