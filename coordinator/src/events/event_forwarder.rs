@@ -36,9 +36,10 @@ use crate::cluster::regions::Regions;
 use crate::cluster::routing::{NO_NODES, Peer};
 use crate::events::admission::PostAdmission;
 use crate::events::event_json::EventBody;
+use identity::OwnIdentities;
 use prost::Message as _;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, MemberState, View};
 use tidemark_model::data::block::ProducerId;
@@ -46,10 +47,14 @@ use tidemark_model::data::canonical;
 use tidemark_model::data::derived_id::DerivedId;
 use tidemark_model::data::sender_clock::ReceiverClock;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_proto::{CLOCK_OFFSET_METADATA, MAX_BATCH_BYTES, SEALED_ON_RECEIPT_METADATA, v1};
+use tidemark_proto::{
+    CLOCK_OFFSET_METADATA, MAX_BATCH_BYTES, SEALED_ON_RECEIPT_METADATA, WITHHELD_SITES_METADATA, v1,
+};
+use tidemark_server::access::Caller;
 use tidemark_server::net::link::Link;
 use tokio::time::{sleep, timeout, timeout_at};
 use tonic::Code;
+use tonic::metadata::MetadataValue;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 use unacknowledged::UnacknowledgedPosts;
@@ -100,13 +105,14 @@ impl FailedPost {
 struct Post {
     batch: v1::EventBatch,
     clock: ReceiverClock,
+    /// Value of [`WITHHELD_SITES_METADATA`].
+    withheld: Option<String>,
 }
 
 pub(crate) struct EventForwarder {
     regions: Arc<Regions>,
     clock: Arc<dyn Clock>,
-    producer: ProducerId,
-    next_seq: AtomicU64,
+    own_identities: OwnIdentities,
     next_node: AtomicUsize,
     pub(crate) timeout: Duration,
     pub(crate) admission: PostAdmission,
@@ -125,8 +131,7 @@ impl EventForwarder {
             regions,
             unacknowledged: UnacknowledgedPosts::new(Arc::clone(&clock)),
             clock,
-            producer,
-            next_seq: AtomicU64::new(1),
+            own_identities: OwnIdentities::new(producer),
             next_node: AtomicUsize::new(0),
             timeout,
             admission,
@@ -138,7 +143,7 @@ impl EventForwarder {
     }
 
     /// Begins a post without an identity from its caller. It resumes the identity of an equal post that was not acknowledged.
-    pub(crate) fn begin(&self, key: DedupKey) -> RunningPost<'_> {
+    pub(crate) fn begin(&self, key: DedupKey, caller: &Caller, events: &[v1::Event]) -> RunningPost<'_> {
         let named = match &key {
             DedupKey::Key(hash) => Some(hash.block_id()),
             DedupKey::Body(..) => None,
@@ -146,10 +151,7 @@ impl EventForwarder {
         let sealed_at = self.now();
         self.unacknowledged.begin(key, || match named {
             Some(DerivedId { producer, seq }) => BatchIdentity { producer, seq, sealed_at },
-            None => {
-                let seq = self.next_seq.fetch_add(1, Ordering::Relaxed);
-                BatchIdentity { producer: self.producer, seq, sealed_at }
-            }
+            None => self.own_identities.next(caller, events, sealed_at),
         })
     }
 
@@ -159,17 +161,24 @@ impl EventForwarder {
     }
 
     /// Converts the times of a body and sends its events. `is_sealed_on_receipt`: a repetition may have this identity with another seal time.
+    /// `may_change_sites`: it may have this identity with a token for other sites.
     pub(crate) async fn send(
         &self,
         body: &mut EventBody,
         identity: BatchIdentity,
         is_sealed_on_receipt: bool,
+        may_change_sites: bool,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, FailedPost> {
         let offset_ms = body.convert_times(identity.sealed_at);
         let clock = ReceiverClock { is_seal_time: is_sealed_on_receipt, offset_ms };
-        self.send_post(&Post { batch: identity.batch(std::mem::take(&mut body.events)), clock }, deadline)
-            .await
+        let withheld =
+            may_change_sites.then(|| Vec::from_iter(body.withheld_sites.iter().cloned()).join("\n"));
+        self.send_post(
+            &Post { batch: identity.batch(std::mem::take(&mut body.events)), clock, withheld },
+            deadline,
+        )
+        .await
     }
 
     /// Sends events whose seal time is the same for each attempt.
@@ -179,8 +188,11 @@ impl EventForwarder {
         identity: BatchIdentity,
         deadline: Deadline,
     ) -> Result<v1::BatchAck, FailedPost> {
-        self.send_post(&Post { batch: identity.batch(events), clock: ReceiverClock::default() }, deadline)
-            .await
+        self.send_post(
+            &Post { batch: identity.batch(events), clock: ReceiverClock::default(), withheld: None },
+            deadline,
+        )
+        .await
     }
 
     /// Sends a post to one node after another until one acknowledges or refuses it.
@@ -306,6 +318,11 @@ impl EventForwarder {
         let mut request = deadline.request(tokio_stream::once(post.batch.clone()));
         if post.clock.is_seal_time {
             request.metadata_mut().insert(SEALED_ON_RECEIPT_METADATA, 1.into());
+        }
+        if let Some(sites) = &post.withheld {
+            request
+                .metadata_mut()
+                .insert_bin(WITHHELD_SITES_METADATA, MetadataValue::from_bytes(sites.as_bytes()));
         }
         if let Some(offset_ms) = post.clock.offset_ms {
             request.metadata_mut().insert(CLOCK_OFFSET_METADATA, offset_ms.into());

@@ -7,6 +7,7 @@
 
 use serde_json::Value;
 use std::collections::BTreeMap;
+use tidemark_model::cluster::identity_scope::SiteSet;
 use tidemark_model::data::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::canonical;
 use tidemark_model::data::json::{self, shortened};
@@ -24,6 +25,8 @@ const MAX_UNKNOWN_NAME_BYTES: usize = 64;
 
 /// Maximum number of refused elements of a body that are copied for people to look at.
 const MAX_REFUSED: usize = 100;
+/// Most withheld sites that nodes learn. Metadata has room for this many of the longest names.
+const MAX_WITHHELD_SITES: usize = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct EventBody {
@@ -43,6 +46,8 @@ pub(crate) struct EventBody {
     pub(crate) not_allowed: Vec<u32>,
     /// The first of these events, up to [`MAX_REFUSED`].
     pub(crate) not_allowed_events: Vec<v1::Event>,
+    /// Sites of the events that the caller may not send.
+    pub(crate) withheld_sites: SiteSet,
     /// Unknown fields, with the number of events that have them.
     pub(crate) unknown: BTreeMap<String, u32>,
     /// Values that were rounded, with the number of events.
@@ -163,6 +168,12 @@ impl EventBody {
             let may = may_send(&event.site);
             if let Some(index) = indexes.next() {
                 if may { kept.push(index) } else { others.push(index) }
+            }
+            if !may
+                && self.withheld_sites.len() < MAX_WITHHELD_SITES
+                && let Ok(site) = canonical::site(&String::from_utf8_lossy(&event.site))
+            {
+                self.withheld_sites.insert(site.into_owned());
             }
             if !may && refused.len() < MAX_REFUSED {
                 refused.push(event.clone());

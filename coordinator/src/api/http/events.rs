@@ -114,24 +114,30 @@ async fn accept(
     // The time for nodes begins here, so that no work starts without the time to finish it.
     let deadline = Deadline::after(app.events.timeout);
     let is_sealed_on_receipt = given.is_sealed_on_receipt();
+    let may_change_sites = matches!(caller, Caller::Token(_)) && given != GivenIdentity::None;
     let (key, sealed_at) = match given {
         GivenIdentity::Batch(given) => {
             let identity = given.identity(app.events.now());
-            let sent = app.events.send(&mut body, identity, is_sealed_on_receipt, deadline).await;
-            let ack = sent.map_err(|post| not_acknowledged(post, identity))?;
+            let sent =
+                app.events.send(&mut body, identity, is_sealed_on_receipt, may_change_sites, deadline).await;
+            let ack =
+                sent.map_err(|post| not_acknowledged(post, identity.repeat_path(is_sealed_on_receipt)))?;
             app.events.acknowledged(&DedupKey::Body(caller.clone(), bytes), identity);
             app.refused.add_post(&body, identity, caller);
             return Ok(reply(ack, &body));
         }
-        GivenIdentity::Key { key, sealed_at } => (DedupKey::of_key(caller, &key), sealed_at),
+        GivenIdentity::Key { key, sealed_at } => {
+            (DedupKey::of_key(caller, &key, &body.events[0].site), sealed_at)
+        }
         GivenIdentity::None => (DedupKey::Body(caller.clone(), bytes), None),
     };
-    let mut running = app.events.begin(key);
+    let mut running = app.events.begin(key, caller, &body.events);
     running.identity.sealed_at = sealed_at.unwrap_or(running.identity.sealed_at);
     if running.is_resumed {
         app.metrics.http_posts_resumed.inc();
     }
-    match app.events.send(&mut body, running.identity, is_sealed_on_receipt, deadline).await {
+    match app.events.send(&mut body, running.identity, is_sealed_on_receipt, may_change_sites, deadline).await
+    {
         Ok(ack) => {
             app.refused.add_post(&body, running.identity, caller);
             running.settle();
@@ -145,7 +151,7 @@ async fn accept(
                 return Err(ApiError::of(Code::Unavailable, post.error, Some(RETRY)));
             }
             let may_be_counted = post.may_be_counted;
-            let error = not_acknowledged(post, running.identity);
+            let error = not_acknowledged(post, running.identity.repeat_path(is_sealed_on_receipt));
             if !may_be_counted || error.retry_after.is_none() {
                 running.settle();
             }
@@ -159,10 +165,10 @@ impl GivenIdentity {
     fn identity_without_events(self, app: &AppState, caller: &Caller, body: &bytes::Bytes) -> BatchIdentity {
         let key = match self {
             Self::Batch(given) => return given.identity(app.events.now()),
-            Self::Key { key, .. } => DedupKey::of_key(caller, &key),
+            Self::Key { key, .. } => DedupKey::of_key(caller, &key, b""),
             Self::None => DedupKey::Body(caller.clone(), body.clone()),
         };
-        let running = app.events.begin(key);
+        let running = app.events.begin(key, caller, &[]);
         let identity = running.identity;
         running.settle();
         identity
@@ -245,10 +251,9 @@ fn refused(refusal: &v1::Refusal) -> ApiError {
 }
 
 /// Returns the error for a post that no node acknowledged. If some events may be counted, it includes the path at which the same body counts once.
-fn not_acknowledged(post: FailedPost, identity: BatchIdentity) -> ApiError {
+fn not_acknowledged(post: FailedPost, path: String) -> ApiError {
     let mut error = ApiError::from(post.error);
     if post.may_be_counted && error.retry_after.is_some() {
-        let path = format!("/v1/events?{identity}");
         error.message.push_str(&format!(". Repeat the same body at {path} and it counts once"));
         error.repeat_at = Some(path);
     }
@@ -292,7 +297,7 @@ mod tests {
             let identity =
                 BatchIdentity { producer: ProducerId::from_u128(1), seq: 2, sealed_at: EventTime::EPOCH };
             let post = FailedPost { error: PostError::Refused(refusal), may_be_counted: true };
-            not_acknowledged(post, identity)
+            not_acknowledged(post, identity.repeat_path(false))
         };
         let overloaded = refusal(RefusalReason::Overloaded, 250);
         assert_eq!(

@@ -37,20 +37,24 @@ pub(crate) enum DedupKey {
 #[derive(Clone, Debug)]
 pub(crate) struct IdempotencyKey {
     sender: String,
+    id: DerivedId,
+    /// Includes the first site, so that a post does not resume the seal time of another site with the same key.
     hash: PostHash,
 }
 
 impl IdempotencyKey {
     pub(super) fn block_id(&self) -> DerivedId {
-        self.hash.block_id()
+        self.id
     }
 }
 
 impl DedupKey {
     /// Returns the key of a post with an idempotency key.
-    pub(crate) fn of_key(caller: &Caller, key: &[u8]) -> Self {
+    pub(crate) fn of_key(caller: &Caller, key: &[u8], first_site: &[u8]) -> Self {
         let sender = sender(caller);
-        Self::Key(IdempotencyKey { hash: PostHash::of_key(sender.as_bytes(), key), sender })
+        let id = PostHash::of_key(sender.as_bytes(), key).block_id();
+        let hash = PostHash::of_key(sender.as_bytes(), &[first_site, key].join(&0_u8));
+        Self::Key(IdempotencyKey { sender, id, hash })
     }
 
     fn sender(&self) -> String {
@@ -231,6 +235,18 @@ mod tests {
     }
 
     #[test]
+    fn a_key_resumes_only_a_post_of_the_same_site() {
+        let test = TestPosts::new();
+        let identity = test.begin("a").identity;
+        let resumed = ["a.example", "b.example", "a.example"].map(|site| {
+            test.posts
+                .begin(DedupKey::of_key(&Caller::Anyone, b"key", site.as_bytes()), || identity)
+                .is_resumed
+        });
+        assert_eq!(resumed, [false, false, true]);
+    }
+
+    #[test]
     fn identities_expire_after_an_hour() {
         let test = TestPosts::new();
         drop(test.begin("a"));
@@ -244,6 +260,7 @@ mod tests {
         let identity = test.begin("a").identity;
         for number in 0..MAX_IDENTITIES {
             let key = IdempotencyKey {
+                id: DerivedId::of_keyed_request(0),
                 sender: "b".to_owned(),
                 hash: PostHash::of_key(b"b", &number.to_le_bytes()),
             };
