@@ -21,6 +21,7 @@ mod generated;
 mod goals;
 mod grafana;
 mod history;
+mod identities;
 mod imports;
 mod large_values;
 mod left_out;
