@@ -73,6 +73,7 @@ tidemark_server::settings! {
         /// Time after an upgrade for which version 0.1.0 can still read the store
         ///
         /// It begins when this node starts, or when the last node of that version leaves. Until it ends, commits take twice the space.
+        /// For as long after the last node of a release up to 0.4.0, all sites share their producers and keys.
         pub keep_rollback: Duration = Duration::from_hours(24) => Flag::duration().under("Storage"),
 
         /// Disk space for cached parts of segments in a remote store (LRU)
