@@ -188,7 +188,7 @@ impl Exchange {
     }
 
     /// Returns the missing blocks that count here in another bucket, in which the other region lacks them. Both regions have accepted such a
-    /// post under its key or id, each with its own time. It must not count in both buckets.
+    /// post under its key, number or id, each with its own time. It must not count in both buckets.
     async fn resealed(
         &self,
         client: &mut RegionsClient<Link>,
@@ -228,12 +228,12 @@ impl Exchange {
         Ok(resealed)
     }
 
-    /// Returns those of these blocks that have a key or id, and that the journal or a recent commit has in any bucket.
+    /// Returns those of these blocks that nodes have made of rows, and that the journal or a recent commit has in any bucket.
     fn counted_elsewhere(&self, missing: &CoverageByShard) -> CoverageByShard {
         let resources = &self.node.resources;
         let mut counted = CoverageByShard::new();
         for (&shard, blocks) in missing {
-            let (derived, _) = blocks.partition(ProducerId::has_derived_ids);
+            let (derived, _) = blocks.partition(ProducerId::has_blocks_of_rows);
             if derived.is_empty() {
                 continue;
             }

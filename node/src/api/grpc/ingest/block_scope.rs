@@ -79,13 +79,19 @@ impl BlockScope {
             // Its owners refuse it.
             return (candidates, Lookup::Commits);
         }
-        let sites = decoded.sites().map(|site| canonical::site_name(site).into_owned()).collect();
+        // Receipts of events without a valid site have an empty one.
+        let sites = decoded
+            .sites()
+            .filter(|site| !site.is_empty())
+            .map(|site| canonical::site_name(site).into_owned())
+            .collect();
         let scopes = cache.entry(sites).or_insert_with_key(|sites| history.scopes_including(sites));
         let ids = scopes.iter().map(|scope| BlockId { producer: scope.producer(given.producer), ..given });
         candidates.others = ids.filter(|id| *id != candidates.own).collect();
-        if sealed_at < now.minus(inner.rules.times.accept_late) {
-            candidates.old_bucket = decoded.buckets().first().copied();
-        }
+        // An import that is resumed seals its blocks again, so a recent seal time says nothing about the first attempt.
+        let recent = now.minus(inner.rules.times.accept_late);
+        candidates.old_bucket =
+            decoded.buckets().first().copied().filter(|bucket| bucket.time().min(sealed_at) < recent);
         (candidates, lookup)
     }
 

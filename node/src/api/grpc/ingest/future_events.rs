@@ -29,6 +29,9 @@ use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 
+/// Most events that are read to save the lookup of a record. A larger batch shares the cost of the lookup among its events.
+const MAX_EVENTS_TO_READ: usize = 128;
+
 /// Place of the record of one batch.
 pub(super) struct FutureRecord {
     producer: ProducerId,
@@ -101,6 +104,11 @@ impl FutureRecord {
             columns: columns.encode_to_vec().into(),
         })
     }
+}
+
+/// Returns false if no attempt of a batch can have left a record.
+pub(super) fn may_have_record(batch: &EncodedBatch) -> bool {
+    batch.events.len() > MAX_EVENTS_TO_READ || !latest_first(batch).is_empty()
 }
 
 /// Gives the latest events a time that is from the future under any seal time.

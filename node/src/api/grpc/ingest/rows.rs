@@ -5,7 +5,7 @@
 //!
 //! The scope depends only on the events. So it is the same with any token, and through a coordinator of any release.
 
-use super::future_events::{FutureRecord, reject_latest};
+use super::future_events::{FutureRecord, may_have_record, reject_latest};
 use super::identities::{Candidates, Lookup};
 use super::site_parts::{SitePart, sites_in};
 use super::{Inner, refusal_reason};
@@ -89,7 +89,8 @@ impl Inner {
         scopes.extend(part.earlier_scope);
 
         // Times that are converted from the sender's clock are never from the future.
-        let may_become_acceptable = clock.is_seal_time && clock.offset_ms.is_none();
+        let may_become_acceptable =
+            clock.is_seal_time && clock.offset_ms.is_none() && may_have_record(&batch);
         let mut record = None;
         if may_become_acceptable
             && let Some(place) = FutureRecord::new(producer, batch.seq, &part.sites, rules.shards)

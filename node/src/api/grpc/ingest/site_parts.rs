@@ -90,8 +90,13 @@ fn subsets(sites: SiteSet) -> Vec<SiteSet> {
 /// Returns the valid sites of encoded events.
 pub(super) fn sites_in(events: &[Bytes]) -> SiteSet {
     let mut spellings = BTreeSet::new();
+    let mut previous = None;
     for event in events {
-        spellings.extend(site_of(event));
+        let site = site_of(event);
+        if site != previous {
+            spellings.extend(site);
+            previous = site;
+        }
     }
     spellings.into_iter().filter_map(site_name).map(Cow::into_owned).collect()
 }
