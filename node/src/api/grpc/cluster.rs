@@ -5,7 +5,6 @@
 
 use super::reads::{in_time, reserved};
 use super::{Inner, Services, schema_mismatch};
-use crate::ingest::admission::main_site;
 use crate::query::live_queries::LivePartial;
 use crate::replication::anti_entropy::serve::BlockBatchStream;
 use crate::replication::router::LocalBlock;
@@ -24,7 +23,6 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::{CardinalityCutoffs, DimensionOfBucket, ScanContext, ranges_of};
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1;
-use tidemark_server::access::Caller;
 use tidemark_server::explain::Step;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -51,7 +49,8 @@ impl Inner {
             return Err(Status::invalid_argument("writers: needs one entry for each block"));
         }
         let bytes = request.blocks.iter().map(|block| block.columns.len()).sum();
-        let permit = self.admission.admit_from(bytes, &Caller::Member, || main_site(&request.blocks));
+        // A call has blocks of many sites, whose shares the sending node has checked. The largest block must find room, too.
+        let permit = self.admission.admit(usize::min(bytes, self.admission.in_flight_limit_bytes() / 2));
         let permit = permit.map_err(|refused| Status::resource_exhausted(refused.to_string()))?;
         let blocks = request.blocks.into_iter().zip(request.writers).map(|(block, writers)| {
             let targets = Some(WriteTargets::from_wire(writers));
