@@ -68,7 +68,8 @@ tidemark_server::settings! {
 
         /// Posts of events at a time; further ones are refused until one ends
         ///
-        /// A post counts from the moment that its events are read. One site gets three quarters. --memory-budget limits their bytes.
+        /// A post counts from the moment that its events are read. If one site has all of them, a third more are accepted for others.
+        /// --memory-budget limits their bytes.
         pub max_posts: NonZeroUsize = const { NonZeroUsize::new(32).unwrap() } => Flag::positive_count().under("Limits"),
 
         /// Connections with open streams, like those of live views; further ones are refused

@@ -8,8 +8,9 @@
 
 use crate::events::event_json::{self, BodyError, EventBody};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tidemark_model::data::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::canonical;
@@ -35,6 +36,8 @@ pub(crate) struct PostAdmission {
     bodies: Budget,
     running: Arc<Semaphore>,
     running_bytes: usize,
+    /// By sender: the permit to wait for `running`. So senders take turns, however many posts each of them has.
+    lanes: Mutex<BTreeMap<Vec<u8>, Weak<Semaphore>>>,
     posts: Budget,
     time_limit: Duration,
 }
@@ -59,7 +62,9 @@ impl PostAdmission {
             bodies: Budget::new(budget_bytes - running_bytes),
             running: Arc::new(Semaphore::new(running_bytes as usize)),
             running_bytes: running_bytes as usize,
-            posts: Budget::new(max_posts.get() as u64),
+            lanes: Mutex::default(),
+            // The share of a site is `max_posts`.
+            posts: Budget::new((max_posts.get() as u64).saturating_mul(4) / 3),
             time_limit,
         }
     }
@@ -72,9 +77,9 @@ impl PostAdmission {
         let turn = if needed <= SMALL_POST_BYTES && upload.add(needed).is_ok() {
             None
         } else {
-            // A post that needs more than there is runs alone.
-            let turn = Arc::clone(&self.running).acquire_many_owned(needed.min(self.running_bytes) as u32);
-            Some(timeout(self.time_limit / 2, turn).await.ok().and_then(Result::ok).ok_or_else(no_memory)?)
+            let sender = caller.holder().map_or_else(|| guess_site(&bytes), str::as_bytes);
+            let turn = timeout(self.time_limit / 2, self.wait_for_turn(sender, needed)).await;
+            Some(turn.ok().flatten().ok_or_else(no_memory)?)
         };
         // The thread keeps the memory if the sender hangs up.
         let memory = PostMemory { _upload: upload, _turn: turn };
@@ -86,19 +91,38 @@ impl PostAdmission {
         .await)
     }
 
+    async fn wait_for_turn(&self, sender: &[u8], needed: usize) -> Option<OwnedSemaphorePermit> {
+        let _first_of_sender = self.lane(sender).acquire_owned().await.ok()?;
+        // A post that needs more than there is runs alone.
+        Arc::clone(&self.running).acquire_many_owned(needed.min(self.running_bytes) as u32).await.ok()
+    }
+
+    fn lane(&self, sender: &[u8]) -> Arc<Semaphore> {
+        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(lane) = lanes.get(sender).and_then(Weak::upgrade) {
+            return lane;
+        }
+        lanes.retain(|_, lane| lane.strong_count() > 0);
+        let lane = Arc::new(Semaphore::new(1));
+        lanes.insert(sender.to_vec(), Arc::downgrade(&lane));
+        lane
+    }
+
     async fn read(&self, body: RequestBody, upload: &mut Upload) -> Result<Bytes, ApiError> {
+        let mut hold = |bytes: usize| upload.hold(bytes).map_err(|_| no_memory());
         // Buffers grow by doubling.
-        let mut hold = |bytes: usize| upload.hold(bytes.next_power_of_two()).map_err(|_| no_memory());
-        let received = timeout(self.time_limit, body.receive_within(MAX_BATCH_BYTES, &mut hold)).await;
-        let received = received.map_err(|_| ApiError::slow_body())??;
-        let content = match received.decompress(SMALL_BYTES).await {
-            Err(RequestBodyError::TooLarge(_)) => {
-                hold(received.bytes.len() + MAX_BATCH_BYTES)?;
-                received.decompress(MAX_BATCH_BYTES).await?
+        let receiving = body.receive_within(MAX_BATCH_BYTES, |bytes: usize| hold(bytes.next_power_of_two()));
+        let received = timeout(self.time_limit, receiving).await.map_err(|_| ApiError::slow_body())??;
+        // The size of compressed content is unknown, and most is far below the limit.
+        let mut content = received.decompress(SMALL_BYTES).await;
+        for max_bytes in [MAX_BATCH_BYTES / 4, MAX_BATCH_BYTES] {
+            if matches!(content, Err(RequestBodyError::TooLarge(_))) {
+                hold(received.bytes.len() + max_bytes)?;
+                content = received.decompress(max_bytes).await;
             }
-            content => content?,
-        };
-        hold(content.len())?;
+        }
+        let content = content?;
+        hold(content.len().next_power_of_two())?;
         Ok(content)
     }
 
@@ -114,6 +138,12 @@ impl PostAdmission {
             busy(&format!("{} posts are in progress (max_posts): retry in a moment", self.posts.used()))
         })
     }
+}
+
+/// Returns the text after the first `"site"` near the beginning of a body. It only orders the posts of senders without a token.
+fn guess_site(body: &[u8]) -> &[u8] {
+    let parts = body[..body.len().min(4_096)].split(|&byte| byte == b'"');
+    parts.skip_while(|part| *part != b"site").nth(2).unwrap_or_default()
 }
 
 /// Estimates the memory of a body's events, of their copy for a node, and of its encoding. Short fields take many times their text.

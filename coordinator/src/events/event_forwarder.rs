@@ -286,10 +286,11 @@ impl EventForwarder {
                     sleep(RETRY_PAUSE.min(deadline.remaining() / 2)).await;
                 }
                 Ok(ack) => return Ok(ack),
-                // The node had no memory to receive the batch.
+                // The node had no memory to receive the batch. A connection that it closes for too many resets has the same code.
                 Err(NodeFailure { refusal: Some(refusal), .. })
                     if refusal.code == Code::ResourceExhausted =>
                 {
+                    *may_be_counted = true;
                     last = refused(v1::RefusalReason::Overloaded, refusal.message);
                 }
                 Err(NodeFailure { reason, .. }) => {

@@ -28,6 +28,11 @@ fn batches_sent(cluster: &PausedCluster) -> usize {
     cluster.nodes.iter().flat_map(|node| node.take_calls()).filter(|&call| call == NodeCall::Rows).count()
 }
 
+/// Returns a post of which three run at a time. It is estimated like one of many events, and is faster to read.
+fn large_post(site: &str) -> String {
+    format!(r#"{{"site":"{site}","url":"/","x":"{}"}}"#, "{".repeat(20_000))
+}
+
 fn count(statuses: &[u16], wanted: u16) -> usize {
     statuses.iter().filter(|&&status| status == wanted).count()
 }
@@ -60,12 +65,10 @@ async fn a_post_leaves_a_node_that_is_paused_while_counting_it() {
 #[tokio::test(start_paused = true)]
 async fn an_overload_ends_without_repeated_work_and_small_posts_pass_it() {
     let cluster = busy_cluster(1, SECOND).await;
-    // It is estimated like a post of many events, and is faster to read.
-    let large = format!(r#"{{"site":"b.example","url":"/","x":"{}"}}"#, "{".repeat(20_000));
     let start = Instant::now();
     let senders = join_all((0..20).map(|_| async {
         loop {
-            match cluster.post_events(large.clone()).await {
+            match cluster.post_events(large_post("b.example")).await {
                 200 => return,
                 status => assert_eq!(status, 429),
             }
@@ -77,11 +80,19 @@ async fn an_overload_ends_without_repeated_work_and_small_posts_pass_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_leaves_a_quarter_of_max_posts() {
+async fn a_large_post_does_not_wait_for_the_whole_queue_of_another_site() {
+    let cluster = busy_cluster(1, SECOND).await;
+    let flood = join_all((0..20).map(|_| cluster.post_events(large_post("b.example"))));
+    let (flood, other) = tokio::join!(flood, post_later(&cluster, large_post("a.example")));
+    assert_eq!((count(&flood, 429), other), (16, 200));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_site_at_max_posts_leaves_room_for_others() {
     let cluster = busy_cluster(1, SECOND / 10).await;
-    let flood = join_all((0..32).map(|_| cluster.post_events(OF_B)));
+    let flood = join_all((0..33).map(|_| cluster.post_events(OF_B)));
     let (flood, other) = tokio::join!(flood, post_later(&cluster, OF_A));
-    assert_eq!((count(&flood, 200), count(&flood, 429), other), (24, 8, 200));
+    assert_eq!((count(&flood, 200), count(&flood, 429), other), (32, 1, 200));
 }
 
 #[tokio::test(start_paused = true)]
