@@ -57,14 +57,13 @@ tidemark_server::settings! {
 
         /// Queries at a time; further ones are refused until one ends
         ///
-        /// Each query holds the replies of all nodes until they are merged. More queries use many cores better. Fewer limit memory, and are
-        /// faster each.
-        pub max_queries: NonZeroUsize = const { NonZeroUsize::new(64).unwrap() } => Flag::positive_count().under("Limits"),
+        /// One site gets three quarters of them. More queries use many cores better. Fewer are faster each.
+        pub max_queries: NonZeroUsize = const { NonZeroUsize::new(88).unwrap() } => Flag::positive_count().under("Limits"),
 
         /// Subscriptions at a time; further ones are refused
         ///
-        /// Subscriptions to the same query share its cost. Each takes a few kilobytes of its own.
-        pub max_subscriptions: NonZeroUsize = const { NonZeroUsize::new(10_000).unwrap() } => Flag::positive_count().under("Limits"),
+        /// Subscriptions to the same query share its cost. One site gets three quarters of them.
+        pub max_subscriptions: NonZeroUsize = const { NonZeroUsize::new(14_000).unwrap() } => Flag::positive_count().under("Limits"),
 
         /// Posts of events at a time; further ones are refused until one ends
         ///
@@ -76,7 +75,7 @@ tidemark_server::settings! {
         ///
         /// A quarter more are accepted for short requests; idle ones close first. Each takes a file descriptor and a few kilobytes. Reduced
         /// at the start if the limit on open files is lower.
-        pub max_connections: NonZeroUsize = const { NonZeroUsize::new(10_000).unwrap() } => Flag::positive_count().under("Limits"),
+        pub max_connections: NonZeroUsize = const { NonZeroUsize::new(14_000).unwrap() } => Flag::positive_count().under("Limits"),
 
         /// Limits on the queries of a single site.
         pub site_quotas: SiteQuotas => Flatten,

@@ -248,7 +248,7 @@ impl Coordinator {
             readiness,
             shared_links,
             node: config.node.clone(),
-            link_permits: Budget::new(config.max_queries.get().min(api::http::MAX_LINK_BUDGET) as u64),
+            link_permits: Budget::new(config.max_queries.get() as u64),
             file_permits: Budget::new(api::http::MAX_FILES),
             access: access.clone(),
             url: (!address.ip().is_unspecified()).then(|| format!("{scheme}://{address}/")),

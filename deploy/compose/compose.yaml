@@ -13,7 +13,7 @@ x-member: &member
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # Limit of open files. A coordinator needs up to 12,500 for connections.
+  # Limit of open files. A coordinator needs up to 17,500 for connections.
   ulimits: { nofile: { soft: 65536, hard: 65536 } }
   depends_on:
     secrets: { condition: service_completed_successfully }

@@ -136,7 +136,7 @@ tidemark_server::settings! {
         /// Queries at a time; further ones are refused until one ends
         ///
         /// One site gets three quarters of them. More queries use many cores better. Fewer are faster each.
-        pub max_queries: NonZeroUsize = const { NonZeroUsize::new(64).unwrap() } => Flag::positive_count().under("Limits"),
+        pub max_queries: NonZeroUsize = const { NonZeroUsize::new(88).unwrap() } => Flag::positive_count().under("Limits"),
 
         /// Quotas of each site.
         pub site_quotas: SiteQuotas => Flatten,

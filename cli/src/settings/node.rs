@@ -114,7 +114,7 @@ tidemark_server::settings! {
         /// Coordinators have their own limit, and tell the node how long they wait. This one is for queries whose coordinator is gone.
         query_timeout: Option<Duration> => Flag::timeout().optional().example("10s").under("Limits"),
 
-        /// Connections with open streams, like those of producers; further ones are refused [default: 1000; 10000 for the coordinator of
+        /// Connections with open streams, like those of producers; further ones are refused [default: 1000; 14000 for the coordinator of
         /// --single]
         ///
         /// A quarter more are accepted for short requests; idle ones close first. Each takes a file descriptor and a few kilobytes. Reduced

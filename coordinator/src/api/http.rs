@@ -47,9 +47,6 @@ use tidemark_server::routes::Routes;
 /// Error text while the coordinator is stopping.
 const STOPPING: &str = "the coordinator is stopping: use another one";
 
-/// Largest budget of concurrent requests from which shared links get their shares.
-pub(crate) const MAX_LINK_BUDGET: usize = 64;
-
 /// Returns a router for the HTTP routes, those that extensions have added, and those of gRPC, for one port.
 pub(crate) fn router(app: Arc<AppState>, added: Routes, grpc: Router, access: &Access) -> Router {
     let routes =

@@ -149,7 +149,8 @@ async fn a_small_request_that_would_grow_beyond_the_budget_is_not_decoded() {
 
 #[tokio::test(start_paused = true)]
 async fn a_site_leaves_a_quarter_of_the_queries_and_subscriptions() {
-    let config = CoordinatorConfig { max_subscriptions: 64.try_into().unwrap(), ..paused_config() };
+    let max = 64.try_into().unwrap();
+    let config = CoordinatorConfig { max_queries: max, max_subscriptions: max, ..paused_config() };
     let cluster = PausedCluster::with(1, config).await;
     cluster.nodes[0].set_behavior(Behavior::Slow(Duration::from_millis(100)));
     for route in ["query", "watch"] {

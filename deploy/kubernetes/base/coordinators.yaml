@@ -55,6 +55,7 @@ spec:
           args: [coordinator]
           env:
             - { name: TIDEMARK_CONFIG, value: /etc/tidemark/config/coordinator.toml }
+            - { name: TIDEMARK_MEMORY_BUDGET, value: 1536MiB }
             - { name: TIDEMARK_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             - { name: TIDEMARK_ADVERTISE, value: "$(POD_IP):8100" }

@@ -9,6 +9,7 @@ use crate::process::listen::{listen, listen_gossip, local_address};
 use crate::settings::access::AccessSettings;
 use crate::settings::history::history_in;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +63,8 @@ impl DemoCluster {
         let node_stop = CancellationToken::new();
         let stop_nodes = node_stop.clone().drop_guard();
         let of_node = NodeConfig::default().max_connections;
-        let of_coordinator = CoordinatorConfig::default().max_connections;
+        // Below the default, because four servers share the limit on open files.
+        let of_coordinator = const { NonZeroUsize::new(10_000).unwrap() };
         let [of_node, .., of_coordinator] = open_files::fit([of_node, of_node, of_node, of_coordinator]);
         let mut nodes = Vec::new();
         let mut seeds = Vec::new();
@@ -110,6 +112,7 @@ impl DemoCluster {
         let config = CoordinatorConfig {
             http,
             max_connections: of_coordinator,
+            max_subscriptions: of_coordinator,
             schema: Arc::clone(schema),
             extensions,
             ..CoordinatorConfig::default()

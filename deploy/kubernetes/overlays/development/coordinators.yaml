@@ -8,6 +8,8 @@ spec:
       containers:
         - name: coordinator
           imagePullPolicy: IfNotPresent
+          env:
+            - { name: TIDEMARK_MEMORY_BUDGET, value: 192MiB }
           resources:
             requests: { cpu: 100m, memory: 256Mi }
             limits: { memory: 256Mi }
