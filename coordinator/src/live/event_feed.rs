@@ -7,7 +7,7 @@
 //! node becomes the first reader, or a commit takes events out of a journal first, a search of the journals and the recent commits fills the gap.
 //! It goes by the time of commits, because an event of any time may have arrived.
 
-use super::Subscriptions;
+use super::{Subscriptions, retry_while_busy};
 use crate::admission::{Held, Lease};
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
@@ -16,6 +16,7 @@ use crate::live::{SiteChanges, SubscriptionError};
 use crate::query::{CheckedSearch, EVENT_FACTOR, QueryService, place_of};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
@@ -136,12 +137,12 @@ impl EventFeed {
                 reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
             }
             self.keep_unsent(&mut reply);
-            self.sent_memory.grow_to(self.sent.len() * SENT_BYTES)?;
+            retry_while_busy(|| ready(self.sent_memory.grow_to(self.sent.len() * SENT_BYTES))).await?;
             let is_empty = reply.events.is_empty() && reply.left_out == 0 && reply.missing.is_empty();
             if !is_empty || self.is_first || self.replied.elapsed() >= HEARTBEAT {
                 (self.is_first, self.replied) = (false, Instant::now());
                 reply.events.reverse();
-                self.changes.seat.buffer.grow_to(reply.encoded_len())?;
+                retry_while_busy(|| ready(self.changes.seat.buffer.grow_to(reply.encoded_len()))).await?;
                 return Ok(self.changes.seat.job.hold(reply, lease));
             }
         }

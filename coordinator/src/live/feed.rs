@@ -3,10 +3,10 @@
 //! Owns: the answer that the subscriber has, and its difference to the newest answer.
 //! Does not own: the newest answer (`live::upstream`), the form of events (`answer_json`), the streams (`grpc`, `http::watch`).
 
-use super::Seat;
 use super::error::SubscriptionError;
 use super::upstream::{Upstream, UpstreamState};
 use super::version::{AnswerVersion, JSON_FACTOR, MessageSize};
+use super::{Seat, retry_while_busy};
 use crate::admission::{Held, Job, Lease, MemoryError};
 use crate::output::answer_json::{answer_event, change_event};
 use crate::query::AnswerError;
@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// Update that is due, and not computed yet.
+#[derive(Clone)]
 struct FeedUpdate {
     /// Answer that the subscriber has after the update.
     version: Arc<AnswerVersion>,
@@ -30,6 +31,7 @@ struct FeedUpdate {
 }
 
 /// State of a subscriber before an update.
+#[derive(Clone)]
 enum Base {
     /// No answer on this connection. The token may name one of an earlier connection.
     Resumed(String, QueryFingerprint),
@@ -148,7 +150,12 @@ impl Feed {
         if let (Base::Previous, Some(event)) = (&update.base, update.version.change_event.get()) {
             return Ok(event.clone());
         }
-        Ok(self.seat.job.compute(update.input_bytes(), move |job| update.to_event(job)).await?)
+        let seat = &self.seat;
+        let encoding = retry_while_busy(move || {
+            let update = update.clone();
+            seat.job.compute(update.input_bytes(), move |job| update.to_event(job))
+        });
+        Ok(encoding.await?)
     }
 
     /// Does the same for gRPC.
@@ -157,12 +164,13 @@ impl Feed {
         subscription: u32,
     ) -> Result<Held<v1::Update>, SubscriptionError> {
         let update = self.next().await?;
-        let buffer = Arc::clone(&self.seat.buffer);
-        Ok(self
-            .seat
-            .job
-            .compute(update.input_bytes(), move |job| update.to_wire(subscription, job, &buffer))
-            .await?)
+        let seat = &self.seat;
+        let copying = retry_while_busy(move || {
+            let update = update.clone();
+            let buffer = Arc::clone(&seat.buffer);
+            seat.job.compute(update.input_bytes(), move |job| update.to_wire(subscription, job, &buffer))
+        });
+        Ok(copying.await?)
     }
 
     async fn next(&mut self) -> Result<FeedUpdate, SubscriptionError> {

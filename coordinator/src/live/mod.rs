@@ -26,7 +26,7 @@ use crate::admission::{FairQueue, Job, Lease, MemoryError, Permit, Reader};
 use crate::cluster::peers::Peers;
 use crate::metrics::CoordinatorMetrics;
 use crate::query::link_scope::LinkScope;
-use crate::query::{AnswerError, CheckedSearch, QueryService, request_bytes};
+use crate::query::{AnswerError, BUSY_RETRY, CheckedSearch, QueryService, request_bytes};
 use change_notifier::{ChangeListener, ChangeNotifier};
 use dashmap::mapref::entry::Entry;
 use prost::Message as _;
@@ -38,6 +38,7 @@ use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::net::listener::{OpenStream, RequestConnection};
 use tidemark_server::work::budget::{Budget, Reservation};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use upstream::{Upstream, UpstreamContext, UpstreamKey, UpstreamRegistration, UpstreamRegistry};
 
@@ -271,6 +272,21 @@ impl SiteChanges {
     pub(crate) async fn changed(&self) -> Result<(), SubscriptionError> {
         let changed = self.shutdown.run_until_cancelled(self.listener.changed()).await;
         changed.ok_or(SubscriptionError::Stopping)
+    }
+}
+
+/// Repeats a step of an open stream while it gets no memory, so that a short peak does not end the stream.
+async fn retry_while_busy<T, F>(step: impl Fn() -> F) -> Result<T, MemoryError>
+where
+    F: Future<Output = Result<T, MemoryError>>,
+{
+    let started = Instant::now();
+    loop {
+        match step().await {
+            Err(MemoryError::Busy) if started.elapsed() < upstream::BUSY_PATIENCE => {}
+            outcome => return outcome,
+        }
+        sleep(BUSY_RETRY).await;
     }
 }
 

@@ -33,7 +33,7 @@ use tokio_util::task::AbortOnDropHandle;
 /// Minimum interval at which an incomplete answer is retried.
 const INCOMPLETE_RETRY: Duration = Duration::from_secs(1);
 /// Time for which a refused query is retried. Then the subscription ends, so that no subscriber takes an old answer for the current one.
-const BUSY_PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const BUSY_PATIENCE: Duration = Duration::from_secs(10);
 /// The same for the memory of the first answer, for which the caller is waiting.
 const FIRST_PATIENCE: Duration = Duration::from_millis(200);
 

@@ -108,8 +108,8 @@ struct ShardState {
     counted_by: Option<RequestId>,
     was_requested: bool,
     last_failure: Option<(Arc<Peer>, Arc<str>)>,
-    /// Last refusal of a reader that was busy with other queries.
-    busy: Option<NodeRefusal>,
+    /// Readers that were busy with other queries, and have not failed in another way since.
+    busy: BTreeMap<Arc<Peer>, NodeRefusal>,
 }
 
 #[derive(Debug)]
@@ -325,10 +325,10 @@ impl FanoutScheduler {
         if failure.lacks_schema || failure.refusal.as_ref().is_some_and(NodeRefusal::is_permanent) {
             self.exclude(id, &requested);
         }
-        if failure.refusal.as_ref().is_some_and(|refusal| !refusal.is_permanent()) {
+        if let Some(refusal) = failure.refusal.as_ref().filter(|refusal| !refusal.is_permanent()) {
             for number in &requested {
                 if let Some(shard) = self.shards.get_mut(number) {
-                    shard.busy.clone_from(&failure.refusal);
+                    shard.busy.insert(Arc::clone(&self.requests[id.0].peer), refusal.clone());
                 }
             }
         }
@@ -344,6 +344,7 @@ impl FanoutScheduler {
         for number in shards {
             if let Some(shard) = self.shards.get_mut(number) {
                 shard.failed.push(Arc::clone(peer));
+                shard.busy.remove(peer);
                 shard.last_failure = Some((Arc::clone(peer), Arc::clone(&reason)));
             }
         }
@@ -391,7 +392,10 @@ impl FanoutScheduler {
 
     /// Returns the refusal of a busy node for a shard that does not count. Other callers must not turn an answer into a partial one.
     pub(super) fn busy_refusal(&self) -> Option<&NodeRefusal> {
-        self.shards.values().filter(|shard| shard.counted_by.is_none()).find_map(|shard| shard.busy.as_ref())
+        self.shards
+            .values()
+            .filter(|shard| shard.counted_by.is_none())
+            .find_map(|shard| shard.busy.values().next())
     }
 
     /// Returns the shards that do not count, with the reason. `timeout_reason` is the reason for nodes that have not replied.
