@@ -33,6 +33,8 @@ const SETTLE: Duration = Duration::from_secs(3);
 /// Longest time without a reply. Clients detect broken connections by it.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// A lookup of URLs can read all days of a site.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before a failed search is repeated.
 const RETRY: Duration = Duration::from_secs(1);
 /// Time before a gap from which it is searched: clocks differ, and blocks take time to arrive. A longer pause of the feed is reported.
@@ -57,8 +59,8 @@ pub(crate) struct EventFeed {
     sent: BTreeSet<EventCursor>,
     /// The same, the oldest reply first.
     sent_order: VecDeque<EventCursor>,
-    /// True if `sent` lacks earlier events, because of a limit.
-    has_skipped: bool,
+    /// Newest time that an earlier event can have which `sent` lacks because of a limit.
+    skipped_until_ms: Option<i64>,
     /// Start of the last call or search that left no gap.
     caught_up_at: EventTime,
     sent_memory: Lease,
@@ -108,7 +110,7 @@ impl EventFeed {
             places: BTreeMap::new(),
             sent: BTreeSet::new(),
             sent_order: VecDeque::new(),
-            has_skipped: false,
+            skipped_until_ms: None,
             is_first: true,
             needs_search: true,
             settles_until: now,
@@ -150,13 +152,38 @@ impl EventFeed {
 
     /// Removes the events that were sent, and records the others.
     fn keep_unsent(&mut self, reply: &mut v1::EventsReply) {
+        if reply.left_out > 0 {
+            self.note_skipped(&reply.events);
+        }
         reply.events.retain(|event| place_of(event).is_some_and(|place| self.sent.insert(place)));
         self.sent_order.extend(reply.events.iter().rev().filter_map(place_of));
         let excess = self.sent_order.len().saturating_sub(MAX_SENT);
         for place in self.sent_order.drain(..excess) {
             self.sent.remove(&place);
+            self.skipped_until_ms = self.skipped_until_ms.max(Some(place.time_ms));
         }
-        self.has_skipped |= excess > 0 || reply.left_out > 0;
+    }
+
+    /// Records that a reply lacks events before its oldest one.
+    fn note_skipped(&mut self, events: &[v1::StoredEvent]) {
+        let oldest_ms =
+            events.last().and_then(place_of).map_or(self.queries.now().as_unix_ms(), |place| place.time_ms);
+        self.skipped_until_ms = self.skipped_until_ms.max(Some(oldest_ms));
+    }
+
+    /// Removes the events of a search that a limit may have skipped before the gap. They may also have come from a spool, so the reply says so.
+    fn remove_skipped(&self, reply: &mut v1::EventsReply, gap_start_ms: i64) {
+        let found = reply.events.len();
+        reply.events.retain(|event| {
+            event.sealed_at_ms >= gap_start_ms
+                || place_of(event).is_some_and(|place| {
+                    Some(place.time_ms) > self.skipped_until_ms || self.sent.contains(&place)
+                })
+        });
+        if reply.events.len() < found {
+            let reason = "older events may have arrived while the stream was interrupted".to_owned();
+            reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
+        }
     }
 
     /// Returns the time from which the feed may lack events.
@@ -187,7 +214,7 @@ impl EventFeed {
         let job = self.changes.seat.job.sibling();
         let mut all_replied =
             self.call(&Arc::new(job.empty_lease())).await.into_iter().all(|(_, reply)| reply.is_ok());
-        match self.queries.look_up_urls(&job, &self.checked.search, Deadline::after(CALL_TIMEOUT)).await {
+        match self.queries.look_up_urls(&job, &self.checked.search, Deadline::after(LOOKUP_TIMEOUT)).await {
             Ok((stored_urls, None)) => self.stored_urls = stored_urls,
             _ => all_replied = false,
         }
@@ -211,11 +238,10 @@ impl EventFeed {
                         let reason = "too many events arrived while a node changed".to_owned();
                         reply.missing.push(v1::Missing { reason, ..v1::Missing::default() });
                     }
-                    if self.has_skipped {
-                        // Only the time of sealing tells new events from those that were skipped.
-                        reply.events.retain(|event| event.sealed_at_ms >= checked.committed_since_ms);
+                    self.remove_skipped(&mut reply, checked.committed_since_ms);
+                    if !reply.next.is_empty() {
+                        self.note_skipped(&reply.events);
                     }
-                    self.has_skipped |= !reply.next.is_empty();
                     return Ok(job.hold(v1::EventsReply { next: String::new(), ..reply }, lease));
                 }
                 Err(error) if error.retry_after().is_some() => sleep(RETRY).await,
