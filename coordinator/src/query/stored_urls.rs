@@ -90,8 +90,16 @@ impl QueryService {
                 }
                 lacks_data |= !rows.is_readable || rows.answer.value.rows.len() >= MAX_LIMIT;
             }
+            if !lookup.may_have_similar() {
+                is_unknown |= lacks_data;
+                continue;
+            }
             let query = (lookup.query_for_similar(recent.1), StoredUrls::default());
-            let similar = self.look_up(job, peers, query, deadline, caches.next()).await?;
+            // The caller has not asked for all days, so their refusal is no error of its query.
+            let Ok(similar) = self.look_up(job, peers, query, deadline, caches.next()).await else {
+                is_unknown = true;
+                continue;
+            };
             lookup.take_found(&similar.answer.value, &mut stored);
             let examples = lookup.for_examples(&similar.answer.value);
             if !lookup.is_done() && !examples.is_done() {

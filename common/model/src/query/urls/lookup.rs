@@ -148,14 +148,16 @@ impl UrlLookup {
     pub fn take_similar(&mut self, answer: &v1::Answer, stored: &mut StoredUrls) {
         let paths: BTreeSet<&str> = urls_in(answer).map(path).collect();
         let parameters: BTreeSet<&str> = urls_in(answer).flat_map(parameter_names).collect();
-        let site = self.site.only().unwrap_or(NO_SITE).to_owned();
-        let all = KeepParams::all();
         self.take(stored, |url| {
-            // Parameters for analytics are no part of any page.
-            let Ok(page) = canonical::url(&site, url, &all) else { return false };
-            let mut names = parameter_names(&page.url).filter(|name| !LINK_MARKERS.contains(name));
-            names.any(|name| paths.contains(path(url)) || parameters.contains(name))
+            page_parameters(url)
+                .iter()
+                .any(|name| paths.contains(path(url)) || parameters.contains(name.as_str()))
         });
+    }
+
+    /// Returns true if a remaining URL has a parameter that makes the search for similar ones worth its cost.
+    pub fn may_have_similar(&self) -> bool {
+        self.pending.keys().any(|url| !page_parameters(url).is_empty())
     }
 
     /// Moves the URLs that have a row in the answer to `stored`.
@@ -184,6 +186,12 @@ fn urls_in(answer: &v1::Answer) -> impl Iterator<Item = &str> {
 
 fn path(url: &str) -> &str {
     url.split_once('?').map_or(url, |(path, _)| path)
+}
+
+/// Returns the names of the parameters that can tell pages apart: neither those for analytics nor markers of links.
+fn page_parameters(url: &str) -> Vec<String> {
+    let Ok(page) = canonical::url(NO_SITE, url, &KeepParams::all()) else { return Vec::new() };
+    parameter_names(&page.url).filter(|name| !LINK_MARKERS.contains(name)).map(str::to_owned).collect()
 }
 
 fn parameter_names(url: &str) -> impl Iterator<Item = &str> {
