@@ -67,7 +67,7 @@ impl QueryBudgets {
         Ok(self.start_with(site, Some(permit)))
     }
 
-    /// Starts a job without a permit, for calls whose number the coordinators limit.
+    /// Starts a job without a permit, for calls that wait for a turn, or whose number the coordinators limit.
     pub(crate) fn start(&self, site: Option<&str>) -> JobGuard {
         self.start_with(site, None)
     }
@@ -200,9 +200,9 @@ impl Job {
         self.state.stop(reason)
     }
 
-    /// Lets a job that has exceeded a limit try another way. Waits until the stopped computations have freed their memory.
+    /// Lets a job that was refused try another way. Waits until the stopped computations have freed their memory.
     pub(super) async fn resume(&self) -> Result<(), QueryRefused> {
-        if self.check().is_err_and(|reason| reason.is_over_limit()) {
+        if self.check().is_err_and(|reason| reason != QueryRefused::Abandoned) {
             self.lane.idle().await;
             *lock(&self.state.reason) = None;
             self.state.is_stopped.store(false, Ordering::Relaxed);
@@ -332,7 +332,8 @@ mod tests {
         assert_eq!(second.reserve(4 << 20).unwrap_err(), QueryRefused::MemoryInUse);
         assert!(other.reserve(4 << 20).is_ok());
         drop(all);
-        assert_eq!((first.resume().await, second.resume().await), (Ok(()), Err(QueryRefused::MemoryInUse)));
+        assert_eq!((first.resume().await, second.resume().await), (Ok(()), Ok(())));
+        assert!(second.reserve(4 << 20).is_ok());
         assert_eq!((budgets.used_bytes(), budgets.take_peak_bytes()), (0, limit_bytes + (4 << 20)));
     }
 

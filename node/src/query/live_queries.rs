@@ -67,6 +67,7 @@ impl QueryExecutor {
             match self.answer_from_cache(&entry, &shards, &ctx, known_version).await {
                 Err(QueryRefused::TooManyRows(_)) if query.has_shard_local_groups() => {}
                 Err(QueryRefused::TooLarge { .. }) => {}
+                Err(QueryRefused::MemoryInUse) if query.has_shard_local_groups() => {}
                 answered => return answered,
             }
             // The query is too large without truncation, but may fit with it.

@@ -54,6 +54,8 @@ use tidemark_server::log_throttle::LogThrottle;
 const TRIES: usize = 5;
 /// Weight of a large ranking of all URLs, which may use hundreds of megabytes and therefore excludes a second one of its site. That of first pages weighs 1.
 const FULL_RANKING_PERMITS: u32 = 3;
+/// Concurrent calls for the receipts of a site. Others wait.
+const MAX_RECEIPT_CALLS: usize = 4;
 
 /// This node's part of an answer.
 #[derive(Debug)]
@@ -102,6 +104,7 @@ pub(crate) struct QueryExecutor {
     pub(crate) budgets: Arc<QueryBudgets>,
     /// Queries that rank the URLs of a long range.
     ordering: SiteTurns,
+    receipt_turns: SiteTurns,
     timeout: Duration,
     metrics: NodeMeter,
     history: Arc<NodeHistory>,
@@ -128,6 +131,7 @@ impl QueryExecutor {
         now: EventTime,
     ) -> Self {
         Self {
+            receipt_turns: SiteTurns::new(MAX_RECEIPT_CALLS),
             ordering: SiteTurns::new(FULL_RANKING_PERMITS as usize + 1),
             timeout,
             metrics,

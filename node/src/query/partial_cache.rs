@@ -154,7 +154,7 @@ impl PartialCache {
         *entry.used.lock().unwrap_or_else(PoisonError::into_inner) = now;
         if entries.len() > MAX_QUERIES {
             let site = site_with_most(&entries);
-            evict_oldest(&mut entries, &site, &entry);
+            evict_oldest(&mut entries, |other| other.site == site);
         }
         entry
     }
@@ -166,20 +166,25 @@ impl PartialCache {
             partial.counted_bytes() + distinct.heap_bytes() + cached.basis.shards.len() * SHARD_BASIS_BYTES;
         let memory = cached.memory.get_or_insert_with(|| self.budget.empty(&Owner::site(&entry.site)));
         while let Err(over) = memory.resize(bytes as u64) {
-            if over != OverBudget::Busy {
+            // A large entry is freed here, after the lock is released.
+            if over != OverBudget::Busy || self.evict_beside(entry).is_none() {
+                // Otherwise each update would evict the site's other entries again.
                 entry.is_too_large.store(true, Ordering::Relaxed);
                 return None;
             }
-            let evicted = evict_oldest(
-                &mut self.entries.lock().unwrap_or_else(PoisonError::into_inner),
-                &entry.site,
-                entry,
-            )?;
-            // Large values are freed after the lock is released.
-            drop(evicted);
         }
         partial.charge_to(&Allowance::default()).ok()?;
         Some(cached)
+    }
+
+    /// Removes the oldest other entry of a site that may hold memory.
+    fn evict_beside(&self, current: &CacheEntry) -> Option<Arc<CacheEntry>> {
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        evict_oldest(&mut entries, |other| {
+            other.site == current.site
+                && !std::ptr::eq(other, current)
+                && !other.is_too_large.load(Ordering::Relaxed)
+        })
     }
 }
 
@@ -191,14 +196,12 @@ fn site_with_most(entries: &HashMap<CacheKey, Arc<CacheEntry>>) -> String {
     counts.into_iter().max_by_key(|&(_, count)| count).unwrap_or_default().0.to_owned()
 }
 
-/// Removes the least recently used entry of a site, but not `current`.
+/// Removes the least recently used one of some entries.
 fn evict_oldest(
     entries: &mut HashMap<CacheKey, Arc<CacheEntry>>,
-    site: &str,
-    current: &CacheEntry,
+    is_candidate: impl Fn(&CacheEntry) -> bool,
 ) -> Option<Arc<CacheEntry>> {
-    let others =
-        entries.iter().filter(|(_, entry)| entry.site == site && !std::ptr::eq(Arc::as_ptr(entry), current));
+    let others = entries.iter().filter(|(_, entry)| is_candidate(entry));
     let (oldest, _) = others
         .min_by_key(|(key, entry)| (*entry.used.lock().unwrap_or_else(PoisonError::into_inner), key.query))?;
     let oldest = oldest.clone();

@@ -122,7 +122,7 @@ impl QueryExecutor {
         loop {
             job.resume().await?;
             match self.read_with_current_commits(scope, &pass).await.map_err(|refused| job.stop(refused)) {
-                Err(QueryRefused::TooLarge { .. }) if job.make_sequential() => {
+                Err(QueryRefused::TooLarge { .. } | QueryRefused::MemoryInUse) if job.make_sequential() => {
                     Step::new("start again with one source at a time").note("too much memory");
                 }
                 result => return result,

@@ -50,6 +50,7 @@ impl QueryExecutor {
         to: BucketStart,
         schema: &Schema,
     ) -> Result<v1::ReceiptsReply, QueryRefused> {
+        let _turn = self.receipt_turns.acquire(job, 1).await;
         let mut receipts = Receipts::new();
         let mut memory = job.allowance.meter();
         let mut gaps = BTreeSet::new();
@@ -123,7 +124,7 @@ impl QueryExecutor {
         from: BucketStart,
         to: BucketStart,
     ) -> Result<(Arc<CommitSnapshot>, Vec<(BucketStart, String, SiteFacts)>), QueryRefused> {
-        for _ in 0..TRIES {
+        for tries in 1..=TRIES {
             let pause = self.history.hand_over.pause().await;
             let committed = self.history.committed();
             let asked =
@@ -132,7 +133,9 @@ impl QueryExecutor {
             let unknown: BTreeSet<DayStart> =
                 receipts.iter().filter_map(|receipts| receipts.as_ref().err()).flatten().copied().collect();
             if unknown.is_empty() {
-                // Still within the pause: a commit would take blocks out of the journal.
+                // A commit takes blocks out of the journal. Only the last tries make commits wait for their reads.
+                let _pause = (tries >= TRIES - 1).then_some(pause);
+                let needs_journal = receipts.iter().flatten().any(|of_shard| of_shard.needs_journal());
                 let mut all = Vec::new();
                 for of_shard in receipts.into_iter().flatten() {
                     let resources = Arc::clone(&self.resources);
@@ -141,6 +144,9 @@ impl QueryExecutor {
                     } else {
                         of_shard.complete(&resources)?
                     });
+                }
+                if needs_journal && self.history.committed().version() != committed.version() {
+                    continue;
                 }
                 return Ok((committed, all));
             }

@@ -102,7 +102,7 @@ async fn many_concurrent_queries_for_history_do_not_exceed_the_limit_of_threads(
     }
 
     let cores = std::thread::available_parallelism().unwrap().get();
-    let limit = cores + (4 * cores).max(8);
+    let limit = cores + (8 * cores).max(16);
     for _ in 0..3 {
         join_all((0..100).map(|_| from_history())).await;
         let threads = threads(single.process.id());

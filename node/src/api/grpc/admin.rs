@@ -145,7 +145,7 @@ impl Inner {
         if !ids.iter().all(|&shard| routing.is_ready(shard, &view)) {
             gaps.push(format!("{} is not ready to answer for all requested shards", self.id));
         }
-        let job = self.queries.budgets.admit(site)?;
+        let job = self.queries.budgets.start(site);
         let mut reply = self.queries.receipts(&job, &shards, site, from, to, &self.rules.schema).await?;
         reply.gaps.extend(gaps);
         if request.without_bound_sites {
