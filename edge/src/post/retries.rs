@@ -16,6 +16,7 @@ use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::EventTime;
 
+/// Limits of one site. All sites have twice as much, because `FairTables` protects half for quiet ones.
 const MAX_IDS: usize = 100_000;
 const MAX_UNANSWERED: usize = 10_000;
 /// Time after which an equal post without an id is a new one.
@@ -85,8 +86,8 @@ pub(crate) struct Retries {
 impl Default for Retries {
     fn default() -> Self {
         Self {
-            with_id: Mutex::new(FairTables::new(MAX_IDS, || RecentPosts::new(MAX_IDS, Duration::MAX))),
-            unanswered: Mutex::new(FairTables::new(MAX_UNANSWERED, || {
+            with_id: Mutex::new(FairTables::new(2 * MAX_IDS, || RecentPosts::new(MAX_IDS, Duration::MAX))),
+            unanswered: Mutex::new(FairTables::new(2 * MAX_UNANSWERED, || {
                 RecentPosts::new(MAX_UNANSWERED, UNANSWERED_TTL)
             })),
         }
@@ -249,5 +250,19 @@ mod tests {
         }
         assert_eq!(earlier(&retries, id("0")), Some(Earlier::Counted(NOW)));
         assert!(retries.begin("b.example", id("0"), NOW).is_ok());
+    }
+
+    #[test]
+    fn old_ids_of_quiet_sites_leave_half_of_the_memory_to_a_busy_one() {
+        let with_id = Mutex::new(FairTables::new(100, || RecentPosts::new(MAX_IDS, Duration::MAX)));
+        let retries = Retries { with_id, ..Retries::default() };
+        for (hours, site) in [(0, "b"), (0, "c"), (0, "d"), (1, "busy")] {
+            let arrival = Arrival { now: EventTime::from_unix_ms(hours * 3_600_000), ..NOW };
+            for number in 0..50 {
+                retries.begin(site, id(&number.to_string()), arrival).unwrap().1.counts();
+            }
+        }
+        assert!(retries.begin("busy", id("0"), NOW).is_err());
+        assert!(retries.begin("b", id("49"), NOW).is_err());
     }
 }

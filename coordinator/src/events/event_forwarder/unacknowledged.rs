@@ -20,7 +20,7 @@ use tidemark_model::data::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Caller;
 
-/// Maximum number of cached identities. Each takes about 200 bytes. The sender with the most loses its oldest.
+/// Maximum number of cached identities. Each takes about 200 bytes. Each sender has a protected share.
 const MAX_IDENTITIES: usize = 65_536;
 /// Time for which an identity is cached. A sender repeats a post within seconds or minutes. A post with the same content much later is a new
 /// one, and has its own seal time.

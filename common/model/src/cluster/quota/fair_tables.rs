@@ -3,8 +3,11 @@
 //! Owns: the choice of the owner that has to evict.
 //! Does not own: the entries and their order (each table). Owners come from settings, so their number is bounded.
 //!
-//! Invariant: only the largest table evicts. So an owner that is alone has all the memory, and one within an equal share loses nothing.
+//! Invariant: a table within half of an equal share loses nothing. Of the others, the one with the oldest entry evicts, or else the largest.
+//! So quiet owners cannot take more than half of the memory from a busy one with entries that nobody needs.
 
+use crate::data::time::EventTime;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Entries of one owner.
@@ -12,7 +15,12 @@ pub trait FairTable {
     /// Returns the size, in the unit of the limit.
     fn size(&self) -> usize;
 
-    /// Removes at least one entry. Removing many spreads the cost of finding the largest table.
+    /// Returns the time of the oldest entry. Tables whose entries expire soon need not tell it.
+    fn oldest(&self) -> Option<EventTime> {
+        None
+    }
+
+    /// Removes at least one entry. Removing many spreads the cost of choosing the table.
     fn make_room(&mut self);
 }
 
@@ -45,12 +53,15 @@ impl<T: FairTable> FairTables<T> {
         let before = table.size();
         let result = change(table);
         self.size = self.size + table.size() - before;
-        while self.size > self.limit
-            && let Some(largest) = self.tables.values_mut().max_by_key(|table| table.size())
-        {
-            let before = largest.size();
-            largest.make_room();
-            self.size -= before - largest.size();
+        while self.size > self.limit {
+            let protected = self.limit / 2 / self.tables.len();
+            let large = self.tables.values_mut().filter(|table| table.size() > protected);
+            let Some(table) = large.min_by_key(|table| (table.oldest(), Reverse(table.size()))) else {
+                break;
+            };
+            let before = table.size();
+            table.make_room();
+            self.size -= before - table.size();
         }
         result
     }

@@ -126,6 +126,10 @@ impl<T> FairTable for RecentPosts<T> {
         self.by_age.len()
     }
 
+    fn oldest(&self) -> Option<EventTime> {
+        self.by_age.first_key_value().map(|(_, &(_, inserted))| inserted)
+    }
+
     fn make_room(&mut self) {
         const MAX_EVICTED: usize = 32;
         for _ in 0..self.size().div_ceil(8).min(MAX_EVICTED) {
