@@ -267,7 +267,8 @@ async fn a_section_link_keeps_its_scope_with_the_resume_token_of_an_editor() {
         assert_eq!(listed(&cluster, &format!("{link}{QUERY}&groupBy=url{filter}")).await["rows"], rows);
     }
     // The second query equals that of the link, so its token is accepted.
-    for (filter, kind) in [("", "event: answer"), ("&filter=section=ann", "event: change")] {
+    let as_link = "&filter=section=ann&filter=kind=view&filter=request!=error,prefetch,preview";
+    for (filter, kind) in [("", "event: answer"), (as_link, "event: change")] {
         let watch = format!("{WATCH}&measures=views&groupBy=url{filter}");
         let seen = next_event(&mut open(&cluster, "/", &watch).await).await;
         let token = seen.lines().find_map(|line| line.strip_prefix("id: ")).unwrap();

@@ -115,9 +115,14 @@ pub(crate) fn restrict<'a>(
 /// Refuses a query that could tell which page one reader opened at which moment.
 pub(crate) fn check_steps(query: &Query) -> Result<(), QueryError> {
     let mut fields: Vec<&str> = query.group_by.iter().map(Field::name).collect();
+    let filtered = query.filters.iter().map(|filter| filter.field.name());
+    let range = query.to.since(query.from);
+    // A range without steps is one step. The dashboard's lists of active readers and of half an hour keep their filters.
     match query.granularity {
-        Granularity::FiveMinutes => fields.extend(query.filters.iter().map(|filter| filter.field.name())),
-        Granularity::All if query.to.since(query.from) < Duration::from_secs(3_600) => {}
+        Granularity::FiveMinutes => fields.extend(filtered),
+        _ if query.active_from().is_some() => fields.extend(filtered.filter(|&name| name == "url")),
+        Granularity::All if range < Duration::from_secs(1_800) => fields.extend(filtered),
+        Granularity::All if range < Duration::from_secs(3_600) => {}
         _ => return Ok(()),
     }
     match fields.iter().find(|name| OF_FEW_READERS.contains(name)) {

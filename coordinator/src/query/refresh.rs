@@ -108,6 +108,10 @@ impl QueryService {
             .as_ref()
             .map(|probe| self.collector(job, &self.peers, probe, &measures, deadline, Some(&cache.probe)));
         let (collected, probed) = tokio::try_join!(answering.run(), collect_probe(probing))?;
+        // A live answer has no permits. The further queries of a link's single query have.
+        if job.has_permits() {
+            self.quotas.charge(query.site.name(), collected.rows_scanned(), self.clock.now());
+        }
         cache.times.note(started.elapsed(), collected.missing.is_empty());
         let can_differ = cache.answer.update(&collected, &self.peers.routing());
         if let Some(probed) = &probed {

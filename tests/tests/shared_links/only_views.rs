@@ -31,6 +31,7 @@ async fn site_with_secrets(schema: &Schema, time: EventTime) -> Cluster {
         ("/secret-draft", "http_request", "preview", ""),
         ("/secret-error", "http_request", "error", ""),
         ("/secret-order", "purchase", "", ""),
+        ("/secret-404", "engage", "", ""),
         ("/secret-share", "share", "", ""),
     ] {
         let mut dimensions = json!({ "author": "Ann", "request": request, "previous_url": previous_url });
@@ -69,7 +70,7 @@ async fn no_row_and_no_filter_has_a_name_without_a_view() {
                 let answer = listed(&cluster, &format!("{link}{QUERY}&{parameters}")).await;
                 assert_eq!(answer["rows"], json!([["/story", number]]), "{parameters}");
             }
-            let search = format!("{link}{QUERY}&measures=views,visitors&granularity=1h&filter={field}^=/se");
+            let search = format!("{link}{QUERY}&measures=shares,visitors&granularity=1h&filter={field}^=/se");
             assert_eq!(listed(&cluster, &search).await["rows"], json!([]), "{field}");
         }
         assert_eq!(rows(&cluster, &link, "groupBy=url&measures=active").await, json!([["/story", 1]]));
@@ -94,6 +95,8 @@ async fn a_url_has_its_cities_and_campaigns_only_by_the_hour() {
         ("groupBy=url&filter=visit_campaign=a&granularity=5m", 400),
         ("groupBy=url,city&from=2026-03-10T10:05:00Z&to=2026-03-10T11:00:00Z", 400),
         ("groupBy=url,city&from=2026-03-10T10:00:00Z&to=2026-03-10T11:00:00Z", 200),
+        ("groupBy=city&filter=url=/story&from=2026-03-10T10:05:00Z&to=2026-03-10T10:10:00Z", 400),
+        ("groupBy=url,city&measures=active&from=-2h", 400),
         ("groupBy=url,city,campaign&granularity=1h", 200),
         ("groupBy=city,campaign&granularity=1m", 200),
     ] {

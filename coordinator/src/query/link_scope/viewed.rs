@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 use tidemark_model::data::cardinality::OTHER;
 use tidemark_model::data::enrich::{ERROR, PREFETCH, PREVIEW};
-use tidemark_model::data::schema::{ACTIVE, PREVIOUS_URL, Schema};
+use tidemark_model::data::schema::{PREVIOUS_URL, Schema};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::VISIT_MS;
 use tidemark_model::query::derived::DerivedQuery;
@@ -20,8 +20,10 @@ use tidemark_proto::v1::value::Kind;
 
 const VIEW: &str = "view";
 const VIEWS: &str = "views";
-/// Time by which a view may precede the range. A reader can share a page, or follow its links, long after opening it.
-const LOOKBACK: Duration = Duration::from_secs(86_400);
+/// Only clicks have this dimension.
+const LINK_PLACE: &str = "link_place";
+/// Times by which a view may precede the range: a reader can stay long on a page. The first one is cheap, and finds most views.
+const LOOKBACKS: [Duration; 2] = [Duration::from_secs(1_800), Duration::from_secs(86_400)];
 /// Leaves room for the rows of other items in the lists of authors and tags.
 const NAMES_PER_LOOKUP: usize = MAX_LIMIT / 5;
 
@@ -73,29 +75,68 @@ where
 {
     /// Takes the answer to the query, and returns the rows that the link may see.
     pub(crate) async fn keep_viewed(&self, mut answer: v1::Answer) -> Result<v1::Answer, AnswerError> {
+        let has_other_events = needed_kinds(self.wire, self.schema).len() > 1;
+        if has_other_events && let Some(gaps) = self.find_unviewed_filters(&answer).await? {
+            // The answer must equal that for a name which no event has.
+            let mut query = self.wire.clone();
+            for filter in &mut query.filters {
+                if filter.dimension == kind_filter_name(self.schema) {
+                    filter.r#in = vec![VIEW.to_owned()];
+                }
+            }
+            answer = (self.ask)(query).await?;
+            add_gaps(&mut answer, gaps);
+        }
         if gaps_in_history(&answer) > 0
             && let Some(from_sums) = self.ask_sums().await?
             && gaps_in_history(&from_sums) < gaps_in_history(&answer)
         {
             answer = from_sums;
         }
-        // Active readers may have opened their page at any time.
-        let has_other_events = needed_kinds(self.wire, self.schema).len() > 1
-            && !self.wire.measures.iter().any(|name| name == ACTIVE);
         for field in &self.wire.group_by {
-            // Only clicks have a `link_place`.
-            if field == PREVIOUS_URL || (has_other_events && field != "link_place") {
+            if field == PREVIOUS_URL || (has_other_events && field != LINK_PLACE) {
                 self.remove_unviewed(&mut answer, field).await?;
             }
         }
         Ok(answer)
     }
 
+    /// Returns the gaps of the search for views, if the answer has rows although no view passes its filters.
+    async fn find_unviewed_filters(
+        &self,
+        answer: &v1::Answer,
+    ) -> Result<Option<Vec<v1::Missing>>, AnswerError> {
+        let mut given = self.given_filters();
+        given.retain(|filter| filter.dimension != LINK_PLACE);
+        if given.is_empty() || answer.rows.is_empty() || self.has_any_view(answer) {
+            return Ok(None);
+        }
+        let mut gaps = Vec::new();
+        for lookback in LOOKBACKS {
+            let views =
+                (self.ask)(v1::Query { filters: given.clone(), ..self.views_since(lookback) }).await?;
+            if self.has_any_view(&views) {
+                return Ok(None);
+            }
+            gaps = views.facts.unwrap_or_default().missing;
+        }
+        Ok(Some(gaps))
+    }
+
+    fn has_any_view(&self, answer: &v1::Answer) -> bool {
+        let counts = self.view_columns(answer);
+        answer.rows.iter().any(|row| has_views(row, &counts))
+    }
+
+    /// Returns the filters of the guest and of the link's scope.
+    fn given_filters(&self) -> Vec<v1::Filter> {
+        let only_views = filters(self.wire, self.schema);
+        self.wire.filters.iter().filter(|filter| !only_views.contains(filter)).cloned().collect()
+    }
+
     /// Answers without the [`filters`], for days that have sums in place of events. Keeps the groups with a view.
     async fn ask_sums(&self) -> Result<Option<v1::Answer>, AnswerError> {
-        let own_filters = filters(self.wire, self.schema);
-        let mut query = self.wire.clone();
-        query.filters.retain(|filter| !own_filters.contains(filter));
+        let mut query = v1::Query { filters: self.given_filters(), ..self.wire.clone() };
         let views = self.views_measure();
         let adds_views = !query.measures.iter().any(|name| name == views);
         query.measures.extend(adds_views.then(|| views.to_owned()));
@@ -128,22 +169,27 @@ where
         }
         let field = if field == PREVIOUS_URL { "url" } else { field };
         let mut gaps = Vec::new();
-        for names in Vec::from_iter(unviewed.clone()).chunks(NAMES_PER_LOOKUP) {
-            let views = (self.ask)(self.lookup(field, names)).await?;
-            self.strike_viewed(&mut unviewed, &views, 0);
-            let facts = views.facts.unwrap_or_default();
-            if names.iter().any(|name| unviewed.contains(name)) {
-                answer.facts.get_or_insert_default().truncated |= facts.truncated;
-                gaps.extend(facts.missing);
+        for lookback in LOOKBACKS {
+            gaps.clear();
+            for names in Vec::from_iter(unviewed.clone()).chunks(NAMES_PER_LOOKUP) {
+                let filter =
+                    v1::Filter { dimension: field.to_owned(), r#in: names.to_vec(), ..v1::Filter::default() };
+                let lookup = v1::Query {
+                    group_by: vec![field.to_owned()],
+                    filters: vec![filter],
+                    ..self.views_since(lookback)
+                };
+                let views = (self.ask)(lookup).await?;
+                self.strike_viewed(&mut unviewed, &views, 0);
+                let facts = views.facts.unwrap_or_default();
+                if names.iter().any(|name| unviewed.contains(name)) {
+                    answer.facts.get_or_insert_default().truncated |= facts.truncated;
+                    gaps.extend(facts.missing);
+                }
             }
         }
         answer.rows.retain(|row| !unviewed.contains(text_at(row, at)));
-        // The views of a removed row may be in a gap.
-        let facts = answer.facts.get_or_insert_default();
-        if facts.complete && !gaps.is_empty() {
-            facts.complete = false;
-            facts.missing = gaps;
-        }
+        add_gaps(answer, gaps);
         Ok(())
     }
 
@@ -154,20 +200,14 @@ where
         }
     }
 
-    /// Returns the query for the views of these values of a field.
-    fn lookup(&self, field: &str, names: &[String]) -> v1::Query {
+    /// Returns the query for the views in the range, and in this time before it.
+    fn views_since(&self, lookback: Duration) -> v1::Query {
         let from = self.parsed.versus_range().map_or(self.parsed.from, |(from, _)| from);
         v1::Query {
             site: self.wire.site.clone(),
-            from: from.minus(LOOKBACK).max(EventTime::EPOCH).to_string(),
+            from: from.minus(lookback).max(EventTime::EPOCH).to_string(),
             to: self.parsed.to.to_string(),
             measures: vec![self.views_measure().to_owned()],
-            group_by: vec![field.to_owned()],
-            filters: vec![v1::Filter {
-                dimension: field.to_owned(),
-                r#in: names.to_vec(),
-                ..v1::Filter::default()
-            }],
             limit: MAX_LIMIT as u32,
             ..v1::Query::default()
         }
@@ -180,6 +220,15 @@ where
     fn view_columns(&self, answer: &v1::Answer) -> Vec<usize> {
         let views = self.views_measure();
         positions(answer, &[views.to_owned(), format!("versus.{views}")])
+    }
+}
+
+/// Makes an answer partial if the views of its removed rows may be in these gaps.
+fn add_gaps(answer: &mut v1::Answer, gaps: Vec<v1::Missing>) {
+    let facts = answer.facts.get_or_insert_default();
+    if facts.complete && !gaps.is_empty() {
+        facts.complete = false;
+        facts.missing = gaps;
     }
 }
 
