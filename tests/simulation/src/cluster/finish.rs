@@ -66,8 +66,8 @@ impl Cluster {
         self.put_clocks_forward();
         self.until_in_all_regions("all journals are trimmed", Self::check_journals)?;
         self.until("an answer is complete after all commits", |cluster| cluster.check_answers())?;
+        self.until_in_all_regions("receipts are complete", Self::check_receipts)?;
         for region in 0..self.settings.regions {
-            self.check_receipts(region)?;
             self.check_history(region)?;
         }
         for node in 0..self.slots.len() {
@@ -249,7 +249,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks the sum of the receipts of all first owners.
+    /// Checks the sum of the receipts of all first owners. As with answers, a gap is a delay, and a wrong number is a violation.
     fn check_receipts(&mut self, region: usize) -> Check {
         let mut counted: BTreeMap<u32, u64> = BTreeMap::new();
         let placement = self.placement(region)?;
@@ -280,11 +280,11 @@ impl Cluster {
             for receipt in reply.receipts {
                 *counted.entry(receipt.bucket_start_s).or_default() += receipt.counted;
                 if !receipt.rejected.is_empty() {
-                    return Err(format!("a receipt has rejected events: {receipt:?}"));
+                    self.tracker.lock().add_violation(format!("a receipt has rejected events: {receipt:?}"));
                 }
             }
         }
-        let tracker = self.tracker.lock();
+        let mut tracker = self.tracker.lock();
         let by_bucket = |counts: &Counts| {
             let mut by_bucket: BTreeMap<(u32, u32), u64> = BTreeMap::new();
             for (cell, count) in counts {
@@ -293,10 +293,12 @@ impl Cluster {
             by_bucket
         };
         let counted: Counts = counted.into_iter().map(|(bucket, count)| ((bucket, 0), count)).collect();
-        match first_out_of_bounds(&by_bucket(&tracker.acknowledged), &counted, &by_bucket(&tracker.sent)) {
-            None => Ok(()),
-            Some(what) => Err(format!("receipts do not add up: {what}")),
+        let difference =
+            first_out_of_bounds(&by_bucket(&tracker.acknowledged), &counted, &by_bucket(&tracker.sent));
+        if let Some(what) = difference {
+            tracker.add_violation(format!("receipts do not add up: {what}"));
         }
+        Ok(())
     }
 
     /// Checks history: it equals its raw events, no two commits cover the same block, and it has no event that was not sent.
