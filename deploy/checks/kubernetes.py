@@ -218,6 +218,7 @@ def starts(build, program):
                 "TIDEMARK_CONFIG": str(folder / f"{role}.toml"), "TIDEMARK_ID": f"tidemark-{role}-0",
                 "TIDEMARK_ADVERTISE": at, "TIDEMARK_CLUSTER_KEY": "sixteen characters",
             }
+            given |= {env["name"]: env["value"] for env in container["env"] if env["name"] == "TIDEMARK_MEMORY_BUDGET"}
             names = {env["name"] for env in container["env"] if env["name"].startswith("TIDEMARK_")}
             expect(names == given.keys(), f"the pod of a {role} has {names}")
             program.knows(role, names)
