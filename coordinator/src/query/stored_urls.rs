@@ -95,7 +95,7 @@ impl QueryService {
                 continue;
             }
             let query = (lookup.query_for_similar(recent.1), StoredUrls::default());
-            // The caller has not asked for all days, so their refusal is no error of its query.
+            // The caller has not asked for all days, so their refusal does not fail its query.
             let Ok(similar) = self.look_up(job, peers, query, deadline, caches.next()).await else {
                 is_unknown = true;
                 continue;

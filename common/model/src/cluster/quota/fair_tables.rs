@@ -4,7 +4,7 @@
 //! Does not own: the entries and their order (each table). Owners come from settings, so their number is bounded.
 //!
 //! Invariant: a table within half of an equal share loses nothing. Of the others, the one with the oldest entry evicts, or else the largest.
-//! So quiet owners cannot take more than half of the memory from a busy one with entries that nobody needs.
+//! So quiet owners cannot take more than half of the memory from a busy one with unused entries.
 
 use crate::data::time::EventTime;
 use std::cmp::Reverse;

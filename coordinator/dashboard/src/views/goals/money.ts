@@ -6,7 +6,7 @@ import { NONE } from "../../text/format";
 /** Amounts in the smallest unit of each currency. The key is empty if events name none. */
 export type Money = ReadonlyMap<string, number>;
 
-/** Key of all amounts whose currency is no code of three letters. */
+/** Key of all amounts whose currency is not a three-letter code. */
 const INVALID = "(invalid currency)";
 /** Currencies that a text names. */
 const MAX_SHOWN = 3;
