@@ -1,4 +1,4 @@
-//! Site B: all that is awkward, with its own token or with none. Its replies do not matter.
+//! Site B: all that is awkward, with its own token or with none. Its replies only show that it gets in.
 
 use super::cluster::{MAX_POSTS, MAX_QUERIES, MAX_SUBSCRIPTIONS};
 use super::ordinary::Round;
@@ -58,6 +58,18 @@ impl Nuisance {
 
 /// Requests and their unread replies. Dropping them closes their connections.
 type Connections = JoinSet<reqwest::Result<reqwest::Response>>;
+
+/// Closes the connections. Panics if all requests were invalid, because they would have disturbed nothing.
+pub(super) fn close(mut connections: Connections) {
+    let mut refusals = Vec::new();
+    while let Some(reply) = connections.try_join_next() {
+        match reply.unwrap() {
+            Ok(reply) if reply.status().is_success() || reply.status() == 429 => return,
+            refusal => refusals.push(refusal),
+        }
+    }
+    assert!(refusals.is_empty() || !connections.is_empty(), "{refusals:#?}");
+}
 
 pub(super) struct AwkwardSite<'a> {
     tenant: Tenant<'a>,
@@ -131,7 +143,8 @@ impl<'a> AwkwardSite<'a> {
             Nuisance::SameIdentities => {}
             Nuisance::OddEvents => self.send_everywhere(&self.odd_events()).await,
             Nuisance::ManyNames => {
-                self.send_everywhere(&Vec::from_iter((0..12).map(|_| self.many_names()))).await
+                self.send_everywhere(&Vec::from_iter((0..12).map(|_| self.many_names()))).await;
+                return self.begin_every_batch().await;
             }
             Nuisance::LargestPosts => requests = self.largest_posts(),
             Nuisance::UnfinishedPosts => requests.extend((0..=MAX_POSTS).map(|_| self.unfinished_post())),
@@ -160,6 +173,19 @@ impl<'a> AwkwardSite<'a> {
     async fn send_everywhere(&self, events: &[Value]) {
         let posts = Door::ALL.map(|door| self.post(door, events.to_vec()));
         join_all(posts.iter().map(|post| self.tenant.send(post))).await;
+    }
+
+    /// Posts many names to the edge again and again, so that they precede A's in its batches.
+    async fn begin_every_batch(&self) -> Connections {
+        let body = json!({ "site": self.tenant.site, "events": [self.many_names(), self.many_names()] });
+        let request = self.tenant.json_request(&self.post(Door::Edge, [])).body(body.to_string());
+        let send = move || request.try_clone().unwrap().send();
+        send().await.unwrap().error_for_status().unwrap();
+        Connections::from_iter([async move {
+            loop {
+                send().await?;
+            }
+        }])
     }
 
     fn odd_events(&self) -> Vec<Value> {

@@ -46,7 +46,7 @@ async fn compare(quiet: &SharedCluster, shared: &SharedCluster, seed: u64) {
         let round = Round::draw(&mut random, now);
         let expected = alone.play(&round).await;
         neighbour.prepare(nuisance, &round).await;
-        let (replies, _connections) = tokio::join!(beside.play(&round), neighbour.disturb(nuisance));
+        let (replies, connections) = tokio::join!(beside.play(&round), neighbour.disturb(nuisance));
         for (reply, expected) in replies.iter().zip(&expected) {
             assert_eq!(reply, expected, "seed {seed}, {nuisance:?}");
         }
@@ -57,6 +57,7 @@ async fn compare(quiet: &SharedCluster, shared: &SharedCluster, seed: u64) {
             assert_eq!(reply, expected, "seed {seed}, after {nuisance:?}");
         }
         shared.assert_healthy().await;
+        awkward::close(connections);
     }
     // The test runner hides the output of passing tests.
     let _ = writeln!(std::io::stderr().lock(), "seed {seed}: {nuisances:?}, {:?} MiB", shared.peaks_mib());
