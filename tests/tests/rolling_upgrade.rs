@@ -191,6 +191,12 @@ async fn an_upgrade_from_0_3_0_loses_and_doubles_nothing() {
     upgrade_under_load("0.3.0").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes a minute: `tests/long` runs it"]
+async fn an_upgrade_from_0_4_0_loses_and_doubles_nothing() {
+    upgrade_under_load("0.4.0").await;
+}
+
 async fn upgrade_under_load(version: &str) {
     let folder = tempfile::tempdir().unwrap();
     let Some(old) = unpack_release(version, "a rolling upgrade", folder.path()) else { return };
@@ -266,7 +272,7 @@ async fn start_single(program: &Path, data: &Path, settings: &[&str]) -> (Proces
 /// Without a second owner, the journal has the only copy.
 #[tokio::test]
 async fn events_of_a_killed_single_node_count_once_after_its_upgrade() {
-    for version in ["0.1.0", "0.3.0"] {
+    for version in ["0.1.0", "0.3.0", "0.4.0"] {
         let folder = tempfile::tempdir().unwrap();
         let Some(old) = unpack_release(version, "an upgrade after kill -9", folder.path()) else { continue };
         let data = folder.path().join("data");
@@ -333,12 +339,35 @@ async fn a_store_of_the_released_version_gets_tables_only_after_the_time_to_go_b
 }
 
 #[tokio::test]
-async fn a_node_can_go_back_to_0_3_0() {
+async fn a_node_can_go_back_to_a_release_that_reads_tables() {
+    for version in ["0.3.0", "0.4.0"] {
+        let folder = tempfile::tempdir().unwrap();
+        let Some(old) = unpack_release(version, "going back", folder.path()) else { continue };
+        let data = folder.path().join("data");
+        for (views, program) in (1..).zip([&old, &program(), &old]) {
+            assert_eq!(commit_a_view(program, &data, &[]).await, views, "{version}");
+        }
+    }
+}
+
+/// Each program gets all earlier posts again, and finds them only in the journal of the other one.
+#[tokio::test]
+async fn numbered_posts_count_once_across_an_upgrade_from_0_4_0_and_back() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.3.0", "going back", folder.path()) else { return };
+    let Some(old) = unpack_release("0.4.0", "retries across versions", folder.path()) else { return };
+    let new = program();
     let data = folder.path().join("data");
-    for (views, program) in (1..).zip([&old, &program(), &old]) {
-        assert_eq!(commit_a_view(program, &data, &[]).await, views);
+    let event = json!({ "site": "example.com", "url": "/", "time": SystemClock.now().to_string() });
+    for (posts, program) in (1_u64..).zip([&old, &new, &old, &new]) {
+        let (node, http) = start_single(program, &data, &[]).await;
+        http.until_complete().await;
+        for seq in 1..=posts {
+            let path = format!("/v1/events?producer={}&seq={seq}", "ab".repeat(16));
+            let (status, reply) = http.post(&path, event.to_string()).await;
+            assert_eq!(status, 200, "{reply}");
+        }
+        assert_eq!(http.query(json!({ "site": "example.com" })).await["rows"], json!([[posts]]));
+        node.kill().await;
     }
 }
 
