@@ -2,7 +2,7 @@
 """tests/released/compare.py PROGRAM [SCENARIO...]: checks that a program does what the released ones do.
 
 All programs get the same requests, settings and command lines. The new one may have further fields, and may accept input that was invalid.
-Any other difference needs a row in docs/upgrading.md, and each row there must still differ. Exits with 1 otherwise.
+Any other difference needs an entry in allowed.py, and each entry there must still differ. Exits with 1 otherwise.
 """
 
 import doctest
@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import allowed
 import scenarios
 from session import Session
 
@@ -22,11 +23,12 @@ HERE = Path(__file__).resolve().parent
 
 
 def allowed_patterns(version: str) -> list[str]:
-    """Reads rows like `| 0.1.0 | text <!-- CASE: FIELD --> |`. In a pattern, `*` stands for any text."""
+    manual = (HERE / "../../docs/upgrading.md").read_text()
     patterns = []
-    for row in (HERE / "../../docs/upgrading.md").read_text().splitlines():
-        if row.startswith((f"| {version} |", "| both |")):
-            patterns += re.findall(r"<!-- (.*?) -->", row)
+    for versions, subject, row_patterns in allowed.DIFFERENCES:
+        assert f"\n| {subject} |" in manual, f"docs/upgrading.md has no row {subject!r}"
+        if version in versions.split():
+            patterns += row_patterns
     return patterns
 
 
@@ -107,7 +109,7 @@ def compare(program: Path, folder: Path, chosen: list[str]) -> bool:
     for version, run in runs.items():
         failures, unused = judge(run.result(), new, allowed_patterns(version))
         if not chosen:
-            failures += [f"{pattern}: no longer differs, so remove it from docs/upgrading.md" for pattern in unused]
+            failures += [f"{pattern}: no longer differs, so remove it from allowed.py" for pattern in unused]
         print(f"{version}: {len(run.result())} cases, {len(failures)} failures", *dict.fromkeys(failures), sep="\n  ")
         is_compatible &= not failures
     return is_compatible

@@ -10,7 +10,7 @@ import cases
 from cases import RANGE, at
 from session import Server, Session, names, request, until
 
-COMMITS = {"0.1.0": "ec409e9", "0.3.0": "a1bc9359"}
+COMMITS = {"0.1.0": "ec409e9", "0.3.0": "a1bc9359", "0.4.0": "faf0d1fa"}
 
 
 def counted(node: Server, site: str) -> list:
