@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::MemberState;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
-use tidemark_model::data::schema::{Measure, Schema, SchemaError};
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
@@ -106,7 +106,7 @@ impl Routes {
             orders,
             shards: shards.get(),
             accepted_since,
-            schema: schema_of(reply),
+            schema: Schema::from_placement(reply).map(Arc::new),
             region: reply.region.parse().ok(),
             bindings: SiteBindings::from_wire(&reply.bindings),
             has_site_quotas: reply.has_site_quotas,
@@ -164,13 +164,6 @@ impl Routes {
             None => self.addresses.get(at),
         }
     }
-}
-
-/// Reads the schema of a reply. Earlier versions send none.
-fn schema_of(reply: &v1::PlacementReply) -> Option<Arc<Schema>> {
-    let measures: Result<Vec<Measure>, SchemaError> =
-        reply.measures.iter().map(|measure| measure.parse()).collect();
-    Schema::new(reply.dimensions.clone(), measures.ok()?).ok().map(Arc::new)
 }
 
 #[cfg(test)]

@@ -160,6 +160,28 @@ fn names_of_dimensions_are_limited_in_length_and_number() {
 }
 
 #[test]
+fn unused_dimensions_of_a_wide_schema_leave_their_columns_to_other_names() {
+    let names = (0..64).map(|at| format!("d{at}")).collect();
+    let schema = Schema::new(names, Schema::default().measures().to_vec()).unwrap();
+    let keep_params = KeepParams::default();
+    let shards = ShardCount::new(1).unwrap();
+    let rules =
+        SplitRules { schema: Some(&schema), keep_params: &keep_params, times: TimeRules::default(), shards };
+    for (others, expected) in [(63, 0), (64, 1)] {
+        let mut sent = event("/a", 1);
+        sent.dimensions = (0..others).map(|at| dimension(&format!("n{at}"), "y")).collect();
+        sent.dimensions.push(dimension("d63", "last"));
+        let split = split(&batch(1, 1, vec![sent]), &rules, EventTime::from_unix_ms(NOW_MS)).unwrap();
+        let mut decoded = DecodedBlock::default();
+        decoded.read(&split.blocks[0], shards).unwrap();
+        let kept = decoded.to_events().remove(0).dimensions;
+        assert!(kept.len() == 64 && kept.contains(&dimension("d63", "last")));
+        let dropped = split.ignored.iter().filter(|ignored| ignored.why() == v1::IgnoredWhy::DroppedName);
+        assert_eq!(dropped.count(), expected);
+    }
+}
+
+#[test]
 fn invalid_events_are_rejected_and_their_neighbours_count() {
     let mut encoded = EncodedBatch::from(&batch(1, 1, vec![event("/a", 1), event("/b", 1), event("/c", 1)]));
     // The length of the site exceeds the bytes.

@@ -3,7 +3,8 @@
 //! Owns: the moment from which an upgraded cluster scopes identities, and the sites of the tokens that have sent blocks.
 //! Does not own: scopes (`identity_scope`), exchanging and storing this history, looking for blocks (`tidemark-node`).
 //!
-//! Releases up to 0.4.0 recognise only unscoped identities. So identities stay unscoped while a retry may still reach such a node.
+//! Releases up to 0.4.0 recognise only unscoped identities. So identities stay unscoped while a retry may still reach such a node. The same moment
+//! ends going back for everything else that these releases cannot read.
 //!
 //! Invariant: the moment only grows, so nodes that have exchanged their histories agree on it.
 
@@ -55,6 +56,11 @@ impl ScopeHistory {
     /// Returns the moment from which identities are scoped, in milliseconds since the Unix epoch; 0 if they always were.
     pub fn scoped_from_ms(&self) -> i64 {
         self.scoped_from.map_or(0, EventTime::as_unix_ms)
+    }
+
+    /// Returns true if a release up to 0.4.0 runs in the cluster, or may still come back.
+    pub fn may_go_back(&self, now: EventTime) -> bool {
+        self.scoped_from.is_some_and(|from| now < from)
     }
 
     /// Leaves identities unscoped until `time` at least. Returns true if the history has changed.
@@ -126,6 +132,7 @@ mod tests {
             !history.stays_unscoped(minute(0), minute(0)) && !history.may_have_switched(minute(0), minute(9))
         );
         assert!(history.note_earlier_release(minute(96)) && !history.note_earlier_release(minute(97)));
+        assert!(history.may_go_back(minute(99)) && !history.may_go_back(minute(100)));
         let mut peer = ScopeHistory::default();
         assert!(peer.merge(&history.to_wire()) && !history.merge(&peer.to_wire()));
         for (sealed, now, expected) in [

@@ -6,10 +6,11 @@
 //! Two schemas are compatible if every name that both have is defined alike. A name that only one of them has is no conflict, so a dimension or a
 //! measure can be added member by member.
 
-use crate::data::schema::{MAX_DIMENSIONS, MAX_MEASURES, Schema};
+use crate::data::schema::{MAX_MEASURES, NARROW_DIMENSIONS, Schema};
 use xxhash_rust::xxh3::xxh3_64;
 
-const MAX_NAMES: usize = MAX_DIMENSIONS + MAX_MEASURES;
+/// Releases up to 0.4.0 ignore a member with more names. Dimensions beyond these are compared only when a query names them.
+const MAX_NAMES: usize = NARROW_DIMENSIONS + MAX_MEASURES;
 const NAME_BYTES: usize = 8;
 
 /// Hashes of the names in a schema and of their definitions.
@@ -47,7 +48,8 @@ impl Schema {
 
 impl SchemaFingerprint {
     fn of(schema: &Schema) -> Self {
-        let dimensions = schema.dimensions().iter().map(|name| (name.as_str(), name.clone()));
+        let dimensions = schema.dimensions_within(MAX_NAMES.saturating_sub(schema.measures().len()), &[]);
+        let dimensions = dimensions.iter().map(|name| (name.as_str(), name.clone()));
         let measures = schema.measures().iter().map(|measure| (measure.name.as_str(), measure.to_string()));
         let mut all: Vec<(NameHash, String)> = dimensions
             .chain(measures)
@@ -66,7 +68,7 @@ impl SchemaFingerprint {
         names.flat_map(|named| [named.name.to_le_bytes(), named.definition.to_le_bytes()].concat()).collect()
     }
 
-    /// Decodes a fingerprint. `None` if the bytes are malformed, or have more names than a schema can have.
+    /// Decodes a fingerprint. `None` if the bytes are malformed, or have too many names.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (chunks, rest) = bytes.as_chunks::<NAME_BYTES>();
         let names = chunks.iter().map(|chunk| {
@@ -112,7 +114,7 @@ fn hash(text: &str) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::schema::Measure;
+    use crate::data::schema::{MAX_DIMENSIONS, Measure};
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 

@@ -65,7 +65,7 @@ pub struct Frame {
     sites: Arc<Vec<Site>>,
     pub(crate) columns: FrameColumns,
     /// Bitmap of the dimensions whose distinct values are stored by site, because some site may have more of them than the limit.
-    limited: u64,
+    limited: u128,
 }
 
 /// Data of a site apart from its rows.
@@ -78,9 +78,8 @@ pub(crate) struct Site {
     values: Vec<ValueSet>,
 }
 
-// Stored rows have a dimension for each group and filter of their query.
-const _: () =
-    assert!(MAX_DIMENSIONS <= u32::BITS as usize && 2 * crate::query::MAX_PARTS <= u64::BITS as usize);
+// Stored rows have a dimension for each group and filter of their query, or those of their schema and a few of events, such as the kind.
+const _: () = assert!(MAX_DIMENSIONS + 2 * crate::query::MAX_PARTS <= u128::BITS as usize);
 
 pub(crate) const MAX_MISSED_NAMES: usize = 16;
 /// Number of ids in the dictionary of a dimension that are not values.

@@ -6,9 +6,12 @@
 //! A new dimension or measure is one line of configuration. Frames and files store the names of their columns, so each can have another schema.
 
 mod lists;
+mod narrow;
+mod own;
 mod sources;
 
 pub use lists::SchemaLists;
+pub use narrow::NARROW_DIMENSIONS;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::event::OTHER_REQUEST;
@@ -81,9 +84,15 @@ const AUTOMATIC_VALUES: [&str; 6] =
     ["bytes", "engaged_ms", "load_ms", "visit_ms", "visit_start", "visit_view"];
 
 /// Largest number of dimensions.
-pub const MAX_DIMENSIONS: usize = 32;
+pub const MAX_DIMENSIONS: usize = 64;
 /// Largest number of measures.
 pub const MAX_MEASURES: usize = 64;
+
+// The manual promises users 24 dimensions beside the defaults. One event can have all of them.
+const _: () = assert!(
+    DEFAULT_DIMENSIONS.len() + 24 <= MAX_DIMENSIONS
+        && crate::data::block::MAX_BLOCK_COLUMNS >= MAX_DIMENSIONS
+);
 
 /// Name of the measure [`Aggregate::Active`] in queries.
 pub const ACTIVE: &str = "active";
@@ -91,13 +100,23 @@ pub const ACTIVE: &str = "active";
 const RESERVED: [&str; 4] = ["site", "url", "time", ACTIVE];
 
 /// Dimensions and measures of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Schema {
     dimensions: Vec<String>,
     measures: Vec<Measure>,
     /// Names of the values that measures read, each once.
     values: Vec<String>,
+    own_defaults: Vec<String>,
 }
+
+/// Schemas are equal if their columns are. Files do not record who has chosen a name.
+impl PartialEq for Schema {
+    fn eq(&self, other: &Self) -> bool {
+        self.dimensions == other.dimensions && self.measures == other.measures
+    }
+}
+
+impl Eq for Schema {}
 
 impl Schema {
     /// Makes a schema of these dimensions and measures.
@@ -125,7 +144,7 @@ impl Schema {
         let values: BTreeSet<&str> =
             measures.iter().filter_map(|measure| measure.aggregate.value()).collect();
         let values = values.into_iter().map(str::to_owned).collect();
-        Self { dimensions, measures, values }
+        Self { dimensions, measures, values, own_defaults: Vec::new() }
     }
 
     /// Returns the dimensions, in order.

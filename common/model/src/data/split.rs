@@ -26,8 +26,9 @@ pub use reader::SplitRules;
 use crate::data::block::{MAX_BLOCK_EVENTS, ProducerId};
 use crate::data::canonical;
 use crate::data::derived_id::DerivedId;
-use crate::data::event_ref::{AsEventRef, EventRef};
+use crate::data::event_ref::AsEventRef;
 use crate::data::hot_keys::HotKeySplitting;
+use crate::data::schema::Schema;
 use crate::data::sender_clock::ReceiverClock;
 use crate::data::sharding::{ShardId, page_hash};
 use crate::data::time::EventTime;
@@ -147,13 +148,12 @@ fn split_events(
     };
     rules.times.check_seal_time(sealed_at, now).map_err(BatchError::SealTime)?;
 
-    let mut reader = BatchReader::new(rules, url_rule, sealed_at, header.clock, events.len());
-    let mut event = EventRef::default();
-    for (index, form) in (0..).zip(events) {
-        match form.read_into(&mut event) {
-            Ok(()) => reader.read(index, &event),
-            Err(reason) => reader.reject(index, &EventRef::default(), reason),
-        }
+    let reserved = rules.schema.map(Schema::dimensions).unwrap_or_default();
+    let mut reader = BatchReader::new(rules, url_rule, sealed_at, header.clock, events.len(), reserved);
+    reader.read_all(events);
+    if let Some(reserved) = reader.fewer_reserved_dimensions() {
+        reader = BatchReader::new(rules, url_rule, sealed_at, header.clock, events.len(), &reserved);
+        reader.read_all(events);
     }
     reader.salt_hot_urls(splitting, events.len());
     let split = reader.into_split(producer, header.seq);

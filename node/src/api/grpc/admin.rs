@@ -86,13 +86,11 @@ impl Inner {
         v1::PlacementReply {
             // 0 would mean that it is not known.
             accepted_since_ms: self.clock.now().minus(times.oldest()).as_unix_ms().max(1),
-            dimensions: schema.dimensions().to_vec(),
-            measures: schema.measures().iter().map(ToString::to_string).collect(),
             region: self.regions.name().to_owned(),
             bindings,
             token_sites: caller.only_sites().into_iter().flatten().cloned().collect(),
             has_site_quotas: self.quotas.are_set(),
-            ..placement
+            ..schema.add_to_placement(placement)
         }
     }
 

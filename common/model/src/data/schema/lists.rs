@@ -5,7 +5,11 @@
 //!
 //! Invariant: settings that are valid stay valid if a later version has more defaults, and the user's names keep their meanings.
 
+use super::own::knows_later_defaults;
 use super::{DEFAULT_DIMENSIONS, MAX_DIMENSIONS, MAX_MEASURES, Measure, REVENUE, Schema, SchemaError};
+
+/// Prefix of a listed dimension that means the default of its name, like `default.tag`.
+const DEFAULT_PREFIX: &str = "default.";
 
 /// Dimensions and measures as settings give them.
 ///
@@ -28,7 +32,12 @@ impl SchemaLists {
     /// # Errors
     /// If the user's own names do not make a valid schema: see [`Schema::new`].
     pub fn into_schema(self) -> Result<Schema, SchemaError> {
-        let Self { mut dimensions, mut measures, added_dimensions, added_measures } = self;
+        let Self { dimensions: listed, mut measures, added_dimensions, added_measures } = self;
+        let mut own_names = added_dimensions.clone();
+        if !knows_later_defaults(&listed) {
+            own_names.extend_from_slice(&listed);
+        }
+        let mut dimensions: Vec<String> = listed.iter().map(|entry| listed_name(entry).to_owned()).collect();
         let defaults = Schema::default();
         let own_dimensions = own_entries(&dimensions, &added_dimensions, defaults.dimensions());
         let own_measures = own_entries(&measures, &added_measures, defaults.measures());
@@ -54,8 +63,19 @@ impl SchemaLists {
                 measures.push(measure);
             }
         }
-        Schema::new(dimensions, measures)
+        Ok(Schema::new(dimensions, measures)?.with_own_defaults(&own_names))
     }
+
+    /// Returns the listed defaults that have given their room to added names, in the schema of these lists.
+    pub fn displaced(&self, schema: &Schema) -> Vec<String> {
+        let dimensions = self.dimensions.iter().map(|entry| listed_name(entry));
+        let names = dimensions.chain(self.measures.iter().map(|measure| measure.name.as_str()));
+        names.filter(|name| !schema.has_name(name)).map(str::to_owned).collect()
+    }
+}
+
+fn listed_name(entry: &str) -> &str {
+    entry.strip_prefix(DEFAULT_PREFIX).filter(|name| DEFAULT_DIMENSIONS.contains(name)).unwrap_or(entry)
 }
 
 fn own_entries<T: Clone + PartialEq>(listed: &[T], added: &[T], defaults: &[T]) -> Vec<T> {
@@ -131,6 +151,32 @@ mod tests {
     }
 
     #[test]
+    fn a_later_default_is_the_users_if_it_is_added_or_in_a_list_for_an_earlier_release() {
+        let all = DEFAULT_DIMENSIONS.join(" ");
+        for (listed, added, own) in [
+            (all.as_str(), "plan", ""),
+            (all.as_str(), "plan device city", "city"),
+            (
+                "device tag subdivision visit_entry currency loyalty",
+                "",
+                "tag subdivision visit_entry currency loyalty",
+            ),
+            ("tag subdivision city reader currency loyalty", "", ""),
+            ("tag visit_entry visit_story", "", ""),
+            ("default.tag city", "", "city"),
+        ] {
+            let [dimensions, added_dimensions] =
+                [listed, added].map(|names| names.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
+            let schema = SchemaLists { dimensions, added_dimensions, ..defaults() }.into_schema().unwrap();
+            assert_eq!(schema.own_defaults().join(" "), own, "{listed} + {added}");
+            assert!(schema.dimension_index("tag").is_some());
+        }
+        assert!(
+            SchemaLists { dimensions: vec!["default.plan".to_owned()], ..defaults() }.into_schema().is_err()
+        );
+    }
+
+    #[test]
     fn a_redefined_measure_keeps_its_place() {
         let schema =
             SchemaLists { added_measures: vec![count("views")], ..defaults() }.into_schema().unwrap();
@@ -175,6 +221,8 @@ mod tests {
         assert!(add(free.0, free.1).unwrap().missing_defaults().is_empty());
         let last = [dimensions.pop().unwrap(), measures.pop().unwrap().name];
         assert_eq!(add(free.0 + 1, free.1 + 1).unwrap().missing_defaults(), last);
+        assert_eq!(defaults().displaced(&add(free.0 + 1, free.1 + 1).unwrap()), last);
+        assert!(add(24, 0).unwrap().missing_defaults().is_empty());
         assert!(add(MAX_DIMENSIONS, MAX_MEASURES).is_ok());
         assert!(add(MAX_DIMENSIONS + 1, 0).is_err() && add(0, MAX_MEASURES + 1).is_err());
     }

@@ -8,7 +8,7 @@ use crate::data::canonical::{CanonicalUrl, KeepParams};
 use crate::data::derived_id::DerivedId;
 use crate::data::dictionary::{Dictionary, mix};
 use crate::data::event::{MAX_DIMENSION_BYTES, TimeRules, check_kind, check_value, visitor_hash};
-use crate::data::event_ref::{EventRef, as_text};
+use crate::data::event_ref::{AsEventRef, EventRef, as_text};
 use crate::data::properties;
 use crate::data::schema::Schema;
 use crate::data::sender_clock::ReceiverClock;
@@ -114,6 +114,7 @@ impl<'a> BatchReader<'a> {
         sealed_at: EventTime,
         clock: ReceiverClock,
         events: usize,
+        reserved_dimensions: &[String],
     ) -> Self {
         let mut texts = Dictionary::default();
         texts.intern("");
@@ -121,7 +122,7 @@ impl<'a> BatchReader<'a> {
         let mut value_names = ColumnNames::default();
         if let Some(schema) = rules.schema {
             // The schema comes first, so that unknown names cannot take its columns.
-            for name in schema.dimensions() {
+            for name in reserved_dimensions {
                 dimension_names.id(name);
             }
             let values = schema.measures().iter().filter_map(|measure| measure.aggregate.value());
@@ -153,13 +154,39 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    pub(super) fn read(&mut self, index: u32, event: &EventRef<'a>) {
+    /// Returns the dimensions of the schema that events have, if the others have taken the columns of further names.
+    ///
+    /// A narrow schema leaves half of the columns free, and its blocks stay as earlier releases make them.
+    pub(super) fn fewer_reserved_dimensions(&self) -> Option<Vec<String>> {
+        let schema = self.rules.schema.filter(|schema| schema.is_wide())?;
+        if self.ignored.keys().all(|(why, _)| *why != i32::from(IgnoredWhy::DroppedName)) {
+            return None;
+        }
+        let mut is_used = vec![false; self.dimension_names.len()];
+        for &(name, _) in &self.dimensions {
+            is_used[name as usize] = true;
+        }
+        let used = schema.dimensions().iter().zip(is_used).filter(|(_, is_used)| *is_used);
+        Some(used.map(|(name, _)| name.clone()).collect())
+    }
+
+    pub(super) fn read_all(&mut self, events: &'a [impl AsEventRef]) {
+        let mut event = EventRef::default();
+        for (index, form) in (0..).zip(events) {
+            match form.read_into(&mut event) {
+                Ok(()) => self.read(index, &event),
+                Err(reason) => self.reject(index, &EventRef::default(), reason),
+            }
+        }
+    }
+
+    fn read(&mut self, index: u32, event: &EventRef<'a>) {
         if let Err(reason) = self.try_read(event) {
             self.reject(index, event, reason);
         }
     }
 
-    pub(super) fn reject(&mut self, index: u32, event: &EventRef<'_>, reason: Reason) {
+    fn reject(&mut self, index: u32, event: &EventRef<'_>, reason: Reason) {
         self.rejected.push(v1::Rejection { index, reason: reason.into(), ..v1::Rejection::default() });
         let site =
             std::str::from_utf8(event.site).ok().and_then(|site| self.rules.keep_params.site(site).ok());

@@ -112,7 +112,7 @@ pub(crate) struct SliceBuilder {
     /// Without counted events, which follow from `buckets`.
     facts: BTreeMap<BucketStart, SiteFacts>,
     newest_event_ms: Option<i64>,
-    capped: u32,
+    capped: u64,
 }
 
 impl SliceBuilder {

@@ -124,8 +124,8 @@ pub(super) struct SliceMessage {
     /// Set if visitors are numbers.
     #[prost(fixed64, optional, tag = "10")]
     seed: Option<u64>,
-    #[prost(uint32, tag = "11")]
-    capped: u32,
+    #[prost(uint64, tag = "11")]
+    capped: u64,
 }
 
 impl SliceMessage {

@@ -34,8 +34,10 @@ pub(crate) struct SliceHead {
     pub(crate) events: usize,
     pub(crate) visitors: Visitors,
     /// Bitmap of the dimensions with values beyond the limit.
-    pub(super) capped: u32,
+    pub(super) capped: u64,
 }
+
+const _: () = assert!(tidemark_model::data::schema::MAX_DIMENSIONS <= u64::BITS as usize);
 
 /// Identity of a slice's visitors. Events refer to them by number, from 1 in the order of their first event, so a number says nothing about a hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

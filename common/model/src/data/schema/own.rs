@@ -1,0 +1,42 @@
+//! Default names that a user had chosen before they became defaults.
+//!
+//! Owns: telling them from the defaults.
+//! Does not own: leaving their values to the user (edges).
+
+use super::{DEFAULT_DIMENSIONS, Schema};
+use crate::data::visits::{VISIT_ENTRY, VISIT_STORY};
+
+/// Number of the default dimensions of 0.3.0. Their values have been filled since then, however settings name them.
+pub(super) const EARLY_DEFAULTS: usize = 20;
+/// Number of later defaults that a list does not have by chance.
+const COPIED_FROM: usize = 6;
+
+fn is_later_default(name: &str) -> bool {
+    DEFAULT_DIMENSIONS[EARLY_DEFAULTS..].contains(&name)
+}
+
+/// Returns true if the author of a whole list of dimensions knew the defaults of 0.4.0, and so means them by their names.
+pub(super) fn knows_later_defaults(list: &[String]) -> bool {
+    let later: Vec<&str> = list.iter().map(String::as_str).filter(|name| is_later_default(name)).collect();
+    later.len() >= COPIED_FROM || (later.contains(&VISIT_ENTRY) && later.contains(&VISIT_STORY))
+}
+
+impl Schema {
+    /// Returns this schema with those of the names as its [`own_defaults`](Self::own_defaults) that can be such.
+    #[must_use]
+    pub fn with_own_defaults(mut self, names: &[String]) -> Self {
+        let own = self.dimensions.iter().filter(|name| is_later_default(name) && names.contains(name));
+        self.own_defaults = own.cloned().collect();
+        self
+    }
+
+    /// Returns the user's dimensions whose names have become defaults after 0.3.0. They have only the values that senders give.
+    pub fn own_defaults(&self) -> &[String] {
+        &self.own_defaults
+    }
+
+    /// Returns true if the name is among the [`own_defaults`](Self::own_defaults).
+    pub fn is_own_default(&self, name: &str) -> bool {
+        self.own_defaults.iter().any(|own| own == name)
+    }
+}
