@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 11] = [
     "package.json",
     "package-lock.json",
     "tsconfig.json",
@@ -21,6 +21,8 @@ const SOURCES: [&str; 9] = [
     "src",
     "../../proto/proto",
     "../../edge/tracker/overlay.js",
+    "../../LICENSE",
+    "../../NOTICE",
 ];
 /// Folder of generated code, which is not an input.
 const GENERATED: &str = "src/gen";

@@ -1,5 +1,6 @@
 import { defineConfig } from "vite";
 import { generateData } from "./src/data/generate.mjs";
+import { generateNotices } from "./src/data/notices.mjs";
 
 /** uPlot makes a number format for the browser's language when it loads, which throws for a language like `en-US@posix`. */
 function withEnglishCharts(code: string, id: string): string | undefined {
@@ -11,7 +12,11 @@ export default defineConfig({
   base: "./",
   // The compiler transforms JSX, so Preact needs no plugin.
   oxc: { jsx: { runtime: "automatic", importSource: "preact" } },
-  plugins: [{ name: "data", buildStart: generateData }, { name: "english-charts", transform: withEnglishCharts }],
+  plugins: [
+    { name: "data", buildStart: generateData },
+    { name: "notices", buildStart: generateNotices },
+    { name: "english-charts", transform: withEnglishCharts },
+  ],
   build: {
     outDir: process.env.TIDEMARK_DASHBOARD_OUT ?? "dist",
     emptyOutDir: true,

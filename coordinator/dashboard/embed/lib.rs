@@ -22,6 +22,7 @@ impl Asset {
             Some("html") => "text/html; charset=utf-8",
             Some("js") => "text/javascript; charset=utf-8",
             Some("css") => "text/css; charset=utf-8",
+            Some("txt") => "text/plain; charset=utf-8",
             Some("json") => "application/json",
             Some("woff2") => "font/woff2",
             Some("svg") => "image/svg+xml",
@@ -67,6 +68,30 @@ mod tests {
         let bytes: usize = scripts.map(|asset| asset.gzip.len()).sum();
         assert!((1..125_000).contains(&bytes), "{bytes} bytes of compressed scripts");
         eprintln!("{bytes} bytes of compressed scripts");
+    }
+
+    #[test]
+    fn the_page_links_to_the_notices_of_its_libraries_and_data() {
+        let Some(index) = asset("index.html") else {
+            eprintln!("SKIPPED: built without the dashboard: {MISSING_REASON}");
+            return;
+        };
+        let notices = ASSETS.iter().find(|asset| asset.path.starts_with("assets/notices-")).unwrap();
+        assert!(std::str::from_utf8(index.plain).unwrap().contains(notices.path));
+        assert_eq!(notices.content_type(), "text/plain; charset=utf-8");
+        let text = std::str::from_utf8(notices.plain).unwrap();
+        for (package, holder) in [
+            ("preact ", "Jason Miller"),
+            ("uplot ", "Leon Sorokin"),
+            ("@bufbuild/protobuf ", "Copyright 2008 Google Inc."),
+            ("@connectrpc/connect ", "The Connect Authors"),
+            ("heroicons ", "Tailwind Labs"),
+            ("cldr-subdivisions-full ", "Unicode, Inc."),
+            ("country-flag-emoji-polyfill ", "Twemoji"),
+        ] {
+            let notice = text.split("\n---- ").find(|notice| notice.starts_with(package));
+            assert!(notice.is_some_and(|notice| notice.contains(holder)), "{package}");
+        }
     }
 
     #[test]

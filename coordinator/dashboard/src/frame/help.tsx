@@ -1,6 +1,7 @@
 // Dialog with the keyboard shortcuts.
 
 import { useEffect, useRef } from "preact/hooks";
+import notices from "../gen/notices.txt?url";
 
 const KEYS = [
   ["1", "Now: what is read at this moment"],
@@ -56,7 +57,8 @@ export function Help({ isOpen, onClose }: { isOpen: boolean; onClose: () => void
         The dashed end of a line is still running. It shows the current pace, so the line does not drop whenever a new step begins.
       </p>
       <form method="dialog">
-        <button type="submit" class="button">Close</button>
+        <button type="submit" class="button">Close</button>{" "}
+        <a class="button" href={notices} target="_blank" rel="noreferrer">Open source licences</a>
       </form>
     </dialog>
   );
