@@ -40,14 +40,15 @@ ENV CARGO_INCREMENTAL=0 \
 RUN cargo build --locked --profile dist -p tidemark \
     && cat target/dist/build/tidemark-dashboard-*/output > /tmp/dashboard \
     && ! grep "built without its dashboard" /tmp/dashboard
-# Adds the manual, man pages, completions and the bill of materials.
+# Adds the manual, man pages, completions, licence notices and the bill of materials.
 COPY . .
 RUN deploy/package --program target/dist/tidemark --install /prefix-of-image
-# Collects the libraries that the program loads, in folders of the same names, and creates the folder that it writes to.
+# Collects the libraries that the program loads and their licences, in folders of the same names, and creates the folder that it writes to.
 RUN mkdir -p /root-of-image/usr/local /root-of-image/etc/ssl/certs /state-of-image/tidemark \
     && cp -r /prefix-of-image/. /root-of-image/usr/local \
     && ldd /prefix-of-image/bin/tidemark | grep -oE '/[^ ]+' | sort -u | xargs -I '{}' cp -L --parents '{}' /root-of-image \
     && cp LICENSE NOTICE /root-of-image/ \
+    && cp -L --parents /usr/share/doc/{libc6,libgcc-s1,ca-certificates}/copyright /usr/share/common-licenses/{GPL-3,LGPL-2.1,MPL-2.0} /root-of-image \
     && printf 'root:x:0:0:root:/:/nonexistent\ntidemark:x:65532:65532:tidemark:/var/lib/tidemark:/nonexistent\n' > /root-of-image/etc/passwd \
     && printf 'root:x:0:\ntidemark:x:65532:\n' > /root-of-image/etc/group \
     && printf 'hosts: files dns\n' > /root-of-image/etc/nsswitch.conf \
@@ -56,6 +57,7 @@ RUN mkdir -p /root-of-image/usr/local /root-of-image/etc/ssl/certs /state-of-ima
 # The program with a shell, for scripts that create secrets and set their owners. Not for members.
 FROM ${DEBIAN} AS secrets
 COPY --from=build /root-of-image/usr/local/bin/tidemark /usr/local/bin/tidemark
+COPY --from=build /root-of-image/usr/local/share/tidemark/THIRD-PARTY-NOTICES* /usr/local/share/tidemark/
 COPY deploy/make-secrets /usr/local/bin/make-secrets
 USER 65532:65532
 ENTRYPOINT ["/usr/local/bin/make-secrets"]

@@ -1,4 +1,4 @@
-"""Files that all packages of the program share: manual, man pages, completions, bill of materials."""
+"""Files that all packages of the program share: manual, man pages, completions, bill of materials, licence notices."""
 import importlib
 import json
 import re
@@ -28,6 +28,25 @@ def check(report, prefix):
         bill_is_valid((share / "tidemark/sbom.cdx.json").read_text())
     with report.check("the bill of materials has the crates that the program names, and no tools of the build"):
         bill_matches(json.loads((share / "tidemark/sbom.cdx.json").read_text()), (prefix / "tidemark").read_bytes())
+
+
+def notices_are_complete(share):
+    text = (share / "tidemark/THIRD-PARTY-NOTICES").read_text()
+    # Several headings can share the text below them.
+    sections = re.findall(r"((?:^---- [^\n]+\n)+)(.*?)(?=^---- |\Z)", text, re.M | re.S)
+    # Words that only the component's own notice has. The first three are those of bundled C libraries.
+    holders = {
+        "tikv-jemalloc-sys": "Jason Evans", "zstd-sys": "Meta Platforms", "lz4-sys": "Yann Collet", "ring": "Brian Smith",
+        "ractor": "Sean Lawlor", "preact": "Jason Miller", "uplot": "Leon Sorokin", "crawler-user-agents": "Martin Monperrus",
+    }
+    components = json.loads((share / "tidemark/sbom.cdx.json").read_text())["components"]
+    names = {component["name"] for component in components if not component["name"].startswith(("tidemark", "@ip-location-db/"))}
+    for name in sorted(names | {"crawler-user-agents"}):
+        heading = re.compile(rf"^---- {re.escape(name)}[ :\n]", re.M)
+        notice = "".join(body for headings, body in sections if heading.search(headings))
+        expect(len(notice) > 400 and holders.get(name, "") in notice, f"the notice of {name} is incomplete: {notice[:400]}")
+    expect("DB-IP" in text, "the table of countries has no credit")
+    expect("GNU GENERAL PUBLIC LICENSE" not in text, "a component has the GPL")
 
 
 class Page(HTMLParser):

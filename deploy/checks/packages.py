@@ -109,6 +109,7 @@ def from_image(packages, to):
             with tarfile.open(fileobj=image.extractfile(layer), mode="r|") as files:
                 # Keeps owners, because the image's user must own its folder.
                 files.extractall(to, numeric_owner=True, filter="fully_trusted")
+    expect((to / "usr/share/doc/libc6/copyright").exists(), "the C library has no notice")
     command = [shutil.which("chroot"), f"--userspec={config['User']}", to, *config["Entrypoint"]]
     environment = dict(line.split("=", 1) for line in config["Env"])
     yield Installation(to / "usr/local", to / "usr/local/bin/tidemark", command, environment, root=to)
@@ -135,6 +136,7 @@ def is_complete(installation, bill):
     for pattern in ("man/man1/tidemark.1*", "bash-completion/completions/tidemark", "zsh/*/_tidemark", "fish/*/tidemark.fish"):
         expect(any(share.glob(pattern)), f"there is no share/{pattern}")
     expect((share / "tidemark/sbom.cdx.json").read_bytes() == bill.read_bytes(), "it has another bill of materials")
+    contents.notices_are_complete(share)
     digest = hashlib.sha256(installation.program.read_bytes()).hexdigest()
     expect(digest in bill.read_text(), "the bill of materials is that of another program")
 

@@ -2,13 +2,14 @@
 import tempfile
 from pathlib import Path
 
-from . import manual, sbom
+from . import manual, notices, sbom
 from .program import Files, run
 
 PROGRAM = "bin/tidemark"
 # `tidemark docs` looks for this folder.
 MANUAL = "share/tidemark/manual"
 SBOM = "share/tidemark/sbom.cdx.json"
+NOTICES = "share/tidemark/THIRD-PARTY-NOTICES"
 MAN_PAGES = "share/man/man1"
 COMPLETIONS = {
     "bash": "share/bash-completion/completions/tidemark",
@@ -18,7 +19,7 @@ COMPLETIONS = {
 
 
 def collect(program):
-    """Returns the program with its manual, bill of materials, man pages and completions."""
+    """Returns the program with its manual, bill of materials, licence notices, man pages and completions."""
     files = Files()
     files.add(PROGRAM, program.path, 0o755)
     for shell, path in COMPLETIONS.items():
@@ -29,4 +30,7 @@ def collect(program):
             files.add(f"{MAN_PAGES}/{page.name}", page)
     files.include(manual.make(program.version).below(MANUAL))
     files.add(SBOM, sbom.make(program))
+    files.add(NOTICES, notices.make(program, files.content(SBOM)))
+    if page := notices.standard_library():
+        files.add(f"{NOTICES}-rust-std.html", page)
     return files

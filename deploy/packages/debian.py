@@ -4,7 +4,7 @@ import hashlib
 import io
 import tarfile
 
-from .contents import COMPLETIONS, MAN_PAGES, MANUAL
+from .contents import COMPLETIONS, MAN_PAGES, MANUAL, NOTICES
 from .program import DEPLOY, ROOT, Files, time_of_sources
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
@@ -70,7 +70,7 @@ def make(program, contents, to, effort):
         files.add(f"{page}.gz", gzip.compress(files.files.pop(page)[0], mtime=0))
     # Minimal systems drop /usr/share/doc, so the manual is elsewhere.
     files.add("usr/share/doc/tidemark/README", f"The manual is /usr/{MANUAL}/index.html. In a terminal, run `tidemark docs`.\n")
-    files.add("usr/share/doc/tidemark/copyright", (ROOT / "NOTICE").read_text() + "\n" + (ROOT / "LICENSE").read_text())
+    files.add("usr/share/doc/tidemark/copyright", (ROOT / "LICENSE").read_bytes() + b"\n" + contents.content(NOTICES))
     files.add("usr/lib/sysusers.d/tidemark.conf", DEPLOY / "systemd/tidemark.sysusers")
     for role, settings in ROLES.items():
         unit = (DEPLOY / f"systemd/tidemark-{role}.service").read_text()

@@ -51,7 +51,7 @@ def make(program):
     compiler = re.search(rb"rustc version (\d+\.\d+\.\d+)", code)
     if compiler:
         graph.add("generic", "rust-std", compiler[1].decode(), "MIT OR Apache-2.0", root)
-    if re.search(rb"assets/[\w-]+\.js", code):
+    if has_dashboard(code):
         add_npm_packages(graph, graph.components[f"pkg:cargo/tidemark-dashboard@{program.version}"], "coordinator/dashboard")
     if b"build_epoch\x04\x02" in code:
         # This field of a database in MaxMind's format shows that the program has the table of countries.
@@ -67,6 +67,10 @@ def make(program):
         "dependencies": [{"ref": url, "dependsOn": sorted(urls)} for url, urls in sorted(graph.dependencies.items())],
     }
     return json.dumps(bill, indent=1) + "\n"
+
+
+def has_dashboard(code):
+    return re.search(rb"assets/index-[\w-]+\.js", code) is not None
 
 
 def crates_named_in(code):

@@ -5,7 +5,7 @@ import stat
 import time
 import zipfile
 
-from .contents import PROGRAM, SBOM
+from .contents import NOTICES, PROGRAM, SBOM
 from .program import ROOT, Files, time_of_sources
 
 METADATA = """\
@@ -16,6 +16,7 @@ Summary: Real-time web analytics: what is happening on every URL, right now
 License-Expression: Apache-2.0
 License-File: LICENSE
 License-File: NOTICE
+License-File: THIRD-PARTY-NOTICES
 Classifier: Operating System :: POSIX :: Linux
 Classifier: Programming Language :: Rust
 Classifier: Topic :: Internet :: Log Analysis
@@ -51,6 +52,7 @@ def make(program, contents, to, effort):
     info.add("sboms/tidemark.cdx.json", contents.content(SBOM))
     for text in ("LICENSE", "NOTICE"):
         info.add(f"licenses/{text}", ROOT / text)
+    info.add("licenses/THIRD-PARTY-NOTICES", contents.content(NOTICES))
     files.include(info.below(f"{name}.dist-info"))
     record = f"{name}.dist-info/RECORD"
     lines = [f"{path},sha256={digest(content)},{len(content)}\n" for path, (content, _) in files.files.items()]
