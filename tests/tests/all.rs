@@ -62,4 +62,5 @@ mod upgrade;
 mod verifying;
 mod viral;
 mod visits;
+mod wide_schema;
 mod wrong_clocks;

@@ -68,7 +68,7 @@ tidemark_server::settings! {
 
         /// Your own dimensions for filters and groups, separated by commas
         ///
-        /// At most 32, with the default ones. Each dimension adds a column to the events, in memory and in the store. Other
+        /// At most 64, with the default ones. Each one that events have adds a column to the events, in memory and in the store. Other
         /// dimensions of events are ignored.
         pub(crate) add_dimensions: Vec<String>
             => Flag::new("NAME", StringValueParser::new()).list().example("plan,paywall").under(SCHEMA),
@@ -124,18 +124,21 @@ impl ClusterSettings {
         SiteCalendars::new(self.site_timezone.iter().cloned(), self.site_week_start.iter().cloned())
     }
 
+    pub(crate) fn lists(&self) -> SchemaLists {
+        SchemaLists {
+            dimensions: self.dimensions.clone(),
+            measures: self.measures.iter().flat_map(|list| list.0.clone()).collect(),
+            added_dimensions: self.add_dimensions.clone(),
+            added_measures: self.add_measures.iter().flat_map(|list| list.0.clone()).collect(),
+        }
+    }
+
     /// Returns the schema.
     ///
     /// # Errors
     /// If the dimensions and measures do not fit together.
     pub(crate) fn schema(&self) -> Result<Arc<Schema>, UsageError> {
-        let lists = SchemaLists {
-            dimensions: self.dimensions.clone(),
-            measures: self.measures.iter().flat_map(|list| list.0.clone()).collect(),
-            added_dimensions: self.add_dimensions.clone(),
-            added_measures: self.add_measures.iter().flat_map(|list| list.0.clone()).collect(),
-        };
-        let schema = lists.into_schema();
+        let schema = self.lists().into_schema();
         schema.map(Arc::new).map_err(|error| UsageError::new(format!("dimensions and measures: {error}")))
     }
 }

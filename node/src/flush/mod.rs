@@ -27,6 +27,7 @@ use crate::committed::history::{HistoryError, NodeHistory};
 use crate::metrics::NodeMeter;
 use crate::replication::anti_entropy::AntiEntropy;
 use crate::shard::{ShardHandle, ShardResources};
+use crate::upkeep::Rollback;
 use futures::StreamExt as _;
 use schedule::FlushSchedule;
 use std::collections::BTreeMap;
@@ -78,6 +79,7 @@ pub(crate) struct Flusher {
     /// A flush holds the lock while it encodes its table, but not while it uploads. So each table reuses the memory of the previous one.
     pub(crate) reader: Arc<tokio::sync::Mutex<BlockReader>>,
     pub(crate) format: Mutex<FormatChoice>,
+    pub(crate) rollback: Arc<Rollback>,
 }
 
 struct RoundResult {

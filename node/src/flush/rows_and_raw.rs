@@ -13,6 +13,7 @@ use tidemark_history::legacy::raw_v2::RawWriter;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::rows::{FramePart, SegmentRows};
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BUCKET_SECONDS;
@@ -28,7 +29,8 @@ pub(super) fn write_rows_and_raw(
     uncommitted: Vec<UncommittedShard>,
 ) -> Result<WrittenBucket, FlushError> {
     let rules = &resources.rules;
-    let mut raw = RawWriter::new(&rules.schema, rules.shards)?;
+    let schema = Arc::new(rules.schema.narrow());
+    let mut raw = RawWriter::new(&schema, rules.shards)?;
     let mut coverage = Vec::new();
     let mut frames: Vec<(ShardId, Arc<Frame>, BTreeMap<String, u64>)> = Vec::new();
     for part in uncommitted {
@@ -46,7 +48,7 @@ pub(super) fn write_rows_and_raw(
         coverage.push((part.shard, part.coverage));
     }
     let raw = raw.finish()?;
-    let (rollup, sites) = write_frames(resources, &frames)?;
+    let (rollup, sites) = write_frames(resources, &schema, &frames)?;
     let rollup_path = ObjectPath::BucketRows(name.clone()).to_string();
     let raw_path = ObjectPath::Raw(name).to_string();
     Ok(WrittenBucket {
@@ -64,10 +66,10 @@ type ShardFrames = [(ShardId, Arc<Frame>, BTreeMap<String, u64>)];
 /// Writes the segment of these frames. Returns it with its sites. Only one row group at a time is in memory.
 fn write_frames(
     resources: &ShardResources,
+    schema: &Arc<Schema>,
     frames: &ShardFrames,
 ) -> Result<(EncodedSegment, BTreeSet<String>), FlushError> {
     let groups = row_groups(frames);
-    let schema = &resources.rules.schema;
     let mut writer = RowsWriter::new(schema, BUCKET_SECONDS, resources.rules.shards)?;
     let mut sites = BTreeSet::new();
     for group in groups {

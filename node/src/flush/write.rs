@@ -18,6 +18,7 @@ use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::data::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::checksum::EventsChecksum;
 use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
@@ -65,14 +66,13 @@ impl Flusher {
     ) -> Result<DraftCommit, FlushError> {
         let attempt = self.history.new_attempt();
         let name = BucketSegment { bucket, writer: self.id.clone(), attempt };
-        let write = match self.update_format() {
-            CommitFormat::Table => write_table,
-            CommitFormat::RowsAndRaw => write_rows_and_raw,
-        };
+        let format = self.update_format();
+        let schema = self.rollback.file_schema().await;
         let resources = Arc::clone(&self.resources);
         let mut reader = Arc::clone(&self.reader).lock_owned().await;
-        let written = tidemark_server::work::run_on_own_thread(move || {
-            write(&resources, &mut reader, name, uncommitted)
+        let written = tidemark_server::work::run_on_own_thread(move || match format {
+            CommitFormat::Table => write_table(&resources, &schema, &mut reader, name, uncommitted),
+            CommitFormat::RowsAndRaw => write_rows_and_raw(&resources, &mut reader, name, uncommitted),
         })
         .await?;
         let uploads = written.objects.iter().map(|(path, bytes)| self.history.put(path, bytes.clone()));
@@ -94,6 +94,7 @@ impl Flusher {
 
 fn write_table(
     resources: &ShardResources,
+    schema: &Arc<Schema>,
     reader: &mut BlockReader,
     name: BucketSegment,
     uncommitted: Vec<UncommittedShard>,
@@ -103,8 +104,7 @@ fn write_table(
     for (site, events) in uncommitted.iter().flat_map(|part| &part.duplicates) {
         *duplicates.entry(site.clone()).or_default() += events;
     }
-    let mut writer =
-        TableWriter::of_flush(&rules.schema, rules.shards, (name.bucket, name.attempt), duplicates);
+    let mut writer = TableWriter::of_flush(schema, rules.shards, (name.bucket, name.attempt), duplicates);
     let frames = uncommitted.iter().filter_map(|part| part.bucket.as_ref());
     writer.reserve(frames.map(|frame| frame.row_count()).sum::<usize>().min(TABLE_EVENTS + MAX_BLOCK_EVENTS));
     let mut coverage = Vec::new();

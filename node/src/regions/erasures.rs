@@ -9,7 +9,6 @@
 use super::wire::within;
 use super::{ALL_TIMES, Exchange, ExchangeError, LIST_WITHIN};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::jobs::forget::{ForgetRequest, UNCOMMITTED};
 use tidemark_history::regions::erasures;
@@ -140,7 +139,7 @@ impl Exchange {
     async fn run_erasure(&self, id: u64, run: Run) -> Result<(), ExchangeError> {
         let store = self.node.history.store();
         if let Some(v1::Erasure { site, visitor_hash, .. }) = erasures::read(store, id).await? {
-            let schema = Arc::clone(&self.node.resources.rules.schema);
+            let schema = self.node.compactors.rollback.file_schema().await;
             let report = self
                 .compactor()?
                 .forget(&ForgetRequest { site, visitor: visitor_hash, schema, dry_run: false })

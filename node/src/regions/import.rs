@@ -124,7 +124,8 @@ impl Exchange {
 
     async fn commit_parts(&self, region: &OtherRegion, table: PendingTable) -> Result<(), ExchangeError> {
         let history = &self.node.history;
-        let rules = self.node.resources.rules.clone();
+        let mut rules = self.node.resources.rules.clone();
+        rules.schema = self.node.compactors.rollback.file_schema().await;
         let shard_count = rules.shards.get();
         let bucket = table.wanted.bucket;
         let name =

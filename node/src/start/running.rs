@@ -23,7 +23,7 @@ use crate::shard::backlog::Backlog;
 use crate::shard::quarantine::Quarantine;
 use crate::shard::unreadable::UnreadableBlocks;
 use crate::shard::{ShardHandle, ShardResources, Supervisor};
-use crate::upkeep::{BackgroundTasks, Compactors, TaskContext};
+use crate::upkeep::{BackgroundTasks, Compactors, Rollback, TaskContext};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -99,7 +99,8 @@ impl RunningParts {
         tokio::spawn(changes.run(storage.history.watch(), resources.routing.clone(), stop.clone()));
 
         let admission = Arc::new(Admission::new(config.in_flight_bytes, config.memory_budget_bytes));
-        let compactors = Compactors::new(&config, &storage.history, &parts.clock);
+        let rollback = Rollback::new(&config, &storage.acceptance, &storage.history, &parts.clock);
+        let compactors = Compactors::new(&config, &storage.history, &parts.clock, rollback);
         let exchange = ExchangeParts {
             config: config.regions.clone(),
             retention: config.retention,

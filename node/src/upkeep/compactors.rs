@@ -1,5 +1,6 @@
 //! Compactors with the settings of a node.
 
+use super::Rollback;
 use crate::committed::history::NodeHistory;
 use crate::config::NodeConfig;
 use std::sync::Arc;
@@ -17,10 +18,16 @@ pub(crate) struct Compactors {
     id: NodeId,
     shards: ShardCount,
     rules: Arc<StoreRules>,
+    pub(crate) rollback: Arc<Rollback>,
 }
 
 impl Compactors {
-    pub(crate) fn new(config: &NodeConfig, history: &Arc<NodeHistory>, clock: &Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(
+        config: &NodeConfig,
+        history: &Arc<NodeHistory>,
+        clock: &Arc<dyn Clock>,
+        rollback: Rollback,
+    ) -> Self {
         let rules = StoreRules {
             schema: Arc::clone(&config.schema),
             dimension_values: config.dimension_values.max(1),
@@ -34,6 +41,7 @@ impl Compactors {
             id: config.id.clone(),
             shards: config.shards,
             rules: Arc::new(rules),
+            rollback: Arc::new(rollback),
         }
     }
 
@@ -48,7 +56,8 @@ impl Compactors {
 
     pub(super) fn with_rules(&self, rules: &StoreRules) -> Option<Compactor> {
         let catalog = Arc::clone(self.history.catalog()?);
-        let settings = rules.compactor_settings(self.shards, self.id.clone(), self.history.new_attempt());
+        let mut settings = rules.compactor_settings(self.shards, self.id.clone(), self.history.new_attempt());
+        settings.may_go_back = self.rollback.may_go_back();
         Some(Compactor::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
     }
 }

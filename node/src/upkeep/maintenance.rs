@@ -8,7 +8,7 @@ use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::replication::routing::ShardRouting;
 use rules::RulesKeeper;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::DayForm;
@@ -33,6 +33,7 @@ const COMPARE_RULES_EVERY: Duration = Duration::from_secs(2);
 /// Shortest pause before a damaged day is compacted again, and that pause as a multiple of the time that the attempt took.
 const DAMAGED_PAUSE: Duration = Duration::from_secs(5);
 const DAMAGED_PAUSE_FACTOR: u32 = 9;
+const WIDEN_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
 pub(super) struct DayMaintainer {
     history: Arc<NodeHistory>,
@@ -44,6 +45,10 @@ pub(super) struct DayMaintainer {
     meter: NodeMeter,
     /// Days that are due and have a damaged segment, with the time of their next attempt.
     damaged_days: BTreeMap<DayStart, Instant>,
+    /// Compacted days that were checked for narrow files since their last compaction.
+    widened_days: BTreeSet<DayStart>,
+    /// Days whose check has failed, with the time of their next attempt.
+    widen_again_at: BTreeMap<DayStart, Instant>,
     /// Time and rules of the last retention.
     retained: Option<(Instant, StoreRules)>,
     read_rules_at: Instant,
@@ -60,6 +65,8 @@ impl DayMaintainer {
             routing: context.resources.routing.clone(),
             meter: context.meter.clone(),
             damaged_days: BTreeMap::new(),
+            widened_days: BTreeSet::new(),
+            widen_again_at: BTreeMap::new(),
             retained: None,
             read_rules_at: Instant::now(),
         }
@@ -77,6 +84,7 @@ impl DayMaintainer {
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
             if may_delete && routing.is_maintainer() {
                 self.compact(&routing.view, &stop).await;
+                self.widen_next_day(&routing.view, &stop).await;
                 self.retain_if_due(&stop).await;
             }
             tokio::select! {
@@ -111,6 +119,7 @@ impl DayMaintainer {
         };
         let Some(compactor) = compactor else { return };
         for day in due {
+            self.widened_days.remove(&day);
             let began = Instant::now();
             tokio::select! {
                 biased;
@@ -128,6 +137,35 @@ impl DayMaintainer {
                 },
                 () = stop.cancelled() => return,
             }
+        }
+    }
+
+    /// Gives one day the dimensions that had no columns during the time for going back. The oldest comes first: its raw events expire next.
+    async fn widen_next_day(&mut self, view: &View, stop: &CancellationToken) {
+        if !self.compactors.rules().schema.is_wide() || self.compactors.rollback.may_go_back() {
+            return;
+        }
+        let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return };
+        self.widened_days.retain(|&day| history.day(day).is_some_and(|day| is_compacted(day.form())));
+        self.widen_again_at.retain(|_, again_at| Instant::now() < *again_at);
+        let next = history.all_days().find(|day| {
+            is_compacted(day.form())
+                && !self.widened_days.contains(&day.start())
+                && !self.widen_again_at.contains_key(&day.start())
+        });
+        let Some(day) = next else { return };
+        let Ok(agreed) = self.rules.agreed(view).await else { return };
+        let Some(compactor) = self.compactors.with_rules(&agreed) else { return };
+        match stop.run_until_cancelled(compactor.widen(day, &agreed.schema)).await {
+            Some(Ok(rebuilt)) => {
+                self.widened_days.insert(day.start());
+                self.replaced(usize::from(rebuilt.is_some())).await;
+            }
+            Some(Err(error)) => {
+                tracing::warn!(%error, day = %day.start(), "cannot add columns to a day; retrying later");
+                self.widen_again_at.insert(day.start(), Instant::now() + WIDEN_AGAIN_AFTER);
+            }
+            None => {}
         }
     }
 
@@ -192,6 +230,10 @@ impl DayMaintainer {
         self.history.publish().await;
         self.meter.replaced_days.add(days as u64);
     }
+}
+
+const fn is_compacted(form: &DayForm) -> bool {
+    matches!(form, DayForm::Compacted { .. })
 }
 
 /// Calls the publisher after each change of history.

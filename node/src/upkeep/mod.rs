@@ -10,6 +10,7 @@ mod destinations;
 mod maintenance;
 mod memory;
 mod merge;
+mod rollback;
 mod store_usage;
 mod verification;
 
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use compactors::Compactors;
 pub(crate) use context::TaskContext;
+pub(crate) use rollback::Rollback;
 
 /// Timeout for a shard to count the blocks of the journal.
 const RECOVER_WITHIN: Duration = Duration::from_secs(3600);
@@ -55,6 +57,7 @@ impl BackgroundTasks {
             metrics: meter.clone(),
             reader: Arc::default(),
             format: FormatChoice::new(config.keep_rollback).into(),
+            rollback: Arc::clone(&context.compactors.rollback),
         });
         let flushing = tokio::spawn({
             let flusher = Arc::clone(&flusher);

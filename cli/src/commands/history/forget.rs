@@ -6,7 +6,6 @@ use crate::process::random;
 use crate::settings::values;
 use anyhow::Context as _;
 use clap::Args;
-use std::sync::Arc;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest, UNCOMMITTED};
 use tidemark_history::regions::erasures;
 use tidemark_history::store::Store;
@@ -52,7 +51,7 @@ pub(crate) async fn run(options: &ForgetOptions) -> anyhow::Result<()> {
     let request = ForgetRequest {
         site: options.site.clone(),
         visitor: options.visitor_hash.or(of_text).unwrap_or_default(),
-        schema: Arc::clone(&maintenance.rules.schema),
+        schema: maintenance.file_schema(),
         dry_run: options.dry_run,
     };
     let compactor = maintenance.compactor("forget")?;

@@ -26,11 +26,12 @@ use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::jobs::compact::{Compactor, CompactorSettings};
-use tidemark_history::rules::StoreRules;
+use tidemark_history::rules::{StoreRules, rollback_end};
 use tidemark_history::store::Store;
 use tidemark_history::store::known_store::read_known_store;
 use tidemark_history::store::probe::{check_cluster, store_facts, stored_shards};
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
@@ -102,6 +103,8 @@ struct Maintenance {
     rules: StoreRules,
     /// Rules that nodes have recorded, if any have.
     recorded: Option<StoreRules>,
+    /// True while releases up to 0.4.0 must be able to read the store.
+    may_go_back: bool,
 }
 
 impl MaintenanceOptions {
@@ -124,6 +127,10 @@ impl MaintenanceOptions {
             schema_settings.measures = vec![MeasureList(rules.schema.measures().to_vec())];
         }
         rules.schema = schema_settings.schema()?;
+        let displaced = schema_settings.lists().displaced(&rules.schema).join(", ");
+        if !displaced.is_empty() {
+            output::note(&format!("warning: the schema is full, and these defaults gave way: {displaced}"));
+        }
         if is_given("dimension_values") {
             rules.dimension_values = cluster.dimension_values;
         }
@@ -134,13 +141,30 @@ impl MaintenanceOptions {
         if is_given("site_old_events") || !cluster.site_old_events.is_empty() {
             rules.old_events = cluster.site_old_events.iter().cloned().collect();
         }
-        Ok(Maintenance { store, catalog, shards, rules, recorded })
+        let may_go_back =
+            rollback_end(&store, &catalog.current()).await?.is_none_or(|end| SystemClock.now() < end);
+        Ok(Maintenance { store, catalog, shards, rules, recorded, may_go_back })
     }
 }
 
 impl Maintenance {
     fn compactor_settings(&self, writer: &str) -> anyhow::Result<CompactorSettings> {
-        Ok(self.rules.compactor_settings(self.shards, NodeId::new(writer)?, random::seed()?))
+        let settings = self.rules.compactor_settings(self.shards, NodeId::new(writer)?, random::seed()?);
+        Ok(CompactorSettings { may_go_back: self.may_go_back, ..settings })
+    }
+
+    /// Returns the schema of new files. Warns if it lacks dimensions.
+    fn file_schema(&self) -> Arc<Schema> {
+        let schema = &self.rules.schema;
+        if !self.may_go_back || !schema.is_wide() {
+            return Arc::clone(schema);
+        }
+        let narrow = schema.narrow();
+        output::note(&format!(
+            "warning: files keep 32 dimensions until the nodes' --keep-rollback has passed, so only raw events have {}",
+            schema.dimensions_beyond(&narrow).join(", ")
+        ));
+        Arc::new(narrow)
     }
 
     fn compactor(&self, writer: &str) -> anyhow::Result<Compactor> {

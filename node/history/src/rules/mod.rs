@@ -10,8 +10,10 @@
 //! Invariant: agreed rules delete nothing that the rules of any of their nodes keep.
 
 mod losses;
+mod rollback;
 
 pub use losses::{Loss, LossKind, losses, losses_without_record};
+pub use rollback::rollback_end;
 
 use crate::catalog::History;
 use crate::day::DayStart;
@@ -103,11 +105,18 @@ struct RulesMessage {
     /// Not set by version 0.4.0, which ignores it.
     #[prost(int64, optional, tag = "9")]
     recorded_at_ms: Option<i64>,
+    /// End of going back to a release up to 0.4.0. Not set by such a release.
+    #[prost(int64, optional, tag = "10")]
+    rollback_end_ms: Option<i64>,
+    /// Set if `dimensions` has only as many as 0.4.0 reads.
+    #[prost(string, repeated, tag = "11")]
+    all_dimensions: Vec<String>,
 }
 
 struct RulesRecord {
     rules: StoreRules,
     recorded_at: Option<EventTime>,
+    rollback_end: Option<EventTime>,
 }
 
 impl RulesRecord {
@@ -120,8 +129,13 @@ impl RulesRecord {
         let message: RulesMessage =
             record::decode(RecordKind::Rules, &bytes).map_err(|fault| fault.at(path))?;
         let recorded_at = message.recorded_at_ms.map(EventTime::from_unix_ms);
+        let rollback_end = message.rollback_end_ms.map(EventTime::from_unix_ms);
         let invalid = || RecordFault::Invalid("a setting is unknown to this version".to_owned()).at(path);
-        Ok(Some(Self { rules: StoreRules::from_message(message).ok_or_else(invalid)?, recorded_at }))
+        Ok(Some(Self {
+            rules: StoreRules::from_message(message).ok_or_else(invalid)?,
+            recorded_at,
+            rollback_end,
+        }))
     }
 }
 
@@ -160,12 +174,24 @@ impl StoreRules {
         }
     }
 
-    /// Records these rules as those of a node.
+    /// Records these rules as those of a node. Before `rollback_end`, 0.4.0 can read the record.
     ///
     /// # Errors
     /// See [`StoreError`]. Retries are idempotent.
-    pub async fn record(&self, store: &Store, node: &NodeId, now: EventTime) -> Result<(), StoreError> {
-        store.put(&format!("{PREFIX}{node}"), record::encode(RecordKind::Rules, &self.to_message(now))).await
+    pub async fn record(
+        &self,
+        store: &Store,
+        node: &NodeId,
+        now: EventTime,
+        rollback_end: EventTime,
+    ) -> Result<(), StoreError> {
+        let mut message =
+            RulesMessage { rollback_end_ms: Some(rollback_end.as_unix_ms()), ..self.to_message(now) };
+        if now < rollback_end && self.schema.is_wide() {
+            message.all_dimensions =
+                std::mem::replace(&mut message.dimensions, self.schema.narrow().dimensions().to_vec());
+        }
+        store.put(&format!("{PREFIX}{node}"), record::encode(RecordKind::Rules, &message)).await
     }
 
     /// Deletes the rules of a name that no node has any more.
@@ -230,13 +256,17 @@ impl StoreRules {
             keep_raw_ms: milliseconds(self.retention.raw),
             keep_days_ms: milliseconds(self.retention.days),
             recorded_at_ms: Some(now.as_unix_ms()),
+            rollback_end_ms: None,
+            all_dimensions: Vec::new(),
         }
     }
 
     fn from_message(message: RulesMessage) -> Option<Self> {
         let measures = message.measures.iter().map(|measure| measure.parse().ok()).collect::<Option<_>>()?;
+        let dimensions =
+            if message.all_dimensions.is_empty() { message.dimensions } else { message.all_dimensions };
         Some(Self {
-            schema: Arc::new(Schema::new(message.dimensions, measures).ok()?),
+            schema: Arc::new(Schema::new(dimensions, measures).ok()?),
             dimension_values: message.dimension_values.max(1),
             calendars: SiteCalendars::new(parse_by_site(message.timezones)?, []),
             old_events: parse_by_site(message.old_events)?,
@@ -406,8 +436,8 @@ mod tests {
         let long = StoreRules { calendars: calendars.clone(), ..rules(900, &[("a", OldEvents::Returning)]) };
         let short = StoreRules { calendars, dimension_values: 5, ..rules(40, &[]) };
         let [a, b] = ["a", "b"].map(|id| NodeId::new(id).unwrap());
-        long.record(&store, &a, EventTime::EPOCH).await.unwrap();
-        short.record(&store, &b, EventTime::EPOCH).await.unwrap();
+        long.record(&store, &a, EventTime::EPOCH, EventTime::EPOCH).await.unwrap();
+        short.record(&store, &b, EventTime::EPOCH, EventTime::EPOCH).await.unwrap();
         assert_eq!(StoreRules::read_node(&store, &b).await.unwrap(), Some(short));
         assert_eq!(StoreRules::read_current(&store).await.unwrap(), Some(long));
 
@@ -425,7 +455,7 @@ mod tests {
         let undated = RulesMessage { recorded_at_ms: None, ..dated.clone() };
         for earlier in [dated, undated] {
             let store = Store::of(Arc::new(InMemory::new()));
-            last.record(&store, &NodeId::new("z").unwrap(), now).await.unwrap();
+            last.record(&store, &NodeId::new("z").unwrap(), now, now).await.unwrap();
             store.put("rules/node-a", record::encode(RecordKind::Rules, &earlier)).await.unwrap();
             assert_eq!(StoreRules::read_current(&store).await.unwrap().as_ref(), Some(&last));
         }

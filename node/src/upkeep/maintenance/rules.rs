@@ -6,7 +6,7 @@
 //! Invariant: a node warns of a loss before it records the rules that allow it.
 
 use crate::committed::history::NodeHistory;
-use crate::upkeep::TaskContext;
+use crate::upkeep::{Rollback, TaskContext};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use tidemark_history::rules::{
 use tidemark_history::store::StoreError;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::time::Clock;
+use tidemark_model::data::time::{Clock, EventTime};
 use tokio::time::Instant;
 
 const RECORD_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -33,6 +33,9 @@ pub(super) struct RulesKeeper {
     own: Arc<StoreRules>,
     /// Not set until the node has warned of its losses.
     record_at: Option<Instant>,
+    rollback: Arc<Rollback>,
+    /// End of going back at the last look, if it was still to come.
+    pending_end: Option<EventTime>,
 }
 
 impl RulesKeeper {
@@ -45,21 +48,26 @@ impl RulesKeeper {
             shards: context.config.shards,
             own: Arc::clone(context.compactors.rules()),
             record_at: None,
+            rollback: Arc::clone(&context.compactors.rollback),
+            pending_end: None,
         }
     }
 
     /// Warns once of what this node's settings delete or hide, and records them when that is due. Returns true once it has warned.
     pub(super) async fn announce(&mut self) -> bool {
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return false };
+        // This comes before the record, which would hide that an earlier release has used the store last.
+        let Some(rollback_end) = self.rollback.load_end().await else { return false };
         if self.record_at.is_none() {
             let Some(losses) = self.find_losses(&history).await else { return false };
             for loss in losses {
                 warn(&loss);
             }
         }
-        if self.record_at.is_none_or(|at| at <= Instant::now()) {
+        let has_changed = self.note_rollback_end(rollback_end);
+        if has_changed || self.record_at.is_none_or(|at| at <= Instant::now()) {
             // Retention must go on if this fails: the store may be full.
-            let pause = match self.record().await {
+            let pause = match self.record(rollback_end).await {
                 Ok(()) => RECORD_EVERY,
                 Err(error) => {
                     tracing::debug!(%error, "cannot record the rules; retrying later");
@@ -71,9 +79,27 @@ impl RulesKeeper {
         true
     }
 
-    async fn record(&self) -> Result<(), StoreError> {
+    /// Logs when files begin and cease to be narrow. Returns true if the end has moved or passed.
+    fn note_rollback_end(&mut self, end: EventTime) -> bool {
+        let pending = (self.clock.now() < end).then_some(end);
+        let before = std::mem::replace(&mut self.pending_end, pending);
+        let schema = &self.own.schema;
+        if schema.is_wide() && before.is_some() != pending.is_some() {
+            if pending.is_some() {
+                let without_column = schema.dimensions_beyond(&schema.narrow()).join(",");
+                let effect =
+                    "queries read these from raw events until --keep-rollback has passed: docs/upgrading.md";
+                tracing::warn!(%without_column, until = %end, effect, "files keep 32 dimensions for going back");
+            } else {
+                tracing::info!("going back has ended; files get all dimensions");
+            }
+        }
+        before != pending
+    }
+
+    async fn record(&self, rollback_end: EventTime) -> Result<(), StoreError> {
         renew_after_stop(self.history.store(), &self.id, self.clock.now()).await?;
-        self.own.record(self.history.store(), &self.id, self.clock.now()).await
+        self.own.record(self.history.store(), &self.id, self.clock.now(), rollback_end).await
     }
 
     /// Withdraws the rules of this node's earlier name. If a member has that name, the data folder is a copy, and the rules are that member's.

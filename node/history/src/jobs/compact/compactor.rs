@@ -43,6 +43,8 @@ pub struct CompactorSettings {
     pub calendars: SiteCalendars,
     /// Form of events in months, by site; `*` stands for all other sites.
     pub old_events: BTreeMap<String, OldEvents>,
+    /// True while releases up to 0.4.0 must be able to read new files.
+    pub may_go_back: bool,
 }
 
 impl CompactorSettings {
@@ -58,6 +60,7 @@ impl CompactorSettings {
             parallel: 8,
             calendars: SiteCalendars::default(),
             old_events: BTreeMap::new(),
+            may_go_back: false,
         }
     }
 }

@@ -13,6 +13,7 @@
 //! * It recounts only what raw events determine completely.
 
 mod tables;
+mod widen;
 
 use super::files::row_files::first_bucket;
 use crate::catalog::replacement::ReplacementRecord;
