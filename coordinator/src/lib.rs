@@ -182,6 +182,7 @@ impl Coordinator {
         let queries =
             QueryService::new(config.query_settings(), Arc::clone(&regions), clock, metrics, access.clone());
         let queries = Arc::new(queries);
+        let reader_memory = queries.memory();
         if regions.has_others() {
             let regions = Arc::clone(&regions);
             let queries = Arc::clone(&queries);
@@ -287,7 +288,7 @@ impl Coordinator {
             drop(stop_tasks);
             sending.finish().await;
         });
-        Ok(RunningCoordinator { address, serving })
+        Ok(RunningCoordinator { address, serving, reader_memory })
     }
 }
 
@@ -321,12 +322,18 @@ impl BoundPort {
 pub struct RunningCoordinator {
     address: SocketAddr,
     serving: JoinHandle<()>,
+    reader_memory: Budget,
 }
 
 impl RunningCoordinator {
     /// Returns the address that the coordinator listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns the budget for queries, live answers and unsent replies.
+    pub fn reader_memory(&self) -> Budget {
+        self.reader_memory.clone()
     }
 
     /// Waits until the coordinator has stopped.

@@ -301,7 +301,10 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
                 // An unspecified address keeps links to a dashboard out of messages.
                 Port::InMemory { address: ([0, 0, 0, 0], 0).into(), take: Box::new(drop) }
             };
-            Some(process.start_coordinator(config, sign_in, port, node.view(), &secured, &shutdown).await?)
+            let coordinator =
+                process.start_coordinator(config, sign_in, port, node.view(), &secured, &shutdown).await?;
+            node.share_process(coordinator.reader_memory());
+            Some(coordinator)
         }
         None => None,
     };

@@ -379,6 +379,10 @@ impl QueryService {
         Ok(self.resources.job(&reader, Some(Box::new(self.permit(&reader)?))))
     }
 
+    pub(crate) fn memory(&self) -> Budget {
+        self.resources.memory.clone()
+    }
+
     pub(crate) fn update_gauges(&self) {
         self.metrics.reader_memory_bytes.set(self.resources.memory.used());
         self.metrics.reader_memory_budget_bytes.set(self.resources.memory.total());

@@ -9,8 +9,8 @@
 
 use super::QueryRefused;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use tidemark_history::reader::ReadBudget;
 use tidemark_model::data::allowance::{Allowance, Limiter, MemoryMeter, Stopped};
 use tidemark_server::log_throttle::LogThrottle;
@@ -34,7 +34,8 @@ pub(crate) struct QueryBudgets {
     memory: Budget,
     /// Partials of live queries between their updates. They have their own budget, so that they never make a query fail.
     pub(super) cached: Budget,
-    peak_bytes: Arc<AtomicU64>,
+    /// Readers of a coordinator in the same process.
+    coordinator: OnceLock<Budget>,
     pool: FairPool,
     pub(super) cores: usize,
     busy_log: LogThrottle,
@@ -48,7 +49,7 @@ impl QueryBudgets {
             permits: Budget::new(max_queries as u64),
             memory: Budget::new(bytes),
             cached: Budget::new(bytes / 4),
-            peak_bytes: Arc::default(),
+            coordinator: OnceLock::new(),
             pool: FairPool::new(cores),
             cores,
             busy_log: LogThrottle::default(),
@@ -82,7 +83,6 @@ impl QueryBudgets {
             limit_bytes: memory.limit() / 8 * 7,
             memory,
             budget: self.memory.clone(),
-            peak_bytes: Arc::clone(&self.peak_bytes),
             is_stopped: AtomicBool::new(false),
             reason: Mutex::default(),
             is_sequential: AtomicBool::new(false),
@@ -98,10 +98,26 @@ impl QueryBudgets {
         self.memory.used() + self.cached.used()
     }
 
-    /// Returns the most bytes that were reserved at a time since the last call.
+    /// Adds the memory for readers of the one coordinator in this process.
+    pub(crate) fn add_coordinator(&self, memory: Budget) {
+        _ = self.coordinator.set(memory);
+    }
+
+    fn in_process(&self) -> impl Iterator<Item = &Budget> {
+        std::iter::once(&self.memory).chain(self.coordinator.get())
+    }
+
+    /// Returns the most bytes that readers have reserved in this process since the last call.
     pub(crate) fn take_peak_bytes(&self) -> u64 {
-        let used = self.memory.used();
-        self.peak_bytes.swap(used, Ordering::Relaxed).max(used) + self.cached.used()
+        self.in_process().map(Budget::take_peak).sum::<u64>() + self.cached.used()
+    }
+
+    /// Lets the readers of this process reserve this much more. Small queries always have some room.
+    pub(crate) fn limit_growth(&self, room_bytes: u64) {
+        let each = room_bytes / self.in_process().count() as u64;
+        for budget in self.in_process() {
+            budget.limit_growth(each.max(budget.total() / 16));
+        }
     }
 }
 
@@ -138,7 +154,6 @@ struct JobState {
     memory: Reservation,
     limit_bytes: u64,
     budget: Budget,
-    peak_bytes: Arc<AtomicU64>,
     /// True while there is a reason. Scans read it without the lock.
     is_stopped: AtomicBool,
     reason: Mutex<Option<QueryRefused>>,
@@ -247,9 +262,7 @@ impl JobState {
         reservation.grow(more).map_err(|over| match over {
             OverBudget::Busy => QueryRefused::MemoryInUse,
             OverBudget::TooLarge { .. } => too_large,
-        })?;
-        self.peak_bytes.fetch_max(self.budget.used(), Ordering::Relaxed);
-        Ok(())
+        })
     }
 }
 
@@ -319,6 +332,21 @@ mod tests {
         let _first = turns.acquire(&jobs[0], 1).now_or_never().unwrap();
         assert!(turns.acquire(&jobs[1], 1).now_or_never().is_none());
         assert!(turns.acquire(&other, 1).now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_node_and_its_coordinator_divide_the_room_of_their_process() {
+        let budgets = QueryBudgets::new(8, 256 << 20);
+        let coordinator = Budget::new(48 << 20);
+        budgets.add_coordinator(coordinator.clone());
+        budgets.limit_growth(32 << 20);
+        assert!(budgets.start(None).reserve(12 << 20).is_ok());
+        assert_eq!(budgets.start(None).reserve((12 << 20) + 1).unwrap_err(), QueryRefused::MemoryInUse);
+        assert!(coordinator.reserve(&Owner::default(), 16 << 20).is_ok());
+        assert!(coordinator.reserve(&Owner::default(), (16 << 20) + 1).is_err());
+        assert_eq!(budgets.take_peak_bytes(), 28 << 20);
+        budgets.limit_growth(0);
+        assert!(budgets.start(None).reserve(3 << 20).is_ok());
     }
 
     #[tokio::test]

@@ -11,6 +11,7 @@ use crate::api::startup_server::StartupServer;
 use crate::committed::history::StoreRefused;
 use crate::config::NodeConfig;
 use crate::metrics::NodeMetrics;
+use crate::query::job::QueryBudgets;
 use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use running::RunningParts;
@@ -28,6 +29,7 @@ use tidemark_server::net::link::Connect;
 use tidemark_server::net::port::Port;
 use tidemark_server::net::tls::MemberTls;
 use tidemark_server::telemetry::Telemetry;
+use tidemark_server::work::budget::Budget;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -106,6 +108,7 @@ pub struct Node {
     serving: JoinHandle<()>,
     drain: CancellationToken,
     journal: Journal,
+    query_budgets: Arc<QueryBudgets>,
     #[cfg(test)]
     pub(crate) context: crate::upkeep::TaskContext,
 }
@@ -157,6 +160,7 @@ impl Node {
         tracing::info!(node = %id, %address, shards = running.context.shards.len(), "the node serves");
         startup.finish().await;
 
+        let query_budgets = Arc::clone(&running.context.query_budgets);
         let view = parts.membership.view();
         let serving = tokio::spawn(running.serve(port, routes, parts.telemetry, parts.tls));
         Ok(Self {
@@ -166,9 +170,15 @@ impl Node {
             serving,
             drain,
             journal,
+            query_budgets,
             #[cfg(test)]
             context,
         })
+    }
+
+    /// Makes the readers of a coordinator in the same process share its free memory with the queries of this node.
+    pub fn share_process(&self, reader_memory: Budget) {
+        self.query_budgets.add_coordinator(reader_memory);
     }
 
     /// Returns the name of the node.

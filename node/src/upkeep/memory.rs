@@ -1,4 +1,7 @@
 //! Measures the memory of a node, and evicts buckets if it exceeds the budget.
+//!
+//! Readers get only the room that the process has left. That also covers memory which no reservation counts: buckets that are copied during a
+//! scan, and free memory of the allocator.
 
 use super::context::TaskContext;
 use crate::committed::history::NodeHistory;
@@ -32,6 +35,8 @@ const AMPLE_BYTES: u64 = 2 << 30;
 const BESIDE_BYTES: u64 = 64 << 20;
 /// Time for which the allocator may keep the memory of a query that has ended.
 const QUERY_MEMORY_LINGERS: Duration = Duration::from_secs(2);
+/// Smallest budget that limits the whole process. The program itself would leave readers no room in a smaller one.
+const MIN_PROCESS_BUDGET_BYTES: u64 = 256 << 20;
 /// Size to which the cache of segments shrinks at most. Queries need their footers.
 const MIN_CACHE_BYTES: u64 = 4 << 20;
 
@@ -121,8 +126,15 @@ impl MemoryMonitor {
     fn update_used(&self, frame_bytes: u64) -> u64 {
         self.frame_bytes.store(frame_bytes, Ordering::Relaxed);
         let resident_bytes = self.resident_bytes.and_then(|resident_bytes| resident_bytes());
-        // Queries have a budget of their own, and must not make the node refuse events.
-        let resident_bytes = resident_bytes.map(|bytes| bytes.saturating_sub(self.recent_query_bytes()));
+        let process_budget_bytes = self.budget_bytes.max(MIN_PROCESS_BUDGET_BYTES);
+        if let Some(resident_bytes) = resident_bytes {
+            // The last sixteenth of 5/4 is for posts, and for growth between two measurements.
+            let limit_bytes = (process_budget_bytes / 16).saturating_mul(19);
+            self.query_budgets.limit_growth(limit_bytes.saturating_sub(resident_bytes));
+        }
+        // Queries must not make the node refuse events. But they may reserve more than they use, so events stop at the same limit.
+        let query_bytes = self.recent_query_bytes().min(process_budget_bytes / 4);
+        let resident_bytes = resident_bytes.map(|bytes| bytes.saturating_sub(query_bytes));
         let cache_bytes = self.history.reader.usage().memory_bytes;
         let others_bytes = 2 * self.admission.in_flight_bytes() as u64 + cache_bytes;
         let used_bytes = used(frame_bytes, others_bytes, resident_bytes);

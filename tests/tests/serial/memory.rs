@@ -4,6 +4,7 @@
 use futures::future::join_all;
 use serde_json::json;
 use std::time::Duration;
+use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_proto::v1::RefusalReason;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::processes::run;
@@ -45,8 +46,24 @@ async fn flood(mut sender: Sender) -> (u64, u64) {
     (counted, refused)
 }
 
+/// Asks in turn for rows that fill the node, and for rows that fill the coordinator. Returns the statuses.
+async fn ask_for_much(single: &SingleNode, site: &str) -> Vec<u16> {
+    let http = single.http();
+    let mut statuses = Vec::new();
+    let until = Instant::now() + Duration::from_secs(3);
+    while Instant::now() < until {
+        for query in ["from=-1h&groupBy=url,country&limit=10000", "from=-30d&granularity=5m&fill=true"] {
+            let path = format!("/v1/query?site={site}&measures=views,visitors&{query}");
+            let (status, reply) = http.get(&path).await;
+            assert!(matches!(status, 200 | 429) || reply.contains(ASK_FOR_LESS), "{status}: {reply}");
+            statuses.push(status);
+        }
+    }
+    statuses
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_flooded_refuses_before_its_process_has_more_memory_than_its_budget() {
+async fn a_flooded_node_stays_within_its_budget_and_expensive_queries_add_at_most_a_quarter() {
     let _turn = crate::TURN.write().await;
     let single = SingleNode::start(&["--memory-budget", "256MiB", "--in-flight-bytes", "8MiB"]).await;
     let sites = ["a.example", "b.example", "c.example", "d.example"];
@@ -68,6 +85,17 @@ async fn a_node_that_is_flooded_refuses_before_its_process_has_more_memory_than_
     for (site, counted) in sites.into_iter().zip(counted) {
         assert_eq!(single.views(site).await, counted);
     }
+
+    // Events must not take the room that queries have reserved and do not use.
+    let sender = Sender::open(single.node(), "e.example", 5).await.with_distinct_urls();
+    let flooding = tokio::spawn(flood(sender));
+    let readers = sites.iter().cycle().take(24).map(|site| ask_for_much(&single, site));
+    let statuses = join_all(readers).await.concat();
+    flooding.abort();
+    assert!(statuses.contains(&429), "the queries are cheap: {statuses:?}");
+    let peak = peak_bytes(single.process.id());
+    println!("with queries at most {} MiB", peak >> 20);
+    assert!(peak <= (BUDGET_MIB << 20) / 4 * 5, "{} MiB", peak >> 20);
     assert_eq!(single.process.terminate().await, Some(0));
 }
 

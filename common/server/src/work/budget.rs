@@ -89,6 +89,10 @@ pub struct Budget {
 #[derive(Debug, Default)]
 struct Usage {
     total: u64,
+    /// Largest total since it was last taken.
+    peak: u64,
+    /// Part of the budget that is not available for now.
+    withheld: u64,
     /// Accounts that hold nothing have no entry.
     by_account: BTreeMap<Arc<str>, u64>,
 }
@@ -107,6 +111,18 @@ impl Budget {
     /// Returns the sum of all reservations.
     pub fn used(&self) -> u64 {
         self.usage().total
+    }
+
+    /// Returns the largest sum of all reservations since the last call.
+    pub fn take_peak(&self) -> u64 {
+        let usage = &mut *self.usage();
+        std::mem::replace(&mut usage.peak, usage.total)
+    }
+
+    /// Lets the sum of all reservations grow by at most `room` from now until the next call. Shares apply to that room.
+    pub fn limit_growth(&self, room: u64) {
+        let mut usage = self.usage();
+        usage.withheld = (self.total - usage.total).saturating_sub(room);
     }
 
     /// Returns a reservation of nothing, which can grow.
@@ -180,7 +196,7 @@ impl Reservation {
             if amount > limit {
                 return Err(OverBudget::TooLarge { needed: amount, limit });
             }
-            let free = self.budget.total - usage.total;
+            let free = self.budget.total - usage.withheld - usage.total;
             if more > free {
                 return Err(OverBudget::Busy);
             }
@@ -202,6 +218,7 @@ impl Reservation {
             return;
         }
         usage.total = usage.total - before + amount;
+        usage.peak = usage.peak.max(usage.total);
         for (account, _) in &self.owner.accounts {
             let held = usage.by_account.entry(Arc::clone(account)).or_default();
             *held = *held - before + amount;
@@ -246,6 +263,19 @@ mod tests {
         reservation.resize(10).unwrap();
         reservation.shrink(3);
         assert_eq!((reservation.amount(), budget.used()), (7, 7));
+    }
+
+    #[test]
+    fn a_limit_on_growth_stops_a_large_owner_before_a_small_one() {
+        let budget = Budget::new(64);
+        let large = budget.reserve(&Owner::site("a"), 12).unwrap();
+        budget.limit_growth(4);
+        assert_eq!(large.grow(1), Err(OverBudget::Busy));
+        assert_eq!(budget.reserve(&Owner::site("b"), 4).unwrap_err(), OverBudget::Busy);
+        assert!(budget.reserve(&Owner::site("b"), 3).is_ok());
+        assert_eq!([budget.take_peak(), budget.take_peak()], [15, 12]);
+        budget.limit_growth(u64::MAX);
+        assert_eq!(large.resize(48), Ok(()));
     }
 
     #[test]
