@@ -67,6 +67,10 @@ impl Job {
         self.state.permits.is_some()
     }
 
+    pub(crate) fn is_for_link(&self) -> bool {
+        self.state.reader.is_link
+    }
+
     /// Starts another job for the same reader, without permits.
     pub(crate) fn sibling(&self) -> Self {
         self.state.resources.job(&self.state.reader, None)

@@ -4,8 +4,6 @@ use std::sync::Arc;
 use tidemark_server::access::Caller;
 use tidemark_server::work::budget::{Owner, Share};
 
-const ALL_LINKS: Share = Share::sixteenths(8).of_total();
-const LINKS_OF_SITE: Share = Share::sixteenths(7);
 const ONE_LINK: Share = Share::sixteenths(6);
 /// Shares up to which subscriptions are opened. They stay for hours, and leave the rest to their own updates and to queries.
 const SUBSCRIBING_SITE: Share = Share::sixteenths(10);
@@ -28,11 +26,11 @@ impl Reader {
 
     fn with_shares(site: &str, caller: &Caller, site_share: Share, link_share: Share) -> Self {
         let owner = match caller {
-            // Links do not count for their site, so that a link on a busy page never locks out its editors.
-            Caller::Link(link) => Owner::default()
-                .and("links", "", ALL_LINKS)
-                .and("links of", &link.site, LINKS_OF_SITE)
-                .and("link", &format!("{} {:?} {}", link.site, link.filter, link.expires), link_share),
+            Caller::Link(link) => Owner::links(&link.site).and(
+                "link",
+                &format!("{} {:?} {}", link.site, link.filter, link.expires),
+                link_share,
+            ),
             Caller::Token(grant) => Owner::default().and("site", site, site_share).and(
                 "token",
                 &grant.id.to_string(),

@@ -248,6 +248,7 @@ impl PartialCollector<'_> {
             derived_order: self.query.derived_order_to_wire(),
             has_spread_urls: self.query.has_spread_urls,
             explain: Step::current().is_recorded(),
+            is_for_link: self.job.is_for_link(),
         });
         let ShardRequest { peer, shards, .. } = request.clone();
         let query = Arc::clone(self.query);
@@ -303,6 +304,7 @@ impl PartialCollector<'_> {
         let requested = dimensions.to_vec();
         let message = deadline.request(v1::CensusRequest {
             of: requested.clone(),
+            is_for_link: self.job.is_for_link(),
             shards: shards.clone(),
             shard_count: self.shard_count,
         });

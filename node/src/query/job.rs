@@ -27,6 +27,24 @@ const REPLY_COPIES: u64 = 3;
 /// Owner of the queries for all sites.
 const ALL_SITES: &str = "*";
 
+/// Owner of a job: the editors of a site, or its shared links.
+#[derive(Debug)]
+pub(crate) struct JobOwner {
+    name: String,
+    shares: Owner,
+}
+
+impl JobOwner {
+    pub(crate) fn new(site: Option<&str>, is_link: bool) -> Self {
+        let site = site.unwrap_or(ALL_SITES);
+        if is_link {
+            Self { name: format!("links of {site}"), shares: Owner::links(site) }
+        } else {
+            Self { name: site.to_owned(), shares: Owner::site(site) }
+        }
+    }
+}
+
 /// Budgets of all queries of a node.
 pub(crate) struct QueryBudgets {
     permits: Budget,
@@ -57,27 +75,36 @@ impl QueryBudgets {
     }
 
     /// Starts a job that counts as one of `max_queries`.
-    pub(crate) fn admit(&self, site: Option<&str>) -> Result<JobGuard, QueryRefused> {
-        let Ok(permit) = self.permits.reserve(&Owner::site(site.unwrap_or(ALL_SITES)), 1) else {
+    pub(crate) fn admit(&self, owner: JobOwner) -> Result<JobGuard, QueryRefused> {
+        let Ok(permit) = self.permits.reserve(&owner.shares, 1) else {
             if let Some(left_out) = self.busy_log.due() {
                 let max_queries = self.permits.total();
-                tracing::warn!(max_queries, site, left_out, "refusing a query: too many are running");
+                tracing::warn!(
+                    max_queries,
+                    site = owner.name.as_str(),
+                    left_out,
+                    "refusing a query: too many are running"
+                );
             }
             return Err(QueryRefused::Busy(self.permits.used()));
         };
-        Ok(self.start_with(site, Some(permit)))
+        Ok(self.start_with(owner, Some(permit)))
     }
 
     /// Starts a job without a permit, for calls that wait for a turn, or whose number the coordinators limit.
     pub(crate) fn start(&self, site: Option<&str>) -> JobGuard {
-        self.start_with(site, None)
+        self.start_for(JobOwner::new(site, false))
     }
 
-    fn start_with(&self, site: Option<&str>, permit: Option<Reservation>) -> JobGuard {
-        let site = site.unwrap_or(ALL_SITES);
-        let memory = self.memory.empty(&Owner::site(site));
+    /// Like [`start`](Self::start), for calls that shared links can cause.
+    pub(crate) fn start_for(&self, owner: JobOwner) -> JobGuard {
+        self.start_with(owner, None)
+    }
+
+    fn start_with(&self, owner: JobOwner, permit: Option<Reservation>) -> JobGuard {
+        let memory = self.memory.empty(&owner.shares);
         let state = Arc::new(JobState {
-            site: site.to_owned(),
+            owner,
             _permit: permit,
             // Less than the site's share. Otherwise any small query beside it would make a query that can never fit look like one to retry.
             limit_bytes: memory.limit() / 8 * 7,
@@ -88,7 +115,7 @@ impl QueryBudgets {
             is_sequential: AtomicBool::new(false),
         });
         let allowance = Allowance::new(Arc::clone(&state) as Arc<dyn Limiter>);
-        let lane = self.pool.lane(site);
+        let lane = self.pool.lane(&state.owner.name);
         let reads = ReadBudget::new(lane.clone(), allowance.clone(), state.limit_bytes / 10);
         JobGuard(Job { state, lane, allowance, reads })
     }
@@ -149,7 +176,7 @@ pub(crate) struct Job {
 
 #[derive(Debug)]
 struct JobState {
-    site: String,
+    owner: JobOwner,
     _permit: Option<Reservation>,
     memory: Reservation,
     limit_bytes: u64,
@@ -161,8 +188,9 @@ struct JobState {
 }
 
 impl Job {
+    /// Returns the site for turns and caches. Its shared links count as another one.
     pub(super) fn site(&self) -> &str {
-        &self.state.site
+        &self.state.owner.name
     }
 
     /// Returns the most memory that the job can get.
@@ -205,7 +233,7 @@ impl Job {
 
     /// Reserves memory for a reply of this size. It outlives the job.
     pub(crate) fn reserve_reply(&self, bytes: usize) -> Result<Reservation, QueryRefused> {
-        let reply = self.state.budget.empty(&Owner::site(self.site()));
+        let reply = self.state.budget.empty(&self.state.owner.shares);
         self.state.grow(&reply, REPLY_COPIES * bytes as u64)?;
         Ok(reply)
     }
@@ -325,9 +353,10 @@ mod tests {
     #[test]
     fn a_site_leaves_permits_and_turns_for_others() {
         let budgets = QueryBudgets::new(8, 0);
-        let jobs: Vec<_> = std::iter::from_fn(|| budgets.admit(Some("a")).ok()).collect();
+        let jobs: Vec<_> =
+            std::iter::from_fn(|| budgets.admit(JobOwner::new(Some("a"), false)).ok()).collect();
         assert_eq!(jobs.len(), 6);
-        let other = budgets.admit(Some("b")).unwrap();
+        let other = budgets.admit(JobOwner::new(Some("b"), false)).unwrap();
         let turns = SiteTurns::new(1);
         let _first = turns.acquire(&jobs[0], 1).now_or_never().unwrap();
         assert!(turns.acquire(&jobs[1], 1).now_or_never().is_none());
@@ -368,7 +397,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn abandoned_work_keeps_its_permit_until_it_has_ended() {
         let budgets = QueryBudgets::new(1, 0);
-        let job = budgets.admit(None).unwrap();
+        let job = budgets.admit(JobOwner::new(None, false)).unwrap();
         let lane = job.lane.clone();
         let (begin, begun) = tokio::sync::oneshot::channel();
         let (end, ended) = std::sync::mpsc::channel::<()>();
@@ -377,9 +406,9 @@ mod tests {
             _ = begun => {}
         }
         drop(job);
-        assert!(budgets.admit(None).is_err());
+        assert!(budgets.admit(JobOwner::new(None, false)).is_err());
         drop(end);
         lane.idle().await;
-        assert!(budgets.admit(None).is_ok());
+        assert!(budgets.admit(JobOwner::new(None, false)).is_ok());
     }
 }

@@ -54,6 +54,16 @@ impl Owner {
         Self::default().and("site", site, Share::SITE)
     }
 
+    /// Returns the owner of the work for a site's shared links. They do not count for the site, so that a link on a busy page never locks out
+    /// its editors.
+    pub fn links(site: &str) -> Self {
+        Self::default().and("links", "", Share::sixteenths(8).of_total()).and(
+            "links of",
+            site,
+            Share::sixteenths(7),
+        )
+    }
+
     /// Adds an account. Accounts of the same kind and name are the same.
     #[must_use]
     pub fn and(mut self, kind: &str, name: &str, share: Share) -> Self {

@@ -5,6 +5,7 @@
 
 use super::reads::{in_time, reserved};
 use super::{Inner, Services, schema_mismatch};
+use crate::query::job::JobOwner;
 use crate::query::live_queries::LivePartial;
 use crate::replication::anti_entropy::serve::BlockBatchStream;
 use crate::replication::router::LocalBlock;
@@ -107,7 +108,7 @@ impl Inner {
         let has_derived_order = query.derived_order.is_some();
         query.stored_urls = StoredUrls::from_wire(request.stored_urls);
         let keep_params = self.keep_params.clone();
-        let job = self.queries.budgets.admit(query.site.only())?;
+        let job = self.queries.budgets.admit(JobOwner::new(query.site.only(), request.is_for_link))?;
         let _filters = job.reserve(QUERY_COPIES * wire.encoded_len())?;
         let matching = job.run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
         let (removes_parameters, query) = matching.await?;
@@ -181,7 +182,7 @@ impl Inner {
         schema_mismatch::check_dimensions(&dimensions, &self.rules.schema, &self.id)?;
         let dimensions = Arc::new(dimensions);
         let site = dimensions.first().map(|first| site_name(&first.site));
-        let job = self.queries.budgets.start(site.as_deref());
+        let job = self.queries.budgets.start_for(JobOwner::new(site.as_deref(), request.is_for_link));
         let sketches = self.queries.census(&job, &shards, &dimensions).await?;
         let censuses = job.run(move || {
             let pairs = dimensions.iter().zip(sketches);

@@ -1,6 +1,7 @@
 //! Expensive queries: their memory, their end, and their neighbours.
 
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event, pages};
+use crate::query::job::JobOwner;
 use std::time::Duration;
 use tidemark_model::data::list::SEPARATOR;
 use tidemark_model::query::partial::ASK_FOR_LESS;
@@ -100,4 +101,16 @@ async fn a_long_scan_lets_others_write_and_ask_and_ends_with_its_caller() {
     wait_for_query_bytes(&cluster, |bytes| bytes == 0).await;
     // The whole scan has 12.5 million hashes of 8 bytes.
     assert!(cluster.nodes[0].context.query_budgets.take_peak_bytes() < 100_000_000);
+}
+
+#[tokio::test]
+async fn shared_links_that_hold_their_share_leave_that_of_the_editors() {
+    let cluster = TestCluster::of(&["a"], |config| config.max_queries = 16.try_into().unwrap()).await;
+    send_lists(&cluster, 1, 1, 0).await;
+    let budgets = &cluster.nodes[0].context.query_budgets;
+    let held: Vec<_> = std::iter::from_fn(|| budgets.admit(JobOwner::new(Some(SITE), true)).ok()).collect();
+    assert_eq!(held.len(), 7);
+    let from_link = request(&[], "views", false).map(|wire| v1::PartialRequest { is_for_link: true, ..wire });
+    assert_eq!(count_rows(cluster.url(0), from_link).await.unwrap_err().code(), Code::ResourceExhausted);
+    assert_eq!(count_rows(cluster.url(0), request(&[], "views", false)).await.unwrap(), 1);
 }
