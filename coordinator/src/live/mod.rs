@@ -106,11 +106,8 @@ impl Subscriptions {
         checked: &CheckedSearch,
         connection: Option<&RequestConnection>,
     ) -> Result<SiteChanges, SubscriptionError> {
-        let stream = connection.map(RequestConnection::open_stream).transpose();
         let bytes = STREAM_BYTES + request_bytes(&checked.wire, &checked.wire.filters);
-        let seat = stream
-            .map_err(SubscriptionError::from)
-            .and_then(|stream| self.seat(&checked.reader, bytes, stream));
+        let seat = self.seat(&checked.reader, bytes, connection);
         let seat = seat.inspect_err(|_| self.context.metrics.subscriptions_refused.inc())?;
         let notifier = self.notifier();
         Ok(SiteChanges {
@@ -125,7 +122,7 @@ impl Subscriptions {
         &self,
         reader: &Reader,
         bytes: usize,
-        stream: Option<OpenStream>,
+        connection: Option<&RequestConnection>,
     ) -> Result<Seat, SubscriptionError> {
         let max = self.max;
         let Ok(permit) = self.permits.reserve(reader.owner(), 1) else {
@@ -141,7 +138,7 @@ impl Subscriptions {
         Ok(Seat {
             _memory: self.context.queries.job(&reader.subscribing()).lease(SEAT_BYTES + bytes)?,
             _permit: Permit::new(permit, &self.context.metrics.subscriptions),
-            _stream: stream,
+            _stream: connection.map(|connection| connection.open_stream(reader.owner())).transpose()?,
             buffer: Arc::new(job.empty_lease()),
             job,
         })
@@ -180,11 +177,9 @@ impl Subscriptions {
         if !(1..=MAX_PER_STREAM).contains(&subscriptions.len()) {
             return Err(SubscriptionError::Count { count: subscriptions.len(), max: MAX_PER_STREAM });
         }
-        let stream = connection.map(RequestConnection::open_stream).transpose()?;
+        connection.map_or(Ok(()), RequestConnection::check_room)?;
         let subscriptions = subscriptions.into_iter().enumerate();
-        subscriptions
-            .map(|(at, subscription)| self.open_one(at, subscription, caller, stream.clone()))
-            .collect()
+        subscriptions.map(|(at, subscription)| self.open_one(at, subscription, caller, connection)).collect()
     }
 
     fn open_one(
@@ -192,7 +187,7 @@ impl Subscriptions {
         at: usize,
         subscription: v1::Subscription,
         caller: &Caller,
-        stream: Option<OpenStream>,
+        connection: Option<&RequestConnection>,
     ) -> Result<Feed, SubscriptionError> {
         let invalid = |error| SubscriptionError::Invalid { at, error };
         let query = subscription.query.unwrap_or_default();
@@ -205,7 +200,7 @@ impl Subscriptions {
         let interval = if link_scope.is_some() { interval.max(MIN_LINK_INTERVAL) } else { interval };
         let reader = Reader::new(parsed.site.name(), caller);
         let stream_bytes = if at == 0 { STREAM_BYTES } else { 0 };
-        let seat = self.seat(&reader, stream_bytes + subscription.resume.len(), stream)?;
+        let seat = self.seat(&reader, stream_bytes + subscription.resume.len(), connection)?;
         let upstream = self.upstream(query.into_owned(), interval, link_scope, reader)?;
         Ok(Feed::new(upstream, subscription.resume, seat, &self.shutdown))
     }

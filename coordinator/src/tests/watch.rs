@@ -93,6 +93,18 @@ async fn short_requests_succeed_while_live_queries_use_all_connections() {
 }
 
 #[tokio::test]
+async fn a_site_leaves_connections_for_other_sites_from_the_same_address() {
+    let settings = CoordinatorConfig { max_connections: NonZeroUsize::new(4).unwrap(), ..config() };
+    let cluster = TestCluster::with(1, Vec::new(), settings).await;
+    let mut watching = Vec::new();
+    for path in [QUERY, QUERY, QUERY, QUERY, "/v1/watch?site=other.de"] {
+        watching.push(begin(&cluster, path).await);
+    }
+    let refused: Vec<bool> = watching.iter().map(|(_, response)| response.contains("retry: 5000")).collect();
+    assert_eq!(refused, [false, false, false, true, false]);
+}
+
+#[tokio::test]
 async fn grpc_health_matches_readyz_and_reports_changes() {
     let cluster = TestCluster::of(1).await;
     let alive = cluster.nodes[0].member.clone();

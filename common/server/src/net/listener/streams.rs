@@ -5,6 +5,8 @@
 
 use super::body::HeldBody;
 use super::table::{Activity, OpenStream, TooManyStreams};
+use crate::access::Caller;
+use crate::work::budget::{Owner, Share};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
@@ -18,12 +20,21 @@ use tonic::Status;
 pub struct RequestConnection(pub(super) Arc<Activity>);
 
 impl RequestConnection {
-    /// Reserves a permit for a response that stays open. Streams of one connection share a permit.
+    /// Reserves a permit for a response that stays open. Streams of one connection share the permit of the first one. The address plays no
+    /// part, because many readers may come through one proxy.
     ///
     /// # Errors
-    /// If [`Limits::connections`](super::Limits::connections) others have open streams.
-    pub fn open_stream(&self) -> Result<OpenStream, TooManyStreams> {
-        self.0.open_stream()
+    /// If the owner has its share of [`Limits::connections`](super::Limits::connections).
+    pub fn open_stream(&self, owner: &Owner) -> Result<OpenStream, TooManyStreams> {
+        self.0.open_stream(owner)
+    }
+
+    /// Checks that a permit is left, before the owner of a stream is known.
+    ///
+    /// # Errors
+    /// If other connections have all permits.
+    pub fn check_room(&self) -> Result<(), TooManyStreams> {
+        self.0.check_room()
     }
 }
 
@@ -36,7 +47,16 @@ async fn limit(request: Request, next: Next) -> Response {
     let Some(connection) = request.extensions().get::<RequestConnection>() else {
         return next.run(request).await;
     };
-    match connection.open_stream() {
+    let owner = match request.extensions().get::<Caller>() {
+        Some(Caller::Token(grant)) => Owner::default().and("token", &grant.id.to_string(), Share::TOKEN),
+        Some(Caller::Link(link)) => Owner::links(&link.site),
+        // Watching the health needs no token.
+        Some(Caller::Unauthenticated) => {
+            Owner::default().and("strangers", "", Share::sixteenths(4).of_total())
+        }
+        Some(Caller::Anyone | Caller::Member) | None => Owner::default(),
+    };
+    match connection.open_stream(&owner) {
         Ok(stream) => next.run(request).await.map(|body| Body::new(HeldBody::new(body, stream))),
         Err(refused) => Status::resource_exhausted(refused.to_string()).into_http(),
     }

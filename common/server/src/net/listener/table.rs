@@ -6,13 +6,14 @@
 //!
 //! A request costs a few atomic operations. The connections are scanned only while nearly all permits are taken.
 
+use crate::work::budget::{Budget, Owner, Reservation};
 use std::collections::HashMap;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 /// A peer that has taken no data for this long may lose its connection to others, although a request is in flight.
@@ -20,21 +21,26 @@ const STALLED_AFTER: Duration = Duration::from_secs(30);
 
 /// The port has no permit for another connection with open streams. Connect to another server, or try again later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{max} connections have open streams: close some, raise max_connections, or use another server")]
-pub struct TooManyStreams {
-    max: NonZeroUsize,
+pub enum TooManyStreams {
+    /// All of this many permits are taken.
+    #[error("{0} connections have open streams: close some, raise max_connections, or use another server")]
+    Full(u64),
+    /// The rest of this many permits is for other callers.
+    #[error(
+        "this site, token or link has its share of {0} connections: close some, raise max_connections, or use another server"
+    )]
+    OverShare(u64),
 }
 
 /// Permit of a connection with open streams. To be kept as long as the stream is open.
 #[derive(Clone, Debug)]
-pub struct OpenStream(#[expect(dead_code, reason = "released when dropped")] Arc<OwnedSemaphorePermit>);
+pub struct OpenStream(#[expect(dead_code, reason = "released when dropped")] Arc<Reservation>);
 
 #[derive(Debug)]
 pub(super) struct ConnectionTable {
     started: Instant,
     /// Connections that may have an open stream.
-    streams: Arc<Semaphore>,
-    max_streams: NonZeroUsize,
+    streams: Budget,
     open: Mutex<Open>,
 }
 
@@ -47,8 +53,8 @@ struct Open {
 impl ConnectionTable {
     /// An empty table; `max_streams` connections may have open streams.
     pub(super) fn new(max_streams: NonZeroUsize) -> Arc<Self> {
-        let streams = Arc::new(Semaphore::new(max_streams.get().min(Semaphore::MAX_PERMITS)));
-        Arc::new(Self { started: Instant::now(), streams, max_streams, open: Mutex::default() })
+        let streams = Budget::new(max_streams.get() as u64);
+        Arc::new(Self { started: Instant::now(), streams, open: Mutex::default() })
     }
 
     /// Adds a connection, idle from now on. It leaves the table, and releases `permit`, when the value is dropped.
@@ -102,6 +108,11 @@ impl ConnectionTable {
         }
     }
 
+    fn check_room(&self) -> Result<(), TooManyStreams> {
+        let max = self.streams.total();
+        if self.streams.used() < max { Ok(()) } else { Err(TooManyStreams::Full(max)) }
+    }
+
     /// Milliseconds since the port was opened, and never 0.
     fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64 + 1
@@ -148,7 +159,7 @@ pub(super) struct Activity {
     is_closing: AtomicBool,
     closing: Notify,
     /// Shared by the open streams of the connection.
-    stream: Mutex<Weak<OwnedSemaphorePermit>>,
+    stream: Mutex<Weak<Reservation>>,
 }
 
 impl fmt::Debug for Activity {
@@ -184,14 +195,21 @@ impl Activity {
         self.closable(self.table.now_ms()).is_some()
     }
 
+    pub(super) fn check_room(&self) -> Result<(), TooManyStreams> {
+        let has_permit = self.stream.lock().unwrap_or_else(PoisonError::into_inner).strong_count() > 0;
+        if has_permit { Ok(()) } else { self.table.check_room() }
+    }
+
     /// Reserves one of the port's permits for connections with open streams. All streams of a connection share one.
-    pub(super) fn open_stream(&self) -> Result<OpenStream, TooManyStreams> {
+    pub(super) fn open_stream(&self, owner: &Owner) -> Result<OpenStream, TooManyStreams> {
         let mut stream = self.stream.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(permit) = stream.upgrade() {
             return Ok(OpenStream(permit));
         }
-        let permit = Arc::clone(&self.table.streams).try_acquire_owned();
-        let permit = Arc::new(permit.map_err(|_| TooManyStreams { max: self.table.max_streams })?);
+        self.table.check_room()?;
+        let streams = &self.table.streams;
+        let permit =
+            Arc::new(streams.reserve(owner, 1).map_err(|_| TooManyStreams::OverShare(streams.total()))?);
         *stream = Arc::downgrade(&permit);
         Ok(OpenStream(permit))
     }
@@ -229,6 +247,7 @@ impl Drop for RequestInFlight {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::sync::Semaphore;
     use tokio::time::advance;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -290,13 +309,16 @@ mod tests {
     async fn streams_of_one_connection_share_a_permit() {
         let table = ConnectionTable::new(NonZeroUsize::MIN);
         let open = connections(&table, 2).await;
-        let streams = [open[0].activity.open_stream().unwrap(), open[0].activity.open_stream().unwrap()];
-        let refused = open[1].activity.open_stream().unwrap_err();
+        let streams = [
+            open[0].activity.open_stream(&Owner::default()).unwrap(),
+            open[0].activity.open_stream(&Owner::default()).unwrap(),
+        ];
+        let refused = open[1].activity.open_stream(&Owner::default()).unwrap_err();
         assert!(refused.to_string().contains("max_connections"), "{refused}");
         let [first, second] = streams;
         drop(first);
-        assert!(open[1].activity.open_stream().is_err());
+        assert!(open[1].activity.open_stream(&Owner::default()).is_err());
         drop(second);
-        assert!(open[1].activity.open_stream().is_ok());
+        assert!(open[1].activity.open_stream(&Owner::default()).is_ok());
     }
 }

@@ -37,7 +37,7 @@ impl HttpBody for Endless {
 }
 
 async fn watch(Extension(connection): Extension<RequestConnection>) -> Response {
-    match connection.open_stream() {
+    match connection.open_stream(&crate::work::budget::Owner::default()) {
         // Kept for as long as the connection is.
         Ok(stream) => Response::new(Body::new(body::HeldBody::new(Body::new(Endless), stream))),
         Err(refused) => (StatusCode::SERVICE_UNAVAILABLE, refused.to_string()).into_response(),
