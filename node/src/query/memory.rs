@@ -9,7 +9,7 @@ use super::job::Job;
 use super::pass::{OpenResults, OpenScan, ReadPass};
 use super::query_context::QueryContext;
 use super::{QueryExecutor, QueryRefused};
-use crate::shard::rebuild::{UncommittedBlocks, build_frame, uncommitted_blocks};
+use crate::shard::rebuild::rebuild_bucket;
 use crate::shard::{ShardReader, ShardView};
 use futures::future::{join_all, try_join_all};
 use std::collections::{BTreeMap, BTreeSet};
@@ -222,18 +222,14 @@ impl QueryExecutor {
         let history = Arc::clone(&self.history);
         let scan = job.run(move || {
             let covered = ctx.committed.coverage(bucket, shard).ok()?;
-            let UncommittedBlocks { blocks, unreadable } =
-                uncommitted_blocks(&resources, shard, bucket, &covered);
+            let rebuilt = rebuild_bucket(&resources, shard, bucket, &covered, &ctx.job.allowance);
             // Blocks that were committed since may have left the journal.
             if history.committed().coverage(bucket, shard) != Ok(covered) {
                 return None;
             }
-            let frame = build_frame(&resources, shard, bucket, &blocks);
-            drop(blocks);
-            let _memory = ctx.job.reserve(frame.as_ref().map_or(0, |frame| frame.heap_bytes())).ok()?;
-            let mut scanned = pass.scan(frame, &ctx);
-            if !unreadable.is_empty() {
-                let gap = format!("{} blocks of the journal cannot be read", unreadable.len());
+            let mut scanned = pass.scan(rebuilt.frame, &ctx);
+            if !rebuilt.unreadable.is_empty() {
+                let gap = format!("{} blocks of the journal cannot be read", rebuilt.unreadable.len());
                 scanned.partial.facts.note_unreadable(gap);
             }
             Some(scanned)

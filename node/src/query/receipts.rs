@@ -139,10 +139,11 @@ impl QueryExecutor {
                 let mut all = Vec::new();
                 for of_shard in receipts.into_iter().flatten() {
                     let resources = Arc::clone(&self.resources);
+                    let allowance = job.allowance.clone();
                     all.extend(if of_shard.needs_journal() {
-                        job.run(move || of_shard.complete(&resources)).await??
+                        job.run(move || of_shard.complete(&resources, &allowance)).await??
                     } else {
-                        of_shard.complete(&resources)?
+                        of_shard.complete(&resources, &allowance)?
                     });
                 }
                 if needs_journal && self.history.committed().version() != committed.version() {

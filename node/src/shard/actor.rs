@@ -5,8 +5,8 @@
 //!
 //! The actor never scans, and waits only briefly for queries (`lock`).
 //! If it needs the disk, another task reads the journal and sends [`ShardMsg::ReadFinished`]. Until then the actor
-//! defers its messages, with two exceptions. The commits of the whole node wait for a hand-over. And all blocks that are dropped meanwhile
-//! need only one rebuild.
+//! defers its messages, with three exceptions. The commits of the whole node wait for a hand-over. All blocks that are dropped meanwhile
+//! need only one rebuild. And blocks never wait for a bucket that is rebuilt for a query.
 
 use super::error::ShardError;
 use super::journal_read::{JournalRead, ReadOutcome, RebuildCause};
@@ -148,6 +148,10 @@ impl RunningShard {
 
     /// Returns the oldest deferred message, unless the shard needs the journal first.
     async fn next_message(&mut self) -> Option<ShardMsg> {
+        if self.reading.is_some() && self.state.read(ShardState::is_rebuilding_bucket) {
+            let block = self.deferred.iter().position(|message| matches!(message, ShardMsg::Apply(_)))?;
+            return self.deferred.remove(block);
+        }
         if self.reading.is_some() || self.deferred.is_empty() {
             return None;
         }
@@ -176,7 +180,7 @@ impl RunningShard {
             Ok(view) => _ = reply.send(Ok(view)),
             Err(ViewError::NotOwned) => _ = reply.send(Err(ShardError::NotOwned)),
             Err(ViewError::PartlyCommitted(start)) => {
-                let covered = self.state.read(|state| state.committed_blocks_of(start));
+                let covered = self.state.write(|state| state.begin_bucket_rebuild(start)).await;
                 self.start_read(JournalRead::Bucket { start, covered });
                 self.deferred.push_front(ShardMsg::View { ctx, reply });
             }
@@ -206,7 +210,7 @@ impl RunningShard {
                 state.abort_rebuild();
             }
             ReadOutcome::Shard { rebuilt, .. } => state.finish_rebuild(*rebuilt),
-            ReadOutcome::Bucket { start, uncommitted } => state.drop_committed(start, &uncommitted),
+            ReadOutcome::Bucket(rebuilt) => state.drop_committed(*rebuilt),
         });
         change.await;
     }

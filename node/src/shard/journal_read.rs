@@ -3,9 +3,10 @@
 //! Owns: waiting for the journal and for a thread, and the result that the actor receives.
 //! Does not own: selecting and counting the blocks (`rebuild`), applying the result (`actor`).
 
-use super::rebuild::{RebuiltShard, UncommittedBlocks, rebuild_shard, uncommitted_blocks, wait_for_journal};
+use super::rebuild::{RebuiltBucket, RebuiltShard, rebuild_bucket, rebuild_shard, wait_for_journal};
 use super::resources::ShardResources;
 use std::sync::Arc;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
@@ -33,26 +34,27 @@ pub(super) enum JournalRead {
 /// Result of a [`JournalRead`].
 pub(super) enum ReadOutcome {
     Shard { rebuilt: Box<RebuiltShard>, cause: RebuildCause },
-    Bucket { start: BucketStart, uncommitted: UncommittedBlocks },
+    Bucket(Box<RebuiltBucket>),
 }
 
 impl JournalRead {
     pub(super) async fn run(self, id: ShardId, resources: Arc<ShardResources>) -> ReadOutcome {
-        match self {
+        // The semaphore is never closed.
+        let _turn = resources.rebuild_slots.acquire().await;
+        wait_for_journal(&resources, id).await;
+        let resources = Arc::clone(&resources);
+        let read = work::run(move || match self {
             Self::Shard(cause) => {
-                // The semaphore is never closed.
-                let _turn = resources.rebuild_slots.acquire().await;
-                wait_for_journal(&resources, id).await;
-                let resources = Arc::clone(&resources);
-                let rebuilt = work::run(move || Box::new(rebuild_shard(id, &resources))).await;
-                ReadOutcome::Shard { rebuilt, cause }
+                ReadOutcome::Shard { rebuilt: Box::new(rebuild_shard(id, &resources)), cause }
             }
-            Self::Bucket { start, covered } => {
-                wait_for_journal(&resources, id).await;
-                let uncommitted =
-                    work::run(move || uncommitted_blocks(&resources, id, start, &covered)).await;
-                ReadOutcome::Bucket { start, uncommitted }
-            }
-        }
+            Self::Bucket { start, covered } => ReadOutcome::Bucket(Box::new(rebuild_bucket(
+                &resources,
+                id,
+                start,
+                &covered,
+                &Allowance::default(),
+            ))),
+        });
+        read.await
     }
 }

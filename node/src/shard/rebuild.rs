@@ -7,6 +7,7 @@ use crate::shard::ShardResources;
 use std::sync::Arc;
 use std::time::Instant;
 use tidemark_journal::{Entry, ReadError};
+use tidemark_model::data::allowance::{Allowance, MemoryMeter};
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::frame::Frame;
@@ -15,6 +16,9 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tokio::sync::oneshot;
+
+/// Bytes of blocks after which a growing bucket is measured. That visits each of its sites.
+const MEASURE_EVERY_BYTES: usize = 256 << 10;
 
 /// A shard that was rebuilt from the journal.
 pub(crate) struct RebuiltShard {
@@ -87,48 +91,53 @@ pub(crate) async fn wait_for_journal(resources: &ShardResources, shard: ShardId)
     let _ = waiting.await;
 }
 
-pub(crate) struct UncommittedBlocks {
-    pub(crate) blocks: Vec<v1::Block>,
+/// A bucket that was rebuilt from the journal.
+pub(crate) struct RebuiltBucket {
+    pub(crate) frame: Option<Arc<Frame>>,
     pub(crate) unreadable: Vec<BlockId>,
+    _memory: MemoryMeter,
 }
 
-/// Reads the journal's blocks of a bucket, except those in `covered`. Blocks the thread.
-pub(crate) fn uncommitted_blocks(
+/// Counts the journal's blocks of a bucket one by one, except those in `covered`. Blocks the thread. The bucket is incomplete if the allowance
+/// is stopped.
+pub(crate) fn rebuild_bucket(
     resources: &ShardResources,
-    shard: ShardId,
-    bucket: BucketStart,
+    id: ShardId,
+    start: BucketStart,
     covered: &Coverage,
-) -> UncommittedBlocks {
-    let mut uncommitted = UncommittedBlocks { blocks: Vec::new(), unreadable: Vec::new() };
-    for entry in resources.journal.blocks_of(shard, bucket) {
-        if !covered.contains(entry.id.producer, entry.id.seq) {
-            match read_block(resources, &entry) {
-                Some(Ok(block)) => uncommitted.blocks.push(block),
-                Some(Err(UnreadableBlock)) => uncommitted.unreadable.push(entry.id),
-                None => {}
+    allowance: &Allowance,
+) -> RebuiltBucket {
+    let mut shard = Shard::new(id, resources.rules.clone());
+    let mut unreadable = Vec::new();
+    let mut memory = allowance.meter();
+    let mut unmeasured_bytes = 0;
+    for entry in resources.journal.blocks_of(id, start) {
+        if allowance.is_stopped() {
+            break;
+        }
+        if covered.contains(entry.id.producer, entry.id.seq) {
+            continue;
+        }
+        match read_block(resources, &entry) {
+            Some(Ok(block)) => {
+                restore_block(&mut shard, start, &block);
+                unmeasured_bytes += block.columns.len();
             }
+            Some(Err(UnreadableBlock)) => unreadable.push(entry.id),
+            None => {}
+        }
+        if unmeasured_bytes >= MEASURE_EVERY_BYTES {
+            unmeasured_bytes = 0;
+            // A refusal stops the allowance.
+            _ = memory.set(shard.heap_bytes());
         }
     }
-    uncommitted
+    RebuiltBucket { frame: shard.forget(start), unreadable, _memory: memory }
 }
 
-/// Counts these blocks into a frame of the bucket.
-pub(crate) fn build_frame(
-    resources: &ShardResources,
-    shard: ShardId,
-    bucket: BucketStart,
-    blocks: &[v1::Block],
-) -> Option<Arc<Frame>> {
-    let mut scratch = Shard::new(shard, resources.rules.clone());
-    restore_bucket(&mut scratch, bucket, blocks);
-    scratch.forget(bucket)
-}
-
-/// Counts the events of these blocks that belong to the bucket.
-pub(crate) fn restore_bucket(shard: &mut Shard, bucket: BucketStart, blocks: &[v1::Block]) {
-    for block in blocks {
-        if let Err(error) = shard.restore(block, &|start| start == bucket) {
-            tracing::error!(shard = %shard.id(), %error, "cannot count a block of the journal");
-        }
+/// Counts the events of a block that belong to the bucket, unless the bucket has the block.
+pub(crate) fn restore_block(shard: &mut Shard, bucket: BucketStart, block: &v1::Block) {
+    if let Err(error) = shard.restore(block, &|start| start == bucket) {
+        tracing::error!(shard = %shard.id(), %error, "cannot count a block of the journal");
     }
 }

@@ -23,7 +23,7 @@ use super::write_targets::WriteTargets;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::ingest::quotas::SiteUsage;
 use crate::shard::rebuild::RebuiltShard;
-use commits::PartlyCommitted;
+use commits::{BucketRebuild, PartlyCommitted};
 use ractor::RpcReplyPort;
 use repetition::Repetition;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,6 +54,7 @@ pub(super) struct ShardState {
     commits: Arc<CommitSnapshot>,
     /// Buckets of which these commits may cover blocks. They cover none of the others.
     partly_committed_buckets: BTreeMap<BucketStart, PartlyCommitted>,
+    bucket_rebuild: Option<BucketRebuild>,
     /// Version of the commits at the last change of these buckets. A query that knows older commits would miss events, or count them twice.
     min_commit_version: u64,
     outcomes: Arc<JournalOutcomes>,
@@ -80,6 +81,7 @@ impl ShardState {
             journal_only: BTreeSet::new(),
             commits: Arc::default(),
             partly_committed_buckets: BTreeMap::new(),
+            bucket_rebuild: None,
             min_commit_version: 0,
             handled_lost_blocks: 0,
             lost_blocks_handled_at: None,
@@ -143,6 +145,7 @@ impl ShardState {
             _ => BlockOrigin::Replica,
         };
         let applied = self.count(id, block, origin, self.find_repetition(id, block, origin))?;
+        self.keep_for_rebuild(id, block);
         Ok(AcceptedBlock { id, applied, space })
     }
 

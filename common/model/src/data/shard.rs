@@ -155,6 +155,12 @@ impl Shard {
         self.buckets.remove(&start)
     }
 
+    /// Adds a bucket that was rebuilt from blocks of this shard, in place of the one with the same start.
+    pub fn replace_bucket(&mut self, bucket: Arc<Frame>) {
+        self.ungrouped.insert(bucket.start());
+        self.buckets.insert(bucket.start(), bucket);
+    }
+
     /// Counts the events of a block that belong to some buckets, without checking if the shard knows the block. This rebuilds evicted buckets, or
     /// buckets from the journal or the archive.
     ///

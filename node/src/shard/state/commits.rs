@@ -15,13 +15,14 @@
 use super::ShardState;
 use crate::committed::closed_tables::ClosedTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
-use crate::shard::rebuild::{UncommittedBlocks, restore_bucket};
+use crate::shard::rebuild::{RebuiltBucket, restore_block};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::block::BlockId;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::frame::Frame;
 use tidemark_model::data::time::BucketStart;
+use tidemark_proto::v1;
 
 /// Step from one snapshot of the commits to the next.
 pub(crate) struct CommitChange {
@@ -44,6 +45,13 @@ pub(super) enum PartlyCommitted {
     LacksCommits,
     /// The coverage of its compacted day is not loaded.
     Unknown,
+}
+
+/// Rebuild of a partly committed bucket, while the shard goes on counting.
+pub(super) struct BucketRebuild {
+    start: BucketStart,
+    /// Blocks of the bucket that the read of the journal may miss.
+    arrived: Vec<(BlockId, v1::Block)>,
 }
 
 impl ShardState {
@@ -129,17 +137,44 @@ impl ShardState {
         None
     }
 
-    /// Returns the blocks that a rebuilt bucket may leave out. While the coverage is not loaded it keeps all, and stays [`PartlyCommitted::Unknown`].
-    pub(in crate::shard) fn committed_blocks_of(&self, start: BucketStart) -> Coverage {
+    /// Begins to rebuild a bucket. Returns the blocks that it may leave out. While the coverage is not loaded it keeps all, and stays
+    /// [`PartlyCommitted::Unknown`].
+    pub(in crate::shard) fn begin_bucket_rebuild(&mut self, start: BucketStart) -> Coverage {
+        self.bucket_rebuild = Some(BucketRebuild { start, arrived: Vec::new() });
         self.commits.coverage(start, self.shard.id()).unwrap_or_default()
     }
 
-    /// Replaces a bucket by the blocks that were uncommitted when they were read.
-    pub(in crate::shard) fn drop_committed(&mut self, bucket: BucketStart, uncommitted: &UncommittedBlocks) {
+    pub(in crate::shard) fn is_rebuilding_bucket(&self) -> bool {
+        self.bucket_rebuild.is_some()
+    }
+
+    /// Keeps a block that has counted in the bucket which is being rebuilt.
+    pub(super) fn keep_for_rebuild(&mut self, id: BlockId, block: &v1::Block) {
+        if let Some(rebuild) = &mut self.bucket_rebuild
+            && let Some(bucket) = self.shard.bucket(rebuild.start)
+            && bucket.coverage().contains(id.producer, id.seq)
+        {
+            rebuild.arrived.push((id, block.clone()));
+        }
+    }
+
+    /// Replaces the bucket by the blocks that were uncommitted when they were read, and those that have arrived since.
+    pub(in crate::shard) fn drop_committed(&mut self, rebuilt: RebuiltBucket) {
+        let Some(BucketRebuild { start: bucket, arrived }) = self.bucket_rebuild.take() else { return };
+        // A commit has covered the whole bucket meanwhile.
+        if !self.partly_committed_buckets.contains_key(&bucket) {
+            return;
+        }
         self.forget(bucket);
-        restore_bucket(&mut self.shard, bucket, &uncommitted.blocks);
-        if !uncommitted.unreadable.is_empty() {
-            self.resources.unreadable.note(uncommitted.unreadable.iter().map(|&id| (bucket, id)));
+        if let Some(frame) = rebuilt.frame {
+            self.shard.replace_bucket(frame);
+        }
+        let covered = self.commits.coverage(bucket, self.shard.id()).unwrap_or_default();
+        for (_, block) in arrived.iter().filter(|(id, _)| !covered.contains(id.producer, id.seq)) {
+            restore_block(&mut self.shard, bucket, block);
+        }
+        if !rebuilt.unreadable.is_empty() {
+            self.resources.unreadable.note(rebuilt.unreadable.iter().map(|&id| (bucket, id)));
         }
         self.catch_up();
         self.compare_with_commits(bucket, None);

@@ -5,13 +5,13 @@
 
 use super::ShardState;
 use crate::committed::commit_snapshot::{CommitSnapshot, UnloadedDay};
-use crate::shard::rebuild::uncommitted_blocks;
+use crate::shard::rebuild::rebuild_bucket;
 use crate::shard::{ShardError, ShardResources};
 use std::collections::BTreeMap;
 use tidemark_history::day::DayStart;
+use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::shard::Shard;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
@@ -22,7 +22,6 @@ pub(crate) struct ReceiptsInMemory {
     shard: ShardId,
     receipts: BySite,
     duplicates: Vec<(BucketStart, String, u64)>,
-    range: (BucketStart, BucketStart),
     /// Buckets whose receipts have to be read from the journal, with the coverage of their commits.
     journal_only: Vec<(BucketStart, Coverage)>,
 }
@@ -68,7 +67,7 @@ impl ShardState {
         let duplicates = self.shard.duplicates(from, to);
         let duplicates = duplicates.map(|(start, site, events)| (start, site.to_owned(), events));
         let duplicates = duplicates.collect();
-        Ok(ReceiptsInMemory { shard: self.shard.id(), receipts, duplicates, range: (from, to), journal_only })
+        Ok(ReceiptsInMemory { shard: self.shard.id(), receipts, duplicates, journal_only })
     }
 }
 
@@ -82,20 +81,17 @@ impl ReceiptsInMemory {
     pub(crate) fn complete(
         self,
         resources: &ShardResources,
+        allowance: &Allowance,
     ) -> Result<Vec<(BucketStart, String, SiteFacts)>, ShardError> {
-        let Self { shard, mut receipts, duplicates, range: (from, to), journal_only } = self;
+        let Self { shard, mut receipts, duplicates, journal_only } = self;
         for (start, covered) in journal_only {
-            let uncommitted = uncommitted_blocks(resources, shard, start, &covered);
-            if !uncommitted.unreadable.is_empty() {
+            let rebuilt = rebuild_bucket(resources, shard, start, &covered, allowance);
+            if !rebuilt.unreadable.is_empty() {
                 return Err(ShardError::Unreadable);
             }
-            let mut counted = Shard::new(shard, resources.rules.clone());
-            for block in &uncommitted.blocks {
-                // An unreadable block is reported where it is first read.
-                let _ = counted.restore(block, &|bucket_start| bucket_start == start);
-            }
-            for (start, site, facts) in counted.receipts(from, to) {
-                receipts.insert((start, site), facts);
+            let Some(bucket) = &rebuilt.frame else { continue };
+            for site in bucket.sites() {
+                receipts.insert((start, site.to_owned()), bucket.facts(site).cloned().unwrap_or_default());
             }
         }
         for (start, site, events) in duplicates {

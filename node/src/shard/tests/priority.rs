@@ -1,20 +1,29 @@
 //! Order of queries and blocks at a shard.
 
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event};
+use crate::committed::closed_tables::ClosedTables;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::query::job::QueryBudgets;
 use crate::query::query_context::QueryContext;
+use crate::shard::state::commits::CommitChange;
 use crate::shard::{AckCollector, IncomingBlock, ShardHandle};
 use futures::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::catalog::History;
+use tidemark_history::catalog::replacement::DayCoverage;
+use tidemark_history::catalog::replacement::ReplacementRecord;
+use tidemark_history::day::DayStart;
+use tidemark_history::store::paths::ObjectPath;
+use tidemark_model::data::block::BlockId;
 use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::split::{SplitRules, split};
-use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::scan::{ScanContext, scan};
@@ -139,4 +148,62 @@ async fn queries_see_acknowledged_blocks() {
         assert!(outcome.wait(PATIENCE).await.remove(0).is_ok());
         assert_eq!(views(&shard).await, seq);
     }
+}
+
+/// Returns commits that cover these blocks, and are newer than any of the node.
+fn commits_with(seqs: &[u64]) -> Arc<CommitSnapshot> {
+    let id = BlockId::of(&block(1), ShardCount::new(SHARDS).unwrap()).unwrap();
+    let blocks: Coverage = seqs.iter().map(|&seq| BlockId { seq, ..id }).collect();
+    let shards = vec![v1::ShardCoverage { shard: id.shard.get(), coverage: Some(blocks.to_wire()) }];
+    let day = DayStart::containing(now());
+    let bucket_start_s = BucketStart::containing(now()).as_unix_seconds();
+    let message = v1::DayCoverage { buckets: vec![v1::BucketCoverage { bucket_start_s, shards }] };
+    let (bytes, segment) = DayCoverage::encode(&ObjectPath::Coverage { day, attempt: 1 }, &message);
+    let replaced = v1::ReplacedDay {
+        day_start_s: day.as_unix_seconds(),
+        buckets: vec![v1::ReplacedBucket { bucket_start_s, through: 1, raw: Vec::new() }],
+        coverage: Some(segment.clone()),
+        ..v1::ReplacedDay::default()
+    };
+    let record = v1::Replacement {
+        shard_count: SHARDS,
+        writer: "b".into(),
+        committed_at_ms: day.end().as_unix_ms(),
+        days: vec![replaced],
+        ..v1::Replacement::default()
+    };
+    let history = History::default().with_replacement(&ReplacementRecord::new(1, record).unwrap());
+    let coverage = Arc::new(DayCoverage::decode(SHARDS, &segment, &bytes).unwrap());
+    let commits = context(1_000).committed.with_history(Arc::new(history));
+    Arc::new(commits.with_day(day, 1, coverage, BTreeSet::new).unwrap())
+}
+
+#[tokio::test]
+async fn blocks_count_once_and_without_delay_while_their_bucket_is_rebuilt_for_a_query() {
+    let (cluster, shard) = shard_with_queued_blocks(2).await;
+    // Another owner has committed the first block, and one that this shard lacks.
+    let commits = commits_with(&[1, 1_000]);
+    let buckets = [BucketStart::containing(now())].into();
+    let change =
+        CommitChange { since: 0, commits: Arc::clone(&commits), tables: ClosedTables::default(), buckets };
+    shard.hand_over(Arc::new(change), PATIENCE).await.unwrap();
+    let slots = &cluster.nodes[0].context.resources.rebuild_slots;
+    let all_slots = slots.acquire_many(slots.available_permits() as u32).await.unwrap();
+    let reader = shard.reader();
+    let ctx = Arc::new(QueryContext { committed: commits, ..context(0) });
+    let mut view = Box::pin(reader.view(Arc::clone(&ctx), PATIENCE));
+    assert!(view.as_mut().now_or_never().is_none());
+    for seq in 1..=3 {
+        assert!(send_to_actor(&cluster, &shard, seq).wait(PATIENCE).await.remove(0).is_ok());
+    }
+    assert!(view.as_mut().now_or_never().is_none(), "the bucket is not rebuilt");
+
+    drop(all_slots);
+    // These arrive before, during and after the read of the journal.
+    for seq in 4..=50 {
+        drop(send_to_actor(&cluster, &shard, seq));
+        tokio::task::yield_now().await;
+    }
+    view.await.unwrap();
+    assert_eq!(reader.view(ctx, PATIENCE).await.unwrap().open[0].row_count(), 49);
 }
