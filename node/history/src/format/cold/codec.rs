@@ -14,13 +14,27 @@ use std::io;
 use tidemark_model::data::canonical::MAX_URL_BYTES;
 use tidemark_model::data::rows::builder::PackedTexts;
 
-/// Largest size of a chunk before compression.
-const MAX_CHUNK_BYTES: u64 = 1 << 30;
+/// Best compression of Zstandard: a block of 128 KiB takes at least four bytes.
+const MAX_RATIO: u64 = 32 << 10;
 
 /// Room for a text with its length. URLs are the longest ones.
 const MAX_BYTES_PER_TEXT: u64 = 2 * MAX_URL_BYTES as u64;
 
 const MALFORMED: &str = "a chunk is malformed";
+
+/// Returns the size of a chunk before compression; `None` if it cannot have the size that it states.
+pub(super) fn plain_bytes(mut chunk: &[u8]) -> Option<usize> {
+    read_size(&mut chunk)
+}
+
+fn read_size(chunk: &mut &[u8]) -> Option<usize> {
+    let size = decode_varint(chunk).ok()?;
+    (size <= MAX_RATIO * chunk.len() as u64).then_some(size as usize)
+}
+
+fn max_text_bytes(texts: usize) -> u64 {
+    (texts as u64 + 1) * MAX_BYTES_PER_TEXT
+}
 
 pub(super) struct Encoder(Compressor);
 
@@ -49,6 +63,9 @@ impl Encoder {
         }
         for text in texts {
             bytes.extend_from_slice(text.as_bytes());
+        }
+        if bytes.len() as u64 > max_text_bytes(texts.len()) {
+            return Err(io::Error::other("texts are longer than readers accept"));
         }
         self.bytes(&bytes)
     }
@@ -82,7 +99,7 @@ impl Decoder {
 
     /// Decodes at most `most` texts.
     pub(super) fn texts(&mut self, chunk: &[u8], most: usize) -> Result<PackedTexts, FormatError> {
-        let mut bytes = self.at_most(chunk, MAX_CHUNK_BYTES.min((most as u64 + 1) * MAX_BYTES_PER_TEXT))?;
+        let mut bytes = self.at_most(chunk, max_text_bytes(most))?;
         let mut rest = bytes.as_slice();
         let count = decode_varint(&mut rest)
             .ok()
@@ -104,23 +121,25 @@ impl Decoder {
     }
 
     pub(super) fn bytes(&mut self, chunk: &[u8]) -> Result<Vec<u8>, FormatError> {
-        self.at_most(chunk, MAX_CHUNK_BYTES)
+        self.at_most(chunk, u64::MAX)
     }
 
     fn at_most(&mut self, mut chunk: &[u8], most_bytes: u64) -> Result<Vec<u8>, FormatError> {
         if chunk.is_empty() {
             return Ok(Vec::new());
         }
-        let len = decode_varint(&mut chunk).ok().filter(|&len| len <= most_bytes).ok_or(MALFORMED)? as usize;
+        let len = read_size(&mut chunk).filter(|&len| len as u64 <= most_bytes).ok_or(MALFORMED)?;
         if chunk.len() == len {
             return Ok(chunk.to_vec());
         }
-        // The decompressor reserves `len` bytes before it reads any. The frame states its size, too.
+        // The buffer is allocated before any byte is read. The frame states its size, too.
         if !matches!(zstd::zstd_safe::get_frame_content_size(chunk), Ok(Some(size)) if size == len as u64) {
             return Err(MALFORMED.into());
         }
-        let bytes = self.0.decompress(chunk, len).ok().filter(|bytes| bytes.len() == len);
-        Ok(bytes.ok_or(MALFORMED)?)
+        let mut bytes: Vec<u8> = Vec::new();
+        bytes.try_reserve_exact(len).map_err(|_| "a chunk does not fit into memory")?;
+        self.0.decompress_to_buffer(chunk, &mut bytes).ok().filter(|&size| size == len).ok_or(MALFORMED)?;
+        Ok(bytes)
     }
 }
 
@@ -137,7 +156,28 @@ mod tests {
         let three = encoder.texts(&[longest.as_str(); 3]).unwrap();
         assert!(decoder.texts(&three, 3).is_ok());
         assert!(decoder.texts(&three, 2).is_err());
-        assert!(decoder.texts(&encoder.texts(&[&longest.repeat(4)]).unwrap(), 1).is_err());
+        // The count and the length take three bytes.
+        let fitting = "x".repeat(max_text_bytes(1) as usize - 3);
+        assert!(decoder.texts(&encoder.texts(&[&fitting]).unwrap(), 1).is_ok());
+        let too_long = fitting + "x";
+        assert!(encoder.texts(&[&too_long]).is_err());
+        let mut unchecked: Vec<u8> = vec![1];
+        encode_varint(too_long.len() as u64, &mut unchecked);
+        unchecked.extend_from_slice(too_long.as_bytes());
+        assert!(decoder.texts(&encoder.bytes(&unchecked).unwrap(), 1).is_err());
+    }
+
+    #[test]
+    fn only_the_best_compression_limits_the_size_of_a_chunk() {
+        let equal = vec![7; 8 << 20];
+        let chunk = Encoder::new().unwrap().bytes(&equal).unwrap();
+        assert!(Decoder::new().unwrap().bytes(&chunk).unwrap() == equal);
+        for (size, is_possible) in [(2 << 30, true), ((2 << 30) + 1, false)] {
+            let mut chunk: Vec<u8> = Vec::new();
+            encode_varint(size, &mut chunk);
+            chunk.resize(chunk.len() + (64 << 10), 0);
+            assert_eq!(plain_bytes(&chunk).is_some(), is_possible);
+        }
     }
 
     proptest! {

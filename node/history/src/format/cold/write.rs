@@ -5,8 +5,8 @@
 
 use super::codec::Encoder;
 use super::footer::{
-    Chunk, EventColumn, FieldPart, FooterMessage, IndexMessage, MAGIC, SiteMessage, SliceMessage,
-    SummaryMessage,
+    Chunk, EventColumn, FieldPart, FooterMessage, IndexMessage, MAGIC, SectionIndex, SiteMessage,
+    SliceMessage, SummaryMessage,
 };
 use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED};
 use super::slice::{Events, KIND, Slice, URL, field_count};
@@ -107,7 +107,12 @@ impl ColdWriter {
 
     fn finish_section(&mut self) -> Result<(), WriteError> {
         if let Some(section) = self.section.take() {
-            self.sites.push(section.finish(self.names_per_slice, &mut self.encoder, &mut self.file)?);
+            self.sites.push(section.finish(
+                &self.schema,
+                self.names_per_slice,
+                &mut self.encoder,
+                &mut self.file,
+            )?);
         }
         Ok(())
     }
@@ -316,6 +321,7 @@ impl SectionWriter {
     /// Appends the section to a file. Returns its entry for the footer.
     fn finish(
         mut self,
+        schema: &Schema,
         names_per_slice: usize,
         encoder: &mut Encoder,
         file: &mut Vec<u8>,
@@ -342,6 +348,9 @@ impl SectionWriter {
             file.extend(bytes);
         }
         let index = index.encode_to_vec();
+        if SectionIndex::decode(&index, &(start as u64..file.len() as u64), schema).is_err() {
+            return Err(WriteError::Rows("readers would refuse the index of a site"));
+        }
         if is_small {
             file.extend_from_slice(&index);
             self.site.index_bytes = index.len() as u64;
