@@ -78,7 +78,7 @@ impl ColdPlan {
         let mut frames_memory = self.allowance.meter();
         for position in self.sites() {
             self.check()?;
-            let section = SectionReader::open(&self.footer, position, parts.clone())?;
+            let section = SectionReader::open(&self.footer, position, parts.clone())?.within(&self.allowance);
             let scan = SiteScan {
                 plan: self,
                 site: &self.footer.site(position).name,

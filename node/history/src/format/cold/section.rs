@@ -3,7 +3,7 @@
 //! Owns: verifying, decoding and validating the columns of its slices.
 //! Does not own: choosing the columns (`plan`), adding them up (`scan`).
 
-use super::codec::Decoder;
+use super::codec::{Decoder, plain_bytes};
 use super::footer::{
     Chunk, ColdFooter, Entries, EventColumn, EventsPlace, FieldPart, IndexedSlice, SectionIndex, SummaryPlace,
 };
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::rows::builder::{PackedTexts, TextList as _};
@@ -40,6 +41,8 @@ pub(crate) struct SectionReader {
     site_totals: HashMap<usize, MeasureColumn>,
     /// By chunk with the block 0: the chunk that was decoded last.
     numbers: HashMap<Chunk, (Chunk, Numbers)>,
+    /// Decoded chunks of the whole section. Scans of events reserve their blocks.
+    memory: MemoryMeter,
 }
 
 impl SectionReader {
@@ -74,7 +77,13 @@ impl SectionReader {
             texts: HashMap::new(),
             site_totals: HashMap::new(),
             numbers: HashMap::new(),
+            memory: MemoryMeter::default(),
         })
+    }
+
+    /// Returns a reader that reserves the memory of the chunks that it keeps.
+    pub(super) fn within(self, allowance: &Allowance) -> Self {
+        Self { memory: allowance.meter(), ..self }
     }
 
     pub(crate) fn heads(&self) -> Vec<SliceHead> {
@@ -171,7 +180,7 @@ impl SectionReader {
         if let Some(texts) = self.texts.get(&field) {
             return Ok(Arc::clone(texts));
         }
-        let bytes = self.bytes(Chunk::Field(field as u8, FieldPart::Texts))?;
+        let bytes = self.reserved_bytes(Chunk::Field(field as u8, FieldPart::Texts))?;
         let mut texts = PackedTexts::default();
         if bytes.is_empty() {
             texts.push("");
@@ -181,6 +190,7 @@ impl SectionReader {
                 .texts(&bytes, self.index.key_count(field) + 1)
                 .map_err(|error| error.unreadable(self.footer.path()))?;
         }
+        self.reserve(texts.text_count() * size_of::<usize>())?;
         if texts.iter().next() != Some("") {
             return Err(self.invalid("its first text is not empty"));
         }
@@ -239,7 +249,7 @@ impl SectionReader {
         summary: &SummaryPlace,
     ) -> Result<(Vec<u32>, PackedTexts), SegmentError> {
         let positions = self.positions(URL, FieldPart::NamedKeys, &summary.names)?;
-        let bytes = self.bytes(Chunk::Field(URL as u8, FieldPart::Names))?;
+        let bytes = self.reserved_bytes(Chunk::Field(URL as u8, FieldPart::Names))?;
         let names = self
             .decoder
             .texts(&bytes, positions.len())
@@ -293,7 +303,7 @@ impl SectionReader {
         row: &Entries,
     ) -> Result<MeasureColumn, SegmentError> {
         if !self.site_totals.contains_key(&measure) {
-            let bytes = self.bytes(Chunk::SiteTotals(measure as u8))?;
+            let bytes = self.reserved_bytes(Chunk::SiteTotals(measure as u8))?;
             let aggregate = &self.footer.schema().measures()[measure].aggregate;
             let wire =
                 self.decoder.bytes(&bytes).ok().and_then(|bytes| v1::MeasureColumn::decode(&bytes[..]).ok());
@@ -405,12 +415,27 @@ impl SectionReader {
     pub(super) fn numbers(&mut self, chunk: Chunk, entries: &Entries) -> Result<Numbers, SegmentError> {
         let slot = if let Chunk::Events(column, _) = chunk { Chunk::Events(column, 0) } else { chunk };
         if self.numbers.get(&slot).is_none_or(|(decoded, _)| *decoded != chunk) {
-            let bytes = self.bytes(chunk)?;
+            let bytes = self.reserved_bytes(chunk)?;
             let numbers = self.decoder.numbers(&bytes, self.index.lengths[entries.list]);
             self.numbers
                 .insert(slot, (chunk, numbers.map_err(|error| error.unreadable(self.footer.path()))?));
         }
         Ok(self.numbers[&slot].1.part(entries.range.clone()))
+    }
+
+    /// Returns a chunk, and reserves the memory for decoding it.
+    fn reserved_bytes(&mut self, chunk: Chunk) -> Result<Bytes, SegmentError> {
+        let bytes = self.bytes(chunk)?;
+        if !matches!(chunk, Chunk::Events(..)) {
+            self.reserve(plain_bytes(&bytes).unwrap_or(0))?;
+        }
+        Ok(bytes)
+    }
+
+    fn reserve(&mut self, bytes: usize) -> Result<(), SegmentError> {
+        self.memory
+            .add(bytes)
+            .map_err(|Stopped| SegmentError::Stopped { path: self.footer.path().to_owned() })
     }
 
     fn bytes(&self, chunk: Chunk) -> Result<Bytes, SegmentError> {
@@ -436,4 +461,61 @@ fn decode_visitors(mut codes: Vec<u32>) -> Option<(Vec<u32>, u32)> {
         *code = if *code == 0 { 0 } else { highest.wrapping_sub(code.saturating_sub(2)) };
     }
     is_valid.then_some((codes, highest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::cold::{ColdRequest, ColdWriter, LocalDay, SliceBuilder, Span, TextIds};
+    use tidemark_model::data::allowance::Limiter;
+    use tidemark_model::data::calendar::Calendar;
+    use tidemark_model::data::event_table::EventTable;
+    use tidemark_model::data::schema::Schema;
+    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::time::EventTime;
+
+    /// Refuses reservations beyond a size.
+    #[derive(Debug)]
+    struct AtMost(usize);
+
+    impl Limiter for AtMost {
+        fn reserve(&self, bytes: usize) -> Result<(), Stopped> {
+            if bytes <= self.0 { Ok(()) } else { Err(Stopped) }
+        }
+
+        fn release(&self, _: usize) {}
+
+        fn is_stopped(&self) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn texts_that_compress_well_are_reserved_at_their_full_size() {
+        let schema = Arc::new(Schema::new(Vec::new(), vec!["views=count(view)".parse().unwrap()]).unwrap());
+        let urls = (0..100).map(|page| format!("/{page:02000}"));
+        let events = EventTable {
+            texts: [String::new(), "view".to_owned()].into_iter().chain(urls).collect(),
+            url: (2..102).collect(),
+            salt: vec![0; 100],
+            kind: vec![1; 100],
+            time_ms: vec![0; 100],
+            visitor: vec![0; 100],
+            ..EventTable::default()
+        };
+        let day = LocalDay::of(BucketStart::containing(EventTime::EPOCH), &Calendar::default());
+        let mut builder = SliceBuilder::new(&schema, day);
+        builder.push_events(&events, &Vec::from_iter(0..100), &mut TextIds::default());
+        let mut writer = ColdWriter::new(&schema, ShardCount::DEFAULT).unwrap();
+        writer.push("a.example", builder.finish().unwrap()).unwrap();
+        let (segment, file) = crate::format::cold::fuzzing::seal(&writer.finish().unwrap().0.bytes).unwrap();
+        let tail = file.slice(file.len() - segment.footer_bytes as usize..);
+        let footer = ColdFooter::parse(&segment, &tail, ShardCount::DEFAULT).unwrap();
+        let request =
+            Arc::new(ColdRequest::of_export(&schema, vec![Span { first: day.first, last: day.last }]));
+        for (limit, fits) in [(200_000, false), (250_000, true)] {
+            let plan = footer.plan(Arc::clone(&request)).within(Allowance::new(Arc::new(AtMost(limit))));
+            assert_eq!(plan.read([(0, file.clone())]).is_ok(), fits);
+        }
+    }
 }
