@@ -7,16 +7,20 @@ use crate::admission::{MemoryError, Reader};
 use crate::api::http::AppState;
 use crate::cluster::fanout::Deadline;
 use crate::query::{AnswerError, RefreshCache};
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use std::fmt;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
+use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::access::{Access, Caller};
+use tidemark_server::http_error::ApiError;
+use tidemark_server::request_body::{RequestBody, RequestBodyError};
 use tidemark_server::routes::Routes;
 use tokio_util::sync::CancellationToken;
 
@@ -77,6 +81,35 @@ impl CoordinatorApi {
         self.0.queries.job(&Reader::new(site, caller)).lease(bytes)
     }
 
+    /// Reads a large body of a caller who has the permission for `site`. It takes the caller's memory as it arrives, and until it is dropped.
+    ///
+    /// # Errors
+    /// Those of [`read_body_within`](crate::read_body_within) and [`reserve_memory`](Self::reserve_memory).
+    pub async fn read_upload(
+        &self,
+        site: &str,
+        caller: &Caller,
+        body: RequestBody,
+        max_bytes: usize,
+        time_limit: Duration,
+    ) -> Result<Bytes, ApiError> {
+        let lease = self.0.queries.job(&Reader::new(site, caller)).empty_lease();
+        let receiving = body.receive_within(max_bytes, |bytes| lease.grow_to(bytes).map_err(ApiError::from));
+        let received =
+            tokio::time::timeout(time_limit, receiving).await.map_err(|_| ApiError::slow_body())??;
+        // The size of compressed content is unknown, and most is far below the limit.
+        let mut content_bytes = max_bytes.div_ceil(256);
+        loop {
+            lease.grow_to(received.bytes.len() + content_bytes)?;
+            match received.decompress(content_bytes).await {
+                Err(RequestBodyError::TooLarge(_)) if content_bytes < max_bytes => {
+                    content_bytes = max_bytes.min(4 * content_bytes);
+                }
+                content => return Ok(lease.attach(content?)),
+            }
+        }
+    }
+
     /// Returns the number of duplicates of a site; `None` if a shard has no complete receipts. Checks no rights.
     pub async fn count_duplicates(
         &self,
@@ -84,7 +117,8 @@ impl CoordinatorApi {
         buckets: (BucketStart, BucketStart),
         timeout: Duration,
     ) -> Option<u64> {
-        let sums = self.0.queries.receipts(site, buckets, Deadline::after(timeout)).await.ok()?;
+        let job = self.0.queries.job(&Reader::new(&site_name(site), &Caller::Member));
+        let sums = self.0.queries.receipts(&job, site, buckets, Deadline::after(timeout)).await.ok()?;
         sums.missing.is_empty().then(|| sums.receipts.iter().map(|receipt| receipt.duplicate).sum())
     }
 

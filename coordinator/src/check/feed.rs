@@ -3,7 +3,7 @@
 //! Owns: the requests for counted and refused events, and their pace.
 //! Does not own: following events (`event_feed`), the judgement (`check`).
 
-use super::event::without_query;
+use super::event::{CountedEvent, without_query};
 use super::{MAX_EVENTS, Report, Sample, Subject};
 use crate::admission::Reader;
 use crate::cluster::fanout::Deadline;
@@ -84,11 +84,13 @@ pub(crate) async fn reports(
         sees_posts: caller.may_for_all_sites(Scope::Events).is_ok(),
         site: site.clone(),
     };
+    let memory = sources.queries.job(&Reader::new(&site, &caller)).empty_lease();
     let started = sources.queries.now();
     let mut sample = Sample::new(subject, request.since, started);
     let lister =
         RefusalLister { sources: sources.clone(), caller, site, start: sample.start, period: sample.period };
     sample.add_events(&feed.next().await?.value);
+    memory.grow_to(sample_bytes(&sample))?;
     sample.set_refusals(&lister.list().await);
     let first = sample.judge(sources.queries.now());
 
@@ -105,9 +107,23 @@ pub(crate) async fn reports(
             Update::Events(reply) => sample.add_events(&reply?),
             Update::Refusals(replies) => sample.set_refusals(&replies),
         }
+        memory.grow_to(sample_bytes(&sample))?;
         Ok::<Report, ApiError>(sample.judge(sources.queries.now()))
     });
     Ok((first, later.boxed()))
+}
+
+/// Estimates the memory of the counted events of a sample.
+fn sample_bytes(sample: &Sample) -> usize {
+    // A name, with its place in a list or map.
+    const NAME_BYTES: usize = 96;
+    let mut bytes = size_of_val(sample.events.as_slice());
+    for CountedEvent { row, .. } in &sample.events {
+        let ignored = row.ignored_dimensions.len() + row.ignored_values.len();
+        bytes += NAME_BYTES * (row.dimensions.len() + row.values.len() + row.measures.len() + ignored);
+        bytes += row.url.len() + row.dimensions.values().map(String::len).sum::<usize>();
+    }
+    bytes
 }
 
 fn checked_path(CheckRequest { site, url, .. }: &CheckRequest) -> Result<Option<String>, ApiError> {

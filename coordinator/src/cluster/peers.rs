@@ -78,8 +78,13 @@ impl Peers {
         Ok(client.max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
     }
 
-    pub(crate) fn admin(&self, address: &str) -> Result<AdminClient<Link>, AddressError> {
-        let client = AdminClient::new(self.link(address)?);
+    pub(crate) fn metered_admin(
+        &self,
+        address: &str,
+        lease: &Arc<Lease>,
+        factor: usize,
+    ) -> Result<AdminClient<Link>, AddressError> {
+        let client = AdminClient::new(metered_link(self.link(address)?, lease, factor));
         Ok(client.max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
     }
 

@@ -5,6 +5,7 @@
 //!
 //! The exchange compares identities of blocks. Receipts are an independent check: they count the events in these blocks.
 
+use crate::admission::Reader;
 use crate::cluster::fanout::Deadline;
 use crate::cluster::regions::{RegionPeers, Regions};
 use crate::query::QueryService;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use tidemark_model::data::event::GRACE;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
+use tidemark_server::access::Caller;
 use tokio::time::sleep;
 
 const HOUR_S: u32 = 3600;
@@ -121,7 +123,9 @@ async fn counts(
         without_bound_sites: true,
         ..v1::ReceiptsRequest::default()
     };
-    let sums = queries.receipts_of(&region.peers, &request, Deadline::after(RECEIPTS_WITHIN)).await.ok()?;
+    let job = queries.job(&Reader::without_site(&Caller::Member));
+    let sums =
+        queries.receipts_of(&job, &region.peers, &request, Deadline::after(RECEIPTS_WITHIN)).await.ok()?;
     let counts =
         sums.receipts.into_iter().map(|receipt| ((receipt.bucket_start_s, receipt.site), receipt.counted));
     sums.missing.is_empty().then(|| counts.collect())

@@ -6,14 +6,19 @@
 use super::round::{FanoutRound, NodeReply, ReplyData};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};
 use super::{AnswerError, QueryService, missing};
+use crate::admission::{Job, Lease};
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::ReadRouting;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
+
+/// Memory of decoded receipts and of their sums, as a multiple of their encoded size.
+const RECEIPT_FACTOR: usize = 10;
 
 pub(crate) struct ClusterReceipts {
     /// One per bucket and site, in this order.
@@ -25,6 +30,7 @@ impl QueryService {
     /// Returns the receipts of a site, or of `*`. The end of the range is exclusive.
     pub(crate) async fn receipts(
         &self,
+        job: &Job,
         site: &str,
         (from, to): (BucketStart, BucketStart),
         deadline: Deadline,
@@ -35,19 +41,21 @@ impl QueryService {
             to_s: to.as_unix_seconds(),
             ..v1::ReceiptsRequest::default()
         };
-        self.receipts_of(&self.peers, &wire, deadline).await
+        self.receipts_of(job, &self.peers, &wire, deadline).await
     }
 
     /// Returns the receipts of the nodes of one region.
     pub(crate) async fn receipts_of(
         &self,
+        job: &Job,
         peers: &Peers,
         wire: &v1::ReceiptsRequest,
         deadline: Deadline,
     ) -> Result<ClusterReceipts, AnswerError> {
         let timing = FanoutTiming { hedge_delay: deadline.remaining() / 2, until: deadline.at() };
         let scheduler = |routing: &ReadRouting| FanoutScheduler::for_all_shards(routing, timing);
-        let send = |request: &ShardRequest| request_receipts(peers, request, wire, deadline);
+        let memory = Arc::new(job.empty_lease());
+        let send = |request: &ShardRequest| request_receipts(peers, request, wire, &memory, deadline);
         let mut round = FanoutRound::new(peers, &self.metrics, scheduler, send);
         round.run_until(deadline.at()).await;
         let collected = round.finish(deadline);
@@ -73,9 +81,10 @@ fn request_receipts(
     peers: &Peers,
     request: &ShardRequest,
     wire: &v1::ReceiptsRequest,
+    memory: &Arc<Lease>,
     deadline: Deadline,
 ) -> BoxFuture<'static, Result<NodeReply<v1::ReceiptsReply>, NodeFailure>> {
-    let client = peers.admin(&request.peer.address);
+    let client = peers.metered_admin(&request.peer.address, memory, RECEIPT_FACTOR);
     let ShardRequest { peer, shards, .. } = request.clone();
     let message = deadline.request(v1::ReceiptsRequest { shards: shards.clone(), ..wire.clone() });
     async move {

@@ -10,9 +10,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use serde_json::Value;
 use std::time::Duration;
-use tidemark_coordinator::{
-    ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, read_body_within, set_once,
-};
+use tidemark_coordinator::{ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, set_once};
 use tidemark_model::data::canonical::site_name;
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
@@ -108,10 +106,10 @@ async fn post(
         let message = format!("{} exports are being compared: retry in a moment", permits.used());
         return Err(ApiError::of(Code::ResourceExhausted, message, Some(BUSY_RETRY)));
     };
-    let bytes = read_body_within(MAX_BYTES, body, BODY_TIMEOUT).await?;
+    let bytes = api.read_upload(&site, &caller, body, MAX_BYTES, BODY_TIMEOUT).await?;
     let lines = bytes.iter().filter(|&&byte| byte == b'\n').count();
     // Each computation holds both until it ends, even if the caller has gone.
-    let held = (permit, api.reserve_memory(&site, &caller, 4 * bytes.len() + lines * LINE_BYTES)?);
+    let held = (permit, api.reserve_memory(&site, &caller, 3 * bytes.len() + lines * LINE_BYTES)?);
     let (export, held) = work::run_sized(bytes.len(), move || (Export::read(&bytes), held)).await;
     let export = export.map_err(ApiError::invalid)?;
     let source = Source { api: &api, caller: &caller };

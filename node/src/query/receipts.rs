@@ -55,9 +55,10 @@ impl QueryExecutor {
         let mut memory = job.allowance.meter();
         let mut gaps = BTreeSet::new();
         let (committed, of_shards) = self.receipts_of_shards(job, shards, from, to).await?;
-        for (start, name, facts) in of_shards {
+        for (start, name, facts) in of_shards.into_iter().filter(|(_, name, _)| is_asked(site, name)) {
             receipts.entry((start, site_name(&name).into_owned())).or_default().merge(&facts);
         }
+        job.allowed(memory.set(receipts.len() * RECEIPT_BYTES))?;
         match committed.history() {
             None => _ = gaps.insert(HistoryError::NotLoaded.to_string()),
             Some(history) => {
@@ -91,9 +92,10 @@ impl QueryExecutor {
                         job.check()?;
                         match outcome {
                             Ok(frames) => {
+                                let site = site.map(str::to_owned);
                                 let added = job.run(move || {
                                     for frame in &frames {
-                                        add(&mut receipts, frame, from, to);
+                                        add(&mut receipts, frame, site.as_deref(), from, to);
                                     }
                                     receipts
                                 });
@@ -106,7 +108,6 @@ impl QueryExecutor {
                 }
             }
         }
-        receipts.retain(|(_, name), _| site.is_none_or(|site| is_same_site(site, name)));
         Ok(v1::ReceiptsReply {
             receipts: receipts
                 .into_iter()
@@ -301,11 +302,15 @@ fn all_of(shards: &[ShardReader]) -> ShardFilter {
     ShardFilter { shards: shards.iter().map(ShardReader::id).collect(), ..ShardFilter::default() }
 }
 
-fn add(receipts: &mut Receipts, frame: &Frame, from: BucketStart, to: BucketStart) {
+fn is_asked(site: Option<&str>, name: &str) -> bool {
+    site.is_none_or(|site| is_same_site(site, &site_name(name)))
+}
+
+fn add(receipts: &mut Receipts, frame: &Frame, asked: Option<&str>, from: BucketStart, to: BucketStart) {
     if !(from..to).contains(&frame.start()) {
         return;
     }
-    for site in frame.sites() {
+    for site in frame.sites().filter(|name| is_asked(asked, name)) {
         if let Some(facts) = frame.facts(site) {
             receipts.entry((frame.start(), site_name(site).into_owned())).or_default().merge(facts);
         }

@@ -95,10 +95,10 @@ impl ReceiptExport {
         while receipts.len() < PAGE_ROWS && self.from < self.to && page.missing.is_none() {
             let end = BucketStart::containing(self.from.time().plus(STEP)).min(self.to);
             let step = with_retries(self.has_begun, || async {
-                let _job = self.app.queries.admit_for(&self.reader)?;
+                let job = self.app.queries.admit_for(&self.reader)?;
                 self.app
                     .queries
-                    .receipts(self.reader.site(), (self.from, end), Deadline::after(STEP_TIMEOUT))
+                    .receipts(&job, self.reader.site(), (self.from, end), Deadline::after(STEP_TIMEOUT))
                     .await
             });
             let step = step.await?;
