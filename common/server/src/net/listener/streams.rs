@@ -51,10 +51,10 @@ async fn limit(request: Request, next: Next) -> Response {
         Some(Caller::Token(grant)) => Owner::default().and("token", &grant.id.to_string(), Share::TOKEN),
         Some(Caller::Link(link)) => Owner::links(&link.site),
         // Watching the health needs no token.
-        Some(Caller::Unauthenticated) => {
-            Owner::default().and("strangers", "", Share::sixteenths(4).of_total())
+        Some(Caller::Unauthenticated) | None => {
+            Owner::default().and("strangers", "", Share::sixteenths(8).of_total())
         }
-        Some(Caller::Anyone | Caller::Member) | None => Owner::default(),
+        Some(Caller::Anyone | Caller::Member) => Owner::default(),
     };
     match connection.open_stream(&owner) {
         Ok(stream) => next.run(request).await.map(|body| Body::new(HeldBody::new(body, stream))),

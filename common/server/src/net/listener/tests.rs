@@ -125,6 +125,18 @@ async fn a_request_is_answered_while_watchers_fill_the_port_and_further_watchers
 }
 
 #[tokio::test]
+async fn calls_that_need_no_token_get_half_of_the_connections() {
+    let (address, _stop) = port().await;
+    let mut watching = Vec::new();
+    for at in 0..=CONNECTIONS / 2 {
+        let (stream, response) = request(address, "/Service/Watch").await;
+        assert_eq!(response.contains("grpc-status: 8"), at == CONNECTIONS / 2, "{response}");
+        watching.push(stream);
+    }
+    assert!(request(address, "/watch").await.1.starts_with("HTTP/1.1 200"));
+}
+
+#[tokio::test]
 async fn a_client_that_sends_everything_first_reads_the_refusal() {
     let (address, _stop) = port().await;
     let posted = async {
