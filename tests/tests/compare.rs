@@ -51,3 +51,16 @@ async fn an_export_is_compared_with_the_numbers_of_its_days() {
     assert_eq!((status, &error["code"]), (413, &json!("too_large")));
     assert_eq!(cluster.http.get(PATH).await.0, 405);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_is_not_decompressed_beyond_the_memory_of_its_site() {
+    let cluster =
+        Cluster::start(1, 4, noon() as _, |_, coordinator| coordinator.memory_budget_bytes = 1 << 20).await;
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+    gzip.write_all(&vec![b'x'; 1 << 20]).unwrap();
+    let mut compressed = gzip.finish().unwrap();
+    // A coordinator that reads to the end reports this damage instead.
+    compressed.pop();
+    let (status, error) = cluster.http.post(PATH, compressed).await;
+    assert!(status == 400 && error["message"].as_str().unwrap().contains("memory_budget"), "{error}");
+}
