@@ -23,7 +23,7 @@ use tidemark_coordinator::{
 use tidemark_edge::EdgeMetrics;
 use tidemark_membership::{Membership, MembershipConfig, MembershipMetrics, Timing};
 use tidemark_model::cluster::member::{NodeId, Role, View};
-use tidemark_model::data::schema::Schema;
+use tidemark_model::data::schema::{MAX_DIMENSIONS, MAX_MEASURES, Schema, SchemaLists};
 use tidemark_model::data::time::Clock;
 use tidemark_node::clock::SystemClock;
 use tidemark_node::{Node, NodeConfig, NodeMetrics};
@@ -229,8 +229,21 @@ pub(crate) struct SecurityContext {
     pub(crate) connect: Arc<dyn Connect>,
 }
 
-fn warn_of_missing_defaults(schema: &Schema) {
-    let missing = schema.missing_defaults().join(",");
+fn warn_of_missing_defaults(schema: &Schema, lists: &SchemaLists) {
+    let displaced = lists.displaced(schema);
+    if !displaced.is_empty() {
+        let remedy = format!(
+            "remove names that you do not need: it has room for {MAX_DIMENSIONS} dimensions and {MAX_MEASURES} measures"
+        );
+        tracing::warn!(gave_way = %displaced.join(","), remedy, "the schema is full");
+    }
+    if !schema.own_defaults().is_empty() {
+        let remedy = "to let edges fill one, write default.NAME in --dimensions, or remove it from --add-dimensions: docs/schema.md";
+        tracing::warn!(names = %schema.own_defaults().join(","), remedy, "your dimensions replace defaults of their names");
+    }
+    let mut missing = schema.missing_defaults();
+    missing.retain(|name| !displaced.contains(name));
+    let missing = missing.join(",");
     if !missing.is_empty() {
         let remedy = "use only --add-dimensions and --add-measures, with other names than these: \
                       docs/schema.md";
@@ -250,7 +263,7 @@ pub(crate) async fn run_node(settings: &NodeSettings, shutdown: CancellationToke
     let listener = listen(settings.listen, "--listen").await?;
     let address = listener.local_addr()?;
     let mut config = settings.node_config(address)?;
-    warn_of_missing_defaults(&config.schema);
+    warn_of_missing_defaults(&config.schema, &settings.cluster.lists());
     config.keep_params = config.keep_params.with_sources(settings.source_table.load()?);
     match coordinator_config.as_mut().filter(|_| settings.single) {
         Some(coordinator) => {
@@ -339,7 +352,7 @@ pub(crate) async fn run_coordinator(
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     let mut config = settings.config()?;
-    warn_of_missing_defaults(&config.schema);
+    warn_of_missing_defaults(&config.schema, &settings.cluster.lists());
     [config.max_connections] = open_files::fit([config.max_connections]);
     settings.access.check("--http", config.http)?;
     settings.gossip.check(config.http)?;
