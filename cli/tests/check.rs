@@ -13,25 +13,29 @@ const FIREFOX: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 
 struct World {
     node: Node,
     edge: String,
-    _edge_server: Server,
+    edge_server: Server,
     _spool: tempfile::TempDir,
 }
 
 impl World {
     fn start(sites: &str) -> Self {
+        Self::start_with(sites, &[])
+    }
+
+    fn start_with(sites: &str, edge_flags: &[&str]) -> Self {
         let node = Node::start(&["--shards", "2"]);
         let spool = tempfile::tempdir().unwrap();
         let folder = spool.path().to_str().unwrap();
         let flags =
             ["edge", "--listen", "127.0.0.1:0", "--to", &node.address, "--sites", sites, "--spool", folder];
-        let mut server = Server::start(tidemark(&flags));
+        let mut server = Server::start(tidemark(&[&flags[..], edge_flags].concat()));
         let edge = server.value("the edge is listening", "address");
         let deadline = Instant::now() + Duration::from_secs(60);
         while !request(&edge, "GET /readyz", "", "").starts_with("HTTP/1.1 200") {
             assert!(Instant::now() < deadline, "the edge is not ready");
             thread::sleep(Duration::from_millis(20));
         }
-        Self { node, edge, _edge_server: server, _spool: spool }
+        Self { node, edge, edge_server: server, _spool: spool }
     }
 
     /// Posts a view as the tracker of a page does.
@@ -144,4 +148,23 @@ fn the_edge_of_a_page_tells_what_it_would_turn_away() {
     assert!(proxied.contains(r#""refusal":null,"ignoresProxy":true"#), "{proxied}");
     let metrics = request(&world.edge, "GET /metrics", "", "");
     assert!(metrics.contains("tidemark_edge_requests_with_ignored_proxy_total 0"), "{metrics}");
+}
+
+#[test]
+fn a_cdn_that_hides_readers_is_noticed() {
+    let mut world = World::start_with("a.example", &["--client", "Fastly-Client-IP"]);
+    let hiding = "user-agent: Amazon CloudFront\r\nfastly-client-ip: 157.52.91.44\r\n";
+    for (headers, is_wrong) in [(hiding, true), ("fastly-client-ip: 203.0.113.7\r\n", false)] {
+        let reply = request(&world.edge, "GET /v1/check?site=a.example", headers, "");
+        for field in ["seesCdnAgent", "seesCdnAddress"] {
+            assert!(reply.contains(&format!("\"{field}\":{is_wrong}")), "{reply}");
+        }
+    }
+    let mut check =
+        Server::start(tidemark(&["check", "a.example", "--at", &world.node.coordinator, "--for", "5min"]));
+    request(&world.edge, "POST /v1/collect", hiding, r#"{"site":"a.example","events":[{"url":"/ferry"}]}"#);
+    world.edge_server.line_with("CloudFront hides the user agents");
+    world.edge_server.line_with("Fastly hides the addresses");
+    check.line_with("/ferry");
+    assert_eq!(world.check(&["a.example"]), (1, "problems".to_owned(), vec!["cdn-agent".to_owned()]));
 }

@@ -28,6 +28,7 @@ pub(super) fn findings(events: &[CountedEvent], subject: &Subject) -> Vec<Findin
     let mut findings = Vec::new();
     // Readers who share a visitor also seem to repeat each other's views.
     findings.extend(shared_visitors(events).or_else(|| repeated_views(events)));
+    findings.extend(hidden_agents(events));
     findings.extend(only_headless(events));
     findings.extend(foreign_hosts(events, &subject.site));
     findings.extend(split_pages(events));
@@ -77,7 +78,22 @@ fn shared_visitors(events: &[CountedEvent]) -> Option<Finding> {
                 counted(crowds.len(), "visitor")
             ),
             "The edge probably sees the address of a proxy. Let the proxy send X-Forwarded-For, and set --trusted-proxies of the edge to \
-             the number of proxies.",
+             the number of proxies. Behind a shield of Fastly, set Fastly-Client-IP only if fastly.ff.visits_this_service == 0.",
+        )
+    })
+}
+
+/// An edge gives the name of CloudFront as the browser, if that is all that it gets.
+fn hidden_agents(events: &[CountedEvent]) -> Option<Finding> {
+    let views = browser_views(events).filter(|view| view.dimension("browser") == "Amazon CloudFront").count();
+    (views > 0).then(|| {
+        Finding::problem(
+            "cdn-agent",
+            format!(
+                "CloudFront sends its own User-Agent, so the edge cannot tell devices, bots, or readers at one address: {}.",
+                counted(views, "view")
+            ),
+            "Let its origin request policy pass on all viewer headers and all query strings.",
         )
     })
 }

@@ -11,7 +11,7 @@ pub(crate) use tidemark_model::data::visitor::client_number as rate_key;
 pub(crate) use tidemark_model::data::visitor::parse_address as parse;
 
 /// Header in which proxies report the client's address.
-const FORWARDED_FOR: &str = "x-forwarded-for";
+pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";
 /// Headers that only proxies send.
 const PROXY_HEADERS: [&str; 6] =
     [FORWARDED_FOR, "forwarded", "x-real-ip", "cf-connecting-ip", CLOUDFRONT, "fastly-client-ip"];

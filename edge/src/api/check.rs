@@ -8,7 +8,7 @@
 
 use crate::api::address::UNKNOWN_ADDRESS;
 use crate::api::http::AppState;
-use crate::api::refusal;
+use crate::api::{cdn, refusal};
 use axum::extract::{RawQuery, State};
 use axum::http::HeaderMap;
 use axum::http::header::{CACHE_CONTROL, ORIGIN};
@@ -38,6 +38,8 @@ pub(crate) async fn get(
         "refusal": admit(&app, &site, origin).err(),
         "ignoresProxy": app.proxies.ignored_header(client, &headers).is_some(),
         "seesPrivateAddress": is_private(client.address),
+        "seesCdnAgent": cdn::has_cloudfront_agent(&headers),
+        "seesCdnAddress": cdn::has_fastly_address(client, &headers),
     });
     ([(CACHE_CONTROL, "no-store")], Json(reply)).into_response()
 }

@@ -5,6 +5,7 @@
 //! the tracker (`tracker`).
 
 use crate::api::address::{self, Client, TrustedProxies, UNKNOWN_ADDRESS};
+use crate::api::cdn;
 use crate::api::refusal::{self, RefusalReason};
 use crate::api::setting_warnings::SettingWarnings;
 use crate::api::tracker::PageScript;
@@ -186,6 +187,12 @@ impl AppState {
         if let Some(header) = self.proxies.ignored_header(client, headers) {
             self.metrics.requests_with_ignored_proxy.inc();
             self.warnings.ignored_proxy(header);
+        }
+        if cdn::has_cloudfront_agent(headers) {
+            self.warnings.cloudfront_agent();
+        }
+        if cdn::has_fastly_address(client, headers) {
+            self.warnings.fastly_address();
         }
         client
     }

@@ -2,6 +2,7 @@
 
 mod accept;
 pub(crate) mod address;
+pub(crate) mod cdn;
 pub(crate) mod check;
 pub(crate) mod collect;
 pub(crate) mod http;

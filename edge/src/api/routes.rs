@@ -65,6 +65,8 @@ const FATE: Shape = Object(
         Field::required("refusal", Either(&[Shape::ANY_OBJECT, Null])).about("Error that a post would get."),
         Field::required("ignoresProxy", Boolean),
         Field::required("seesPrivateAddress", Boolean),
+        Field::required("seesCdnAgent", Boolean).about("The user agent is that of CloudFront."),
+        Field::required("seesCdnAddress", Boolean).about("The address is that of a server of Fastly."),
     ],
 );
 

@@ -13,6 +13,8 @@ const EVERY_MS: i64 = 60_000;
 #[derive(Debug, Default)]
 pub(crate) struct SettingWarnings {
     ignored_proxy: AtomicBool,
+    cloudfront_agent: AtomicBool,
+    fastly_address: AtomicBool,
     refused_origin_ms: AtomicI64,
     bot: AtomicBool,
     new_values: LogThrottle,
@@ -24,6 +26,22 @@ impl SettingWarnings {
         if !self.ignored_proxy.swap(true, Ordering::Relaxed) {
             let remedy = "set --trusted-proxies to the number of proxies in front of this edge; check --client and --proxy-networks";
             tracing::warn!(header, remedy, "proxy header ignored: its clients count as one visitor");
+        }
+    }
+
+    /// Logs once that devices and bots are unknown behind CloudFront.
+    pub(crate) fn cloudfront_agent(&self) {
+        if !self.cloudfront_agent.swap(true, Ordering::Relaxed) {
+            let remedy = "let the origin request policy pass on all viewer headers, with User-Agent, and all query strings";
+            tracing::warn!(remedy, "CloudFront hides the user agents of readers");
+        }
+    }
+
+    /// Logs once that readers share the address, the place and the rate limit of a server of Fastly.
+    pub(crate) fn fastly_address(&self) {
+        if !self.fastly_address.swap(true, Ordering::Relaxed) {
+            let remedy = "give --client Fastly-Client-IP; with shielding, set that header only if fastly.ff.visits_this_service == 0";
+            tracing::warn!(remedy, "Fastly hides the addresses of readers");
         }
     }
 

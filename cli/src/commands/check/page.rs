@@ -56,6 +56,11 @@ struct EdgeReply {
     refusal: Option<EdgeRefusal>,
     ignores_proxy: bool,
     sees_private_address: bool,
+    /// Edges up to 0.4.0 lack this field and the next.
+    #[serde(default)]
+    sees_cdn_agent: bool,
+    #[serde(default)]
+    sees_cdn_address: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -176,7 +181,11 @@ async fn fetch(mut url: Url, origin: Option<&str>) -> anyhow::Result<(Url, Heade
 
 /// Returns true if the page cannot send events, so that waiting for them is useless.
 pub(super) fn stops_events(finding: &Finding) -> bool {
-    finding.severity == Severity::Problem && !matches!(finding.name.as_str(), "edge-proxy" | "page-canonical")
+    finding.severity == Severity::Problem
+        && !matches!(
+            finding.name.as_str(),
+            "edge-proxy" | "edge-agent" | "edge-shield" | "edge-query" | "page-canonical"
+        )
 }
 
 pub(super) fn findings(inspection: &Inspection, site: &str) -> Vec<Finding> {
@@ -275,6 +284,12 @@ fn edge_findings(page: &Page, edge: &Url, reply: &EdgeReply, checked_site: &str)
         None => {}
         // The name on the page is at fault, and has its own finding.
         Some(_) if !is_host_of(site, checked_site) => {}
+        // The site is valid, so its parameter has not arrived.
+        Some(("malformed", _)) => findings.push(Finding::problem(
+            "edge-query",
+            format!("The edge at {edge} gets no query strings, so pixels and some trackers of other products count nothing."),
+            "Let the proxy or CDN pass on all query strings.",
+        )),
         Some(("unknown_site", _)) => findings.push(Finding::problem(
             "edge-site",
             format!("The edge at {edge} does not have the site {site}."),
@@ -292,6 +307,21 @@ fn edge_findings(page: &Page, edge: &Url, reply: &EdgeReply, checked_site: &str)
             format!("The edge at {edge} accepts no events: {message}."),
             "Check --to and the token of the edge in its log, and the cluster with `tidemark doctor`.",
         )),
+    }
+    if reply.sees_cdn_agent {
+        findings.push(Finding::problem(
+            "edge-agent",
+            "CloudFront sends its own User-Agent, so devices are unknown, bots count as readers, and readers at one address as one visitor.",
+            "Let its origin request policy pass on all viewer headers and all query strings.",
+        ));
+    }
+    if reply.sees_cdn_address {
+        findings.push(Finding::problem(
+            "edge-shield",
+            "The edge takes a server of Fastly for the reader, so many readers share one visitor, place and rate limit.",
+            "Give the edge --client Fastly-Client-IP. With shielding, set that header and those of the place only if \
+             fastly.ff.visits_this_service == 0.",
+        ));
     }
     if reply.ignores_proxy {
         findings.push(Finding::problem(
@@ -379,7 +409,13 @@ mod tests {
             (refusal("unknown_site"), "edge-site"),
             (refusal("origin"), "edge-origin"),
             (refusal("unavailable"), "edge-unavailable"),
-            (EdgeReply { ignores_proxy: true, sees_private_address: true, refusal: None }, "edge-proxy"),
+            (
+                EdgeReply { ignores_proxy: true, sees_private_address: true, ..EdgeReply::default() },
+                "edge-proxy",
+            ),
+            (refusal("malformed"), "edge-query"),
+            (EdgeReply { sees_cdn_agent: true, ..EdgeReply::default() }, "edge-agent"),
+            (EdgeReply { sees_cdn_address: true, ..EdgeReply::default() }, "edge-shield"),
             (EdgeReply { sees_private_address: true, ..EdgeReply::default() }, "edge-address"),
         ] {
             assert_eq!(names(page(TRACKER, reply)), [name]);
