@@ -1,6 +1,8 @@
 //! Access rules of an edge, and the fate of posts: an edge and a node in one process.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
+#[path = "edge_http/as_sent.rs"]
+mod as_sent;
 #[path = "edge_http/real_pages.rs"]
 mod real_pages;
 #[path = "edge_http/strangers.rs"]
@@ -56,13 +58,16 @@ impl TestEdge {
         let clock = TestClock::at(NOW);
         let cluster = Cluster::start(1, 4, clock.clone(), |_, _| {}).await;
         let node = cluster.url(0);
-        let rig = Self::start_on(node, Some(cluster), clock, change).await;
+        Self::start_on(node, Some(cluster), clock, change).await.ready().await
+    }
+
+    async fn ready(self) -> Self {
         let deadline = Instant::now() + WAIT_TIMEOUT;
-        while rig.get("/readyz").send().await.unwrap().status() != StatusCode::OK {
+        while self.get("/readyz").send().await.unwrap().status() != StatusCode::OK {
             assert!(Instant::now() < deadline, "the edge is not ready");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        rig
+        self
     }
 
     async fn start_on(

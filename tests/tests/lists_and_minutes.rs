@@ -26,10 +26,10 @@ async fn post_stories(http: &Http, start: EventTime) {
             59_999,
             "/joint",
             "v1",
-            json!({"author": ["Ann Lee", "Bo Chen"], "tag": ["sea", " storm", "sea", null]}),
+            json!({"author": ["Ann Lee", "Bo Chen"], "tag": ["sea", " storm", "sea", null], "title": "Tides"}),
         ),
         (60_000, "/joint", "v2", json!({"author": "Ann Lee, Bo Chen", "tag": "sea\u{1f}storm"})),
-        (119_999, "/solo", "v1", json!({"author": "Ann Lee", "tag": ["sea"]})),
+        (119_999, "/solo", "v1", json!({"author": "Ann Lee", "tag": ["sea"], "title": "Tides | News"})),
         (360_000, "/desk", "", json!({"author": "Diaz, Cy", "tag": []})),
     ];
     let events = events.map(|(ms, url, visitor, dimensions)| {
@@ -65,6 +65,8 @@ async fn check_lists(http: &Http, day: EventTime) {
         ),
         (json!({"filters": author("in", json!(["Ann Lee"]))}), json!([[3, 2]])),
         (json!({"filters": author("in", json!(["Ann Lee, Bo Chen"]))}), json!([[2, 2]])),
+        (json!({"filters": author("in", json!(["By Ann Lee and Bo Chen"]))}), json!([[2, 2]])),
+        (json!({"filters": [{"dimension": "title", "in": ["Tides"]}]}), json!([[2, 1]])),
         (json!({"filters": author("prefix", json!("Bo"))}), json!([[2, 2]])),
         (json!({"filters": author("notIn", json!(["Bo Chen", ""]))}), json!([[2, 1]])),
     ] {

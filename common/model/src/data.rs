@@ -45,6 +45,7 @@ pub mod similar;
 pub mod site_events;
 pub mod slice;
 pub mod split;
+pub mod story;
 pub mod text;
 pub mod time;
 pub mod time_filter;

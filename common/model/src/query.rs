@@ -10,6 +10,7 @@ pub mod derived;
 pub mod event_search;
 pub mod export;
 mod fill;
+mod forms;
 mod limits;
 mod measures;
 mod minutes;
@@ -22,6 +23,7 @@ mod urls;
 pub mod versus;
 mod wire;
 
+pub use forms::FormsPredicate;
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
@@ -236,6 +238,8 @@ pub enum Predicate {
     Url(Box<UrlPredicate>),
     /// Lists of which any item satisfies a condition. A negated condition must hold for all items.
     List(ListDimension, Box<Self>),
+    /// Values of a story, both as they were sent and in their normal form.
+    Forms(Box<FormsPredicate>),
 }
 
 /// One of several disjoint parts of all values, by the hash of the value.
@@ -262,6 +266,7 @@ impl Predicate {
     pub fn passes_on(&self, site: &str, value: &str) -> bool {
         match self {
             Self::Url(urls) => urls.passes(Some(site), value),
+            Self::Forms(forms) => forms.passes(site, value),
             _ => self.passes(value),
         }
     }
@@ -279,6 +284,7 @@ impl Predicate {
             Self::NotContains(text) => !value.contains(text),
             Self::Part(part) => part.includes(value),
             Self::Url(urls) => urls.passes(None, value),
+            Self::Forms(forms) => forms.passes("", value),
             Self::List(list, on_item) => match &**on_item {
                 Self::In(names) => list.has_name(value, names),
                 Self::NotIn(names) => !list.has_name(value, names),
@@ -290,19 +296,23 @@ impl Predicate {
         }
     }
 
-    /// Adapts a condition as it was written to the values of a field: to the names of sites, or to lists.
+    /// Adapts a condition as it was written to the values of a field: to the names of sites, to lists, or to the forms of a story.
     #[must_use]
     pub fn for_field(self, field: &Field) -> Self {
         match field.list() {
-            Some(list) => Self::List(list, Box::new(self)),
+            Some(list) => Self::List(list, Box::new(self)).with_forms(field),
             None if *field == Field::Site => self.with_site_names(),
-            None => self,
+            None => self.with_forms(field),
         }
     }
 
     /// Returns the condition on a single value, which may be an item of a list.
     pub fn on_item(&self) -> &Self {
-        if let Self::List(_, on_item) = self { on_item } else { self }
+        match self {
+            Self::List(_, on_item) => on_item,
+            Self::Forms(forms) => forms.written().on_item(),
+            _ => self,
+        }
     }
 
     fn is_negated(&self) -> bool {

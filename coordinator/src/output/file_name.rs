@@ -61,7 +61,7 @@ fn condition(field: &str, predicate: &Predicate) -> String {
         Predicate::NotPrefix(text) | Predicate::NotSuffix(text) | Predicate::NotContains(text) => {
             ("not", text.clone())
         }
-        Predicate::List(_, on_item) => return condition(field, on_item),
+        Predicate::List(..) | Predicate::Forms(_) => return condition(field, predicate.on_item()),
         Predicate::Part(_) | Predicate::Url(_) => return String::new(),
     };
     let values = if values.is_empty() { "none" } else { &values };

@@ -10,6 +10,7 @@ pub(crate) mod place;
 pub(crate) mod visitor;
 
 use crate::api::address;
+use crate::api::cdn::CLOUDFRONT_AGENT;
 use crate::post::{PostedEvent, PostedVisit};
 use crate::story::StoryCache;
 use crate::visits::{DeviceVisit, VisitOf};
@@ -144,11 +145,14 @@ impl EventBuilder {
         let sources = self.keep_params.sources();
         let origin =
             sources.origin(posted.referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), context.site);
-        let is_page = matches!(posted.kind.trim(), "" | "view");
-        // A reader of an error page can still sign up there.
+        let is_page = posted.is_view();
         let status = if is_page { posted.status } else { 0 };
-        let load =
-            PageLoad { agent: &client, query: query.as_bytes(), status, is_prefetch: context.is_prefetch };
+        // A reader of an error page or a preview can still sign up there.
+        let load = if posted.belongs_to_view() {
+            PageLoad { agent: &client, query: query.as_bytes(), status, is_prefetch: context.is_prefetch }
+        } else {
+            PageLoad { agent: &client, query: b"", status, is_prefetch: false }
+        };
         let purpose = if origin.is_spam() && client.bot_class.is_empty() { "spam" } else { load.purpose() };
         set("status", constant(enrich::status_class(status)).filter(|_| purpose == enrich::ERROR));
         let is_of_person = purpose == enrich::PAGE;
@@ -243,6 +247,10 @@ fn visitor_address(posted: &PostedEvent<'_>, context: &RequestContext<'_>) -> Ip
 fn client_of(agent: UserAgent, context: &RequestContext<'_>) -> UserAgent {
     let client = agent.with_hints(context.hints);
     match client.bot_class {
+        // The name shows a wrong setup in the dashboard, and to `tidemark check`.
+        "library" if context.agent == CLOUDFRONT_AGENT.as_bytes() => {
+            UserAgent { device: "other", browser: CLOUDFRONT_AGENT, os: "other", bot_class: "" }
+        }
         "library" => UserAgent { device: "other", browser: "other", os: "other", bot_class: "" },
         _ => client,
     }
@@ -348,6 +356,7 @@ mod tests {
             url: Some("https://a.example/?utm_campaign=spring".to_owned()),
             referrer: Some("https://www.google.com/".to_owned()),
             story: Some("https://a.example/ferry?fbclid=1".to_owned()),
+            loyalty: serde_json::Value::Null,
         };
         let made = builder().event(PostedEvent { visit: Some(visit), ..posted("/c") }, &context()).unwrap();
         let dimensions = dimensions(&made.event);

@@ -3,7 +3,7 @@
 //! Owns: the fields of an event that only an edge knows, and the query string of `GET /t.gif`.
 //! Does not own: reading JSON (`tidemark_model::data::post`), building events (`event`), checks of senders (`http`).
 //!
-//! Browsers add `"referrer"`, `"status"`, `"markup"` and `"visit": {"id", "views", "ms", "page", "url", "referrer", "story"}` to an event, servers `"userAgent"` and
+//! Browsers add `"referrer"`, `"status"`, `"markup"` and `"visit": {"id", "views", "ms", "page", "url", "referrer", "story", "loyalty"}` to an event, servers `"userAgent"` and
 //! `"address"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
 
 mod copies;
@@ -68,10 +68,35 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) status: u16,
     /// JSON with the markup of the page (`story`); empty if the event has none.
     pub(crate) markup: Cow<'a, str>,
+    /// True if a tracker on the page is known to have sent the event.
+    pub(crate) is_from_page: bool,
     /// JSON as it was sent; empty if the event has none.
     pub(crate) properties: Cow<'a, str>,
     /// Visit that the tracker remembers on the device.
     pub(crate) visit: Option<PostedVisit>,
+}
+
+impl PostedEvent<'_> {
+    pub(crate) fn is_view(&self) -> bool {
+        matches!(self.kind.trim(), "" | "view")
+    }
+
+    /// Returns true for a view, and for the events that a tracker adds to one by itself.
+    pub(crate) fn belongs_to_view(&self) -> bool {
+        self.is_view() || (self.is_from_page && matches!(&*self.kind, "engage" | "link_click"))
+    }
+
+    /// Keeps tracker and edge from filling default dimensions that are the user's own.
+    pub(crate) fn reserve(&mut self, own_defaults: &[String]) {
+        for name in own_defaults {
+            // An empty value is not set, but no later step replaces it.
+            let value = self.dimensions.entry(name.clone().into()).or_default();
+            let loyalty = self.visit.as_ref().and_then(|visit| visit.loyalty.as_str());
+            if name == "loyalty" && loyalty == Some(&**value) {
+                *value = Cow::default();
+            }
+        }
+    }
 }
 
 /// Visit as its device remembers it.
@@ -90,6 +115,9 @@ pub(crate) struct PostedVisit {
     pub(crate) referrer: Option<String>,
     /// URL of the last story before the event; empty if there was none. Earlier trackers do not send it.
     pub(crate) story: Option<String>,
+    /// Value that the tracker itself has given to the dimension `loyalty`. A wrong type does not cost the visit.
+    #[serde(default)]
+    pub(crate) loyalty: Value,
 }
 
 /// Reasons why a post cannot be read. Nothing of it counts.
@@ -145,6 +173,7 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             visit: visit.and_then(|visit| serde_json::from_str(visit).ok()),
             status: json.take("status").map_or(0, |status| http_status(status.get())),
             markup: json.take("markup").map(|markup| markup.get().to_owned().into()).unwrap_or_default(),
+            is_from_page: false,
             referrer: json.take_text("referrer")?.into(),
             user_agent: json.take_text("userAgent")?.into(),
             address: json.take_text("address")?.into(),

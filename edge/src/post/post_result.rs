@@ -75,6 +75,7 @@ impl JudgedPost {
             post.result.name_ignored(event.not_finite.iter().map(String::as_str));
             if let Some(schema) = schema {
                 post.result.add_ignored(&event, schema);
+                event.reserve(schema.own_defaults());
             }
             if !context.is_retry {
                 // A story does not change the reply.

@@ -81,6 +81,7 @@ impl<'a> StrictEvent<'a> {
             not_finite: Vec::new(),
             status: self.status.map_or(0, |status| http_status(status.get())),
             markup: valid_json(self.markup),
+            is_from_page: false,
             properties: valid_json(self.properties),
             visit: self.visit.map(|Object(visit)| visit),
         })

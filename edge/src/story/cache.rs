@@ -1,11 +1,11 @@
 //! Stories of recent pages. All readers of a page send the same markup, and reading it takes nearly as long as the rest of a post.
 
 use super::Story;
-use super::headline::{is_home, path};
 use super::markup::Markup;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tidemark_model::data::story::headline::{is_home, path};
 
 /// At this number the cache is cleared. A story has at most 4 KB, and most have a tenth of that.
 const MAX_STORIES: usize = 10_000;

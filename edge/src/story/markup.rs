@@ -4,15 +4,15 @@
 //! the tracker's attributes as `data-NAME`, and the texts of plain elements as `html:NAME`.
 
 use super::Story;
-use super::date::Publication;
-use super::headline::{SiteNames, as_heading, is_home, path};
-use super::names;
-use super::text::{folded, is_name, readable, shortened};
 use super::things::{Class, PageIdentity, Things};
 use Source::{Articles, Meta, Others};
 use serde::Deserialize;
 use serde_json::Value;
 use tidemark_model::data::list::{ListDimension, SEPARATOR};
+use tidemark_model::data::story::date::Publication;
+use tidemark_model::data::story::headline::{SiteNames, as_heading, is_home, path};
+use tidemark_model::data::story::names;
+use tidemark_model::data::story::text::{folded, is_name, readable, shortened};
 
 /// Places to look for a value. Each has names with spaces between them, in the order of preference.
 #[derive(Clone, Copy)]

@@ -1,28 +1,23 @@
 //! Headline, authors, section, tags and time of publication of a page.
 //!
-//! Owns: these dimensions of an event, from the markup that the tracker has collected, or as any other sender has given them.
-//! Does not own: the order of sources (`markup`), collecting (`tracker/markup.js`).
+//! Owns: these dimensions of an event, from the markup that the tracker has collected. Those that a sender gives stay as they are.
+//! Does not own: the order of sources (`markup`), normal forms (`tidemark_model::data::story`), collecting (`tracker/markup.js`).
 //!
 //! Markup never costs an event: whatever is unreadable counts as absent.
 
 mod cache;
-mod date;
-mod headline;
 mod markup;
-mod names;
-mod text;
 mod things;
 
 pub(crate) use cache::StoryCache;
 
 use crate::post::PostedEvent;
-use date::Publication;
-use headline::SiteNames;
 use std::borrow::Cow;
 use std::sync::Arc;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::json;
-use tidemark_model::data::list::{ListDimension, SEPARATOR};
+use tidemark_model::data::story::headline::SiteNames;
+use tidemark_model::data::story::text;
 
 /// Markup of an event that has the same as the last event with markup in its post.
 const SAME_MARKUP: &str = r#""same""#;
@@ -97,12 +92,17 @@ impl<'cache, 'post> StoryReader<'cache, 'post> {
 
     /// Sets the dimensions of an event's story, and the status of a page that says that it was not found.
     pub(crate) fn describe(&mut self, event: &mut PostedEvent<'post>, site: &str) {
-        for (name, value) in &mut event.dimensions {
-            if let Some(normal) = normal_form(name, value, site, &event.url) {
-                *value = normal.into();
-            }
+        let site_names = SiteNames::new(site, &event.url);
+        // The title is all the markup that another product's script collects. Nodes report a longer one as ignored.
+        if event.is_from_page
+            && let Some(title) =
+                event.dimensions.get_mut("title").filter(|title| title.len() <= MAX_DIMENSION_BYTES)
+        {
+            let headline = site_names.remove_from(&text::readable(title)).to_owned();
+            *title = headline.into();
         }
         if !event.markup.is_empty() {
+            event.is_from_page = true;
             self.remember(std::mem::take(&mut event.markup));
             if let Some(story) = self.story(event, site) {
                 story.add_to(event);
@@ -111,8 +111,9 @@ impl<'cache, 'post> StoryReader<'cache, 'post> {
         // Safari, single-page apps and other trackers report no status.
         let is_undated = event.dimensions.get("published_at").is_none_or(|time| time.is_empty());
         if event.status == 0
+            && event.is_view()
             && is_undated
-            && event.dimensions.get("title").is_some_and(|title| headline::says_not_found(title))
+            && event.dimensions.get("title").is_some_and(|title| site_names.says_not_found(title))
         {
             event.status = 404;
         }
@@ -133,31 +134,6 @@ impl Story {
                 event.dimensions.entry(name.into()).or_insert_with(|| value.clone().into());
             }
         }
-    }
-}
-
-/// Returns a value that a sender has given, as markup would have yielded it. `None` leaves the value as it is.
-fn normal_form(dimension: &str, value: &str, site: &str, url: &str) -> Option<String> {
-    // Nodes report a longer value as ignored.
-    if value.is_empty() || value.len() > MAX_DIMENSION_BYTES {
-        return None;
-    }
-    match dimension {
-        "title" => Some(SiteNames::new(site, url).remove_from(&text::readable(value)).to_owned()),
-        "section" if value.contains('&') => Some(text::readable(value)),
-        "author" if !value.contains(SEPARATOR) => {
-            let authors =
-                names::authors(SiteNames::new(site, url).remove_from_byline(&text::readable(value)));
-            (!authors.is_empty() && authors != [value]).then(|| names::join(ListDimension::Author, &authors))
-        }
-        "author" | "tag" if value.contains('&') => {
-            let items: Vec<String> = value.split(SEPARATOR).map(text::readable).collect();
-            Some(items.join(&SEPARATOR.to_string()))
-        }
-        "published_at" if value.parse::<jiff::Timestamp>().is_err() => {
-            Some(Publication::parse(value)?.to_string())
-        }
-        _ => None,
     }
 }
 

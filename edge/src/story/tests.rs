@@ -1,6 +1,7 @@
 use super::*;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use tidemark_model::data::list::SEPARATOR;
 
 const URL: &str = "https://www.harbour.example/ferry";
 
@@ -35,7 +36,7 @@ fn texts_are_those_that_readers_see() {
     ] {
         assert_eq!(story(&json!({"linked": [article(written, "/ferry")]})), format!("{seen}|Ann"));
         let dimensions = [("title".into(), written.into())].into();
-        assert_eq!(described(PostedEvent { dimensions, ..PostedEvent::default() }), seen);
+        assert_eq!(described(PostedEvent { dimensions, is_from_page: true, ..PostedEvent::default() }), seen);
     }
 }
 
@@ -175,12 +176,12 @@ fn a_byline_is_divided_only_between_full_names() {
     ] {
         assert_eq!(story(&json!({"meta": [["author", byline]]})), format!("|{expected}"));
         let dimensions = [("author".into(), byline.into())].into();
-        assert_eq!(described(PostedEvent { dimensions, ..PostedEvent::default() }), format!("|{expected}"));
+        assert_eq!(described(PostedEvent { dimensions, ..PostedEvent::default() }), format!("|{byline}"));
     }
 }
 
 #[test]
-fn values_of_other_senders_get_the_same_form() {
+fn values_of_a_server_stay_as_they_were_sent() {
     let given = [
         ("title", "Ferry | Harbour"),
         ("author", "Ren&eacute;e\u{1f}Bo"),
@@ -190,14 +191,19 @@ fn values_of_other_senders_get_the_same_form() {
     let dimensions = given.map(|(name, value)| (name.into(), value.into())).into();
     assert_eq!(
         described(PostedEvent { dimensions, ..PostedEvent::default() }),
-        "Ferry|Renée+Bo||a, b|2024-03-12T00:00:00Z"
+        "Ferry | Harbour|Ren&eacute;e+Bo||a, b|March 12, 2024"
     );
 }
 
 #[test]
 fn a_title_tells_an_error_only_if_the_status_is_unknown() {
     for (title, status, expected) in [
-        ("Page not found – My blog", 0, 404),
+        ("Page not found – Harbour News", 0, 404),
+        ("Page not found &#8211; Harbour | All that floats", 0, 404),
+        ("harbour.example | Page not found", 0, 404),
+        ("Page not found - how to fix it", 0, 0),
+        ("Page not found - how to fix it | Harbour", 0, 0),
+        ("404 Not Found | Causes And Fixes", 0, 0),
         ("404 - Not Found", 0, 404),
         ("404 Not Found", 200, 200),
         ("Missing sailor not found", 0, 0),

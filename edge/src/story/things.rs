@@ -2,12 +2,12 @@
 //!
 //! Owns: reading them leniently, and telling the page's own story from those that it lists.
 
-use super::headline::path;
-use super::text::{folded, is_name, readable, shortened};
 use serde_json::Value;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use tidemark_model::data::json;
+use tidemark_model::data::story::headline::path;
+use tidemark_model::data::story::text::{folded, is_name, readable, shortened};
 
 /// Limit for the things of a page, and for the values of a property.
 const MAX_ITEMS: usize = 64;

@@ -285,8 +285,9 @@ async fn take(
     let mut refused = None;
     let mut posts: Vec<Post<'static>> = Vec::new();
     let mut ids = HashSet::new();
+    let is_of_browser = headers.contains_key(ORIGIN) || !request.referer.is_empty();
     for event in events {
-        let TrackedEvent { site, id, sent_ms, event } = match event {
+        let TrackedEvent { site, id, sent_ms, mut event } = match event {
             Ok(event) => event,
             Err(message) => {
                 counts.rejected += 1;
@@ -298,6 +299,7 @@ async fn take(
             // The request has the event twice.
             continue;
         }
+        event.is_from_page = is_of_browser && event.user_agent.is_empty();
         let is_same =
             |post: &&mut Post<'_>| post.id.is_none() && post.site == site && post.sent_ms == sent_ms;
         match posts.iter_mut().find(is_same).filter(|_| id.is_none()) {

@@ -49,10 +49,10 @@ impl LogSender {
         sealed_at: EventTime,
     ) -> Result<(), ClientError> {
         visits.place(&mut events, &mut self.waiting);
-        self.events.send(events, sealed_at).await?;
+        send_to(&mut self.events, events, sealed_at).await?;
         if self.waiting.len() >= BATCH_EVENTS {
             let marks = std::mem::replace(&mut self.waiting, Vec::with_capacity(2 * BATCH_EVENTS));
-            self.marks.send(marks, sealed_at).await?;
+            send_to(&mut self.marks, marks, sealed_at).await?;
         }
         Ok(())
     }
@@ -65,9 +65,9 @@ impl LogSender {
     ) -> Result<(), ClientError> {
         let mut marks = batches.marks.into_iter();
         for batch in batches.events {
-            self.events.send(batch.events, sealed_at).await?;
+            send_to(&mut self.events, batch.events, sealed_at).await?;
             // There are no more marks than events.
-            self.marks.send(marks.next().unwrap_or_default().events, sealed_at).await?;
+            send_to(&mut self.marks, marks.next().unwrap_or_default().events, sealed_at).await?;
         }
         debug_assert_eq!(marks.len(), 0);
         Ok(())
@@ -75,7 +75,7 @@ impl LogSender {
 
     /// Waits until everything is acknowledged.
     pub(crate) async fn flush(&mut self, sealed_at: EventTime) -> Result<(), ClientError> {
-        self.marks.send(std::mem::take(&mut self.waiting), sealed_at).await?;
+        send_to(&mut self.marks, std::mem::take(&mut self.waiting), sealed_at).await?;
         self.events.flush().await?;
         self.marks.flush().await
     }
@@ -91,4 +91,21 @@ impl LogSender {
     pub(crate) fn events(&self) -> &Producer {
         &self.events
     }
+}
+
+/// Sends events without the default dimensions that are the user's own. No line of a log has the user's values.
+async fn send_to(
+    producer: &mut Producer,
+    mut events: Vec<v1::Event>,
+    sealed_at: EventTime,
+) -> Result<(), ClientError> {
+    if let Some(schema) = producer.schema() {
+        for name in schema.own_defaults() {
+            for event in &mut events {
+                event.dimensions.retain(|entry| entry.key != name.as_bytes());
+            }
+        }
+    }
+    producer.send(events, sealed_at).await?;
+    Ok(())
 }

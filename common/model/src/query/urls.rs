@@ -162,7 +162,7 @@ impl Predicate {
             Self::Contains(text) | Self::NotContains(text) => {
                 matching.add_text(Anchor::Anywhere, text, field, site);
             }
-            Self::Part(_) | Self::Url(_) | Self::List(..) => return false,
+            Self::Part(_) | Self::Url(_) | Self::List(..) | Self::Forms(_) => return false,
         }
         *self = matching.into_predicate();
         lacks_parameters
@@ -170,7 +170,11 @@ impl Predicate {
 
     /// Returns true if a value can pass on one site and fail on another.
     pub fn depends_on_site(&self) -> bool {
-        matches!(self, Self::Url(urls) if !urls.by_site.is_empty())
+        match self {
+            Self::Url(urls) => !urls.by_site.is_empty(),
+            Self::Forms(forms) => forms.depends_on_site(),
+            _ => false,
+        }
     }
 
     /// Returns a text with which all passing URLs begin, if there is one.

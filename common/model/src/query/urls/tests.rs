@@ -74,7 +74,7 @@ fn an_address_selects_pages_of_its_own_site_only() {
 
 #[test]
 fn other_texts_stay_as_they_are() {
-    assert_eq!(predicate("a.example", "title^=café"), Predicate::Prefix("café".to_owned()));
+    assert_eq!(*predicate("a.example", "title^=café").on_item(), Predicate::Prefix("café".to_owned()));
     assert_eq!(predicate("*", "previous_url=(other)"), Predicate::In(["(other)".to_owned()].into()));
     assert_eq!(predicate("*", "url^=/news/").common_prefix(), Some("/news/"));
 }

@@ -69,6 +69,13 @@ pub(super) struct NamedField {
     pub(super) is_grouped: bool,
 }
 
+impl NamedField {
+    /// Returns true if a row can have several keys that are forms of one value.
+    pub(super) fn joins_forms(&self) -> bool {
+        !self.is_grouped && self.predicates.iter().any(|predicate| matches!(predicate, Predicate::Forms(_)))
+    }
+}
+
 /// Request, resolved against the schema of a table.
 #[derive(Clone, Debug)]
 pub struct ColdPlan {
@@ -342,7 +349,7 @@ impl ColdPlan {
             .iter()
             .any(|predicate| matches!(predicate.on_item(), Predicate::In(keys) if keys.len() == 1));
         // An item can be in the lists of several keys. Without events, the scan reports that.
-        let joins_keys = named.name.list().is_some() && slice.events.is_some();
+        let joins_keys = (named.name.list().is_some() || named.joins_forms()) && slice.events.is_some();
         let numbers_add_up = !joins_keys
             && (named.is_grouped || has_one_key)
             && matches!(slice.head.visitors, Visitors::Numbers(_));

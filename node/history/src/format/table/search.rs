@@ -24,6 +24,7 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use tidemark_model::data::allowance::Allowance;
@@ -355,7 +356,12 @@ impl GroupSearch<'_> {
         }
         let (sites, site_ids) = self.texts(TableColumn::Site, rows)?;
         let (texts, ids) = self.texts(column, rows)?;
-        retain(rows, |at| predicate.passes_on(sites.get(site_ids[at]), &value(texts.get(ids[at]))));
+        let mut verdicts = BTreeMap::new();
+        retain(rows, |at| {
+            *verdicts
+                .entry((site_ids[at], ids[at]))
+                .or_insert_with(|| predicate.passes_on(sites.get(site_ids[at]), &value(texts.get(ids[at]))))
+        });
         Ok(())
     }
 
@@ -413,7 +419,7 @@ impl GroupSearch<'_> {
 }
 
 /// Keeps the rows at positions that pass.
-fn retain(rows: &mut Vec<u32>, passes: impl Fn(usize) -> bool) {
+fn retain(rows: &mut Vec<u32>, mut passes: impl FnMut(usize) -> bool) {
     let mut at = 0;
     rows.retain(|_| {
         at += 1;

@@ -4,13 +4,13 @@
 //!
 //! A date with two readings, like `03/04/2024`, has none.
 
+use crate::data::timestamp::parse_unix_ms;
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::{Offset, TimeZone};
 use regex::{Captures, Regex};
 use std::fmt;
 use std::sync::LazyLock;
-use tidemark_model::data::timestamp::parse_unix_ms;
 
 const MAX_BYTES: usize = 100;
 /// Earlier years are placeholders.
@@ -81,7 +81,7 @@ enum Precision {
 
 /// Time of publication. It displays in whole minutes of UTC.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Publication {
+pub struct Publication {
     time: Timestamp,
     precision: Precision,
 }
@@ -94,7 +94,8 @@ impl fmt::Display for Publication {
 }
 
 impl Publication {
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    /// Parses a time in any form that has one reading.
+    pub fn parse(text: &str) -> Option<Self> {
         let text = Some(text.trim()).filter(|text| text.len() <= MAX_BYTES)?;
         let publication = match text.parse().ok().or_else(|| unix_time(text)) {
             Some(time) => Self { time, precision: Precision::Exact },
@@ -104,7 +105,7 @@ impl Publication {
     }
 
     /// Returns the first readable time. A later one replaces it if it tells the same day more exactly.
-    pub(super) fn first(texts: impl Iterator<Item = String>) -> Option<Self> {
+    pub fn first(texts: impl Iterator<Item = String>) -> Option<Self> {
         // Templates write the first day of 1970 for a missing time.
         let mut times =
             texts.filter_map(|text| Self::parse(&text)).filter(|each| each.time.as_second().abs() > 86_400);

@@ -1,0 +1,232 @@
+//! Filters on the dimensions of a story, whose values have two forms.
+//!
+//! Owns: matching a value as it was sent (`By Ann Lee`) with its normal form (`Ann Lee`), in both directions.
+//! Does not own: the normal forms (`data::story`), groups, which show values as they are stored.
+//!
+//! Edges of 0.4.0 stored the normal form of what servers sent, and all other versions store the text itself. Saved filters name either.
+
+use super::{Field, Predicate};
+use crate::data::cardinality::OTHER;
+use crate::data::dictionary::hash_text;
+use crate::data::event::MAX_DIMENSION_BYTES;
+use crate::data::list::{self, ListDimension, SEPARATOR};
+use crate::data::schema::MORE_PREFIX;
+use crate::data::story::date::Publication;
+use crate::data::story::headline::{self, SiteNames};
+use crate::data::story::{names, text};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum StoryField {
+    Title,
+    Author,
+    Section,
+    Tag,
+    PublishedAt,
+}
+
+impl StoryField {
+    fn from_name(name: &str) -> Option<Self> {
+        match name.strip_prefix(MORE_PREFIX).unwrap_or(name) {
+            "title" => Some(Self::Title),
+            "author" => Some(Self::Author),
+            "section" => Some(Self::Section),
+            "tag" => Some(Self::Tag),
+            "published_at" => Some(Self::PublishedAt),
+            _ => None,
+        }
+    }
+
+    /// Returns false for a text with one form, whose filter can then use the totals of a single key.
+    fn has_forms(self, text: &str) -> bool {
+        match self {
+            _ if text.is_empty() || text == OTHER => false,
+            // Their forms differ only by entities.
+            Self::Section | Self::Tag => {
+                !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" -_/.,:".contains(&byte))
+            }
+            Self::Title | Self::Author | Self::PublishedAt => true,
+        }
+    }
+
+    /// Returns the normal form of a value, if it differs. Most values take no allocation.
+    fn normal_form(self, site: &str, value: &str) -> Option<String> {
+        let site_names = SiteNames::from_host(site);
+        let normal = match self {
+            Self::Title if text::is_readable(value) => {
+                Some(site_names.remove_from(value)).filter(|headline| *headline != value)?.to_owned()
+            }
+            Self::Title => site_names.remove_from(&text::readable(value)).to_owned(),
+            Self::Author if names::is_plain(value) => return None,
+            Self::Author if !value.contains(SEPARATOR) => {
+                authors(site_names.remove_from_byline(&text::readable(value)))
+            }
+            Self::Author | Self::Section | Self::Tag if value.contains('&') => {
+                value.split(SEPARATOR).map(text::readable).collect::<Vec<_>>().join(&SEPARATOR.to_string())
+            }
+            Self::PublishedAt if !value.is_empty() && value.parse::<jiff::Timestamp>().is_err() => {
+                Publication::parse(value)?.to_string()
+            }
+            Self::Author | Self::Section | Self::Tag | Self::PublishedAt => return None,
+        };
+        Some(normal).filter(|normal| !normal.is_empty() && normal != value)
+    }
+}
+
+fn authors(byline: &str) -> String {
+    names::join(ListDimension::Author, &names::authors(byline))
+}
+
+/// Condition that holds for both forms of a value, or for neither.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct FormsPredicate {
+    field: StoryField,
+    written: Predicate,
+    /// Normal forms of the listed values.
+    normal_forms: BTreeSet<String>,
+    /// Normal forms that need a site of some name: hashes of the form and of that name. A title has dozens, so texts would be large.
+    signed_forms: BTreeSet<(u64, u64)>,
+}
+
+impl Predicate {
+    /// Extends a condition to both forms of values, if the field has them.
+    pub(super) fn with_forms(self, field: &Field) -> Self {
+        let Some(field) = StoryField::from_name(field.name()) else { return self };
+        let has_forms = match self.on_item() {
+            Self::In(values) | Self::NotIn(values) => values.iter().any(|value| field.has_forms(value)),
+            Self::Prefix(text)
+            | Self::NotPrefix(text)
+            | Self::Suffix(text)
+            | Self::NotSuffix(text)
+            | Self::Contains(text)
+            | Self::NotContains(text) => field.has_forms(text),
+            Self::Part(_) | Self::Url(_) | Self::List(..) | Self::Forms(_) => false,
+        };
+        if has_forms { Self::Forms(Box::new(FormsPredicate::new(field, self))) } else { self }
+    }
+}
+
+impl FormsPredicate {
+    fn new(field: StoryField, written: Predicate) -> Self {
+        let mut normal_forms = BTreeSet::new();
+        let mut signed_forms = BTreeSet::new();
+        if let Predicate::In(values) | Predicate::NotIn(values) = written.on_item() {
+            for value in values.iter().filter(|value| value.len() <= MAX_DIMENSION_BYTES) {
+                if let Some(normal) = field.normal_form("", value) {
+                    // Full names with commas between them are the same list.
+                    normal_forms.extend(
+                        (field == StoryField::Author && !value.contains(SEPARATOR))
+                            .then(|| list::readable(&normal)),
+                    );
+                    normal_forms.insert(normal);
+                }
+                let value = text::readable(value);
+                if field == StoryField::Title {
+                    for (title, name) in headline::signed_titles(&value) {
+                        signed_forms.insert((hash_text(title), hash_text(&headline::key(name))));
+                    }
+                } else if field == StoryField::Author
+                    && let Some((byline, name)) = headline::signed_byline(&value)
+                {
+                    signed_forms.insert((hash_text(&authors(byline)), hash_text(&headline::key(name))));
+                }
+            }
+        }
+        Self { field, written, normal_forms, signed_forms }
+    }
+
+    pub(super) fn written(&self) -> &Predicate {
+        &self.written
+    }
+
+    pub(super) fn depends_on_site(&self) -> bool {
+        matches!(self.field, StoryField::Title | StoryField::Author)
+    }
+
+    /// Tests a value. `site` is empty if it is unknown.
+    pub(super) fn passes(&self, site: &str, value: &str) -> bool {
+        let is_negated = self.written.on_item().is_negated();
+        let is_named = self.written.passes(value) != is_negated
+            || self.normal_forms.contains(value)
+            || self.is_signed_form(site, value)
+            || self
+                .field
+                .normal_form(site, value)
+                .is_some_and(|normal| self.written.passes(&normal) != is_negated);
+        is_named != is_negated
+    }
+
+    fn is_signed_form(&self, site: &str, value: &str) -> bool {
+        let form = hash_text(value);
+        !value.is_empty()
+            && self.signed_forms.range((form, 0)..=(form, u64::MAX)).next().is_some()
+            && SiteNames::from_host(site)
+                .host_keys()
+                .any(|name| self.signed_forms.contains(&(form, hash_text(&name))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passes(dimension: &str, predicate: Predicate, stored: &str) -> bool {
+        predicate.for_field(&Field::Dimension(dimension.to_owned())).passes_on("harbour.example", stored)
+    }
+
+    fn finds(dimension: &str, filter: &str, stored: &str) -> bool {
+        let is_found = passes(dimension, Predicate::In([filter.to_owned()].into()), stored);
+        assert_ne!(passes(dimension, Predicate::NotIn([filter.to_owned()].into()), stored), is_found);
+        is_found
+    }
+
+    #[test]
+    fn a_filter_on_either_form_finds_both() {
+        for (dimension, sent, normal) in [
+            ("author", "Ann Lee and Bo Chen", "Ann Lee\u{1f}Bo Chen"),
+            ("author", "García Márquez, Gabriel José", "García Márquez\u{1f}Gabriel José"),
+            ("author", "by design", "design"),
+            ("more.author", "Von Ann Lee", "Ann Lee"),
+            ("author", "By Ann Lee, Harbour", "Ann Lee"),
+            ("author", "Ren&eacute;e\u{1f}Bo", "Renée\u{1f}Bo"),
+            ("published_at", "2024-03-12", "2024-03-12T00:00:00Z"),
+            ("published_at", "12.03.2024 10:15 CET", "2024-03-12T09:15:00Z"),
+            ("title", "Ferry | Harbour", "Ferry"),
+            ("title", "Dover - Calais - www.harbour.example - All that floats", "Dover - Calais"),
+            ("title", "The Harbour » Fish &amp; ships", "Fish & ships"),
+            ("title", "<em>Tide</em>  wins", "Tide wins"),
+            ("section", "Food &amp; Drink", "Food & Drink"),
+            ("tag", "R&amp;D", "R&D"),
+        ] {
+            for filter in [sent, normal] {
+                assert!(finds(dimension, filter, sent) && finds(dimension, filter, normal), "{filter}");
+                assert!(!finds(dimension, filter, "") && !finds(dimension, filter, "Else"), "{filter}");
+            }
+        }
+    }
+
+    #[test]
+    fn items_and_parts_of_the_normal_form_are_found() {
+        assert!(finds("author", "Bo Chen", "Ann Lee and Bo Chen"));
+        assert!(finds("author", "Ann Lee, Bo Chen", "Ann Lee and Bo Chen"));
+        assert!(passes("published_at", Predicate::Prefix("2024-03".to_owned()), "March 12, 2024"));
+        assert!(!passes("author", Predicate::NotPrefix("Bo".to_owned()), "Ann Lee and Bo Chen"));
+    }
+
+    #[test]
+    fn other_values_stay_apart() {
+        for (dimension, filter, stored) in [
+            ("author", "Ann Lee and Bo Chen", "Ann Lee"),
+            ("author", "Lee, Ann", "Lee\u{1f}Ann"),
+            ("author", "Marks", "Marks & Spencer"),
+            ("author", "Ann Lee, Reuters", "Ann Lee"),
+            ("tag", "Paris, Texas", "Paris\u{1f}Texas"),
+            ("title", "Ferry - at last", "Ferry"),
+            ("title", "Ferry", "Ferry - at last"),
+            ("published_at", "2024-03-12", "2024-03-12T10:15:00Z"),
+            ("campaign", "R&D", "R&amp;D"),
+        ] {
+            assert!(!finds(dimension, filter, stored), "{filter}");
+        }
+    }
+}
