@@ -56,22 +56,20 @@ impl QueryExecutor {
     ) -> Result<LivePartial, QueryRefused> {
         let ctx = Arc::new(self.query_context(job, &query, &scan_context, now));
         let entry = self.partial_cache.entry(CacheKey::of(&query, &shards), job.site());
-        if !entry.has_rows.load(Ordering::Relaxed)
-            && ranks_urls_by_sums(&query)
-            && !entry.is_too_large.load(Ordering::Relaxed)
-        {
+        if !entry.has_rows.load(Ordering::Relaxed) && ranks_urls_by_sums(&query) && entry.is_cacheable() {
             let snapshot = self.snapshot(&shards, &ctx).await;
             entry.is_too_large.fetch_or(ranks_each_update(&query, &snapshot), Ordering::Relaxed);
         }
-        if !entry.is_too_large.load(Ordering::Relaxed) {
+        if entry.is_cacheable() {
+            // A query that is refused without truncation may fit with it.
             match self.answer_from_cache(&entry, &shards, &ctx, known_version).await {
-                Err(QueryRefused::TooManyRows(_)) if query.has_shard_local_groups() => {}
-                Err(QueryRefused::TooLarge { .. }) => {}
-                Err(QueryRefused::MemoryInUse) if query.has_shard_local_groups() => {}
+                Err(QueryRefused::TooManyRows(_)) if query.has_shard_local_groups() => {
+                    entry.is_too_large.store(true, Ordering::Relaxed);
+                }
+                Err(QueryRefused::TooLarge { .. }) => entry.is_too_large.store(true, Ordering::Relaxed),
+                Err(QueryRefused::MemoryInUse) if query.has_shard_local_groups() => entry.pause(),
                 answered => return answered,
             }
-            // The query is too large without truncation, but may fit with it.
-            entry.is_too_large.store(true, Ordering::Relaxed);
         }
         let ctx = Arc::new(self.renewed(&ctx));
         let part = self.plan_and_run(&shards, &ctx).await?;

@@ -29,6 +29,8 @@ const MAX_QUERIES: usize = 4_096;
 const SHARD_BASIS_BYTES: usize = 512;
 /// Time after which an unused entry is dropped.
 const IDLE: Duration = Duration::from_secs(90);
+/// Time for which a query is not cached after other queries have held its memory.
+const PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct CacheKey {
@@ -64,7 +66,19 @@ pub(super) struct CacheEntry {
     pub(super) has_rows: AtomicBool,
     /// Set if the query has too many rows to cache. It is then answered from scratch each time.
     pub(super) is_too_large: AtomicBool,
+    paused_until: Mutex<Instant>,
     used: Mutex<Instant>,
+}
+
+impl CacheEntry {
+    pub(super) fn is_cacheable(&self) -> bool {
+        let paused_until = *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner);
+        !self.is_too_large.load(Ordering::Relaxed) && paused_until <= Instant::now()
+    }
+
+    pub(super) fn pause(&self) {
+        *self.paused_until.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now() + PAUSE;
+    }
 }
 
 /// A partial without truncation.
@@ -148,6 +162,7 @@ impl PartialCache {
                 site: site.to_owned(),
                 has_rows: AtomicBool::new(false),
                 is_too_large: AtomicBool::new(false),
+                paused_until: Mutex::new(now),
                 used: Mutex::new(now),
             })
         }));
@@ -166,10 +181,14 @@ impl PartialCache {
             partial.counted_bytes() + distinct.heap_bytes() + cached.basis.shards.len() * SHARD_BASIS_BYTES;
         let memory = cached.memory.get_or_insert_with(|| self.budget.empty(&Owner::site(&entry.site)));
         while let Err(over) = memory.resize(bytes as u64) {
-            // A large entry is freed here, after the lock is released.
-            if over != OverBudget::Busy || self.evict_beside(entry).is_none() {
-                // Otherwise each update would evict the site's other entries again.
+            if over != OverBudget::Busy {
                 entry.is_too_large.store(true, Ordering::Relaxed);
+                return None;
+            }
+            // A large entry is freed here, after the lock is released.
+            if self.evict_beside(entry).is_none() {
+                // Otherwise each update would evict the site's other entries again.
+                entry.pause();
                 return None;
             }
         }
@@ -181,9 +200,7 @@ impl PartialCache {
     fn evict_beside(&self, current: &CacheEntry) -> Option<Arc<CacheEntry>> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         evict_oldest(&mut entries, |other| {
-            other.site == current.site
-                && !std::ptr::eq(other, current)
-                && !other.is_too_large.load(Ordering::Relaxed)
+            other.site == current.site && !std::ptr::eq(other, current) && other.is_cacheable()
         })
     }
 }
@@ -241,6 +258,19 @@ mod tests {
             tokio::time::advance(Duration::from_millis(1)).await;
         }
         assert_eq!([0, 1, 2].map(|query| has(&cache, query)), [true, false, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_query_is_cached_again_after_the_peak_of_another_site() {
+        let budget = Budget::new(1 << 20);
+        let cache = PartialCache::new(EventTime::EPOCH, budget.clone());
+        let peak = budget.reserve(&Owner::default(), budget.total()).unwrap();
+        assert!(!store(&cache, 0, "a.example", 1));
+        drop(peak);
+        let entry = cache.entry(key(0), "a.example");
+        assert!(!entry.is_cacheable());
+        tokio::time::advance(PAUSE).await;
+        assert!(entry.is_cacheable());
     }
 
     /// Caches a partial that has the size of this many shards.
