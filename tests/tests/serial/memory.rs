@@ -7,8 +7,9 @@ use std::time::Duration;
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_proto::v1::RefusalReason;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::clusters::processes::run;
+use tidemark_tests::clusters::processes::{READY_COORDINATOR, run};
 use tidemark_tests::clusters::single_node::SingleNode;
+use tidemark_tests::http::client;
 use tidemark_tests::traffic::rows::Sender;
 use tokio::time::{Instant, sleep};
 
@@ -97,6 +98,29 @@ async fn a_flooded_node_stays_within_its_budget_and_expensive_queries_add_at_mos
     println!("with queries at most {} MiB", peak >> 20);
     assert!(peak <= (BUDGET_MIB << 20) / 4 * 5, "{} MiB", peak >> 20);
     assert_eq!(single.process.terminate().await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_check_reserves_its_sample() {
+    let _turn = crate::TURN.write().await;
+    let single = SingleNode::start(&[]).await;
+    let http = single.http();
+    let events: Vec<_> =
+        (0..500).map(|page| json!({"site": "a.example", "url": format!("/{page:02000}")})).collect();
+    assert_eq!(http.post("/v1/events", json!(events).to_string()).await.0, 200);
+    http.until_complete().await;
+    let address = single.process.address(READY_COORDINATOR);
+    let check = client(&address)
+        .get(format!("http://{address}/v1/check/follow?site=a.example"))
+        .send()
+        .await
+        .unwrap();
+    assert_eq!(check.status(), 200);
+    let (_, metrics) = http.get("/metrics").await;
+    let reserved =
+        metrics.lines().find_map(|line| line.strip_prefix("tidemark_reader_memory_bytes ")).unwrap();
+    // The URLs have a megabyte in the sample, and another one in the buffer of its feed.
+    assert!(reserved.parse::<u64>().unwrap() > 2_000_000, "{reserved}");
 }
 
 /// Returns the number of threads that serve connections or do blocking work.
