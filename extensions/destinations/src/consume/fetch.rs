@@ -5,6 +5,7 @@
 //!
 //! `rskafka` has only version 4. Brokers refuse versions before 10 for a topic with `compression.type=zstd`.
 
+use super::transactions::AbortedTransactions;
 use bytes::BufMut as _;
 use rskafka::client::error::ProtocolError;
 use rskafka::protocol::api_key::ApiKey;
@@ -73,6 +74,7 @@ impl WriteVersionedType<Vec<u8>> for FetchRequest {
 pub(super) struct FetchResponse {
     pub(super) throttle_ms: i32,
     pub(super) error: Option<ProtocolError>,
+    pub(super) aborted: AbortedTransactions,
     pub(super) batches: Vec<u8>,
 }
 
@@ -98,8 +100,9 @@ impl<R: Read> ReadVersionedType<R> for FetchResponse {
                     Int64::read(reader)?; // log_start_offset
                 }
                 for _aborted_transaction in 0..Int32::read(reader)?.0 {
-                    Int64::read(reader)?; // producer_id
-                    Int64::read(reader)?; // first_offset
+                    let producer = Int64::read(reader)?.0;
+                    let first_offset = Int64::read(reader)?.0;
+                    response.aborted.insert(producer, first_offset);
                 }
                 response.batches = NullableBytes::read(reader)?.0.unwrap_or_default();
             }

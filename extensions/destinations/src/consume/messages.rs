@@ -5,6 +5,7 @@
 //!
 //! The decoder of `rskafka` fails on marks of transactions and on headers without a value, and has no limit.
 
+use super::transactions::AbortedTransactions;
 use bytes::Buf as _;
 use rskafka::protocol::primitives::Varlong;
 use rskafka::protocol::traits::ReadType as _;
@@ -14,6 +15,9 @@ use tidemark_model::data::time::EventTime;
 /// Bytes of a batch before its records, from the end of its length on.
 const HEAD_BYTES: usize = 49;
 const COMPRESSION_BITS: i16 = 0b111;
+/// Attribute of a batch whose latest time is the broker's, and holds for all records. These still have the times of the producer.
+const LOG_APPEND_TIME_BIT: i16 = 1 << 3;
+const TRANSACTIONAL_BIT: i16 = 1 << 4;
 /// Attribute of a batch that marks the end of a transaction.
 const CONTROL_BIT: i16 = 1 << 5;
 /// Largest batch after decompression.
@@ -25,21 +29,27 @@ const MAX_MESSAGES: usize = 500_000;
 
 pub(super) struct Message {
     pub(super) offset: i64,
-    pub(super) time: EventTime,
+    /// `None` if the producer gave no timestamp.
+    pub(super) time: Option<EventTime>,
     pub(super) value: Vec<u8>,
 }
 
 pub(super) struct FetchedMessages {
     pub(super) messages: Vec<Message>,
-    /// Offset of the next request. It also passes marks of transactions, and messages that log compaction has removed.
+    /// Offset of the next request. It also passes aborted messages, marks of transactions, and messages that log compaction has removed.
     pub(super) next: i64,
     decompressed_bytes: usize,
+    aborted: AbortedTransactions,
 }
 
 impl FetchedMessages {
     /// Decodes the messages from `position` on. The first batch may begin earlier, and the last one may be cut off.
-    pub(super) fn decode(mut batches: &[u8], position: i64) -> io::Result<Self> {
-        let mut fetched = Self { messages: Vec::new(), next: position, decompressed_bytes: 0 };
+    pub(super) fn decode(
+        mut batches: &[u8],
+        position: i64,
+        aborted: AbortedTransactions,
+    ) -> io::Result<Self> {
+        let mut fetched = Self { messages: Vec::new(), next: position, decompressed_bytes: 0, aborted };
         while fetched.decompressed_bytes < ENOUGH_BYTES
             && fetched.messages.len() < MAX_MESSAGES
             && let (Ok(base_offset), Ok(length)) = (batches.try_get_i64(), batches.try_get_u32())
@@ -71,14 +81,23 @@ impl FetchedMessages {
         let attributes = batch.get_i16();
         let end = base_offset.saturating_add(i64::from(batch.get_i32()) + 1);
         let base_ms = batch.get_i64();
-        batch.advance(22); // latest time; id, epoch and sequence number of the producer
+        let latest_ms = batch.get_i64();
+        let producer = batch.get_i64();
+        batch.advance(6); // epoch and sequence number of the producer
         let count = batch.get_i32();
-        if attributes & CONTROL_BIT == 0 && count > 0 {
+        self.aborted.advance(end);
+        let is_aborted = attributes & TRANSACTIONAL_BIT != 0 && self.aborted.contains(producer);
+        if attributes & CONTROL_BIT != 0 {
+            self.aborted.finish(producer);
+        } else if count > 0 && !is_aborted {
             let records = decompress(attributes & COMPRESSION_BITS, batch, MAX_BATCH_BYTES)?;
             self.decompressed_bytes += records.len();
             let mut records = records.as_slice();
             for _ in 0..count {
-                let message = take_message(&mut records, base_offset, base_ms).ok_or_else(damaged)?;
+                let mut message = take_message(&mut records, base_offset, base_ms).ok_or_else(damaged)?;
+                if attributes & LOG_APPEND_TIME_BIT != 0 {
+                    message.time = timestamp(latest_ms);
+                }
                 if self.messages.len() == MAX_MESSAGES {
                     self.next = self.next.max(message.offset);
                     return Ok(());
@@ -96,10 +115,15 @@ impl FetchedMessages {
 fn take_message(records: &mut &[u8], base_offset: i64, base_ms: i64) -> Option<Message> {
     // The first byte is unused, and so are the headers after the value.
     let mut record = take_bytes(records)?.get(1..)?;
-    let time = EventTime::from_unix_ms(base_ms.checked_add(Varlong::read(&mut record).ok()?.0)?);
+    let time = timestamp(base_ms.checked_add(Varlong::read(&mut record).ok()?.0)?);
     let offset = base_offset.checked_add(Varlong::read(&mut record).ok()?.0)?;
     let _key = take_bytes(&mut record)?;
     Some(Message { offset, time, value: take_bytes(&mut record)?.to_vec() })
+}
+
+/// Kafka's value for a missing timestamp is -1, and some clients write 0.
+fn timestamp(ms: i64) -> Option<EventTime> {
+    (ms > 0).then_some(EventTime::from_unix_ms(ms))
 }
 
 /// Takes a length and its bytes. Null has the length -1, and is returned as empty.
@@ -159,12 +183,45 @@ fn too_large() -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::services::kafka::broker::RawBatch;
+
+    fn decode(batches: &[u8], position: i64) -> io::Result<FetchedMessages> {
+        FetchedMessages::decode(batches, position, AbortedTransactions::default())
+    }
+
+    #[test]
+    fn an_aborted_transaction_ends_at_its_mark_and_spares_other_producers() {
+        let data = TRANSACTIONAL_BIT;
+        let mark = TRANSACTIONAL_BIT | CONTROL_BIT;
+        let log = [
+            (1, data),
+            (1, mark),
+            (1, data),
+            (2, data),
+            (2, mark),
+            (-1, 0),
+            (1, data),
+            (1, mark),
+            (1, data),
+            (2, data),
+        ];
+        let mut batches = Vec::new();
+        for (offset, (producer, attributes)) in (0..).zip(log) {
+            batches.extend(RawBatch { offset, producer, attributes, ..RawBatch::default() }.encode());
+        }
+        let mut aborted = AbortedTransactions::default();
+        aborted.insert(2, 9);
+        aborted.insert(1, 2);
+        let fetched = FetchedMessages::decode(&batches, 0, aborted).unwrap();
+        let offsets: Vec<_> = fetched.messages.iter().map(|message| message.offset).collect();
+        assert_eq!((offsets, fetched.next), (vec![0, 3, 5, 8], 10));
+    }
 
     #[test]
     fn a_key_and_a_header_may_be_null() {
         let record = [20, 0, 4, 6, 1, 2, b'v', 2, 2, b'h', 1];
         let Message { offset, time, value } = take_message(&mut &record[..], 70, 1_000).unwrap();
-        assert_eq!((offset, time.as_unix_ms(), &value[..]), (73, 1_002, &b"v"[..]));
+        assert_eq!((offset, time.unwrap().as_unix_ms(), &value[..]), (73, 1_002, &b"v"[..]));
         for length in 0..record.len() {
             assert!(take_message(&mut &record[..length], 0, 0).is_none());
         }
@@ -185,10 +242,10 @@ mod tests {
         let mut batch = [0; 12 + HEAD_BYTES];
         batch[11] = HEAD_BYTES as u8;
         batch[16] = 2;
-        assert!(FetchedMessages::decode(&batch, 0).is_err_and(|error| error.to_string().contains("damaged")));
+        assert!(decode(&batch, 0).is_err_and(|error| error.to_string().contains("damaged")));
         let mut intact = batch;
         intact[17..21].copy_from_slice(&crc32c::crc32c(&batch[21..]).to_be_bytes());
-        assert_eq!(FetchedMessages::decode(&[intact, batch].concat(), 0).unwrap().next, 1);
+        assert_eq!(decode(&[intact, batch].concat(), 0).unwrap().next, 1);
     }
 
     #[test]
@@ -200,10 +257,10 @@ mod tests {
         batch.extend([12, 0, 0, 0, 1, 1, 0, 12, 0, 0, 2, 1, 1, 0]);
         let checksum = crc32c::crc32c(&batch[9..]);
         batch[5..9].copy_from_slice(&checksum.to_be_bytes());
-        let mut fetched = FetchedMessages::decode(&[], 70).unwrap();
+        let mut fetched = decode(&[], 70).unwrap();
         fetched.messages.resize_with(MAX_MESSAGES - 1, || Message {
             offset: 0,
-            time: EventTime::EPOCH,
+            time: None,
             value: Vec::new(),
         });
         fetched.add(70, &batch).unwrap();

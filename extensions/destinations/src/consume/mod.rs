@@ -4,16 +4,19 @@
 //! Does not own: posting a message and sorting the responses (`post`), the positions (`positions`), the brokers (`partition`).
 //!
 //! Invariant: a message has the same identity each time, whoever reads it. A partition is a producer, the offset of a message is its sequence
-//! number, and the message's time is its seal time. So a reader can be killed at any moment, and several can read the same topic.
+//! number, and its seal time follows from it (`content`). So a reader can be killed at any moment, and several can read the same topic.
 
+mod content;
 mod fetch;
 mod messages;
 mod metrics;
 mod partition;
 mod positions;
 mod post;
+mod transactions;
 
 use crate::services::kafka::open_topic;
+use content::Post;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use messages::Message;
 use metrics::ConsumerMetrics;
@@ -306,10 +309,9 @@ impl Consumer {
     async fn post(&self, partition: i32, producer: ProducerId, message: Message) -> Result<(), ConsumeError> {
         // The semaphore is never closed.
         let _permit = self.posts.acquire().await;
-        let Message { offset, time, value } = message;
-        // A clock that is ahead must not make a message wait.
-        let sealed_at = time.min(self.clock.now());
-        let posted = self.poster.post((producer, offset, sealed_at), value.into(), &*self.clock).await?;
+        let offset = message.offset;
+        let post = Post::new(producer, message, self.clock.now());
+        let posted = self.poster.post(post, &*self.clock).await?;
         self.metrics.messages.inc();
         if matches!(posted, PostedMessage::Refused { .. }) {
             self.metrics.messages_refused.inc();

@@ -7,11 +7,14 @@ use super::fetch::FetchRequest;
 use super::messages::FetchedMessages;
 use rskafka::client::error::ProtocolError;
 use rskafka::messenger::Messenger;
+use rskafka::protocol::api_key::ApiKey;
+use rskafka::protocol::api_version::{ApiVersion, ApiVersionRange};
 use rskafka::protocol::messages::{
     IsolationLevel, ListOffsetsRequest, ListOffsetsRequestPartition, ListOffsetsRequestTopic,
-    MetadataRequest, MetadataRequestTopic, NORMAL_CONSUMER,
+    MetadataRequest, MetadataRequestTopic, MetadataResponse, NORMAL_CONSUMER, RequestBody,
+    WriteVersionedError, WriteVersionedType,
 };
-use rskafka::protocol::primitives::{Int32, Int64, String_};
+use rskafka::protocol::primitives::{Boolean, Int32, Int64, String_};
 use std::fmt::Display;
 use std::ops::Range;
 use std::time::Duration;
@@ -90,7 +93,7 @@ impl<'a> PartitionReader<'a> {
             // An empty response to a throttled client is not the end of the partition.
             if response.throttle_ms <= 0 || !response.batches.is_empty() {
                 self.leader = Some(leader);
-                return FetchedMessages::decode(&response.batches, offset).map_err(failed);
+                return FetchedMessages::decode(&response.batches, offset, response.aborted).map_err(failed);
             }
             sleep(Duration::from_millis(response.throttle_ms.unsigned_abs().into()).min(REQUEST_TIMEOUT))
                 .await;
@@ -136,16 +139,39 @@ impl<'a> PartitionReader<'a> {
 
     /// Asks a broker for the address of the leader.
     async fn find_leader(&mut self, broker: &str) -> Result<String, PartitionError> {
-        let topics = vec![MetadataRequestTopic { name: String_(self.topic.to_owned()) }];
-        let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: None };
+        let request = TopicLookup(self.topic.to_owned());
         let metadata = within(REQUEST_TIMEOUT, connect(broker).await?.request(request)).await?;
         self.discovered_brokers =
             metadata.brokers.iter().map(|broker| format!("{}:{}", broker.host.0, broker.port.0)).collect();
-        let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+        let topics = metadata.topics.iter().filter(|topic| topic.name.0 == self.topic);
+        let mut partitions = topics.flat_map(|topic| &topic.partitions);
         let partition = partitions.find(|partition| partition.partition_index.0 == self.partition);
         let partition = partition.ok_or(ProtocolError::UnknownTopicOrPartition)?;
         let leader = metadata.brokers.iter().position(|broker| broker.node_id == partition.leader_id);
         Ok(self.discovered_brokers[leader.ok_or(ProtocolError::LeaderNotAvailable)?].clone())
+    }
+}
+
+/// Request for the metadata of a topic, which never makes a broker create the topic.
+struct TopicLookup(String);
+
+impl RequestBody for TopicLookup {
+    type ResponseBody = MetadataResponse;
+    const API_KEY: ApiKey = ApiKey::Metadata;
+    const API_VERSION_RANGE: ApiVersionRange = MetadataRequest::API_VERSION_RANGE;
+    const FIRST_TAGGED_FIELD_IN_REQUEST_VERSION: ApiVersion =
+        MetadataRequest::FIRST_TAGGED_FIELD_IN_REQUEST_VERSION;
+}
+
+impl WriteVersionedType<Vec<u8>> for TopicLookup {
+    fn write_versioned(&self, out: &mut Vec<u8>, version: ApiVersion) -> Result<(), WriteVersionedError> {
+        // Earlier versions create each topic that they name, so they ask for all topics.
+        let mut request = MetadataRequest { topics: None, allow_auto_topic_creation: None };
+        if version.0.0 >= 4 {
+            request.topics = Some(vec![MetadataRequestTopic { name: String_(self.0.clone()) }]);
+            request.allow_auto_topic_creation = Some(Boolean(false));
+        }
+        request.write_versioned(out, version)
     }
 }
 
@@ -169,4 +195,19 @@ async fn within<T, E: Display>(
 
 fn failed(error: impl Display) -> PartitionError {
     PartitionError::Failed(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rskafka::protocol::primitives::Int16;
+
+    #[test]
+    fn the_search_for_a_leader_creates_no_topic() {
+        for (version, expected) in [(3, &b"\xff\xff\xff\xff"[..]), (4, &b"\0\0\0\x01\0\x01t\0"[..])] {
+            let mut request = Vec::new();
+            TopicLookup("t".to_owned()).write_versioned(&mut request, ApiVersion(Int16(version))).unwrap();
+            assert_eq!(request, expected);
+        }
+    }
 }

@@ -3,16 +3,15 @@
 //! Owns: the request, retries, and sorting the responses by the next step.
 //! Does not own: the choice of the messages (`consume`).
 
+use super::content::Post;
 use super::{ConsumeError, ConsumerConfig};
 use crate::destination::SendError;
 use crate::services::http;
-use bytes::Bytes;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use serde::Deserialize;
 use std::time::Duration;
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::data::time::Clock;
 use tidemark_server::backoff::Backoff;
 use tidemark_server::log_throttle::LogThrottle;
 use url::Url;
@@ -78,15 +77,17 @@ impl Poster {
     /// Posts a message until a coordinator accepts or refuses it.
     pub(super) async fn post(
         &self,
-        (producer, offset, sealed_at): (ProducerId, i64, EventTime),
-        body: Bytes,
+        Post { producer, seq, sealed_at, body }: Post,
         clock: &dyn Clock,
     ) -> Result<PostedMessage, ConsumeError> {
         if body.is_empty() {
             return Ok(PostedMessage::Empty);
         }
         let mut url = self.events.clone();
-        url.set_query(Some(&format!("producer={producer}&seq={offset}&sealedAt={}", sealed_at.as_unix_ms())));
+        url.set_query(Some(&format!("producer={producer}&seq={seq}")));
+        if let Some(sealed_at) = sealed_at {
+            url.query_pairs_mut().append_pair("sealedAt", &sealed_at.as_unix_ms().to_string());
+        }
         let mut failures = 0;
         loop {
             let request = self.client.post(url.clone()).header(CONTENT_TYPE, "application/json");
@@ -97,7 +98,7 @@ impl Poster {
             };
             failures += 1;
             // Posts that failed together are spread by their offsets.
-            let jitter = (offset % 16) as f64 / 16.0;
+            let jitter = (seq % 16) as f64 / 16.0;
             tokio::time::sleep(delay.unwrap_or_else(|| BACKOFF.delay(failures, jitter)).min(MAX_DELAY)).await;
         }
     }

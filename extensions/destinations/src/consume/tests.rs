@@ -1,7 +1,7 @@
 //! Consumers that are killed, with a broker and a coordinator that counts each identity once, as nodes do.
 
 use super::*;
-use crate::services::kafka::broker::{Broker, FetchFault, PARTITIONS, TOPIC};
+use crate::services::kafka::broker::{Broker, FetchFault, PARTITIONS, RawBatch, TOPIC};
 use crate::services::kafka::connect;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
@@ -177,6 +177,44 @@ async fn compressed_transactions_count_with_each_version_of_fetch() {
         let consumer = consume(&broker, &tempfile::tempdir().unwrap()).await.unwrap();
         assert_eq!((consumer.report().accepted, consumer.positions.get(0)), (3, Some(6)), "{version}");
     }
+}
+
+#[tokio::test]
+async fn an_aborted_transaction_does_not_count_wherever_a_run_begins() {
+    let broker = Broker::start(&[]).await;
+    for attributes in [0x10, 0x10, 0x30, 0x10, 0x10, 0x30] {
+        broker.append(0, &RawBatch { attributes, producer: 9, value: "1", ..RawBatch::default() }.encode());
+    }
+    broker.aborted.lock().unwrap().push((9, 0..3));
+    for start in 0..=3 {
+        broker.oldest.store(start, Ordering::Relaxed);
+        let consumer = consume(&broker, &tempfile::tempdir().unwrap()).await.unwrap();
+        assert_eq!((consumer.report().accepted, consumer.positions.get(0)), (2, Some(6)), "{start}");
+    }
+}
+
+#[tokio::test]
+async fn the_seal_time_is_that_of_the_broker_or_an_event_or_the_receipt() {
+    let broker = Broker::start(&[]).await;
+    let (coordinator, address) = Coordinator::start().await;
+    let mut expected = HashMap::new();
+    for (attributes, first_ms, latest_ms, value, seal) in [
+        (8, 1_797_812_800_000, 1_797_820_000_000, "{}", "&sealedAt=1797820000000"),
+        (0, -1, -1, r#"{"time":1797820100000}"#, "&sealedAt=1797820100000"),
+        (0, -1, -1, "{}", ""),
+    ] {
+        let identity = format!("producer={}&seq={}{seal}", producer_id("", TOPIC, 0), broker.end(0));
+        expected.insert(identity, value.to_owned());
+        broker
+            .append(0, &RawBatch { attributes, first_ms, latest_ms, value, ..RawBatch::default() }.encode());
+    }
+    let folder = tempfile::tempdir().unwrap();
+    Consumer::new(config(&broker, address, folder.path()), Arc::new(FixedClock))
+        .unwrap()
+        .run()
+        .await
+        .unwrap();
+    assert_eq!(*coordinator.counted.lock().unwrap(), expected);
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use bytes::{Buf as _, BufMut as _};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI32, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -28,6 +29,41 @@ pub(crate) enum FetchFault {
     DeleteBefore(i64),
 }
 
+/// Batch of one short record, with fields that the client cannot set.
+#[derive(Default)]
+pub(crate) struct RawBatch<'a> {
+    pub(crate) offset: i64,
+    pub(crate) attributes: i16,
+    pub(crate) first_ms: i64,
+    pub(crate) latest_ms: i64,
+    pub(crate) producer: i64,
+    pub(crate) value: &'a str,
+}
+
+impl RawBatch<'_> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        assert!(self.value.len() < 58, "each length has one byte");
+        let length = self.value.len() as u8;
+        let mut checked = Vec::new();
+        checked.put_i16(self.attributes);
+        checked.put_i32(0);
+        for number in [self.first_ms, self.latest_ms, self.producer] {
+            checked.put_i64(number);
+        }
+        checked.put_bytes(0, 6);
+        checked.put_i32(1);
+        checked.put_slice(&[2 * (length + 6), 0, 0, 0, 1, 2 * length]);
+        checked.put_slice(self.value.as_bytes());
+        checked.put_u8(0);
+        let mut batch = Vec::new();
+        batch.put_i64(self.offset);
+        batch.put_i32(checked.len() as i32 + 9);
+        batch.put_slice(&[0, 0, 0, 0, 2]);
+        batch.put_u32(crc32c::crc32c(&checked));
+        [batch, checked].concat()
+    }
+}
+
 /// Broker with one topic.
 #[derive(Debug, Default)]
 pub(crate) struct Broker {
@@ -40,6 +76,8 @@ pub(crate) struct Broker {
     /// The topic has `compression.type=zstd`.
     pub(crate) is_zstd: AtomicBool,
     pub(crate) fetch_faults: Mutex<Vec<FetchFault>>,
+    /// Producers and offsets of the aborted transactions of partition 0, with their marks.
+    pub(crate) aborted: Mutex<Vec<(i64, Range<i64>)>>,
     /// Records by partition and key, as after log compaction.
     pub(crate) records: Mutex<BTreeMap<(i32, String), StoredRecord>>,
     pub(crate) produced: Mutex<usize>,
@@ -179,7 +217,7 @@ impl Broker {
     }
 
     /// Appends a batch under the next offset, which the checksum does not include.
-    fn append(&self, partition: i32, batch: &[u8]) {
+    pub(crate) fn append(&self, partition: i32, batch: &[u8]) {
         let first = self.end(partition);
         let mut batch = batch.to_vec();
         batch[..8].copy_from_slice(&first.to_be_bytes());
@@ -271,7 +309,13 @@ impl Broker {
         if version >= 5 {
             out.put_i64(self.oldest(partition));
         }
-        out.put_i32(0);
+        let mut aborted = self.aborted.lock().unwrap().clone();
+        aborted.retain(|(_, offsets)| partition == 0 && offset < offsets.end);
+        out.put_i32(aborted.len() as i32);
+        for (producer, offsets) in aborted {
+            out.put_i64(producer);
+            out.put_i64(offsets.start);
+        }
         out.put_i32(batch.len() as i32);
         out.put_slice(&batch);
     }
