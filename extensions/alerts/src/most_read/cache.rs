@@ -39,8 +39,9 @@ pub(super) struct Ranking {
 pub(super) enum RankingError {
     #[error(transparent)]
     Query(#[from] AnswerError),
-    #[error("feed {address}: {reason}")]
-    Feed { address: String, reason: String },
+    /// Each feed has logged its reason.
+    #[error("no feed can be read")]
+    Feeds,
 }
 
 #[derive(Default)]
@@ -115,8 +116,7 @@ impl ListCache {
 impl SlotState {
     fn is_due(&self, now: EventTime) -> bool {
         let interval = if self.list.is_some() { LIFETIME } else { RETRY };
-        // The clock may have been set back.
-        self.tried_at.is_none_or(|tried_at| now.since(tried_at).max(tried_at.since(now)) >= interval)
+        has_passed(self.tried_at, interval, now)
     }
 
     fn update(&mut self, outcome: Result<Ranking, RankingError>) {
@@ -129,6 +129,7 @@ impl SlotState {
                 }
             }
             Err(RankingError::Query(error @ AnswerError::Invalid(_))) => self.invalid = Some(error.into()),
+            Err(RankingError::Feeds) => {}
             // Visitors do not get this text, because it can name nodes.
             Err(error) => tracing::warn!(%error, "cannot read the most read pages"),
         }
@@ -141,7 +142,12 @@ fn unavailable() -> ApiError {
     ApiError { retry_after: Some(RETRY), ..error }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Returns true if an interval has passed since `start`, or has never begun. The clock may have been set back.
+pub(super) fn has_passed(start: Option<EventTime>, interval: Duration, now: EventTime) -> bool {
+    start.is_none_or(|start| now.since(start).max(start.since(now)) >= interval)
+}
+
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

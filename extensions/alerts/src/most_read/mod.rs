@@ -19,6 +19,7 @@ use axum::http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL, CONTENT_TYP
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use cache::ListCache;
+use feed::FeedCache;
 use std::sync::Arc;
 use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs};
 use tidemark_server::access::keyring::TokenRejection;
@@ -60,8 +61,14 @@ const PAGE: Shape = Object(
     ],
 );
 
+#[derive(Default)]
+struct Caches {
+    lists: ListCache,
+    feeds: FeedCache,
+}
+
 pub(crate) fn routes(api: &CoordinatorApi) -> Routes {
-    let state = (api.clone(), Arc::new(ListCache::default()));
+    let state = (api.clone(), Arc::new(Caches::default()));
     let route = Route::get(question::PATH, Requirement::Open, "Most read pages, with a token in the address")
         .manual("most-read.md")
         .parameters(PARAMETERS)
@@ -71,7 +78,7 @@ pub(crate) fn routes(api: &CoordinatorApi) -> Routes {
     Routes::default().route(route, serve).with_state(state)
 }
 
-async fn serve(State((api, cache)): State<(CoordinatorApi, Arc<ListCache>)>, uri: Uri) -> Response {
+async fn serve(State((api, caches)): State<(CoordinatorApi, Arc<Caches>)>, uri: Uri) -> Response {
     let (question, caller) = match permitted_question(&api, &uri) {
         Ok(permitted) => permitted,
         Err(error) => return for_all_origins(refusal(error)),
@@ -79,9 +86,10 @@ async fn serve(State((api, cache)): State<(CoordinatorApi, Arc<ListCache>)>, uri
     let ranking = {
         let api = api.clone();
         let question = question.clone();
-        async move { ranking::read(&api, &question).await }
+        let caches = Arc::clone(&caches);
+        async move { ranking::read(&api, &caches.feeds, &question).await }
     };
-    let response = match cache.get(question.parameters(), api.now(), ranking).await {
+    let response = match caches.lists.get(question.parameters(), api.now(), ranking).await {
         Ok(list) => {
             let headers = [
                 (CONTENT_TYPE, "application/json"),

@@ -126,7 +126,7 @@ impl MostReadQuestion {
     }
 }
 
-fn feed_address(text: &str) -> Result<Url, ApiError> {
+pub(super) fn feed_address(text: &str) -> Result<Url, ApiError> {
     // The address of a list is public.
     let url = Url::parse(text).ok().filter(|url| url.username().is_empty() && url.password().is_none());
     url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(|| {

@@ -7,7 +7,7 @@
 //! only the order: pages and headlines come from the site.
 
 use super::cache::{Ranking, RankingError};
-use super::feed::Stories;
+use super::feed::FeedCache;
 use super::question::MostReadQuestion;
 use crate::config::VISITORS;
 use crate::delivery::message::printable;
@@ -28,7 +28,11 @@ const PAGES_FOR_FEEDS: u32 = 5_000;
 const STORY_WINDOW: Duration = Duration::from_secs(86_400);
 const READERS_PER_STORY_READER: u64 = 10;
 
-pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> Result<Ranking, RankingError> {
+pub(super) async fn read(
+    api: &CoordinatorApi,
+    feeds: &FeedCache,
+    question: &MostReadQuestion,
+) -> Result<Ranking, RankingError> {
     let now = api.now();
     let readers = |window: Duration| v1::Query {
         site: question.site.clone(),
@@ -37,7 +41,16 @@ pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> R
         filters: question.filters.iter().map(|(_, filter)| filter.clone()).collect(),
         ..v1::Query::default()
     };
-    let published = Stories::fetch(&question.site, &question.feeds).await?;
+    let published = if question.feeds.is_empty() {
+        None
+    } else {
+        Some(feeds.read(&question.site, &question.feeds, now).await)
+    };
+    if let Some(published) = &published
+        && published.are_unknown().await
+    {
+        return Err(RankingError::Feeds);
+    }
     let has_stories =
         published.is_none() && has_stories(api, readers(STORY_WINDOW.max(question.window))).await?;
     let mut query = v1::Query {
@@ -56,9 +69,9 @@ pub(super) async fn read(api: &CoordinatorApi, question: &MostReadQuestion) -> R
             candidates.push((row, link));
         }
     }
-    let urls = candidates.iter().map(|(row, _)| row.group(0).to_owned()).collect();
+    let urls: Vec<_> = candidates.iter().map(|(row, _)| row.group(0).to_owned()).collect();
     let headlines = match &published {
-        Some(published) => published.headlines(urls),
+        Some(published) => published.headlines(&urls, question.limit as usize, now).await,
         None => Headlines::read(api, &query, urls, minimum).await?,
     };
     let has_titles = api.schema().dimension_index("title").is_some();

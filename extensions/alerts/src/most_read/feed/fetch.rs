@@ -1,0 +1,237 @@
+//! Requests to the server of a feed.
+//!
+//! Owns: the addresses that a feed may lead to, and the limits of one refresh across all its files.
+//! Does not own: the content of a file (`document`), the time of a refresh (`feed`).
+//!
+//! Invariant: each request goes to the server of the feed that the token covers. No redirect is followed.
+
+use super::document::Document;
+use super::text::{self, MAX_BYTES};
+use crate::most_read::question::feed_address;
+use reqwest::header::{CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, USER_AGENT};
+use reqwest::{Client, Response};
+use std::collections::HashSet;
+use std::time::Duration;
+use tidemark_model::data::canonical::is_host_of;
+use tidemark_model::data::excerpt::quoted;
+use tidemark_model::data::time::EventTime;
+use tidemark_model::data::timestamp::parse_unix_ms;
+use tidemark_server::work;
+use tokio::time::{Instant, timeout_at};
+use url::Url;
+
+/// A refresh begins no further file after any of these limits. Bytes count before and after decompression.
+pub(super) const MAX_FILES: usize = 32;
+pub(super) const MAX_TOTAL_BYTES: usize = 32 << 20;
+const MAX_TIME: Duration = Duration::from_secs(20);
+/// Indexes above a sitemap. The protocol allows one, but some generators write two.
+pub(super) const MAX_INDEX_LEVELS: usize = 3;
+pub(super) const MAX_OLDER_PAGES: usize = 20;
+/// The first request for a list waits for these pages.
+const TIME_FOR_OLDER_PAGES: Duration = Duration::from_secs(5);
+/// The word `bot` keeps the request out of the views that are counted from access logs.
+const AGENT: &str = concat!("tidemark-feed-bot/", env!("CARGO_PKG_VERSION"));
+
+/// One refresh of a feed.
+pub(super) struct Fetcher<'a> {
+    client: Client,
+    site: &'a str,
+    feed: &'a Url,
+    now: EventTime,
+    deadline: Instant,
+    requested: HashSet<Url>,
+    spent_bytes: usize,
+    /// Pause that the server has asked for.
+    pub(super) retry_after: Option<Duration>,
+    /// First failure of a sitemap of an index.
+    pub(super) failure: Option<String>,
+    /// True if a limit has left sitemaps unread.
+    pub(super) is_cut: bool,
+}
+
+impl<'a> Fetcher<'a> {
+    pub(super) fn new(client: Client, site: &'a str, feed: &'a Url, now: EventTime) -> Self {
+        Self {
+            client,
+            site,
+            feed,
+            now,
+            deadline: Instant::now() + MAX_TIME,
+            requested: HashSet::new(),
+            spent_bytes: 0,
+            retry_after: None,
+            failure: None,
+            is_cut: false,
+        }
+    }
+
+    pub(super) fn files(&self) -> u32 {
+        self.requested.len() as u32
+    }
+
+    /// Returns the feed itself, and then the readable sitemaps below it.
+    pub(super) async fn current(&mut self) -> Result<Vec<(Url, Document)>, String> {
+        let mut documents = Vec::new();
+        let mut pending = vec![(self.feed.clone(), 0)];
+        while let Some((address, level)) = pending.pop() {
+            if self.requested.contains(&address) {
+                continue;
+            }
+            if level > MAX_INDEX_LEVELS || self.is_exhausted() {
+                self.is_cut = true;
+                continue;
+            }
+            let mut document = match self.document(&address).await {
+                Ok(document) => document,
+                Err(reason) if level == 0 => return Err(reason),
+                Err(reason) => {
+                    self.fail(address.as_str(), &reason);
+                    continue;
+                }
+            };
+            for sitemap in std::mem::take(&mut document.sitemaps).iter().take(MAX_FILES).rev() {
+                match nested_address(self.feed, &address, sitemap) {
+                    Some(nested) => pending.push((nested, level + 1)),
+                    None => self.fail(sitemap, "it is not on the server of the index: give it as a feed"),
+                }
+            }
+            documents.push((address, document));
+        }
+        if documents.iter().all(|(_, document)| document.stories.is_empty() && !document.is_empty_feed) {
+            return Err(self.failure.take().unwrap_or_else(|| {
+                format!("it has no headline with a link to {}: give RSS, Atom or a news sitemap", self.site)
+            }));
+        }
+        Ok(documents)
+    }
+
+    /// Returns the pages after the first one. A failure ends them: WordPress answers 404 after the last one.
+    pub(super) async fn older_pages(&mut self, first: &Document) -> Vec<Document> {
+        let deadline = Instant::now() + TIME_FOR_OLDER_PAGES;
+        let mut pages: Vec<Document> = Vec::new();
+        let mut address = self.feed.clone();
+        while pages.len() < MAX_OLDER_PAGES && !self.is_exhausted() {
+            let previous = pages.last().unwrap_or(first);
+            let next = match &previous.next {
+                Some(next) => nested_address(self.feed, &address, next),
+                None => first.is_wordpress.then(|| wordpress_page(self.feed, pages.len() + 2)),
+            };
+            let Some(next) = next.filter(|next| !self.requested.contains(next)) else { break };
+            let Ok(Ok(page)) = timeout_at(deadline, self.document(&next)).await else { break };
+            // A cache that ignores parameters has the same page at each address.
+            if page
+                .stories
+                .last()
+                .is_none_or(|last| previous.stories.iter().any(|story| story.link == last.link))
+            {
+                break;
+            }
+            address = next;
+            pages.push(page);
+        }
+        pages
+    }
+
+    /// Returns true if the page of a story is gone; `None` if the server does not tell.
+    pub(super) async fn is_gone(&mut self, link: &str) -> Option<bool> {
+        // Some applications answer HEAD with 404. The body is not read.
+        let response = self.get(&nested_address(self.feed, self.feed, link)?).await.ok()?;
+        match response.status().as_u16() {
+            404 | 410 | 451 => Some(true),
+            200..300 => Some(false),
+            _ => None,
+        }
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.requested.len() >= MAX_FILES
+            || self.spent_bytes >= MAX_TOTAL_BYTES
+            || self.retry_after.is_some()
+            || Instant::now() >= self.deadline
+    }
+
+    fn fail(&mut self, sitemap: &str, reason: &str) {
+        self.failure.get_or_insert_with(|| format!("sitemap {}: {reason}", quoted(sitemap)));
+    }
+
+    async fn get(&mut self, address: &Url) -> Result<Response, String> {
+        let request = self.client.get(address.clone()).header(USER_AGENT, AGENT);
+        let response = request.send().await.map_err(|error| innermost_cause(&error))?;
+        if !response.status().is_success() {
+            let text = header(&response, RETRY_AFTER);
+            let until_date =
+                parse_unix_ms(text.as_bytes()).map(|ms| EventTime::from_unix_ms(ms).since(self.now));
+            // Some CDNs add a pause of 0 to each error.
+            self.retry_after =
+                text.parse().ok().map(Duration::from_secs).or(until_date).filter(|pause| !pause.is_zero());
+        }
+        Ok(response)
+    }
+
+    async fn document(&mut self, address: &Url) -> Result<Document, String> {
+        self.requested.insert(address.clone());
+        let mut response = self.get(address).await?;
+        if !response.status().is_success() {
+            return Err(match response.headers().get(LOCATION) {
+                Some(target) => format!("it redirects to {target:?}: make the list with that address"),
+                None => format!("its status is {}", response.status()),
+            });
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(|error| innermost_cause(&error))? {
+            self.spent_bytes += chunk.len();
+            if body.len() + chunk.len() > MAX_BYTES {
+                return Err(text::too_large());
+            }
+            body.extend_from_slice(&chunk);
+        }
+        let site = self.site.to_owned();
+        let content_type = header(&response, CONTENT_TYPE).to_owned();
+        let (document, plain_bytes) = work::run(move || {
+            let mut plain_bytes = 0;
+            (parse(&site, body, &content_type, &mut plain_bytes), plain_bytes)
+        })
+        .await;
+        self.spent_bytes += plain_bytes;
+        document
+    }
+}
+
+pub(super) fn parse(
+    site: &str,
+    body: Vec<u8>,
+    content_type: &str,
+    spent_bytes: &mut usize,
+) -> Result<Document, String> {
+    Document::parse(site, &text::decode(&text::decompress(body, spent_bytes)?, content_type))
+}
+
+/// Resolves an address in the file at `base`. Returns `None` unless it would be a valid feed on the server of `feed`.
+pub(super) fn nested_address(feed: &Url, base: &Url, text: &str) -> Option<Url> {
+    let mut address = feed_address(base.join(text).ok()?.as_str()).ok()?;
+    address.set_fragment(None);
+    // A generator behind a proxy writes `http` for a site with TLS.
+    if feed.scheme() == "https" {
+        address.set_scheme("https").ok()?;
+    }
+    is_same_server(feed, &address).then_some(address)
+}
+
+/// Compares hosts without `www.`, and ports other than the default.
+pub(super) fn is_same_server(a: &Url, b: &Url) -> bool {
+    a.port() == b.port() && a.host_str().zip(b.host_str()).is_some_and(|(a, b)| is_host_of(a, b))
+}
+
+fn wordpress_page(feed: &Url, page: usize) -> Url {
+    let mut address = feed.clone();
+    address.query_pairs_mut().append_pair("paged", &page.to_string());
+    address
+}
+
+fn header(response: &Response, name: HeaderName) -> &str {
+    response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().trim()
+}
+
+fn innermost_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), innermost_cause)
+}
