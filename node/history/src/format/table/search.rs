@@ -24,7 +24,6 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use tidemark_model::data::allowance::Allowance;
