@@ -1,10 +1,11 @@
 //! The numbers that a shared link shows.
 //!
 //! Owns: the names that its queries may use, adding its filter, and the facts and errors that it may see.
-//! Does not own: the routes that it reaches (`http::link_gateway`), its events and rows (`viewed`).
+//! Does not own: the routes that it reaches (`http::link_gateway`), its events and rows (`viewed`), the values of its filters (`guesses`).
 //!
 //! Invariant: names and facts are allow-lists, so a new one stays hidden until it is added here.
 
+mod guesses;
 mod viewed;
 
 pub(crate) use viewed::LinkQuery;
@@ -20,7 +21,7 @@ use tidemark_model::data::time::Granularity;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::export::TIMED_OUT;
 use tidemark_model::query::partial::TooManyRows;
-use tidemark_model::query::{Field, Query, QueryError, split_ratio, split_statistic};
+use tidemark_model::query::{DEFAULT_LIMIT, Field, Query, QueryError, split_ratio, split_statistic};
 use tidemark_proto::v1;
 use tidemark_server::access::caller::LinkFilter;
 use tidemark_server::access::token::Scope;
@@ -166,6 +167,20 @@ impl LinkScope {
             return Err(QueryError::new(
                 "filters",
                 "a shared link does not search in previous_url: give whole URLs",
+            ));
+        }
+        // A small part has one value, whose events would show in a sum or in `truncated`. Exports need neither.
+        let has_few_rows = (1..DEFAULT_LIMIT).contains(&(query.limit as usize));
+        let mut parts = query.filters.iter().filter(|filter| filter.part.is_some());
+        if parts.any(|part| {
+            guesses::can_be_secret(&part.dimension)
+                && (has_few_rows || !query.group_by.contains(&part.dimension))
+        }) {
+            return Err(QueryError::new(
+                "filters",
+                format!(
+                    "a shared link has parts only for exports: group by their field, with a limit of at least {DEFAULT_LIMIT}"
+                ),
             ));
         }
         match query.measures.iter().find(|name| !shows_measure(name, schema)) {

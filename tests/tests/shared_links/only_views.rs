@@ -86,6 +86,39 @@ async fn a_previous_page_needs_a_view_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_right_guess_gets_the_answer_of_a_wrong_one() {
+    let cluster = site_with_secrets(&Schema::default(), noon().now().minus(MINUTE)).await;
+    let (link, _) = share(&cluster, json!({})).await;
+    for (parameters, expected) in [
+        ("groupBy=url&filter=previous_url=/secret-draft", json!([])),
+        ("groupBy=url&filter=previous_url=https://example.com/secret-draft", json!([])),
+        ("filter=previous_url=https://example.com/story,/secret-draft", json!([[1]])),
+        ("filter=previous_url!=/secret-draft", json!([[2]])),
+        ("filter=previous_url!=/story,/secret-draft", json!([[1]])),
+        ("measures=visitors&filter=url=/story,/secret-404", json!([[1]])),
+        ("measures=shares&filter=title!^=/secret-s", json!([[1]])),
+        ("measures=engaged_ms&groupBy=url&limit=1&filter=url=/story,/secret-404", json!([["/story", 3]])),
+    ] {
+        assert_eq!(rows(&cluster, &link, parameters).await, expected, "{parameters}");
+        let right = listed(&cluster, &format!("{link}{QUERY}&{parameters}")).await;
+        let wrong =
+            listed(&cluster, &format!("{link}{QUERY}&{}", parameters.replace("secret", "wrong"))).await;
+        assert_eq!(right, wrong, "{parameters}");
+    }
+    for (group, limit, status) in
+        [("url", 1_000, 400), ("previous_url", 999, 400), ("previous_url", 1_000, 200)]
+    {
+        let part = json!({ "dimension": "previous_url", "part": "7/1000000" });
+        let query = json!({ "site": "example.com", "groupBy": [group], "limit": limit, "filters": [part] });
+        assert_eq!(
+            cluster.http.post(&format!("{link}v1/query"), query.to_string()).await.0,
+            status,
+            "{query}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_url_has_its_cities_and_campaigns_only_by_the_hour() {
     let cluster = site_with_secrets(&Schema::default(), noon().now().minus(MINUTE)).await;
     let (link, _) = share(&cluster, json!({})).await;
@@ -128,6 +161,9 @@ async fn days_with_only_totals_show_the_names_with_a_view() {
         ("groupBy=title", json!([["/story", 2]])),
         ("groupBy=city&measures=visitors", json!([["/story", 1]])),
         ("filter=city=/secret-order&measures=visitors", json!([])),
+        ("filter=url=/story,/secret-order&measures=engaged_ms", json!([[3]])),
+        ("filter=url!=/secret-order&measures=engaged_ms", json!([[8]])),
+        ("filter=title^=/s&measures=engaged_ms", json!([[3]])),
     ] {
         assert_eq!(rows(&cluster, &link, &format!("{range}&{parameters}")).await, expected, "{parameters}");
     }

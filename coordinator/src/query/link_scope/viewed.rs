@@ -23,9 +23,9 @@ const VIEWS: &str = "views";
 /// Only clicks have this dimension.
 const LINK_PLACE: &str = "link_place";
 /// Times by which a view may precede the range: a reader can stay long on a page. The first one is cheap, and finds most views.
-const LOOKBACKS: [Duration; 2] = [Duration::from_secs(1_800), Duration::from_secs(86_400)];
+pub(super) const LOOKBACKS: [Duration; 2] = [Duration::from_secs(1_800), Duration::from_secs(86_400)];
 /// Leaves room for the rows of other items in the lists of authors and tags.
-const NAMES_PER_LOOKUP: usize = MAX_LIMIT / 5;
+pub(super) const NAMES_PER_LOOKUP: usize = MAX_LIMIT / 5;
 
 /// Returns the filters that leave out drafts, errors, orders and calls.
 pub(super) fn filters(query: &v1::Query, schema: &Schema) -> Vec<v1::Filter> {
@@ -74,8 +74,26 @@ where
     F: Future<Output = Result<v1::Answer, AnswerError>>,
 {
     /// Takes the answer to the query, and returns the rows that the link may see.
-    pub(crate) async fn keep_viewed(&self, mut answer: v1::Answer) -> Result<v1::Answer, AnswerError> {
-        let has_other_events = needed_kinds(self.wire, self.schema).len() > 1;
+    pub(crate) async fn keep_viewed(self, mut answer: v1::Answer) -> Result<v1::Answer, AnswerError> {
+        let mut gaps = Vec::new();
+        let filters = self.filters_without_guesses(&answer, &mut gaps).await?;
+        let wire = v1::Query { filters, ..self.wire.clone() };
+        if wire.filters != self.wire.filters {
+            answer = (self.ask)(wire.clone()).await?;
+        }
+        let narrowed = LinkQuery { wire: &wire, parsed: self.parsed, schema: self.schema, ask: self.ask };
+        let mut answer = narrowed.keep_viewed_rows(answer).await?;
+        add_gaps(&mut answer, gaps);
+        Ok(answer)
+    }
+
+    /// Returns true if a measure counts events that are no views.
+    pub(super) fn has_other_events(&self) -> bool {
+        needed_kinds(self.wire, self.schema).len() > 1
+    }
+
+    async fn keep_viewed_rows(&self, mut answer: v1::Answer) -> Result<v1::Answer, AnswerError> {
+        let has_other_events = self.has_other_events();
         if has_other_events && let Some(gaps) = self.find_unviewed_filters(&answer).await? {
             // The answer must equal that for a name which no event has.
             let mut query = self.wire.clone();
@@ -194,14 +212,18 @@ where
     }
 
     fn strike_viewed(&self, names: &mut BTreeSet<String>, answer: &v1::Answer, column: usize) {
-        let counts = self.view_columns(answer);
-        for row in answer.rows.iter().filter(|row| has_views(row, &counts)) {
-            names.remove(text_at(row, column));
+        for name in self.viewed_names(answer, column) {
+            names.remove(name);
         }
     }
 
+    pub(super) fn viewed_names<'a>(&self, answer: &'a v1::Answer, column: usize) -> Vec<&'a str> {
+        let counts = self.view_columns(answer);
+        answer.rows.iter().filter(|row| has_views(row, &counts)).map(|row| text_at(row, column)).collect()
+    }
+
     /// Returns the query for the views in the range, and in this time before it.
-    fn views_since(&self, lookback: Duration) -> v1::Query {
+    pub(super) fn views_since(&self, lookback: Duration) -> v1::Query {
         let from = self.parsed.versus_range().map_or(self.parsed.from, |(from, _)| from);
         v1::Query {
             site: self.wire.site.clone(),
@@ -233,7 +255,7 @@ fn add_gaps(answer: &mut v1::Answer, gaps: Vec<v1::Missing>) {
 }
 
 /// Counts the gaps in stored days.
-fn gaps_in_history(answer: &v1::Answer) -> usize {
+pub(super) fn gaps_in_history(answer: &v1::Answer) -> usize {
     answer.facts.iter().flat_map(|facts| &facts.missing).filter(|gap| gap.node == "history").count()
 }
 
