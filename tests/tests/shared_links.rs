@@ -205,14 +205,18 @@ async fn streams_end_when_a_link_is_revoked_expires_or_cannot_be_confirmed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_its_maker_sees_the_secret() {
     let cluster = newsroom(1, noon()).await;
-    let (link, id) = share(&cluster, json!({ "origins": ["https://Intranet.example:443/page"] })).await;
+    let (link, id) = share(
+        &cluster,
+        json!({ "origins": ["https://Intranet.example:443/page", "https://*.Sites.example/"] }),
+    )
+    .await;
     for (prefix, path) in [("", ""), ("", QUERY), ("/stats", QUERY), ("/stats", "unknown")] {
         let reply = open(&cluster, &format!("{prefix}{link}"), path).await;
         assert_eq!(reply.headers()["referrer-policy"], "no-referrer");
         assert_eq!(reply.headers()["cache-control"], "no-store");
     }
     let list = listed(&cluster, PATH).await;
-    assert_eq!(list["links"][0]["origins"], json!(["https://intranet.example"]));
+    assert_eq!(list["links"][0]["origins"], json!(["https://intranet.example", "https://*.sites.example"]));
     let stored =
         std::fs::read(cluster.folder.path().join("history/shared-links").join(id.as_str().unwrap())).unwrap();
     let secret = link.rsplit('/').nth(1).unwrap();
@@ -234,6 +238,9 @@ async fn links_are_checked_and_bounded() {
         (json!({ "author": "Ann", "section": "Sport" }), "section"),
         (json!({ "origins": ["*"] }), "origins"),
         (json!({ "origins": ["https://*.example"] }), "origins"),
+        (json!({ "origins": ["https://*.example."] }), "origins"),
+        (json!({ "origins": ["https://*.*.example"] }), "origins"),
+        (json!({ "origins": ["https://a*.b.example"] }), "origins"),
         (json!({ "origins": ["https://a.example;sandbox"] }), "origins"),
         (json!({ "origins": vec!["https://a.example"; 11] }), "origins"),
     ] {

@@ -66,7 +66,7 @@ function LinkRow({ link, isBusy, onRevoke }: { link: SharedLink; isBusy: boolean
   const [isAsking, setAsking] = useState(false);
   const scope = link.author ? `Author ${link.author}` : link.section ? `Section ${link.section}` : "Whole site";
   const lastDay = siteFormat({ day: "numeric", month: "short", year: "numeric" }).format(Date.parse(link.expires) - 1);
-  const hosts = link.origins.map((origin) => new URL(origin).host).join(", ");
+  const hosts = link.origins.map((origin) => origin.replace(/^https?:\/\//, "")).join(", ");
   const action = isAsking ? "Yes, revoke" : "Revoke";
   return (
     <li>

@@ -144,7 +144,9 @@ fn new_secret() -> Result<String, ApiError> {
 /// Returns the origin of a page.
 fn parse_origin(page: &str) -> Result<String, ApiError> {
     match Url::parse(page) {
-        Ok(url) if matches!(url.scheme(), "http" | "https") && url.host_str().is_some_and(is_plain_host) => {
+        Ok(url)
+            if matches!(url.scheme(), "http" | "https") && url.host_str().is_some_and(is_embedding_host) =>
+        {
             Ok(url.origin().ascii_serialization())
         }
         _ => {
@@ -156,7 +158,10 @@ fn parse_origin(page: &str) -> Result<String, ApiError> {
 }
 
 /// The host of a URL may have `*`, `;` and `,`, which have a meaning in a content security policy.
-fn is_plain_host(host: &str) -> bool {
+fn is_embedding_host(host: &str) -> bool {
+    // Site builders add a frame whose subdomain changes. A wildcard for a whole top-level domain stays refused.
+    let host =
+        host.strip_prefix("*.").filter(|domain| domain.trim_matches('.').contains('.')).unwrap_or(host);
     host.len() <= MAX_HOST_BYTES
         && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
 }
