@@ -179,7 +179,7 @@ tidemark_server::settings! {
         /// Timeout of a query on this node.
         pub query_timeout: Duration = Duration::from_secs(10),
         /// Connections with open streams, like those of producers.
-        pub max_connections: NonZeroUsize = const { NonZeroUsize::new(1_000).unwrap() },
+        pub max_connections: NonZeroUsize = const { NonZeroUsize::new(1_150).unwrap() },
         /// Time for which an owner waits for the first owner of a shard to commit a bucket, before it does so itself.
         ///
         /// Longer wastes less work if the first owner is slow. Shorter commits sooner if it is gone or cut off from the store.

@@ -114,12 +114,12 @@ tidemark_server::settings! {
         /// Coordinators have their own limit, and tell the node how long they wait. This one is for queries whose coordinator is gone.
         query_timeout: Option<Duration> => Flag::timeout().optional().example("10s").under("Limits"),
 
-        /// Connections with open streams, like those of producers; further ones are refused [default: 1000; 14000 for the coordinator of
+        /// Connections with open streams, like those of producers; further ones are refused [default: 1150; 14000 for the coordinator of
         /// --single]
         ///
         /// A quarter more are accepted for short requests; idle ones close first. Each takes a file descriptor and a few kilobytes. Reduced
         /// at the start if the limit on open files is lower.
-        max_connections: Option<NonZeroUsize> => Flag::positive_count().optional().example("1000").under("Limits"),
+        max_connections: Option<NonZeroUsize> => Flag::positive_count().optional().example("1150").under("Limits"),
 
         /// Used with `--single`.
         query_quotas: QueryQuotas => Flatten,
