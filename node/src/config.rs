@@ -70,10 +70,10 @@ tidemark_server::settings! {
         /// A longer time makes fewer and larger commits during a backfill.
         pub settle: Duration = Duration::from_secs(10) => Flag::duration().under("Storage"),
 
-        /// Time after an upgrade for which version 0.1.0 can still read the store
+        /// Time after an upgrade for which the earlier release can still read the store
         ///
-        /// It begins when this node starts, or when the last node of that version leaves. Until it ends, commits take twice the space.
-        /// For as long after the last node of a release up to 0.4.0, all sites share their producers and keys.
+        /// For 0.1.0, it begins when this node starts, or when the last node of that version leaves. Until it ends, commits take twice the space.
+        /// For as long after the last node of a release up to 0.4.0, all sites share their producers and keys, and files have at most 32 dimensions.
         pub keep_rollback: Duration = Duration::from_hours(24) => Flag::duration().under("Storage"),
 
         /// Disk space for cached parts of segments in a remote store (LRU)
