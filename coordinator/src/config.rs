@@ -6,6 +6,7 @@
 use crate::api::extension::Extension;
 use crate::api::http::ProxyPath;
 use crate::query::QuerySettings;
+use crate::query::field_access::FieldAccess;
 use crate::query::quotas::SiteQuotas;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
@@ -80,6 +81,9 @@ tidemark_server::settings! {
         /// Limits on the queries of a single site.
         pub site_quotas: SiteQuotas => Flatten,
 
+        /// Names outside the schema that every caller may query.
+        pub field_access: FieldAccess => Flatten,
+
         /// Other regions.
         pub regions: RegionConfig => Flatten,
 
@@ -120,6 +124,7 @@ impl CoordinatorConfig {
             max_queries: self.max_queries,
             memory_bytes: self.memory_budget_bytes.saturating_sub(self.post_budget_bytes()),
             site_quotas: self.site_quotas.clone(),
+            field_access: self.field_access.clone(),
         }
     }
 

@@ -1,6 +1,8 @@
 //! Sites stay apart, and their texts stay texts, in the real program with tokens.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
+mod personal_names;
+
 use super::mcp::McpProcess;
 use prost::Message as _;
 use reqwest::{Method, RequestBuilder};
@@ -256,6 +258,8 @@ async fn an_assistant_keeps_its_rights_if_the_coordinator_restarts_without_token
         (&reader, "alerts", json!({}), true),
         (&reader, "query", json!({ "site": B }), false),
         (&reader, "query", json!({ "site": "*", "groupBy": ["site"] }), false),
+        (&reader, "query", json!({ "site": A, "groupBy": ["more.email"] }), false),
+        (&reader, "query", json!({ "site": A, "measures": ["sum(user_id)"] }), false),
         (&reader, "compare", json!({ "site": B, "versus": "1d" }), false),
         (&reader, "alerts", json!({ "site": B }), false),
         (&sender, "schema", json!({}), false),

@@ -19,6 +19,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_coordinator::query::field_access::FieldAccess;
 use tidemark_coordinator::query::quotas::SiteQuotas as QueryQuotas;
 use tidemark_coordinator::{CoordinatorConfig, ProxyPath};
 use tidemark_destinations::DestinationConfig;
@@ -123,6 +124,7 @@ tidemark_server::settings! {
 
         /// Used with `--single`.
         query_quotas: QueryQuotas => Flatten,
+        field_access: FieldAccess => Flatten,
         site_times: SiteMultiples => Flatten,
         alerts: AlertSettings => Flatten,
         pub(crate) log: LogSettings => Flatten,
@@ -224,6 +226,7 @@ impl NodeSettings {
             regions: self.node.regions.clone(),
             max_connections: self.max_connections.unwrap_or(defaults.max_connections),
             site_quotas: QueryQuotas { times, ..self.query_quotas.clone() },
+            field_access: self.field_access.clone(),
             calendars: self.cluster.calendars(),
             extensions: coordinator_extensions(self.alerts.configs()?),
             ..defaults

@@ -42,6 +42,7 @@ mod tests {
                 holder: String::new(),
                 scopes,
                 sites,
+                event_sites: None,
                 ended: CancellationToken::new(),
             }))
         };

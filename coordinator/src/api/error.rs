@@ -14,7 +14,7 @@ const RETRY_METADATA: &str = "grpc-retry-pushback-ms";
 
 fn grpc_code(error: &AnswerError) -> Code {
     match error {
-        AnswerError::Forbidden(_) => Code::PermissionDenied,
+        AnswerError::Forbidden(_) | AnswerError::Hidden(_) => Code::PermissionDenied,
         AnswerError::Invalid(_)
         | AnswerError::TooManyRows(_)
         | AnswerError::OverLimit { .. }

@@ -192,7 +192,6 @@ impl From<SubscriptionError> for Status {
             SubscriptionError::Count { .. } | SubscriptionError::Invalid { .. } => {
                 Self::invalid_argument(error.to_string())
             }
-            SubscriptionError::Forbidden(forbidden) => forbidden.into(),
             SubscriptionError::Full { .. }
             | SubscriptionError::OverShare { .. }
             | SubscriptionError::Connections(_) => Self::resource_exhausted(error.to_string()),

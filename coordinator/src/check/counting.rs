@@ -5,6 +5,7 @@
 use super::Subject;
 use super::event::CountedEvent;
 use super::report::{Finding, Outcome, Severity, counted, quoted};
+use crate::query::field_access::is_personal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::canonical::is_host_of;
@@ -242,6 +243,11 @@ fn ignored_field(field: &str, name: &str, valid_names: &[String], remedy: &str, 
     let candidates =
         valid_names.iter().map(String::as_str).filter(|valid| valid.len().abs_diff(name.len()) <= 2);
     let meant = similar(name, candidates).first().copied();
+    let remedy = if is_personal(name) {
+        "Its name is personal, so only the scope events reads it. In the schema, the scope query would read it too."
+    } else {
+        remedy
+    };
     let remedy = match meant {
         Some(meant) => format!("If you mean {meant}, correct the name. {remedy}"),
         None => remedy.to_owned(),

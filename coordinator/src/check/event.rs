@@ -3,6 +3,7 @@
 //! Owns: its row in a report, and telling browsers from other senders.
 
 use super::Subject;
+use super::personal::{self, PersonalField};
 use super::report::{EventRow, Outcome, cut, quoted};
 use crate::output::stored_event_json::text;
 use tidemark_model::data::enrich::PAGE;
@@ -26,6 +27,7 @@ pub(super) struct CountedEvent {
     pub(super) is_arrival: bool,
     /// A measure counts the event by its kind or by one of its values.
     pub(super) is_measured: bool,
+    pub(super) personal_fields: Vec<PersonalField>,
     /// Dimension `request`, also if the schema lacks it.
     request: String,
 }
@@ -97,6 +99,7 @@ impl CountedEvent {
             has_tracker_fields: !dimension("title").is_empty() || has_value("load_ms"),
             is_arrival: outcome == Outcome::View && dimension("channel") != "internal",
             is_measured: measures.iter().any(is_specific),
+            personal_fields: personal::fields(event, subject),
             request: cut(dimension("request")),
         })
     }

@@ -79,6 +79,7 @@ pub(crate) async fn reports(
         similar_sites: similar(&site, other_sites).into_iter().map(str::to_owned).collect(),
         path: path.as_deref().map(|path| without_query(path).to_owned()),
         schema: Arc::clone(&sources.schema),
+        field_access: sources.queries.field_access().clone(),
         calendar: sources.queries.calendar(&site),
         is_browser_untracked: request.is_browser_untracked,
         sees_posts: caller.may_for_all_sites(Scope::Events).is_ok(),

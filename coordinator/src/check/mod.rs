@@ -1,7 +1,7 @@
 //! Check of a site: judges if its recent events are counted right. `tidemark check` and the dashboard show the same [`Report`].
 //!
 //! Owns: the sample of recent events, and the order of the rules.
-//! Does not own: the rules (`counting`, `pages`, `refusal`), fetching events (`feed`), the routes (`http::check`).
+//! Does not own: the rules (`counting`, `pages`, `personal`, `refusal`), fetching events (`feed`), the routes (`http::check`).
 //!
 //! Invariants:
 //! * A report is a function of the sample and the time. Only `feed` has I/O.
@@ -11,6 +11,7 @@ mod counting;
 mod event;
 mod feed;
 mod pages;
+mod personal;
 mod refusal;
 mod report;
 #[cfg(test)]
@@ -19,6 +20,7 @@ mod tests;
 pub(crate) use feed::{CheckRequest, CheckSources, reports};
 pub use report::{Counts, EventRow, Finding, Outcome, PageRow, Report, Severity, Verdict};
 
+use crate::query::field_access::FieldAccess;
 use event::CountedEvent;
 use refusal::Refusal;
 use std::sync::Arc;
@@ -44,6 +46,7 @@ struct Subject {
     /// Canonical URL without a query, if only one page is checked.
     path: Option<String>,
     schema: Arc<Schema>,
+    field_access: FieldAccess,
     calendar: Calendar,
     /// Other sites with events, whose names are similar.
     similar_sites: Vec<String>,
@@ -119,6 +122,7 @@ impl Sample {
         let mut findings = refusal::findings(&refusals, events, estimated_total(events, since, now), subject);
         findings.extend(counting::findings(events, subject));
         findings.extend(pages::findings(&pages, events, &subject.schema, now));
+        findings.extend(personal::findings(events));
         findings.extend(self.circumstances(has_readers));
 
         let mut report = Report {

@@ -78,6 +78,7 @@ fn subject() -> Subject {
         site: "example.com".to_owned(),
         path: None,
         schema: Arc::default(),
+        field_access: FieldAccess::default(),
         calendar: Calendar::default(),
         similar_sites: Vec::new(),
         is_browser_untracked: false,

@@ -4,7 +4,6 @@ use crate::admission::MemoryError;
 use crate::query::AnswerError;
 use std::num::NonZeroUsize;
 use tidemark_model::query::QueryError;
-use tidemark_server::access::Forbidden;
 use tidemark_server::net::listener::TooManyStreams;
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -15,9 +14,6 @@ pub(crate) enum SubscriptionError {
     /// Correct the field of this subscription.
     #[error("subscriptions[{at}].{error}")]
     Invalid { at: usize, error: QueryError },
-    /// Use a token that permits the query.
-    #[error(transparent)]
-    Forbidden(#[from] Forbidden),
     /// Retry later, or use another coordinator.
     #[error("{max} subscriptions are open: close some, raise max_subscriptions, or use another coordinator")]
     Full { max: NonZeroUsize },

@@ -3,6 +3,7 @@
 //! Owns: the reasons for which a query gets no answer.
 //! Does not own: their gRPC codes and HTTP statuses (`crate::api::error`).
 
+use super::field_access::HiddenField;
 use crate::admission::MemoryError;
 use crate::metrics::query_outcome;
 use std::num::NonZeroUsize;
@@ -24,6 +25,9 @@ pub enum AnswerError {
     /// Use a token that permits the query.
     #[error(transparent)]
     Forbidden(#[from] Forbidden),
+    /// Leave the name out, or use a token with the scope `events`.
+    #[error(transparent)]
+    Hidden(#[from] HiddenField),
     /// Retry a moment later.
     #[error("{max} queries are running (max_queries): retry in a moment")]
     Busy {
@@ -75,6 +79,7 @@ impl AnswerError {
             Self::Refused { code: tonic::Code::ResourceExhausted, .. } => Some(BUSY_RETRY),
             Self::Invalid(_)
             | Self::Forbidden(_)
+            | Self::Hidden(_)
             | Self::TooManyRows(_)
             | Self::OverLimit { .. }
             | Self::Refused { .. }
@@ -95,6 +100,7 @@ impl AnswerError {
         match self {
             Self::Invalid(_)
             | Self::Forbidden(_)
+            | Self::Hidden(_)
             | Self::Busy { .. }
             | Self::OverShare { .. }
             | Self::Memory(_)

@@ -9,6 +9,7 @@ mod collector;
 mod error;
 mod event_search;
 mod failover;
+pub mod field_access;
 mod latency;
 pub(crate) mod link_scope;
 mod missing;
@@ -36,6 +37,7 @@ use crate::cluster::peers::Peers;
 use crate::cluster::regions::Regions;
 use crate::metrics::{CoordinatorMetrics, query_outcome};
 use collector::PartialCollector;
+use field_access::FieldAccess;
 use futures::FutureExt as _;
 use latency::LatencyTracker;
 use link_scope::{LinkQuery, LinkScope};
@@ -81,6 +83,7 @@ pub(crate) struct QuerySettings {
     pub(crate) max_queries: NonZeroUsize,
     pub(crate) memory_bytes: u64,
     pub(crate) site_quotas: SiteQuotas,
+    pub(crate) field_access: FieldAccess,
 }
 
 /// Answers queries. Apart from quotas and the latencies of nodes, it keeps no state between queries.
@@ -345,13 +348,22 @@ impl QueryService {
         Ok(query)
     }
 
-    /// Checks that the caller may query these sites.
-    pub(crate) fn authorize(&self, query: &Query, caller: &Caller) -> Result<(), Forbidden> {
+    /// Checks that the caller may query these sites and names. Every query passes here before it can share an answer.
+    pub(crate) fn authorize(&self, query: &Query, caller: &Caller) -> Result<(), AnswerError> {
         let result = match &query.site {
             SiteSelection::One(site) => caller.may(Scope::Query, site),
             SiteSelection::All => caller.may_for_all_sites(Scope::Query),
         };
-        result.inspect_err(|forbidden| self.access.refused(*forbidden))
+        result.inspect_err(|forbidden| self.access.refused(*forbidden))?;
+        if !caller.sees_events(query.site.only()) {
+            let checked = self.field_access().check(query, &self.settings.schema);
+            checked.inspect_err(|_| self.access.refused(Forbidden::Scope(Scope::Events)))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn field_access(&self) -> &FieldAccess {
+        &self.settings.field_access
     }
 
     pub(crate) fn calendar(&self, site: &str) -> Calendar {

@@ -60,6 +60,16 @@ impl CoordinatorClient {
         }
     }
 
+    /// Checks the right to names outside the schema. Only the coordinator knows which of them need the scope `events`, so all do if it has
+    /// restarted without tokens.
+    pub(crate) async fn may_read_beyond_schema(&self, site: &str) -> Result<(), ToolError> {
+        let sees_events = self.caller.sees_events(canonical::site(site).ok().as_deref());
+        if sees_events || self.for_caller(Caller::Anyone, None).requires_tokens().await? {
+            return Ok(());
+        }
+        Err(Forbidden::Scope(Scope::Events).into())
+    }
+
     /// Returns true if the coordinator refuses queries without a token.
     ///
     /// # Errors

@@ -82,15 +82,18 @@ impl Person {
                 holder: grant.holder.clone(),
                 scopes: grant.scopes.clone(),
                 sites: grant.sites.clone(),
+                event_sites: None,
                 ended,
             },
             Rights::Groups(subject, rights) => {
+                let event_sites = rights.events.clone();
                 let (scopes, sites) = rights.for_path(requirement);
                 Grant {
                     id: TokenId::parse(&hex(&subject[..6]))?,
                     holder: self.name.unwrap_or_default(),
                     scopes,
                     sites,
+                    event_sites,
                     ended,
                 }
             }

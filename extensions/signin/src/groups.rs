@@ -74,7 +74,7 @@ fn sites_of<'a>(groups: impl Iterator<Item = &'a Group>) -> Option<Sites> {
 pub(crate) struct GroupRights {
     pub(crate) numbers: Sites,
     /// A subset of `numbers`.
-    events: Option<Sites>,
+    pub(crate) events: Option<Sites>,
 }
 
 impl GroupRights {

@@ -45,6 +45,8 @@ pub struct Grant {
     pub scopes: BTreeSet<Scope>,
     /// Permitted sites.
     pub sites: Sites,
+    /// Sites whose single events a person's groups see. `scopes` lacks `events` if these are fewer than `sites`.
+    pub event_sites: Option<Sites>,
     /// Cancelled when the token is revoked or expires, or the session ends.
     pub ended: CancellationToken,
 }
@@ -160,6 +162,19 @@ impl Caller {
         }
     }
 
+    /// Returns true if the caller may see the single events of a site, on whichever route. `None` stands for all sites.
+    pub fn sees_events(&self, site: Option<&str>) -> bool {
+        if let Self::Token(grant) = self
+            && let Some(sites) = &grant.event_sites
+        {
+            return site.map_or(*sites == Sites::All, |site| sites.include(site));
+        }
+        match site {
+            Some(site) => self.may(Scope::Events, site).is_ok(),
+            None => self.may_for_all_sites(Scope::Events).is_ok(),
+        }
+    }
+
     /// Returns whether the caller may send an event of this site, in the form that was sent. Invalid sites are permitted here and
     /// rejected later.
     pub fn may_send(&self, site: &[u8]) -> bool {
@@ -231,6 +246,7 @@ mod tests {
             holder: String::new(),
             scopes,
             sites,
+            event_sites: None,
             ended: CancellationToken::new(),
         }))
     }

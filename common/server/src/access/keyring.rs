@@ -121,9 +121,14 @@ impl Keyring {
             };
             let grant = match keys.get(&id).filter(|key| same(key)) {
                 Some(key) => Arc::clone(&key.grant),
-                None => {
-                    Arc::new(Grant { id: id.clone(), holder, scopes, sites, ended: CancellationToken::new() })
-                }
+                None => Arc::new(Grant {
+                    id: id.clone(),
+                    holder,
+                    scopes,
+                    sites,
+                    event_sites: None,
+                    ended: CancellationToken::new(),
+                }),
             };
             next.insert(id, TokenRecord { hash, expires, revoked: entry.revoked.is_some(), grant });
         }

@@ -142,7 +142,6 @@ impl From<SubscriptionError> for ApiError {
             SubscriptionError::Invalid { error, .. } => Self::invalid_field(error.field, error.message),
             SubscriptionError::Ended(error) => error.into(),
             SubscriptionError::Count { .. } => Self::invalid(error),
-            SubscriptionError::Forbidden(forbidden) => forbidden.into(),
             SubscriptionError::Full { .. }
             | SubscriptionError::OverShare { .. }
             | SubscriptionError::Connections(_) => {

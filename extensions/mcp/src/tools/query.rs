@@ -10,6 +10,7 @@ use crate::report::{MAX_ROWS, Report, fitting};
 use rmcp::model::{JsonObject, object};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidemark_model::data::schema::MORE_PREFIX;
 
 /// Rows per time step. The coordinator's default would fill the context of a model.
 pub(super) const DEFAULT_LIMIT: usize = 25;
@@ -50,7 +51,11 @@ async fn ask(coordinator: &CoordinatorClient, mut query: JsonObject) -> Result<A
     }
     // The coordinator is asked first, because its errors name the field to correct.
     let mut answer: Answer = coordinator.post("/v1/query", &query).await?;
-    coordinator.may_query(query.get("site").and_then(Value::as_str).unwrap_or_default())?;
+    let site = query.get("site").and_then(Value::as_str).unwrap_or_default();
+    coordinator.may_query(site)?;
+    if query.values().map(Value::to_string).any(|text| text.contains(MORE_PREFIX) || text.contains('(')) {
+        coordinator.may_read_beyond_schema(site).await?;
+    }
     if let Some(Value::Array(sites)) = answer.facts.get_mut("similarSites") {
         sites.retain(|site| coordinator.may_query(site.as_str().unwrap_or_default()).is_ok());
     }

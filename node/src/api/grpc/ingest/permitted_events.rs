@@ -116,6 +116,7 @@ mod tests {
             holder: String::new(),
             scopes: BTreeSet::new(),
             sites,
+            event_sites: None,
             ended: CancellationToken::new(),
         };
         let permitted = PermittedEvents::of(&mut batch, &Caller::Token(Arc::new(grant)));

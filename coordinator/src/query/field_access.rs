@@ -1,0 +1,127 @@
+//! Access of queries to the dimensions and values that events have and the schema lacks.
+//!
+//! Owns: the names that need the scope `events`, and the setting that adds to them.
+//! Does not own: the names that a shared link shows (`link_scope`), finding personal values (`check::personal`).
+//!
+//! Invariant: the decision follows from the name alone, so a refusal tells nothing about the events.
+
+use tidemark_model::data::excerpt::quoted;
+use tidemark_model::data::schema::{MORE_PREFIX, Schema};
+use tidemark_model::query::Query;
+use tidemark_server::settings::Flag;
+
+const ALL: &str = "*";
+
+/// Whole names, in lower case and without separators. Each line has the spellings of one.
+const PERSONAL: [&str; 7] = [
+    "email emailaddress emailaddr mail mailaddress",
+    "name fullname firstname middlename lastname givenname familyname surname",
+    "phone phonenumber phoneno telephone telephonenumber tel mobilephone mobilenumber cellphone",
+    "address addressline street streetaddress postaladdress mailingaddress homeaddress shippingaddress deliveryaddress",
+    "ip ipv ipaddress ipaddr clientip remoteip remoteaddr remoteaddress",
+    "userid uid distinctid",
+    "customerid customernumber",
+];
+
+/// Words that may stand before a personal name: `user_email`, but not `product_name`.
+const OWNERS: [&str; 7] = ["", "user", "customer", "visitor", "contact", "billing", "traits"];
+
+tidemark_server::settings! {
+    /// Names outside the schema that callers without the scope `events` may query.
+    #[derive(Clone, Debug)]
+    pub struct FieldAccess {
+        /// Dimensions and values outside the schema that a query may read without the scope events; * is all
+        ///
+        /// plan,tax allows only more.plan and measures like sum(tax), and an empty list allows none. Personal names such as email always need
+        /// the scope. Give all coordinators the same list.
+        pub query_fields: Vec<String> = vec![ALL.to_owned()]
+            => Flag::new("NAME", parse_name).list().format(|names| names.join(",")).under("Access"),
+    }
+}
+
+/// The query reads a name that needs the scope `events`. Use a token that has it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HiddenField {
+    /// The name is a personal one.
+    #[error("{} is personal data: use a token that also has the scope events", quoted(.0))]
+    Personal(String),
+    /// The setting lacks the name.
+    #[error("{} is not in the setting query_fields: add it, or use a token that also has the scope events", quoted(.0))]
+    Unlisted(String),
+}
+
+impl FieldAccess {
+    /// Checks the groups, filters and measures of a caller without the scope `events`.
+    pub(crate) fn check(&self, query: &Query, schema: &Schema) -> Result<(), HiddenField> {
+        for name in query.all_dimensions().into_iter().filter_map(|name| name.strip_prefix(MORE_PREFIX)) {
+            if schema.dimension_index(name).is_none() {
+                self.check_name(name)?;
+            }
+        }
+        // The maximum of a value, or its sum in a small row, is the value of one event.
+        for name in query.columns.iter().filter_map(|column| column.aggregate.value()) {
+            if !schema.reads_value(name) {
+                self.check_name(name)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a name that the schema lacks.
+    pub(crate) fn check_name(&self, name: &str) -> Result<(), HiddenField> {
+        if is_personal(name) {
+            Err(HiddenField::Personal(name.to_owned()))
+        } else if self.query_fields.iter().any(|listed| listed == ALL || listed == name) {
+            Ok(())
+        } else {
+            Err(HiddenField::Unlisted(name.to_owned()))
+        }
+    }
+}
+
+/// Returns true for a personal name in any spelling: `E-Mail`, `$email`, `userId`, `address2`.
+pub(crate) fn is_personal(name: &str) -> bool {
+    let letters: String = name.to_lowercase().chars().filter(|letter| letter.is_alphanumeric()).collect();
+    let letters = letters.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    let mut without_owner = OWNERS.into_iter().filter_map(|owner| letters.strip_prefix(owner));
+    without_owner
+        .any(|rest| PERSONAL.iter().flat_map(|line| line.split(' ')).any(|personal| personal == rest))
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    let text = text.trim();
+    let name = text.strip_prefix(MORE_PREFIX).unwrap_or(text);
+    if is_personal(name) {
+        return Err(format!(
+            "{name} is a personal name, which always needs the scope events: leave it out, or add it to the schema"
+        ));
+    }
+    if name != ALL && name.contains(ALL) {
+        return Err(format!("{name} is a pattern: give whole names, or only *"));
+    }
+    Ok(name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_names_are_personal() {
+        let personal = "email E-Mail $email emailAddress user.email name first_name username phone phone_number address \
+                        address_line_2 billing_address ip IPv6 client_ip user_id userId USER-ID customer_id customerID";
+        for name in personal.split(' ') {
+            assert!(is_personal(name), "{name}");
+        }
+        let others = "plan product_name product.name event_name hostname email_campaign phone_model mobile zip id user_type 商品name 7";
+        for name in others.split(' ') {
+            assert!(!is_personal(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_setting_refuses_entries_that_would_have_no_effect() {
+        assert_eq!(parse_name(" more.plan").unwrap(), "plan");
+        assert!(parse_name("more.email").is_err() && parse_name("utm_*").is_err());
+    }
+}
