@@ -294,3 +294,11 @@ fn reports_warn_about_causes_of_wrong_numbers() {
     let message = stderr(&node.pipe("replay", &ancient, "older.example", &["--keep-time"]));
     assert!(message.contains("--keep-days 23years"), "{message}");
 }
+
+#[test]
+fn an_import_does_not_fill_a_default_name_that_is_the_users_own() {
+    let node = Node::start(&[OLD, ["--add-dimensions", "visit_entry"], ["--shards", "2"]].concat());
+    stdout(&node.pipe("import", &(combined(2, "", "") + &line(2, "/b", "", "")), "a.example", &[]));
+    let rows = node.ask("a.example", &["--by", "visit_entry", "--measure", "views,continued_views"]);
+    assert_eq!(rows, json!([["", 3, 1]]));
+}

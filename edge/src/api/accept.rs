@@ -115,7 +115,7 @@ impl AppState {
             Ok(begun) => begun,
             Err(Earlier::Counted(Arrival { now, times })) => {
                 let first = RequestContext { now, times, is_retry: true, ..context };
-                let judged = JudgedPost::new(events, &first, &self.builder, rules.schema.as_deref())?;
+                let judged = JudgedPost::new(events, &first, &self.builder, &rules)?;
                 let attempt = Some(self.retries.repeat(site, key(), Arrival { now, times }));
                 return Ok(TakenPost { attempt, ..self.ignore(RefusalReason::REPEATED, judged.result) });
             }
@@ -149,7 +149,7 @@ impl AppState {
         self.admit_address(context.address, posted.len())?;
         let site_rate = self.site_rates.take(context.site, posted.len() as f64, context.now);
         site_rate.map_err(|after| refusal::over_rate(RefusalReason::SITE_RATE, "site", after))?;
-        let mut judged = JudgedPost::new(posted, context, &self.builder, rules.schema.as_deref())?;
+        let mut judged = JudgedPost::new(posted, context, &self.builder, rules)?;
         for (_, element) in &judged.refused {
             if matches!(element, RefusedElement::Unreadable(..)) {
                 self.metrics.events_unreadable.inc();

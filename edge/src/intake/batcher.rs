@@ -5,6 +5,7 @@
 //!
 //! Only the first request of a batch and large ones wake the task. It collects the others when the batch is due.
 
+use super::own_defaults::OwnDefaults;
 use super::{IncomingEvents, IntakeParts, IntakeRules, PeriodicWork, TakeError, waiter};
 use crate::config::EdgeConfig;
 use std::collections::VecDeque;
@@ -44,6 +45,7 @@ pub(super) struct EventBatcher {
     notifying: JoinSet<()>,
     forget: PeriodicWork,
     rules: watch::Sender<Arc<IntakeRules>>,
+    own_defaults: OwnDefaults,
     /// Oldest accepted time of an event, as a node reported it last, and the rules that follow from it.
     accepted_since: Option<EventTime>,
     times: TimeRules,
@@ -70,6 +72,7 @@ impl EventBatcher {
         age: Duration,
         forget: PeriodicWork,
         rules: watch::Sender<Arc<IntakeRules>>,
+        own_defaults: OwnDefaults,
     ) -> Self {
         Self {
             blocked_by: producer.blocked_by(),
@@ -81,6 +84,7 @@ impl EventBatcher {
             notifying: JoinSet::new(),
             forget,
             rules,
+            own_defaults,
             accepted_since: None,
             times: TimeRules::of_producers(),
         }
@@ -207,9 +211,14 @@ impl EventBatcher {
             self.times.accept_late =
                 accepted_since.map_or(Duration::MAX, |since| self.work.clock.now().since(since));
         }
+        let schema = self.producer.schema();
+        if let Some(schema) = &schema {
+            self.own_defaults.set(schema.own_defaults());
+        }
         self.rules.send_replace(Arc::new(IntakeRules {
             status: full.map_or(Ok(self.times), |why| Err(TakeError::Full(why))),
-            schema: self.producer.schema(),
+            schema,
+            own_defaults: self.own_defaults.names().to_vec(),
             foreign: self.producer.foreign_sites(),
             unreachable: self.producer.unreachable_sites(),
             token_sites: self.producer.token_sites(),

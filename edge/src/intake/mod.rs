@@ -8,6 +8,7 @@
 //! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`], and no site takes all of these.
 
 mod batcher;
+mod own_defaults;
 mod rules;
 mod waiter;
 
@@ -123,6 +124,7 @@ impl Intake {
         };
         let producer_config = producer_config(config);
         let age = config.batch_age.min(MAX_BATCH_AGE);
+        let own_defaults = own_defaults::OwnDefaults::load(&config.spool);
         let task = async move {
             let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
             let spooled = producer.found();
@@ -134,7 +136,9 @@ impl Intake {
             for damage in &spooled.damaged {
                 tracing::error!(?damage, "spool is damaged: some events are lost");
             }
-            EventBatcher::new(producer, work, age, forget, rules).run(receiver, &may_be_full).await;
+            EventBatcher::new(producer, work, age, forget, rules, own_defaults)
+                .run(receiver, &may_be_full)
+                .await;
             Ok(())
         };
         (intake, task)

@@ -16,6 +16,8 @@ pub(crate) struct IntakeRules {
     /// Accepted times of events; or the reason while none are accepted: [`TakeError::NotReady`] or [`TakeError::Full`].
     pub(crate) status: Result<TimeRules, TakeError>,
     pub(crate) schema: Option<Arc<Schema>>,
+    /// Default dimensions that only senders may fill. They are known without the schema, too.
+    pub(crate) own_defaults: Vec<String>,
     /// Sites of other regions than that of the first nodes.
     pub(crate) foreign: SiteBindings,
     /// Sites of regions that the edge does not send to.
@@ -29,6 +31,7 @@ impl Default for IntakeRules {
         Self {
             status: Err(TakeError::NotReady),
             schema: None,
+            own_defaults: Vec::new(),
             foreign: SiteBindings::default(),
             unreachable: SiteBindings::default(),
             token_sites: None,

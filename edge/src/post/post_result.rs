@@ -8,6 +8,7 @@
 
 use crate::api::refusal;
 use crate::event::{EventBuilder, RequestContext};
+use crate::intake::IntakeRules;
 use crate::post::refused_events::RefusedElement;
 use crate::post::{PostedEvent, UnreadableEvent};
 use crate::story::StoryReader;
@@ -51,7 +52,7 @@ impl JudgedPost {
         posted: Vec<Result<PostedEvent<'_>, UnreadableEvent>>,
         context: &RequestContext<'_>,
         builder: &EventBuilder,
-        schema: Option<&Schema>,
+        rules: &IntakeRules,
     ) -> Result<Self, ApiError> {
         // Each view may add a mark for the one before.
         let mut post = Self { events: Vec::with_capacity(2 * posted.len()), ..Self::default() };
@@ -73,10 +74,10 @@ impl JudgedPost {
                 continue;
             }
             post.result.name_ignored(event.not_finite.iter().map(String::as_str));
-            if let Some(schema) = schema {
+            if let Some(schema) = &rules.schema {
                 post.result.add_ignored(&event, schema);
-                event.reserve(schema.own_defaults());
             }
+            event.reserve(&rules.own_defaults);
             if !context.is_retry {
                 // A story does not change the reply.
                 stories.describe(&mut event, context.site);

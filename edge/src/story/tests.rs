@@ -236,6 +236,12 @@ fn story_by(author: &Value) -> String {
 }
 
 #[test]
+fn an_author_within_a_role_is_read() {
+    let role = json!({"@type": "Role", "name": "Reporter", "author": {"@type": "Person", "name": "Ann"}});
+    assert_eq!(story_by(&json!([role, "Bo"])), "Ferry|Ann+Bo");
+}
+
+#[test]
 fn the_limit_on_depth_holds_across_nested_documents() {
     // The text with the inner document is a level, and so is the name.
     let nested =

@@ -113,7 +113,8 @@ impl Things {
 
     /// Returns the readable texts of a property. A value is a text, a thing with a name, or a reference to one.
     pub(super) fn texts(&self, thing: &Value, name: &str) -> Vec<String> {
-        values(thing, name).iter().filter_map(|value| self.text(value)).filter(|text| is_name(text)).collect()
+        let values = values(thing, name).iter().flat_map(|value| without_role(value, name)).take(MAX_ITEMS);
+        values.filter_map(|value| self.text(value)).filter(|text| is_name(text)).collect()
     }
 
     fn text(&self, value: &Value) -> Option<String> {
@@ -254,6 +255,15 @@ fn values<'a>(thing: &'a Value, name: &str) -> &'a [Value] {
         Some((_, Value::Array(values))) => &values[..values.len().min(MAX_ITEMS)],
         Some((_, value)) => std::slice::from_ref(value),
         None => &[],
+    }
+}
+
+/// Returns the values within a `Role`, which repeats the property that it stands in; or else the value itself.
+fn without_role<'a>(value: &'a Value, name: &str) -> &'a [Value] {
+    let is_role = values(value, "@type").iter().filter_map(Value::as_str).any(|kind| kind.ends_with("Role"));
+    match values(value, name) {
+        inner @ [_, ..] if is_role => inner,
+        _ => std::slice::from_ref(value),
     }
 }
 
