@@ -172,6 +172,8 @@ async fn totals_alone_have_the_views_of_co_authors_but_not_their_visitors() {
     assert_same_answers(&cluster.http, &[by_author("views")], &[json!([["Ann Lee", 3], ["Bo Chen", 2]])])
         .await;
     assert_gap(&cluster.http, by_author("visitors"), "can be too high").await;
+    let both_forms = json!({"measures": ["visitors"], "filters": [{"dimension": "title", "in": ["Tides"]}]});
+    assert_gap(&cluster.http, during(day, DAY, both_forms), "can be too high").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -287,17 +287,19 @@ impl SiteScan<'_> {
         Ok(())
     }
 
-    /// Returns true if the request counts visitors, and an item is in the lists of several keys. Their totals may share visitors.
+    /// Returns true if the request counts visitors, and a row has several keys, as lists or as forms of a value. Their totals may share visitors.
     fn adds_visitors_of_lists(&mut self, slice: &IndexedSlice, field: usize) -> Result<bool, SegmentError> {
-        let list =
-            self.plan.fields.iter().find(|named| named.field == field).and_then(|named| named.name.list());
-        let Some(list) = list.filter(|_| self.plan.has(|aggregate| *aggregate == Aggregate::Unique)) else {
+        let named = self.plan.fields.iter().find(|named| named.field == field);
+        let list = named.and_then(|named| named.name.list());
+        let joins_forms = named.is_some_and(|named| named.joins_forms());
+        if (list.is_none() && !joins_forms) || !self.plan.has(|aggregate| *aggregate == Aggregate::Unique) {
             return Ok(false);
-        };
+        }
         let texts = self.section.texts(field)?;
         let passes = self.passes(field)?;
         let mut keys = self.section.keys(slice, field)?;
         keys.retain(|&key| passes.as_ref().is_none_or(|passes| passes[key as usize]));
+        let Some(list) = list.filter(|_| !joins_forms) else { return Ok(keys.len() > 1) };
         let mut seen = BTreeSet::new();
         Ok(!keys.iter().flat_map(|&key| list.split(texts.text(key))).all(|item| seen.insert(item)))
     }
