@@ -83,6 +83,42 @@ async fn commit(cluster: &Cluster, clock: &TestClock) {
     cluster.until_committed().await;
 }
 
+/// Restarts the first node. A folder without scopes is that of 0.4.0.
+async fn restart_with_scopes(cluster: &mut Cluster, scopes: Option<v1::IdentityScopes>) {
+    cluster.stop_node(0).await;
+    let file = cluster.folder.path().join("n0/acceptance-rules");
+    let rules = v1::NodeRules::decode(&*std::fs::read(&file).unwrap()).unwrap();
+    std::fs::write(&file, v1::NodeRules { scopes, ..rules }.encode_to_vec()).unwrap();
+    cluster.start_node(0).await;
+    cluster.until_history_is_read().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_counts_once_after_a_node_has_joined_with_an_old_folder() {
+    let clock = noon();
+    let mut cluster = Cluster::start(2, SHARDS, clock.clone(), quick).await;
+    let body = to_json(&events(A, clock.now().as_unix_ms()));
+    assert_eq!(post(&cluster, &numbered(PRODUCER, 1), &body).await, NEW);
+    restart_with_scopes(&mut cluster, None).await;
+    for node in 0..2 {
+        assert_eq!(post(&cluster, &numbered(PRODUCER, 1), &body).await, REPEATED, "{node}");
+    }
+    assert_eq!(views(&cluster, A).await, PAGES);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_counts_once_after_an_earlier_release_has_run_beyond_the_moment() {
+    let clock = noon();
+    let mut cluster = Cluster::start(1, SHARDS, clock.clone(), quick).await;
+    let sent = events(A, clock.now().as_unix_ms());
+    send_blocks(&cluster.url(0), blocks_with(sent.clone(), 1, clock.now(), SHARDS)).await;
+    let scoped_from_ms = clock.now().minus(400 * DAY).as_unix_ms();
+    restart_with_scopes(&mut cluster, Some(v1::IdentityScopes { scoped_from_ms, ..Default::default() }))
+        .await;
+    assert_eq!(post(&cluster, &numbered(PRODUCER, 1), &to_json(&sent)).await, REPEATED);
+    assert_eq!(views(&cluster, A).await, PAGES);
+}
+
 #[tokio::test]
 async fn sites_without_tokens_share_no_number_key_or_id() {
     let cluster = Cluster::start(1, SHARDS, noon(), quick).await;
@@ -111,12 +147,7 @@ async fn retries_count_once_before_and_after_an_upgraded_cluster_begins_to_scope
     let clock = noon();
     let mut cluster = Cluster::start(2, SHARDS, clock.clone(), quick).await;
     // Only one folder is of an earlier release. The other node must learn of it.
-    cluster.stop_node(0).await;
-    let file = cluster.folder.path().join("n0/acceptance-rules");
-    let rules = v1::NodeRules::decode(&*std::fs::read(&file).unwrap()).unwrap();
-    std::fs::write(&file, v1::NodeRules { scopes: None, ..rules }.encode_to_vec()).unwrap();
-    cluster.start_node(0).await;
-    cluster.until_history_is_read().await;
+    restart_with_scopes(&mut cluster, None).await;
     let other = cluster.folder.path().join("n1/acceptance-rules");
     cluster
         .until("the other node knows of the upgrade", |_| {

@@ -65,6 +65,7 @@ impl Acceptance {
         let mut scopes = ScopeHistory::default();
         if let Some(stored) = &stored.scopes {
             scopes.merge(stored);
+            scopes.note_start(now);
         } else if was_used {
             // A release up to 0.4.0 has used the folder last.
             scopes.postpone(now.plus(config.keep_rollback));
@@ -118,7 +119,7 @@ impl Acceptance {
             self.change(|history| history.add_peer(peer, &theirs.rules, now));
         }
         match &theirs.scopes {
-            Some(theirs) => self.change_scopes(|scopes| scopes.merge(theirs)),
+            Some(theirs) => self.change_scopes(now, |scopes| scopes.merge(theirs)),
             None => self.note_earlier_release(now),
         }
         self.has_met_peers.send_replace(true);
@@ -127,22 +128,30 @@ impl Acceptance {
     /// Adds the moment from which another region scopes identities. A retry may go there.
     pub(crate) fn add_region(&self, scoped_from_ms: Option<i64>, now: EventTime) {
         match scoped_from_ms {
-            Some(ms) => self.change_scopes(|scopes| scopes.postpone(EventTime::from_unix_ms(ms))),
+            Some(ms) => self.change_scopes(now, |scopes| scopes.postpone(EventTime::from_unix_ms(ms))),
             None => self.note_earlier_release(now),
         }
     }
 
     /// Notes that a token for these sites sends blocks.
     pub(crate) fn note_sender(&self, sites: &SiteSet, now: EventTime) {
-        self.change_scopes(|scopes| scopes.note_sender(sites, now));
+        self.change_scopes(now, |scopes| scopes.note_sender(sites, now));
     }
 
     fn note_earlier_release(&self, now: EventTime) {
-        self.change_scopes(|scopes| scopes.note_earlier_release(now.plus(self.keep_rollback)));
+        self.change_scopes(now, |scopes| scopes.note_earlier_release(now.plus(self.keep_rollback)));
     }
 
-    fn change_scopes(&self, change: impl FnOnce(&mut ScopeHistory) -> bool) {
-        self.scopes.send_if_modified(|scopes| change(Arc::make_mut(scopes)));
+    fn change_scopes(&self, now: EventTime, change: impl FnOnce(&mut ScopeHistory) -> bool) {
+        self.scopes.send_if_modified(|scopes| {
+            let scopes = Arc::make_mut(scopes);
+            let was_scoping = !scopes.may_go_back(now);
+            let has_changed = change(scopes);
+            if was_scoping && scopes.may_go_back(now) {
+                scopes.note_mixed(now);
+            }
+            has_changed
+        });
     }
 
     fn change(&self, change: impl FnOnce(&mut RuleHistory)) {

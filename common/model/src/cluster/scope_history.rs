@@ -29,6 +29,8 @@ const USE_PRECISION: Duration = Duration::from_secs(86_400);
 pub struct ScopeHistory {
     /// `None` if the cluster never had a node of an earlier release.
     scoped_from: Option<EventTime>,
+    /// Time up to which identities may have been stored in either form, whatever the moment says.
+    mixed_until: Option<EventTime>,
     /// Sites of the tokens that have sent blocks, with their last use.
     senders: BTreeMap<SiteSet, EventTime>,
 }
@@ -40,12 +42,19 @@ impl ScopeHistory {
             sites: sites.iter().cloned().collect(),
             used_at_ms: used_at.as_unix_ms(),
         });
-        v1::IdentityScopes { scoped_from_ms: self.scoped_from_ms(), senders: senders.collect() }
+        v1::IdentityScopes {
+            scoped_from_ms: self.scoped_from_ms(),
+            senders: senders.collect(),
+            mixed_until_ms: self.mixed_until.map_or(0, EventTime::as_unix_ms),
+        }
     }
 
     /// Adds the output of [`to_wire`](Self::to_wire). Returns true if the history has changed.
     pub fn merge(&mut self, wire: &v1::IdentityScopes) -> bool {
         let mut has_changed = self.postpone(EventTime::from_unix_ms(wire.scoped_from_ms));
+        if wire.mixed_until_ms > 0 {
+            has_changed |= self.note_mixed(EventTime::from_unix_ms(wire.mixed_until_ms));
+        }
         for sender in &wire.senders {
             let sites = sender.sites.iter().cloned().collect();
             has_changed |= self.note_sender(&sites, EventTime::from_unix_ms(sender.used_at_ms));
@@ -76,6 +85,27 @@ impl ScopeHistory {
     pub fn note_earlier_release(&mut self, rollback_end: EventTime) -> bool {
         let needed = rollback_end.plus(POSTPONE_BY);
         self.scoped_from < Some(needed) && self.postpone(needed.plus(POSTPONE_BY))
+    }
+
+    /// Notes that identities may have been stored in either form until `time`. Returns true if the history has changed.
+    pub fn note_mixed(&mut self, time: EventTime) -> bool {
+        let is_later = self.mixed_until < Some(time);
+        if is_later {
+            self.mixed_until = Some(time);
+        }
+        is_later
+    }
+
+    /// Notes the start of a node. At the first one after the moment, 0.3.0 or 0.1.0 may have run until now: they leave the history as it is.
+    pub fn note_start(&mut self, now: EventTime) {
+        if !self.may_go_back(now) && self.mixed_until < self.scoped_from {
+            self.note_mixed(now);
+        }
+    }
+
+    /// Returns true if the moment does not tell the identity of a first attempt that was sealed at `sealed_since` or later.
+    pub fn may_be_mixed(&self, sealed_since: EventTime) -> bool {
+        self.mixed_until.is_some_and(|until| sealed_since <= until.plus(MAX_AHEAD))
     }
 
     /// Notes that a token for these sites sends blocks. Returns true if the history has changed.
@@ -145,6 +175,20 @@ mod tests {
             let (sealed, now) = (minute(sealed), minute(now));
             assert_eq!((peer.stays_unscoped(sealed, now), peer.may_have_switched(sealed, now)), expected);
         }
+    }
+
+    #[test]
+    fn only_the_first_start_after_the_moment_may_follow_an_earlier_release() {
+        let mut history = ScopeHistory::default();
+        history.note_start(minute(0));
+        history.postpone(minute(100));
+        history.note_start(minute(99));
+        assert!(!history.may_be_mixed(minute(0)));
+        history.note_start(minute(200));
+        let mut restarted = ScopeHistory::default();
+        restarted.merge(&history.to_wire());
+        restarted.note_start(minute(300));
+        assert!(restarted.may_be_mixed(minute(201)) && !restarted.may_be_mixed(minute(202)));
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub(super) const OPTIONAL_LOOKUP: Duration = Duration::from_secs(1);
 pub(super) enum Lookup {
     /// None, so the lookup makes no call.
     Commits,
-    /// Owners that answer. This is for a change of the token, which is too rare to refuse all senders during an outage.
+    /// Owners that answer. This is for a change of the token and for going back, which are too rare to refuse all senders during an outage.
     AvailableOwners,
     /// All owners. The block is refused unless they answer.
     AllOwners,

@@ -107,12 +107,18 @@ impl Inner {
             Vec::from_iter(record.and_then(|record| record.block(&batch, &split.rejected, sealed_at)));
 
         let sealed_since = if clock.is_seal_time { now.minus(rules.times.accept_late) } else { sealed_at };
-        let must_ask =
-            part.earlier_scope.is_some() || self.acceptance.scopes().may_have_switched(sealed_since, now);
+        let history = self.acceptance.scopes();
+        let lookup = if part.earlier_scope.is_some() || history.may_have_switched(sealed_since, now) {
+            Lookup::AllOwners
+        } else if history.may_be_mixed(sealed_since) {
+            // Releases up to 0.3.0 cannot answer.
+            Lookup::AvailableOwners
+        } else {
+            Lookup::Commits
+        };
         let given = block_ids(&split, rules.shards);
         let old_buckets = self.old_buckets(&split, sealed_since, received);
         let candidates = candidates(&given, &scopes, &old_buckets);
-        let lookup = if must_ask { Lookup::AllOwners } else { Lookup::Commits };
         let stored = self.choose_identities(&candidates, lookup).await?;
         for (block, id) in split.blocks.iter_mut().zip(stored) {
             block.producer = id.producer.to_wire();
@@ -121,7 +127,7 @@ impl Inner {
         Ok((RowBlocks { records, split }, given))
     }
 
-    /// Returns a bucket of each block that may have been stored unscoped before the recent commits. A key holds for such events at any age.
+    /// Returns a bucket of each block that may have been stored in the other form before the recent commits. A key holds for such events at any age.
     fn old_buckets(
         &self,
         split: &SplitBatch,
@@ -129,11 +135,16 @@ impl Inner {
         received: ReceivedBatch<'_>,
     ) -> HashMap<BlockId, BucketStart> {
         let history = self.acceptance.scopes();
-        if !history.may_have_switched(EventTime::EPOCH, received.now) || !received.clock.is_seal_time {
+        let has_both_forms = history.may_have_switched(EventTime::EPOCH, received.now)
+            || history.may_be_mixed(EventTime::EPOCH);
+        if !has_both_forms || !received.clock.is_seal_time {
             return HashMap::new();
         }
         let old = split.first_buckets(self.rules.shards).filter(|(_, bucket)| bucket.time() < sealed_since);
-        old.filter(|(_, bucket)| history.may_have_switched(bucket.time(), received.now)).collect()
+        old.filter(|(_, bucket)| {
+            history.may_have_switched(bucket.time(), received.now) || history.may_be_mixed(bucket.time())
+        })
+        .collect()
     }
 }
 
