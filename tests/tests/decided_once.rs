@@ -291,3 +291,21 @@ async fn late_events_of_more_compacted_days_than_a_node_caches_are_committed_onc
     assert_eq!(views(&cluster).await, 2 * days);
     assert_eq!(cluster.metric("tidemark_commits_total"), 2 * days);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_block_gets_its_first_acknowledgement_after_the_limit_was_raised() {
+    let clock = noon();
+    let mut cluster = start(1, &clock, |node| node.times.accept_late = HOUR).await;
+    let times = [clock.now(), clock.now().minus(2 * HOUR)];
+    let events: Vec<v1::Event> = (0..50).flat_map(|n| times.map(|time| event(n, time))).collect();
+    let [before, after] = [1, 2].map(|seq| blocks_with(events.clone(), seq, clock.now(), SHARDS));
+    assert_eq!(send(&cluster, 0, &before).await, Ok((50, 0)));
+    restart(&mut cluster, 0, |node| node.times.accept_late = 3 * HOUR).await;
+    assert_eq!(send(&cluster, 0, &after).await, Ok((100, 0)));
+    for source in ["journal", "commits"] {
+        assert_eq!(send(&cluster, 0, &before).await, Ok((50, 50)), "{source}");
+        assert_eq!(send(&cluster, 0, &after).await, Ok((100, 100)), "{source}");
+        commit(&cluster, &clock).await;
+        assert_eq!(views(&cluster).await, 150, "{source}");
+    }
+}

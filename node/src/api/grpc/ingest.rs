@@ -5,6 +5,7 @@
 
 mod block_scope;
 mod blocks;
+mod earlier_limits;
 pub(crate) mod earlier_releases;
 mod future_events;
 mod identities;

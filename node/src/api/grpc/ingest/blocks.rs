@@ -5,6 +5,7 @@
 
 use super::Inner;
 use super::block_scope::{BlockScope, ScopesBySites};
+use super::earlier_limits::AgedBlock;
 use super::identities::{Candidates, Lookup};
 use crate::ingest::admission::{Permit, main_site};
 use crate::ingest::refusal::{refusal, refuse};
@@ -67,7 +68,6 @@ struct GroupAcks {
 struct AdmittedGroup {
     blocks: Vec<AdmittedBlock>,
     received: Vec<ReceivedBlock>,
-    times: TimeRules,
     stream: mpsc::UnboundedSender<GroupAcks>,
     slot: Arc<OwnedSemaphorePermit>,
 }
@@ -85,8 +85,14 @@ struct ReceivedBlock {
     /// Its producer, if it is stored under another one.
     producer: Option<Bytes>,
     event_count: u32,
-    /// The block and its events with unacceptable times, if it had to be filtered.
-    unfiltered: Option<Box<(v1::Block, BTreeMap<Reason, u32>)>>,
+    unfiltered: Option<Box<UnfilteredBlock>>,
+}
+
+/// Block that has events with unacceptable times.
+struct UnfilteredBlock {
+    block: v1::Block,
+    times: TimeRules,
+    rejected: BTreeMap<Reason, u32>,
 }
 
 impl BlockSender {
@@ -114,6 +120,8 @@ impl BlockSender {
         let now = inner.clock.now();
         let times = inner.acceptance.rules().times_for_block(now);
         let full_owners = inner.router.full_owners(blocks.iter());
+        let lower_limits = inner.lower_limits(times, now);
+        let mut aged = Vec::new();
         let mut outdated = Vec::new();
         let mut early_acks = Vec::new();
         let mut admitted = Vec::with_capacity(blocks.len());
@@ -142,12 +150,8 @@ impl BlockSender {
                         lookup = lookup.max(needed);
                     }
                     identities.push(candidates);
-                    let (block, unfiltered) = match filter_by_time(&block, times, inner.rules.shards) {
-                        None => (block, None),
-                        Some(FilteredBlock { block: filtered, rejected }) => {
-                            (filtered, Some(Box::new((block, rejected))))
-                        }
-                    };
+                    aged.extend(inner.aged_block(admitted.len(), &block, times, &lower_limits));
+                    let (block, unfiltered) = inner.filter_block(block, times);
                     admitted.push(AdmittedBlock { block, permit });
                     received.push(ReceivedBlock { producer: None, event_count, unfiltered });
                     continue;
@@ -165,12 +169,12 @@ impl BlockSender {
         if admitted.is_empty() {
             return;
         }
-        let group = AdmittedGroup { blocks: admitted, received, times, stream: self.acks.clone(), slot };
-        if lookup == Lookup::Commits {
+        let group = AdmittedGroup { blocks: admitted, received, stream: self.acks.clone(), slot };
+        if lookup == Lookup::Commits && aged.is_empty() {
             group.replicate(&inner, identities.iter().map(|candidates| candidates.own), &mut self.pace);
         } else {
             // The stream must not wait for one slow owner.
-            tokio::spawn(group.look_up_and_replicate(inner, identities, lookup));
+            tokio::spawn(group.look_up_and_replicate(inner, identities, lookup, aged));
         }
     }
 
@@ -191,17 +195,40 @@ impl BlockSender {
 }
 
 impl AdmittedGroup {
-    async fn look_up_and_replicate(self, inner: Arc<Inner>, identities: Vec<Candidates>, lookup: Lookup) {
-        match inner.choose_identities(&identities, lookup).await {
+    /// Gives repeated blocks the events of their first attempts. Returns the identity of each block.
+    async fn follow_first_attempts(
+        &mut self,
+        inner: &Inner,
+        identities: &[Candidates],
+        lookup: Lookup,
+        aged: Vec<AgedBlock>,
+    ) -> Result<Vec<BlockId>, v1::Refusal> {
+        let ids = inner.choose_identities(identities, lookup).await?;
+        // A node without its store cannot tell. No event counts twice for that, so spools need not wait.
+        if aged.is_empty() || !inner.history.committed().is_loaded() {
+            return Ok(ids);
+        }
+        let limits = inner.find_first_limits(&aged, &ids).await?;
+        for (AgedBlock { position, received, .. }, times) in aged.into_iter().zip(limits) {
+            (self.blocks[position].block, self.received[position].unfiltered) =
+                inner.filter_block(received, times);
+        }
+        Ok(ids)
+    }
+
+    async fn look_up_and_replicate(
+        mut self,
+        inner: Arc<Inner>,
+        identities: Vec<Candidates>,
+        lookup: Lookup,
+        aged: Vec<AgedBlock>,
+    ) {
+        match self.follow_first_attempts(&inner, &identities, lookup, aged).await {
             Ok(ids) => self.replicate(&inner, ids, &mut SenderPace::default()),
             Err(refusal) => {
                 let mut acks = Vec::with_capacity(self.blocks.len());
                 for (admitted, received) in self.blocks.iter().zip(&self.received) {
-                    acks.push(received.complete(
-                        refuse(&admitted.block, refusal.clone()),
-                        &inner,
-                        self.times,
-                    ));
+                    acks.push(received.complete(refuse(&admitted.block, refusal.clone()), &inner));
                 }
                 _ = self.stream.send(GroupAcks { acks, _slot: self.slot });
             }
@@ -210,7 +237,7 @@ impl AdmittedGroup {
 
     /// Sends the blocks to their owners under these identities.
     fn replicate(self, inner: &Arc<Inner>, ids: impl IntoIterator<Item = BlockId>, pace: &mut SenderPace) {
-        let Self { mut blocks, mut received, times, stream, slot } = self;
+        let Self { mut blocks, mut received, stream, slot } = self;
         for ((AdmittedBlock { block, .. }, received), id) in blocks.iter_mut().zip(&mut received).zip(ids) {
             if ProducerId::from_wire(&block.producer) != Some(id.producer) {
                 received.producer = Some(std::mem::replace(&mut block.producer, id.producer.to_wire()));
@@ -218,9 +245,8 @@ impl AdmittedGroup {
         }
         let node = Arc::clone(inner);
         let on_settled = Box::new(move |settled: Vec<SettledBlock>| {
-            let acks = settled
-                .into_iter()
-                .map(|settled| received[settled.position].complete(settled.ack, &node, times));
+            let acks =
+                settled.into_iter().map(|settled| received[settled.position].complete(settled.ack, &node));
             _ = stream.send(GroupAcks { acks: acks.collect(), _slot: Arc::clone(&slot) });
         });
         inner.router.join_round(pace, blocks, on_settled);
@@ -229,14 +255,16 @@ impl AdmittedGroup {
 
 impl ReceivedBlock {
     /// Adds the events that were removed from the block to its acknowledgement, and keeps copies of them.
-    fn complete(&self, mut ack: v1::BlockAck, inner: &Inner, times: TimeRules) -> v1::BlockAck {
+    fn complete(&self, mut ack: v1::BlockAck, inner: &Inner) -> v1::BlockAck {
         let Self { producer, event_count, unfiltered } = self;
         if let Some(producer) = producer {
             ack.producer = producer.clone();
         }
-        if let Some((block, rejected)) = unfiltered.as_deref().filter(|_| ack.refused.is_none()) {
+        if let Some(UnfilteredBlock { block, times, rejected }) =
+            unfiltered.as_deref().filter(|_| ack.refused.is_none())
+        {
             if let Some(refused) = &inner.refused {
-                refused.add_block(block, times, inner.rules.shards);
+                refused.add_block(block, *times, inner.rules.shards);
             }
             for (&reason, &events) in rejected {
                 inner.metrics.events_rejected.with([&reason.name()]).add(events.into());
@@ -249,6 +277,16 @@ impl ReceivedBlock {
 }
 
 impl Inner {
+    /// Returns a block without its events of unacceptable times, and the whole block if it had some.
+    fn filter_block(&self, block: v1::Block, times: TimeRules) -> (v1::Block, Option<Box<UnfilteredBlock>>) {
+        match filter_by_time(&block, times, self.rules.shards) {
+            None => (block, None),
+            Some(FilteredBlock { block: filtered, rejected }) => {
+                (filtered, Some(Box::new(UnfilteredBlock { block, times, rejected })))
+            }
+        }
+    }
+
     /// Checks size, seal time, identity, sites and quotas of a block, and reserves memory for it.
     fn admit(
         &self,

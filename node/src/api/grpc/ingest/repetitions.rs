@@ -147,7 +147,7 @@ impl Inner {
     }
 
     /// Returns the blocks of these splits that owners have in their journals, or that commits cover, by the identities of their sender.
-    async fn find_known(
+    pub(super) async fn find_known(
         &self,
         splits: &[SplitBatch],
         sealed_at: EventTime,
